@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 import grpc
+from connect_front import ConnectFront
 
 from corndogs_client._proto import corndogs_pb2 as pb
 
@@ -44,7 +45,7 @@ class Call:
 class Gate(grpc.GenericRpcHandler):
     """Passes calls on to a port of this machine. Tests replace its functions, which run in any thread."""
 
-    def __init__(self, port):
+    def __init__(self, port, by_connect=False):
         self.calls = []
         self.refuse = lambda call: None
         """Called before a call goes to the server; returns a code, and the server never sees the call."""
@@ -57,8 +58,12 @@ class Gate(grpc.GenericRpcHandler):
         self._channel = grpc.insecure_channel(f"127.0.0.1:{port}", options=_OPTIONS)
         self._server = grpc.server(ThreadPoolExecutor(_THREADS, "gate"), handlers=[self], options=_OPTIONS)
         self.port = self._server.add_insecure_port("127.0.0.1:0")
-        self.address = f"127.0.0.1:{self.port}"
         self._server.start()
+        self._front = None
+        if by_connect:
+            self._front = ConnectFront(grpc.insecure_channel(f"127.0.0.1:{self.port}", options=_OPTIONS))
+            self.port = self._front.port
+        self.address = f"127.0.0.1:{self.port}"
 
     def of(self, *methods):
         """The calls of these methods, in the order in which they came."""
@@ -119,5 +124,7 @@ class Gate(grpc.GenericRpcHandler):
         return self
 
     def __exit__(self, *_):
+        if self._front:
+            self._front.close()
         self._server.stop(None)
         self._channel.close()

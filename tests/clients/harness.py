@@ -16,7 +16,7 @@ from pathlib import Path
 
 from gate import Gate
 from proxy import Proxy
-from servers import BINARY, environment
+from servers import BINARY, ROOT, environment
 
 import corndogs_client
 
@@ -25,8 +25,12 @@ PYTHON = Path(corndogs_client.__file__).resolve().parents[1]
 ADAPTERS = {
     "python": [sys.executable, str(HERE / "adapters" / "python.py")],
     "rust": [os.path.join(os.path.dirname(BINARY), "examples", "contract")],
+    "go": [str(ROOT / "clients" / "go" / "build" / "contract")],
+    "typescript": ["node", str(ROOT / "clients" / "typescript" / "build" / "contract.js")],
 }
 """The program for each client, which speaks as the README says."""
+BY_CONNECT = {"go", "typescript"}
+"""The clients that speak JSON, and no gRPC."""
 
 # Generous, since the machine may be busy; a test that waits for a span says so itself.
 PATIENCE_S = 40
@@ -141,7 +145,7 @@ class Trial(ExitStack):
 
     def gate(self):
         """A proxy for calls in front of the server."""
-        return self.enter_context(Gate(self.server.port))
+        return self.enter_context(Gate(self.server.port, self.client in BY_CONNECT))
 
     def proxy(self, port=None):
         """A proxy for bytes in front of the server, or of another port."""

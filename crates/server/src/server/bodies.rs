@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http_body_util::Full;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tonic::Status;
 use tonic::codegen::StdError;
@@ -26,16 +25,14 @@ const STEP_BYTES: usize = 16 << 10;
 pub enum Received {
     /// As it comes over its connection.
     Coming(Coming),
-    /// What a call by HTTP was translated into.
-    Whole(Full<Bytes>),
-    /// Messages that came compressed.
-    Unpacked(tonic::body::Body),
+    /// What has come by HTTP or compressed, as plain gRPC.
+    Translated(tonic::body::Body),
 }
 
 impl Received {
     /// From now on, messages with too many entries are refused before all of them has come.
     pub fn count(&mut self, count: Box<Count>) {
-        // What was translated or unpacked has been counted.
+        // What was translated has been counted.
         if let Self::Coming(body) = self {
             body.count = Some(count);
         }
@@ -52,26 +49,21 @@ impl Body for Received {
     ) -> Poll<Option<Result<Frame<Bytes>, StdError>>> {
         match self.get_mut() {
             Self::Coming(body) => Pin::new(body).poll_frame(cx),
-            Self::Whole(body) => Pin::new(body)
-                .poll_frame(cx)
-                .map_err(|never| match never {}),
-            Self::Unpacked(body) => Pin::new(body).poll_frame(cx).map_err(StdError::from),
+            Self::Translated(body) => Pin::new(body).poll_frame(cx).map_err(StdError::from),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Coming(body) => body.is_end_stream(),
-            Self::Whole(body) => body.is_end_stream(),
-            Self::Unpacked(body) => body.is_end_stream(),
+            Self::Translated(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Coming(body) => body.size_hint(),
-            Self::Whole(body) => body.size_hint(),
-            Self::Unpacked(body) => body.size_hint(),
+            Self::Translated(body) => body.size_hint(),
         }
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! Messages are unpacked before a service reads them, so that the limits for entries hold for them, too.
 
-use bytes::{Bytes, BytesMut};
 use futures::stream::try_unfold;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Body as _, Frame};
@@ -13,6 +12,7 @@ use tonic::codegen::http::{HeaderName, HeaderValue, Request, Response};
 use super::bodies::Received;
 use super::serve::AnswerFuture;
 use crate::api::connect::format::{PREFIX_BYTES, framed};
+use crate::api::connect::frames::{Frames, PACKED};
 use crate::api::entries::wire::Count;
 use crate::api::gzip;
 use crate::api::methods::Methods;
@@ -65,7 +65,7 @@ async fn packed(answer: Response<Body>) -> Response<Body> {
     if frame.len() > PREFIX_BYTES
         && let Some(message) = gzip::packed(&frame.slice(PREFIX_BYTES..)).await
     {
-        frame = framed(1, &message);
+        frame = framed(PACKED, &message);
         let gzip = HeaderValue::from_static("gzip");
         head.headers.insert(ENCODING, gzip);
     }
@@ -74,62 +74,21 @@ async fn packed(answer: Response<Body>) -> Response<Body> {
 }
 
 fn unpacked(body: Received, count: Box<Count>) -> Received {
-    let came = BytesMut::new();
-    let messages = try_unfold(Messages { body, count, came }, async |mut messages| {
-        let next = messages.next().await?;
-        Ok::<_, Status>(next.map(|message| (Frame::data(message), messages)))
-    });
-    Received::Unpacked(Body::new(StreamBody::new(messages)))
-}
-
-/// The messages of a call.
-struct Messages {
-    body: Received,
-    count: Box<Count>,
-    /// What has come of the next one.
-    came: BytesMut,
-}
-
-impl Messages {
-    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        loop {
-            if let Some(frame) = self.whole() {
-                return self.plain(frame).await.map(Some);
-            }
-            match self.body.frame().await {
-                Some(piece) => {
-                    let piece = piece.map_err(Status::from_error)?;
-                    self.came
-                        .extend_from_slice(&piece.into_data().unwrap_or_default());
-                }
-                // The service says what is wrong with half a message.
-                None if !self.came.is_empty() => return Ok(Some(self.came.split().freeze())),
-                None => return Ok(None),
-            }
-        }
-    }
-
-    /// The next message with its prefix, once all of it has come.
-    fn whole(&mut self) -> Option<Bytes> {
-        let [_, length @ ..] = self.came.first_chunk::<PREFIX_BYTES>()?;
-        let end = PREFIX_BYTES.saturating_add(u32::from_be_bytes(*length) as usize);
-        (end <= self.came.len()).then(|| self.came.split_to(end).freeze())
-    }
-
-    async fn plain(&mut self, frame: Bytes) -> Result<Bytes, Status> {
-        if frame.first() != Some(&1) {
-            return Ok(frame);
-        }
-        let message = gzip::unpacked(frame.slice(PREFIX_BYTES..), self.count.most_bytes()).await?;
-        let message = message.ok_or_else(|| self.count.too_long("more when unpacked"))?;
+    let state = (Frames::new(Body::new(body)), count);
+    let messages = try_unfold(state, async |(mut frames, mut count)| {
+        let Some(message) = frames.request(&count, true).await? else {
+            return Ok::<_, Status>(None);
+        };
         let frame = framed(0, &message);
-        self.count.take(&frame)?;
-        Ok(frame)
-    }
+        count.take(&frame)?;
+        Ok(Some((Frame::data(frame), (frames, count))))
+    });
+    Received::Translated(Body::new(StreamBody::new(messages)))
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use prost::Message;
     use tonic::Code;
 
@@ -152,7 +111,7 @@ mod tests {
         let sent = gzip::packed(&message).await.unwrap();
         assert!(sent.len() < message.len() / 5);
         let request = Request::post(PATH).header(ENCODING, encoding);
-        let request = request.body(Received::Whole(Full::new(framed(1, &sent))));
+        let request = request.body(Received::Translated(Body::new(Full::new(framed(1, &sent)))));
         let serve = |request: Request<Received>| -> AnswerFuture {
             assert!(!request.headers().contains_key(ENCODING));
             Box::pin(async {

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use bytes::Bytes;
 use http_body_util::Full;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -69,8 +68,8 @@ impl Web {
                 return refused(&Status::permission_denied(why));
             }
         }
-        let serve = async |request: Request<Full<Bytes>>| match services() {
-            Ok(services) => match services.call(request.map(Received::Whole)).await {
+        let serve = async |request: Request<Body>| match services() {
+            Ok(services) => match services.call(request.map(Received::Translated)).await {
                 Ok(answer) => answer,
                 Err(never) => match never {},
             },

@@ -16,15 +16,32 @@ pub enum MessageFormat {
 }
 
 impl MessageFormat {
-    /// By the headers; none if it is unknown.
+    /// Of a call with one request and one answer, by the headers; none if it is unknown.
     pub fn of(headers: &HeaderMap) -> Option<Self> {
+        Self::named(headers, Self::name)
+    }
+
+    /// The same for a stream.
+    pub fn of_stream(headers: &HeaderMap) -> Option<Self> {
+        Self::named(headers, Self::stream_name)
+    }
+
+    fn named(headers: &HeaderMap, name: fn(Self) -> HeaderValue) -> Option<Self> {
         let given = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
         let kind = given.split(';').next().unwrap_or_default().trim();
-        match kind.to_ascii_lowercase().as_str() {
-            "application/json" => Some(Self::Json),
-            "application/proto" => Some(Self::Proto),
-            _ => None,
-        }
+        let is_meant = |format: &Self| {
+            kind.as_bytes()
+                .eq_ignore_ascii_case(name(*format).as_bytes())
+        };
+        [Self::Json, Self::Proto].into_iter().find(is_meant)
+    }
+
+    /// As the headers of a stream have it.
+    pub fn stream_name(self) -> HeaderValue {
+        HeaderValue::from_static(match self {
+            Self::Json => "application/connect+json",
+            Self::Proto => "application/connect+proto",
+        })
     }
 
     /// As the headers have it.

@@ -1,46 +1,111 @@
-//! Calls that answer with a stream, by the same protocol. Its frames are gRPC's, so messages pass as they are; only the end differs.
+//! Streams by the same protocol. Its frames are gRPC's; the end differs, and messages may be JSON.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
+use futures::stream::{try_unfold, unfold};
+use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
+use prost_reflect::MethodDescriptor;
 use serde_json::json;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, Response, header};
+use tonic::codegen::http::{HeaderName, Request, Response, Version, header};
 use tonic::{Code, Status};
 
-use super::format::framed;
+use super::codec::Codec;
+use super::format::{MessageFormat, framed};
+use super::frames::Frames;
+use super::headers::as_grpc;
 use super::refusals::code;
+use crate::api::entries::wire::Count;
+use crate::api::gzip;
 
-const KIND: &str = "application/connect+proto";
 /// Says how messages are compressed.
-pub(super) const ENCODING: HeaderName = HeaderName::from_static("connect-content-encoding");
+const ENCODING: HeaderName = HeaderName::from_static("connect-content-encoding");
 /// The flag of the frame that ends a stream.
-const END: u8 = 2;
+pub(super) const END: u8 = 2;
 
-/// Whether a request is of this kind. Messages are protobuf: JSON would make bytes a third longer.
-pub(super) fn is_meant(headers: &HeaderMap) -> bool {
-    headers
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind == KIND)
+/// How the messages of a stream are written. Workers that are told "unimplemented" go on with single calls.
+pub(super) fn format<B>(
+    method: &MethodDescriptor,
+    request: &Request<B>,
+) -> Result<MessageFormat, Status> {
+    if method.is_client_streaming() && request.version() != Version::HTTP_2 {
+        let why = "this call is a stream in both directions, which needs HTTP/2";
+        return Err(Status::unimplemented(why));
+    }
+    MessageFormat::of_stream(request.headers()).ok_or_else(|| {
+        let why = "this call is a stream: use gRPC, or send content-type: application/connect+json";
+        Status::unimplemented(why)
+    })
+}
+
+/// Answers a stream; `serve` answers gRPC's.
+pub(super) async fn call(
+    request: Request<Body>,
+    codec: Codec,
+    count: Box<Count>,
+    serve: impl AsyncFnOnce(Request<Body>) -> Response<Body>,
+) -> Response<Body> {
+    let response = match requests(request, codec.clone(), count) {
+        Ok(request) => serve(request).await,
+        Err(status) => status.into_http(),
+    };
+    responses(response, codec)
+}
+
+/// Turns a request into gRPC's. Each message is translated when the service asks for it.
+fn requests(
+    request: Request<Body>,
+    codec: Codec,
+    count: Box<Count>,
+) -> Result<Request<Body>, Status> {
+    let (mut head, body) = request.into_parts();
+    if gzip::is_used(&head.headers, &header::CONTENT_ENCODING)? {
+        let why = format!("a stream's messages are compressed each on its own: send {ENCODING}");
+        return Err(Status::invalid_argument(why));
+    }
+    let may_be_packed = gzip::is_used(&head.headers, &ENCODING)?;
+    as_grpc(&mut head.headers)?;
+    let state = (Frames::new(body), codec, count);
+    let messages = try_unfold(state, move |(mut frames, codec, mut count)| async move {
+        let Some(message) = frames.request(&count, may_be_packed).await? else {
+            return Ok::<_, Status>(None);
+        };
+        let frame = framed(0, &codec.read(message).await?);
+        count.take(&frame)?;
+        Ok(Some((Frame::data(frame), (frames, codec, count))))
+    });
+    let body = Body::new(StreamBody::new(messages));
+    Ok(Request::from_parts(head, body))
 }
 
 /// Turns gRPC's answer into one of this protocol.
-pub(super) fn answer(response: Response<Body>) -> Response<Body> {
+fn responses(response: Response<Body>, codec: Codec) -> Response<Body> {
     let (mut head, body) = response.into_parts();
-    let kind = HeaderValue::from_static(KIND);
+    let kind = codec.format.stream_name();
     head.headers.insert(header::CONTENT_TYPE, kind);
     if let Some(status) = Status::from_header_map(&head.headers) {
         return Response::from_parts(head, Body::new(Full::new(end(&status))));
     }
-    let body = body.map_frame(|frame| match frame.into_trailers() {
-        Ok(trailers) => {
-            let lost = || Status::unknown("the stream has no status");
-            let status = Status::from_header_map(&trailers).unwrap_or_else(lost);
-            Frame::data(end(&status))
-        }
-        Err(frame) => frame,
+    let messages = unfold(Some((Frames::new(body), codec)), async |open| {
+        let (mut frames, codec) = open?;
+        let (frame, open) = match next_response(&mut frames, &codec).await {
+            Ok(frame) => (frame, Some((frames, codec))),
+            Err(status) => (end(&status), None),
+        };
+        Some((Ok::<_, Status>(Frame::data(frame)), open))
     });
-    Response::from_parts(head, Body::new(body))
+    Response::from_parts(head, Body::new(StreamBody::new(messages)))
+}
+
+/// The next message with its prefix, or how the stream has ended.
+async fn next_response(frames: &mut Frames, codec: &Codec) -> Result<Bytes, Status> {
+    match frames.next(|_| Ok(())).await? {
+        Some((_, message)) => Ok(framed(0, &codec.write(message).await?)),
+        None => {
+            let status = frames.trailers.as_ref().and_then(Status::from_header_map);
+            Err(status.unwrap_or_else(|| Status::unknown("the stream has no status")))
+        }
+    }
 }
 
 fn end(status: &Status) -> Bytes {
@@ -52,36 +117,4 @@ fn end(status: &Status) -> Bytes {
 }
 
 #[cfg(test)]
-mod tests {
-    use http_body_util::StreamBody;
-
-    use super::*;
-
-    async fn bytes_of(response: Response<Body>) -> Vec<u8> {
-        assert_eq!(response.headers()[header::CONTENT_TYPE], KIND);
-        let body = response.into_body().collect().await.unwrap();
-        assert!(body.trailers().is_none());
-        body.to_bytes().to_vec()
-    }
-
-    #[tokio::test]
-    async fn messages_pass_and_the_end_says_how_it_went() {
-        for (status, end) in [
-            (Status::new(Code::Ok, ""), "{}"),
-            (
-                Status::unavailable("no disk"),
-                r#"{"error":{"code":"unavailable","message":"no disk"}}"#,
-            ),
-        ] {
-            let mut trailers = HeaderMap::new();
-            status.add_header(&mut trailers).unwrap();
-            let message = framed(0, b"a message");
-            let frames = [Frame::data(message.clone()), Frame::trailers(trailers)];
-            let frames = futures::stream::iter(frames.map(Ok::<_, Status>));
-            let found = bytes_of(answer(Response::new(Body::new(StreamBody::new(frames))))).await;
-            assert_eq!(found, [message, framed(END, end.as_bytes())].concat());
-        }
-        let refused = answer(Status::not_found("x").into_http());
-        assert!(bytes_of(refused).await.ends_with(br#""message":"x"}}"#));
-    }
-}
+mod tests;

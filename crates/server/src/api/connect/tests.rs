@@ -1,3 +1,6 @@
+use prost::Message;
+
+use super::headers::TIMEOUT;
 use super::*;
 use crate::proto::v1alpha1::{GetTaskRequest, SubmitTaskRequest, SubmitTaskResponse, Task};
 
@@ -12,7 +15,7 @@ async fn call(path: &str, headers: &[(&str, &str)], body: &str) -> (Response<Bod
         .body(Full::new(Bytes::from(body.to_owned())))
         .unwrap();
     // Answers with the request, which is a message of another type with the same first field.
-    let echo = async |request: Request<Full<Bytes>>| {
+    let echo = async |request: Request<Body>| {
         assert_eq!(request.headers()["content-type"], "application/grpc");
         let timeout = request.headers().get("grpc-timeout").cloned();
         let body = request.into_body().collect().await.unwrap().to_bytes();
@@ -111,7 +114,7 @@ async fn compressed_requests_count_by_what_is_in_them() {
         let request = Request::post(SUBMIT).header("content-type", "application/json");
         let request = request.header("content-encoding", "GZIP");
         let request = request.header("accept-encoding", accepted);
-        let echo = async |request: Request<Full<Bytes>>| {
+        let echo = async |request: Request<Body>| {
             assert!(!request.headers().contains_key("content-encoding"));
             let body = request.into_body().collect().await.unwrap().to_bytes();
             let queue = SubmitTaskRequest::decode(&body[PREFIX_BYTES..])
@@ -171,7 +174,7 @@ async fn messages_of_streams_are_compressed_each_on_its_own() {
         let request = request
             .header(name, encoding)
             .body(Full::new(packed.clone()));
-        let serve = async |request: Request<Full<Bytes>>| {
+        let serve = async |request: Request<Body>| {
             let body = request.into_body().collect().await.unwrap().to_bytes();
             assert_eq!(body, framed(0, &message));
             Status::ok("").into_http()
