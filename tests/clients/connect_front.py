@@ -16,10 +16,11 @@ import h2.config
 import h2.connection
 import h2.events
 import h2.exceptions
-from google.protobuf import descriptor_pool, json_format, message_factory
+from google.protobuf import json_format, message_factory
 
-import corndogs_client  # noqa: F401 - it registers the messages
+from corndogs_client._proto import corndogs_pb2
 
+_METHODS = corndogs_pb2.DESCRIPTOR.services_by_name["CorndogsService"].methods_by_name
 _PREFIX = struct.Struct(">BI")
 _END = 2
 _STREAM = "application/connect+json"
@@ -50,7 +51,7 @@ class _Call:
     """A call that goes on by gRPC."""
 
     def __init__(self, channel, path, headers, texts):
-        method = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
+        method = _METHODS[path.rpartition("/")[2]]
         self._request, self._response = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
         self._wrong = None
         metadata = [(name, headers[name]) for name in _METADATA if name in headers]
