@@ -50,6 +50,14 @@ system_packages() {
     fi
 }
 
+# The clients in Go and TypeScript, and their adapters for the contract. Their tests run with those in Python.
+other_clients() {
+    local path
+    path=$(tests/languages.sh) || return
+    export PATH=$path
+    clients/go/build.sh && clients/typescript/build.sh
+}
+
 # Most of these tests wait for servers most of the time, so three files run at once.
 python_tests() {
     CORNDOGS_BIN="$target/debug/corndogs" PYTHONDONTWRITEBYTECODE=1 \
@@ -104,6 +112,7 @@ part "jepsen-lite" jepsen_lite
 part "Planted bugs" planted_bugs
 part "System packages" system_packages
 part "Python packages" python_packages
+part "Go and TypeScript" other_clients
 part "Python tests" python_tests
 part "Simulation" simulation_end
 
