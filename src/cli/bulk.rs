@@ -107,6 +107,8 @@ pub async fn cancel(
 }
 
 /// Makes all tasks that match the flags claimable again at once, and counts their failures anew.
+///
+/// Without --new-state, only those that are dead or in flight: `--new-state submitted` also ends delays and waits for a retry.
 #[derive(Debug, Args)]
 pub struct RequeueTasks {
     #[command(flatten)]

@@ -265,6 +265,7 @@ fn listed(named: impl Iterator<Item = (String, i64)>, count: i64) -> String {
         .collect();
     match count - named.len() as i64 {
         ..=0 => named.join(", "),
+        1 => format!("{} and 1 other", named.join(", ")),
         others => format!("{} and {} others", named.join(", "), number(others)),
     }
 }

@@ -73,7 +73,7 @@ pub struct ListDead {
     /// Only tasks of this queue [default: all].
     #[arg(short, long, default_value_t, hide_default_value = true)]
     queue: String,
-    /// Only tasks that died of this, as `corndogs dead causes` says it.
+    /// Only tasks that died of this, as `corndogs dead causes` says it. Not with --max-tasks.
     #[arg(long, value_name = "TEXT", value_parser = typed)]
     cause: Option<String>,
     /// Shows the payloads, too.
@@ -106,7 +106,7 @@ pub struct RequeueDead {
     /// Only tasks of this queue [default: all].
     #[arg(short, long)]
     queue: Option<String>,
-    /// Only tasks that died of this, as `corndogs dead causes` says it.
+    /// Only tasks that died of this, as `corndogs dead causes` says it. Not with --max-tasks.
     #[arg(long, value_name = "TEXT", value_parser = typed, conflicts_with_all = ["max_tasks", "page_token"])]
     cause: Option<String>,
     #[command(flatten)]
@@ -138,7 +138,7 @@ pub struct PurgeDead {
     /// Tasks of all queues; --cause means that, too.
     #[arg(long, conflicts_with = "queue")]
     all: bool,
-    /// Only tasks that died of this, as `corndogs dead causes` says it.
+    /// Only tasks that died of this, as `corndogs dead causes` says it. Not with --max-tasks.
     #[arg(long, value_name = "TEXT", value_parser = typed, conflicts_with_all = ["max_tasks", "page_token"])]
     cause: Option<String>,
     #[command(flatten)]

@@ -55,7 +55,12 @@ fn paragraphs(incident: &Incident) -> String {
 }
 
 fn of_cause(cause: &Cause) -> String {
-    let tasks = grouped((cause.dead + cause.retried).unsigned_abs());
+    // As the dashboard: of a trouble that is over, no task may be left.
+    let tasks = match cause.failures {
+        0 => cause.dead + cause.retried,
+        failures => failures,
+    };
+    let tasks = grouped(tasks.unsigned_abs());
     match cause.cause.as_str() {
         "" => format!("{tasks} without an error"),
         text => format!("{tasks}: {}", safe(text)),
@@ -87,7 +92,10 @@ mod tests {
             since: minute(1),
             causes: vec![
                 cause("timeout", 3793),
-                cause("503", 2),
+                Cause {
+                    failures: 2,
+                    ..cause("503", 0)
+                },
                 cause("", 1),
                 cause("x", 1),
             ],

@@ -34,9 +34,10 @@ pub async fn why(client: &ClientFlags, response: &GetTaskResponse) -> Option<Str
     }
     if waiting.ahead > 0 {
         let (ahead, higher) = (waiting.ahead, waiting.ahead_by_priority);
-        reasons.push(format!(
-            "{ahead} tasks come first, {higher} by their priority"
-        ));
+        reasons.push(match ahead {
+            1 => format!("1 task comes first, {higher} by its priority"),
+            _ => format!("{ahead} tasks come first, {higher} by their priority"),
+        });
     }
     if waiting.claims_in_last_hour == 0 {
         reasons.push("nobody claimed a task of this queue and state in the last hour".to_owned());

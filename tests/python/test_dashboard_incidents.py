@@ -222,3 +222,20 @@ def test_an_opened_page_is_one_calm_line_in_the_trail(start, open_page, tmp_path
     expect(trail).to_have_count(1, timeout=20_000)
     expect(trail).to_contain_text("127.0.0.1 opened the dashboard without signing in")
     expect(trail.locator(".hot")).to_have_count(0)
+
+
+def test_tasks_that_wait_for_their_retry_are_tried_now(start, open_page):
+    server = start()
+    die(server, "charges", "no route to host", "card was declined", attempts=5)
+    die(server, "refunds", "no route to host", attempts=5)
+    later = call(server, "SubmitTask", {"queue": "charges", "notBefore": ago(-60)})["task"]
+    page = open_page(server)
+    page.get_by_role("link", name="Dead", exact=True).click()
+    page.get_by_role("row").filter(has_text="no route").get_by_role("button", name="Try now").click()
+    expect(page.get_by_role("dialog")).to_contain_text("2 tasks")
+    page.get_by_role("dialog").get_by_role("button", name="Try now").click()
+    expect(page.get_by_text("2 requeued").first).to_be_visible()
+    for queue in ["charges", "refunds"]:
+        assert call(server, "GetNextTask", {"queue": queue})["task"]["lastError"] == "no route to host"
+        assert not call(server, "GetNextTask", {"queue": queue})
+    assert call(server, "GetTask", {"uuid": later["uuid"]})["isDelayed"]

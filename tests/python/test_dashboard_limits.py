@@ -93,7 +93,7 @@ def test_a_limit_is_made_on_its_page(start, open_page):
     set_limit(server, name="calm", queues=["mail"], amount="5")
     page = open_page(server, "limits")
     form = page.locator("form", has=page.get_by_label("New limit"))
-    for label, text in {"New limit": "calm", "Queues": "chat, mail", "For each": "org", "Amount": "30"}.items():
+    for label, text in {"New limit": "calm", "Queues": "chat, mail", "For each": "org", "Amount": "30", "Unit": "tasks"}.items():
         form.get_by_label(label).fill(text)
     form.get_by_label("Within").select_option("a minute")
     form.get_by_role("button", name="Set").click()

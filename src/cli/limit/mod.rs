@@ -166,7 +166,7 @@ pub fn advised(failure: CallFailure) -> CallFailure {
         return failure;
     };
     let advice = if why.contains(" crosses ") {
-        ". Name the outer key, too, as in --by org --by user, or use other queues: -q says which ones a limit counts"
+        ". Name the outer key, too, as in --by org --by user, or use other queues: -q says which ones a limit counts, and without it, it counts all. `corndogs limit list` shows the keys of each"
     } else if why.contains("is no key: ") && why.ends_with(" without any") {
         ". A limit without --by has one amount for all its tasks"
     } else {

@@ -14,23 +14,19 @@ use corndogs_server::api::results::MAX_RESULT_BYTES;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, ChildStderr, ChildStdout, Command};
+use tokio::process::{Child, ChildStdout, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::guard::GuardedWorker;
 use super::orphans::{HandlerIds, RunningHandler};
 use super::report::{self, ReportFile, Reports};
+use super::stderr;
 use crate::cli::address::VARIABLE;
 use crate::cli::time_format::rfc3339;
 use crate::cli::trace_context;
-use crate::output::STDERR;
 use crate::proto::v1alpha1::{FailTaskRequest, Task};
 
-/// The longest failure message that the server accepts.
-const MAX_MESSAGE_BYTES: usize = 1024;
-/// How much of the end of stderr is kept. It is more than fits into the message, since white space around it is trimmed.
-const KEPT_BYTES: usize = 4 * MAX_MESSAGE_BYTES;
 /// How long to wait for the end of stderr once the program has ended: another process may keep it open.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 /// How often to check whether a process group has ended.
@@ -156,7 +152,7 @@ impl Program {
             background::spawn(async move { _ = stdin.write_all(&payload).await });
         }
         let said = Arc::default();
-        let listener = background::spawn(listen(child.stderr.take(), Arc::clone(&said)));
+        let listener = background::spawn(stderr::listen(child.stderr.take(), Arc::clone(&said)));
         let printed = child
             .stdout
             .take()
@@ -230,11 +226,7 @@ impl Handler {
 
     /// The end of its stderr, cut to what a task can keep.
     pub fn last_words(&self) -> String {
-        let said = self.said.lock();
-        let said = String::from_utf8_lossy(&said);
-        let said = said.trim();
-        let begin = said.len().saturating_sub(MAX_MESSAGE_BYTES);
-        said[said.ceil_char_boundary(begin)..].to_owned()
+        stderr::last_words(&self.said.lock())
     }
 
     /// Signals the whole group. The system does not reuse a group's id while a process is in it.
@@ -256,29 +248,12 @@ impl Drop for Handler {
 
 /// Reads all that a program prints, and keeps one byte more than a result may have: that shows that it is too long.
 async fn collect(mut stdout: ChildStdout) -> Vec<u8> {
-    let (mut printed, mut piece) = (Vec::new(), vec![0; KEPT_BYTES]);
+    let (mut printed, mut piece) = (Vec::new(), vec![0; 4096]);
     while let Ok(length @ 1..) = stdout.read(&mut piece).await {
         let room = (MAX_RESULT_BYTES + 1).saturating_sub(printed.len());
         printed.extend_from_slice(piece.get(..length.min(room)).unwrap_or_default());
     }
     printed
-}
-
-/// Passes stderr on, and keeps its end.
-async fn listen(stderr: Option<ChildStderr>, said: Arc<Mutex<Vec<u8>>>) {
-    let Some(mut stderr) = stderr else {
-        return;
-    };
-    let mut piece = vec![0; KEPT_BYTES];
-    while let Ok(length @ 1..) = stderr.read(&mut piece).await {
-        let piece = piece.get(..length).unwrap_or_default();
-        // Nobody reads a closed stderr.
-        _ = STDERR.write(piece);
-        let mut said = said.lock();
-        said.extend_from_slice(piece);
-        let excess = said.len().saturating_sub(KEPT_BYTES);
-        said.drain(..excess);
-    }
 }
 
 /// The environment variables that tell a handler about its task. The payload is on stdin.

@@ -6,6 +6,7 @@ mod held;
 mod orphans;
 mod report;
 mod server;
+mod stderr;
 mod worker;
 
 use std::ffi::OsString;

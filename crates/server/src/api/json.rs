@@ -86,12 +86,15 @@ fn letters(name: &str) -> String {
 /// The name of the field that is probably meant by one in another spelling, such as `Not-Before`.
 fn field_meant(why: &str) -> Option<String> {
     let word = why.split_once("unrecognized field name '")?.1;
-    let word = letters(word.split('\'').next()?);
+    let written = word.split('\'').next()?;
+    let word = letters(written);
     let mut fields = POOL.all_messages().flat_map(|message| {
         let names = message.fields().map(|field| field.name().to_owned());
         names.collect::<Vec<String>>()
     });
-    fields.find(|name| letters(name) == word)
+    // A name that is spelled right belongs to another message.
+    let meant = fields.find(|name| letters(name) == word);
+    meant.filter(|name| name != written)
 }
 
 /// The name of the value that is probably meant by one that no enum has, such as `replace`.
@@ -196,12 +199,13 @@ mod tests {
                 "priority: must be a whole number",
             ),
             (r#"{"Not-Before": 1}"#, "write not_before"),
+            (r#"{"worker": ""}"#, "'worker'"),
             (r#"{"remarks": 1}"#, "unrecognized field name 'remarks'"),
         ] {
             let mut json = serde_json::Deserializer::from_str(written);
             let read = request::<crate::proto::v1alpha1::SubmitTaskRequest, _>(&mut json);
             let why = read.unwrap_err().to_string();
-            assert!(why.contains(said), "{why}");
+            assert!(why.contains(said) && !why.contains("write worker"), "{why}");
         }
     }
 }

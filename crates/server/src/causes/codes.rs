@@ -47,6 +47,8 @@ fn is_answer(word: &str, around: &Around<'_>) -> bool {
     let is_first = around.gap.is_empty();
     // `provider: 503 for ch_7d0c72308ab9`
     let is_about = is_behind_mark && ["for", "from", "on", "by"].contains(&next);
+    // `got 401 from the partner`
+    let is_about = is_about || (around.before & ANSWER != 0 && next == "from");
     word.len() == 3
         && !around.rest.starts_with(';')
         && word.starts_with(['4', '5'])

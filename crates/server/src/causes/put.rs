@@ -173,7 +173,7 @@ impl Mask<'_> {
             "are" => "is",
             "were" => "was",
             "have" => "has",
-            "do" => "does",
+            "do" | "does" => "does",
             _ if word.len() > 3
                 && self.out.ends_with("* ")
                 && !["ss", "us", "is", "as"]

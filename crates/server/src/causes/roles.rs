@@ -52,7 +52,7 @@ pub const WRONG: Roles = 1 << 18;
 const WORDS: &[(Roles, &str)] = &[
     (
         CODE,
-        "http status code error errno exit signal sqlstate err fault statuscode errorcode exitcode \
+        "http smtp ftp status code error errno exit signal sqlstate err fault statuscode errorcode exitcode \
          returncode rc hresult sqlcode abend fehler fehlercode código codigo erreur compcode reason port",
     ),
     (

@@ -30,8 +30,37 @@ pub fn read(error: &str) -> Option<Trace> {
     }
     match error.find(PYTHON) {
         Some(at) => Some(python(&error[..at], &error[at..])),
-        None if error.starts_with("  File \"") => Some(python("", error)),
-        None => innermost_first(error),
+        None => match first_python_frame(error) {
+            Some(at) => Some(python("", &error[at..])),
+            None => innermost_first(without_source(error)),
+        },
+    }
+}
+
+/// Where the frames begin of a trace that has lost its beginning, since it was too long.
+fn first_python_frame(error: &str) -> Option<usize> {
+    let mut starts = error.match_indices("File \"").map(|(at, _)| at);
+    starts.find(|at| {
+        error[*at..]
+            .lines()
+            .next()
+            .and_then(frames::python)
+            .is_some()
+    })
+}
+
+/// Node.js begins with the place of an uncaught error, its line of source, and a mark below that.
+fn without_source(error: &str) -> &str {
+    let is_place = |line: &str| {
+        let number = line.trim_end().rsplit_once(':').map(|(_, number)| number);
+        number.is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    let is_mark = |line: &str| line.contains('^') && line.trim().bytes().all(|byte| byte == b'^');
+    let lines: Vec<&str> = error.split_inclusive('\n').collect();
+    let is_shown = |three: &[&str]| is_place(three[0]) && is_mark(three[2]);
+    match lines.windows(3).position(is_shown) {
+        Some(at) => &error[lines[..at + 3].iter().map(|line| line.len()).sum()..],
+        None => error,
     }
 }
 
@@ -39,7 +68,7 @@ pub fn read(error: &str) -> Option<Trace> {
 fn python(before: &str, trace: &str) -> Trace {
     let mut function = None;
     let mut message = String::new();
-    for line in trace.lines().skip(1) {
+    for line in trace.lines().skip_while(|line| line.starts_with(PYTHON)) {
         let is_over = FOLLOWED.iter().any(|mark| line.starts_with(mark));
         if is_over || (!message.is_empty() && line.trim().is_empty()) {
             break;

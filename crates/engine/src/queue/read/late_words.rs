@@ -62,7 +62,11 @@ fn limits(queue: &QueueSummary) -> String {
     match &limits[..] {
         [] if !settings.order_by.is_empty() => {
             let keys = settings.order_by.join("/");
-            format!("; its tasks of the same {keys} wait for each other")
+            let dead = match settings.dead_stops_order && queue.tasks.dead > 0 {
+                true => ", and behind a dead one until somebody requeues or purges that",
+                false => "",
+            };
+            format!("; its tasks of the same {keys} wait for each other{dead}")
         }
         [] => String::new(),
         limits => format!(

@@ -40,8 +40,9 @@ pub fn waiting(queue: &QueueSummary, holds: &[HoldUp], now_ns: i64) -> Option<In
     let (since_ns, _) = queue.late.as_ref()?;
     if let Some(paused) = holds.iter().find(|hold| hold.is_paused) {
         let limit = quoted(&paused.limit.name);
+        let wait = if tasks == 1 { "waits" } else { "wait" };
         let text = format!(
-            "{} of {name} wait for the limit {limit}{}, which is paused",
+            "{} of {name} {wait} for the limit {limit}{}, which is paused",
             many(tasks, "task"),
             key(&paused.key)
         );

@@ -23,6 +23,20 @@ fn a_trace_is_its_message_and_the_innermost_function_of_ones_own() {
 }
 
 #[test]
+fn what_programs_print_as_they_crash_is_a_trace_too() {
+    check(&[
+        (
+            "n runner.run(main)\n           ^^^^^^\n  File \"/srv/tax.py\", line 12, in rate\n    return rates[country]\nKeyError: 'vat'",
+            "KeyError: vat in rate",
+        ),
+        (
+            "reading\n/app/cart.js:2\nfunction pay() { throw new Error(why) }\n                 ^\n\nError: card was declined\n    at pay (/app/cart.js:2:24)\n\nNode.js v20.20.2",
+            "card was declined in pay",
+        ),
+    ]);
+}
+
+#[test]
 fn the_root_cause_counts() {
     check(&[
         (

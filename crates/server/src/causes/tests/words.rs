@@ -238,3 +238,10 @@ fn one_partner_is_not_another() {
     };
     check_other(&[&trace("api.bank.example"), &trace("api.post.example")]);
 }
+
+#[test]
+fn what_a_server_answers_tells_causes_apart() {
+    check_other(&["SMTP 421 try later", "SMTP 550 try later"]);
+    check_other(&["got 401 from partner", "got 503 from partner"]);
+    check(&[("order 17 does not exist", "order * does not exist")]);
+}

@@ -3,7 +3,7 @@ import { html, useState } from "./preact-htm.js";
 import { call, usePolled } from "./api.js";
 import { ago, count, number } from "./format.js";
 import { minute } from "./held.js";
-import { aboutCause } from "./many.js";
+import { aboutCause, aboutDelayed } from "./many.js";
 import { Act, Table, Trouble, link } from "./parts.js";
 
 /** The server reads many tasks for this list. */
@@ -80,7 +80,8 @@ function Cause({ one, isAlone, readAt, may, again }) {
     <td class="name">${values.slice(0, MOST_NAMED).map(whom).join(", ")}</td>
     <td>${during(firstTime, lastTime)}<br /><span class="soft">${ago(lastTime)}</span></td>
     <td>${number(dead) > 0 && html`<${Act} disabled=${!may("operate")} ask=${act(tasks => `Give ${tasks} all their attempts again?`, "RequeueTasks")} done=${again}>Requeue</${Act}>
-      ${" "}<${Act} disabled=${!may("operate")} ask=${act(tasks => `Cancel ${tasks} for good?`, "CancelTasks")} done=${again}>Purge</${Act}>`}</td></tr>`;
+      ${" "}<${Act} disabled=${!may("operate")} ask=${act(tasks => `Cancel ${tasks} for good?`, "CancelTasks")} done=${again}>Purge</${Act}>`}
+      ${number(retried) > 0 && html` <${Act} disabled=${!may("operate")} ask=${aboutDelayed({ filter: { queue: queues.length === 1 ? queues[0].queue : undefined }, cause })} done=${again}>Try now</${Act}>`}</td></tr>`;
 }
 
 /** How far a node is that counts errors anew after its start. */

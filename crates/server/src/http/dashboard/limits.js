@@ -131,17 +131,20 @@ export function Limits({ name, query, may }) {
 /** Several names in one field. */
 const names = text => text.split(",").map(name => name.trim()).filter(Boolean);
 
+/** Without a unit, a limit counts tasks. With the unit "tasks", it would count only what submits say that they cost. */
+const counted = unit => (/^tasks?$/i.test(unit) ? "" : unit);
+
 function NewLimit({ may, again }) {
   const form = useRef();
   const set = async () => {
     const { name, queues, by, unit, amount, per } = Object.fromEntries(new FormData(form.current));
     if ((await call("GetLimits", { name: name.trim() })).limits?.length && name.trim()) throw new Error(`there is a limit ${name.trim()} already`);
-    await call("SetLimit", { limit: { name: name.trim(), queues: names(queues), by: names(by), unit: unit.trim(), amount: amount || undefined, per } });
+    await call("SetLimit", { limit: { name: name.trim(), queues: names(queues), by: names(by), unit: counted(unit.trim()), amount: amount || undefined, per } });
     form.current.reset();
   };
   const field = (name, label, hint, type = "text") => html`<label>${label}<input name=${name} type=${type} min="0" autocapitalize="none" placeholder=${hint} /></label>`;
   return html`<form class="row" ref=${form} onSubmit=${event => event.preventDefault()} onKeyDown=${event => event.key === "Enter" && event.target.name && form.current.querySelector("button").click()}>${field("name", "New limit", "customers")}${field("queues", "Queues", "all")}${field("by", "For each", "customer")}${field("amount", "Amount", "30", "number")}
-    <label>Within<select name="per"><option value="0">at once</option>${PERIODS.map(seconds => html`<option value=${seconds}>${length(seconds)}</option>`)}</select></label>${field("unit", "Unit", "tasks")}
+    <label>Within<select name="per"><option value="0">at once</option>${PERIODS.map(seconds => html`<option value=${seconds}>${length(seconds)}</option>`)}</select></label>${field("unit", "Unit", "none")}
     <${Act} disabled=${!may("operate")} run=${set} done=${again}>Set</${Act}></form>`;
 }
 

@@ -6,6 +6,8 @@ import { count } from "./format.js";
 import { carryOut } from "./receipts.js";
 
 const MOST_COUNTED = 20000;
+/** So many uuids are kept for one act. */
+const MOST_DELAYED = 100000;
 /** As many as one list can have. */
 const STEP = 1000;
 /** A cause names so many at most. */
@@ -69,6 +71,28 @@ export const about = (list, question, method, how = {}) => async () => {
   };
   const act = { method, how, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
   return [await asked(question(tasks), method, words, isNamed(list)), () => carryOut(act, pageToken ? found([list]) : chosen())];
+};
+
+/** The same for letting the delayed tasks of a list go now. Each stays in its states, which a requeue has to name. */
+export const aboutDelayed = ({ filter, ...finer }) => async () => {
+  const list = { ...finer, filter: { ...filter, isDelayed: true } };
+  const steps = [];
+  let [tasks, pageToken] = [0, ""];
+  do {
+    const page = await call("ListTasks", { ...list, pageSize: STEP, pageToken });
+    const byStates = new Map();
+    for (const { task: { uuid, currentState, autoTargetState } } of page.tasks ?? []) {
+      const states = JSON.stringify([currentState, autoTargetState]);
+      if (!byStates.has(states)) byStates.set(states, { ...list.filter, currentState, uuids: [], how: { newState: currentState, autoTargetState } });
+      byStates.get(states).uuids.push(uuid);
+      tasks += 1;
+    }
+    steps.push(...byStates.values());
+    pageToken = page.nextPageToken ?? "";
+  } while (pageToken && tasks < MOST_DELAYED);
+  const [method, words] = ["RequeueTasks", told(list)];
+  const question = `Try ${pageToken ? "the first " : ""}${number(tasks)} (${words}) now, with all their attempts?`;
+  return [await asked(question, method, words, isNamed(list)), () => carryOut({ method, about: words, tasks }, steps)];
 };
 
 /** The same for the dead tasks of a cause, in all its queues, which were counted at `readAt`. */

@@ -20,12 +20,12 @@ export async function carryOut({ method, how, about, tasks, includeInFlight }, f
   const act = { id: newId(), method, about, tasks, changed: 0, place: place() };
   show(act);
   try {
-    for await (const filter of filters) {
+    for await (const { how: own, ...filter } of filters) {
       let pageToken = "";
       do {
         if (act.isStopped) return;
         const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : STEP, act: { id: act.id, about } };
-        const answer = await call(method, { target, ...how });
+        const answer = await call(method, { target, ...how, ...own });
         act.changed += Number(answer.changed ?? 0);
         pageToken = answer.nextPageToken ?? "";
         changed();

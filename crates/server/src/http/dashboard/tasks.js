@@ -2,7 +2,7 @@
 import { html, useState } from "./preact-htm.js";
 import { call, usePolled } from "./api.js";
 import { ago, count, excerpt, fixed, instant, isUtc, local } from "./format.js";
-import { about } from "./many.js";
+import { about, aboutDelayed } from "./many.js";
 import { Act, Table, Trouble, link, onEnter } from "./parts.js";
 import { usePages } from "./place.js";
 import { Suggesting } from "./suggest.js";
@@ -70,7 +70,8 @@ export function Tasks({ query, may }) {
     <${Trouble} error=${list.error} />
     <div class="row"><span class="soft">${chosen.size ? `${chosen.size} chosen` : isUnclear ? "Press Show first" : "All that fit"}:</span>
       <${Act} disabled=${isFixed} ask=${ask("Cancel", "CancelTasks")} done=${again}>Cancel</${Act}>
-      <${Act} disabled=${isFixed} ask=${ask("Make claimable again:", "RequeueTasks")} done=${again}>Requeue</${Act}>
+      <${Act} disabled=${isFixed} ask=${ask("Requeue those that are dead or in flight, of", "RequeueTasks")} done=${again}>Requeue</${Act}>
+      ${tasks.some(listed => listed.isDelayed) && html`<${Act} disabled=${isFixed} ask=${aboutDelayed(target)} done=${again}>Try now</${Act}>`}
       <label>Priority<input type="number" value=${priority} onKeyDown=${onEnter} onInput=${event => setPriority(event.target.value)} /></label>
       <${Act} disabled=${isFixed || priority === ""} ask=${ask(`Set the priority ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${Act}></div>
     <${Table} label="Tasks" of=${list.of} titles=${["", "task", "queue", "state", "stands", "#priority", "#attempts", "worker", "submitted", "payload", "last error"]}>
