@@ -1,0 +1,3 @@
+module github.com/catalystcommunity/corndogs/clients/go
+
+go 1.24

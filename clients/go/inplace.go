@@ -1,0 +1,180 @@
+package corndogs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// OpenInPlace makes a client without a server, for tests and examples. Its submits run their tasks before they return, with what comes next,
+// through the same JSON as with a server. register adds the handlers; if it is nil, tasks are only noted.
+//
+// Each task has one attempt, whose error comes out of the submit. Delays, unique keys and limits don't count. Beside the submits, it has
+// [Client.Get], [Client.Tasks], [Client.Wait], results and parts; other calls return [errors.ErrUnsupported].
+func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
+	client := &Client{inPlace: &inPlace{byUUID: map[string]*noted{}}}
+	if register != nil {
+		client.inPlace.worker = NewWorker(client, options...)
+		register(client.inPlace.worker)
+	}
+	return client
+}
+
+// inPlace answers calls in place of a server.
+type inPlace struct {
+	worker *Worker
+
+	mu     sync.Mutex
+	all    []*noted
+	byUUID map[string]*noted
+}
+
+// noted is a task in place. Its Task is replaced, never changed.
+type noted struct {
+	wire.Found
+	parts []string
+}
+
+func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	switch request := call.Request.(type) {
+	case *wire.Submit:
+		tasks, err := p.submit(ctx, request)
+		if err == nil {
+			call.Answer.(*wire.One).Task = tasks[0]
+		}
+		return err
+	case wire.Submits:
+		call.Answer.(*wire.Many).Tasks, err = p.submit(ctx, request.Tasks...)
+	case wire.Get:
+		found := p.find(request.UUID).Found
+		if request.WaitMs > 0 && found.Task != nil && !found.IsArchived && found.Task.CurrentState != StateDead {
+			return errors.New("in place, a wait for a task that isn't over would never end")
+		}
+		*call.Answer.(*wire.Found) = found
+	case wire.GetParts:
+		call.Answer.(*wire.Parts).Parts = p.parts(request.UUID)
+	case wire.List:
+		call.Answer.(*wire.Listed).Tasks = p.list(request.Filter)
+	default:
+		return wire.Errorf(wire.Unimplemented, "it needs a server, and a client in place has none: corndogstest.Server starts one")
+	}
+	return err
+}
+
+func (p *inPlace) submit(ctx context.Context, requests ...*wire.Submit) ([]*wire.Task, error) {
+	var tasks []*wire.Task
+	for _, request := range requests {
+		task, isNew := p.note(request)
+		if isNew && p.worker != nil {
+			if err := p.run(ctx, task); err != nil {
+				return nil, err
+			}
+		}
+		tasks = append(tasks, p.find(task.UUID).Task)
+	}
+	return tasks, nil
+}
+
+func (p *inPlace) note(request *wire.Submit) (task *wire.Task, isNew bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if known := p.byUUID[request.UUID]; known != nil {
+		return known.Task, false
+	}
+	now := wire.Nanoseconds(time.Now())
+	task = &wire.Task{
+		UUID: cmp.Or(request.UUID, wire.NewUUID()), Queue: request.Queue, CurrentState: StateWaiting, SubmitTime: now, UpdateTime: now,
+		Payload: request.Payload, Priority: request.Priority, NotBefore: request.NotBefore, Metadata: request.Metadata,
+		UniqueKey: request.UniqueKey, MaxAttempts: request.MaxAttempts, RetryBackoff: request.RetryBackoff,
+		KeepResult: request.KeepResult, Run: request.Run, Costs: request.Costs,
+	}
+	added := &noted{wire.Found{Task: task}, request.After}
+	p.all, p.byUUID[task.UUID] = append(p.all, added), added
+	return task, true
+}
+
+func (p *inPlace) run(ctx context.Context, waiting *wire.Task) error {
+	known, err := p.worker.handlerOf(waiting)
+	if err != nil {
+		return err
+	}
+	uuid := waiting.UUID
+	task := p.change(uuid, func(found *wire.Found) { found.Task.CurrentState, found.Task.Attempt = StateWorking, 1 })
+	job := newJob(p.worker.client, task, func(progress wire.Progress) {
+		p.change(uuid, func(found *wire.Found) { found.Task.Progress = &progress })
+	})
+	limited, stop := known.limited(ctx)
+	defer stop()
+	done := make(chan outcome, 1)
+	go p.worker.attempt(limited, known, task, job, done)
+	ended := known.timed(task, <-done)
+	p.change(uuid, func(found *wire.Found) {
+		if found.Task.Used = job.usedSoFar(); ended.complete == nil {
+			found.Task.CurrentState, found.Task.LastError = StateDead, ended.fail.Message
+			return
+		}
+		found.Task.CurrentState, found.IsArchived = StateCompleted, true
+		found.Result, found.ResultMissing = ended.complete.Result, ended.complete.ResultMissing
+	})
+	if ended.complete == nil {
+		return fmt.Errorf("%s: %w", known.name, ended.err)
+	}
+	if next := ended.complete.NextTask; next != nil {
+		_, err = p.submit(ctx, append(ended.complete.FurtherTasks, next)...)
+	}
+	return err
+}
+
+func (p *inPlace) change(uuid string, change func(*wire.Found)) *wire.Task {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	found := &p.byUUID[uuid].Found
+	task := *found.Task
+	found.Task = &task
+	change(found)
+	return found.Task
+}
+
+// find gives an empty one if there is none.
+func (p *inPlace) find(uuid string) noted {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return *cmp.Or(p.byUUID[uuid], &noted{})
+}
+
+func (p *inPlace) parts(join string) (parts []wire.Part) {
+	for _, uuid := range p.find(join).parts {
+		found := p.find(uuid)
+		task := cmp.Or(found.Task, &wire.Task{})
+		parts = append(parts, wire.Part{
+			UUID: uuid, State: task.CurrentState, LastError: task.LastError, Result: found.Result, ResultMissing: found.ResultMissing,
+		})
+	}
+	return parts
+}
+
+func (p *inPlace) list(filter wire.Filter) (listed []wire.Found) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, known := range p.all {
+		task := known.Task
+		pairs := [][2]string{{filter.Queue, task.Queue}, {filter.CurrentState, task.CurrentState}, {filter.Run, task.Run}}
+		for key, value := range filter.Metadata {
+			pairs = append(pairs, [2]string{value, task.Metadata[key]})
+		}
+		if !slices.ContainsFunc(pairs, func(pair [2]string) bool { return pair[0] != "" && pair[0] != pair[1] }) {
+			listed = append(listed, known.Found)
+		}
+	}
+	return listed
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	corndogs "github.com/catalystcommunity/corndogs/clients/go"
+)
+
+var (
+	actTask    = corndogs.NewFunc[steps, any]("act")
+	valuesTask = corndogs.NewFunc[values, object]("values")
+
+	// Closed once handlers that wait may go on.
+	gone  = make(chan struct{})
+	letGo = sync.OnceFunc(func() { close(gone) })
+)
+
+type values struct {
+	Integer int64             `json:"integer"`
+	Number  float64           `json:"number"`
+	Text    string            `json:"text"`
+	Truth   bool              `json:"truth"`
+	Day     string            `json:"day"`
+	Moment  time.Time         `json:"moment"`
+	Price   string            `json:"price"`
+	Key     string            `json:"key"`
+	Color   string            `json:"color"`
+	Days    []string          `json:"days"`
+	Keys    map[string]string `json:"keys"`
+	Nothing *string           `json:"nothing"`
+}
+
+func tell(_ context.Context, v values) (object, error) {
+	return object{
+		"integer": strconv.FormatInt(v.Integer, 10), "number": 2 * v.Number, "text": strings.ToUpper(v.Text), "truth": !v.Truth,
+		"day": v.Day, "moment": v.Moment.UTC(), "price": v.Price, "key": v.Key, "color": v.Color,
+		"days": v.Days, "keys": v.Keys, "nothing": v.Nothing,
+	}, nil
+}
+
+type steps struct {
+	Steps []step `json:"steps"`
+}
+
+type step struct {
+	Do     string          `json:"do"`
+	S      seconds         `json:"s,omitempty"`
+	Times  int             `json:"times,omitempty"`
+	Queue  string          `json:"queue,omitempty"`
+	Tokens int64           `json:"tokens,omitempty"`
+	Limit  string          `json:"limit,omitempty"`
+	Value  json.RawMessage `json:"value,omitempty"`
+	Bytes  int             `json:"bytes,omitempty"`
+	Text   string          `json:"text,omitempty"`
+	Cause  string          `json:"cause,omitempty"`
+}
+
+func act(ctx context.Context, wanted steps) (result any, err error) {
+	task := corndogs.JobFrom(ctx).Task
+	say(object{"event": "begun", "task": task.UUID, "attempt": task.Attempt})
+	for _, step := range wanted.Steps {
+		switch step.Do {
+		case "return":
+			result = step.Value
+		case "return_long":
+			result = strings.Repeat("x", step.Bytes)
+		default:
+			if err := step.run(ctx); err != nil {
+				return nil, err
+			}
+		}
+	}
+	say(object{"event": "ended", "task": task.UUID})
+	return result, nil
+}
+
+func (s step) run(ctx context.Context) (err error) {
+	job := corndogs.JobFrom(ctx)
+	isEarly := job.Task.Attempt <= s.Times
+	switch s.Do {
+	case "block":
+		<-gone
+	case "spin":
+		for end := time.Now().Add(s.S.span()); time.Now().Before(end); {
+		}
+	case "wait", "stay":
+		return wait(ctx, s.Do == "stay")
+	case "child":
+		child := exec.Command("sleep", fmt.Sprint(s.S))
+		if err = child.Start(); err == nil {
+			say(object{"event": "child", "pid": child.Process.Pid})
+		}
+	case "report":
+		for done := range int64(s.Times) {
+			job.Report(done+1, int64(s.Times), "rows")
+			time.Sleep(s.S.span() / time.Duration(s.Times))
+		}
+	case "submit":
+		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue))
+	case "next":
+		job.Next(actTask.With(steps{[]step{}}, corndogs.Queue(s.Queue)))
+	case "use":
+		job.Used("tokens", s.Tokens)
+	case "fail":
+		return fmt.Errorf("%s: %w", s.Text, errors.New(s.Cause))
+	case "fail_first":
+		if isEarly {
+			return errors.New("not yet")
+		}
+	case "refuse":
+		if isEarly {
+			return corndogs.Throttled(s.S.span(), nil, s.Limit)
+		}
+	default:
+		return fmt.Errorf("there is no step %q", s.Do)
+	}
+	return err
+}
+
+func wait(ctx context.Context, stays bool) error {
+	select {
+	case <-gone:
+		return nil
+	case <-ctx.Done():
+	}
+	say(object{"event": "cancelled", "task": corndogs.JobFrom(ctx).Task.UUID})
+	if !stays {
+		return ctx.Err()
+	}
+	<-gone
+	return nil
+}

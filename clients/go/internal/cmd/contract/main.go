@@ -1,0 +1,153 @@
+// Contract is this client's adapter for the suite of the clients' contract. tests/clients/README.md says what it is asked for.
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	corndogs "github.com/catalystcommunity/corndogs/clients/go"
+)
+
+type request struct {
+	ID          int
+	Do          string
+	Addresses   []string
+	Function    string
+	Arguments   json.RawMessage
+	Queue       string
+	UUID        string
+	Priority    int64
+	Concurrency int
+	Functions   []string
+	ExpiresIn   seconds `json:"expires_in_s"`
+	Backoff     seconds `json:"backoff_s"`
+	Timeout     seconds `json:"timeout_s"`
+	Lease       seconds `json:"lease_s"`
+	Grace       seconds `json:"grace_s"`
+}
+
+type seconds float64
+
+func (s seconds) span() time.Duration {
+	return time.Duration(float64(s) * float64(time.Second))
+}
+
+type object = map[string]any
+
+var saying sync.Mutex
+
+func say(said object) {
+	saying.Lock()
+	defer saying.Unlock()
+	// Without anybody who listens, the test is over.
+	if json.NewEncoder(os.Stdout).Encode(said) != nil {
+		os.Exit(0)
+	}
+}
+
+func main() {
+	client, err := corndogs.Open()
+	if err != nil {
+		log.Fatal(err)
+	}
+	lines := bufio.NewScanner(os.Stdin)
+	for lines.Buffer(nil, 16<<20); lines.Scan(); {
+		var asked request
+		if err := json.Unmarshal(lines.Bytes(), &asked); err != nil {
+			log.Fatal(err)
+		}
+		switch asked.Do {
+		case "open":
+			if client, err = corndogs.Open(asked.Addresses...); err != nil {
+				log.Fatal(err)
+			}
+			answer(asked, client.Addresses(), nil)
+		case "go":
+			letGo()
+			answer(asked, nil, nil)
+		case "work":
+			answer(asked, nil, nil)
+			go work(client, asked)
+		default:
+			go call(client, asked)
+		}
+	}
+}
+
+var kinds = map[string]error{
+	"invalid": corndogs.ErrInvalid, "exists": corndogs.ErrExists, "full": corndogs.ErrFull, "unavailable": corndogs.ErrUnavailable,
+	"failed": corndogs.ErrTaskFailed, "missing": corndogs.ErrResultMissing, "arguments": corndogs.ErrArguments,
+}
+
+func answer(asked request, value any, err error) {
+	if err == nil {
+		say(object{"id": asked.ID, "ok": value})
+		return
+	}
+	kind := "other"
+	for name, known := range kinds {
+		if errors.Is(err, known) {
+			kind = name
+		}
+	}
+	say(object{"id": asked.ID, "error": object{"kind": kind, "message": err.Error()}})
+}
+
+func call(client *corndogs.Client, asked request) {
+	var value any
+	var err error
+	switch {
+	case asked.Do == "result":
+		ctx, cancel := context.WithTimeout(context.Background(), asked.Timeout.span())
+		defer cancel()
+		value, err = corndogs.Result[any](ctx, client, asked.UUID)
+	case asked.Function == "values":
+		value, err = submit(client, valuesTask, asked)
+	default:
+		value, err = submit(client, actTask, asked)
+	}
+	answer(asked, value, err)
+}
+
+func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked request) (string, error) {
+	// What doesn't fit here would not compile in a program.
+	var arguments A
+	decoder := json.NewDecoder(bytes.NewReader(asked.Arguments))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(&arguments); err != nil {
+		return "", fmt.Errorf("%w: %w", corndogs.ErrArguments, err)
+	}
+	options := []corndogs.Option{corndogs.Queue(asked.Queue), corndogs.UUID(asked.UUID), corndogs.Priority(asked.Priority)}
+	if asked.ExpiresIn > 0 {
+		options = append(options, corndogs.ExpiresIn(asked.ExpiresIn.span()))
+	}
+	if asked.Backoff > 0 {
+		options = append(options, corndogs.Backoff{Initial: asked.Backoff.span()})
+	}
+	submitted, err := task.Submit(context.Background(), client, arguments, options...)
+	return submitted.UUID, err
+}
+
+func work(client *corndogs.Client, asked request) {
+	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
+		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
+	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
+		actTask.Handle(worker, act)
+	}
+	if asked.Functions == nil || slices.Contains(asked.Functions, "values") {
+		valuesTask.Handle(worker, tell)
+	}
+	if err := worker.RunUntilSignal(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	os.Exit(0)
+}

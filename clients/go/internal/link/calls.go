@@ -1,0 +1,95 @@
+package link
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+const (
+	mostClaimed = 1000
+	// The server may have been replaced by then.
+	streamAgainAfter = 5 * time.Minute
+	// How long to ask for the answer to a claim that was broken off.
+	askAgainFor = 300 * time.Millisecond
+)
+
+// runCalls claims tasks by calls. It returns nil if the context ends, or a stream should be tried again.
+func (l *Link) runCalls(ctx context.Context) error {
+	began := time.Now()
+	for failures := 0; ctx.Err() == nil; {
+		l.mu.Lock()
+		free, holds := l.free(), len(l.held)
+		l.mu.Unlock()
+		if l.draining.Err() != nil {
+			l.setDry()
+			free = 0
+		} else if holds == 0 && time.Since(began) > streamAgainAfter {
+			return nil
+		}
+		if free == 0 {
+			select {
+			case <-l.wake:
+			case <-ctx.Done():
+			case <-l.nodes.Closed():
+				return nodes.ErrClosed
+			}
+			continue
+		}
+		switch err := l.claimByCall(ctx, min(free, mostClaimed)); {
+		case err == nil:
+			l.wasServed, failures = true, 0
+			continue
+		case errors.Is(err, nodes.ErrClosed):
+			return err
+		case ctx.Err() != nil || l.draining.Err() != nil:
+			continue
+		case wire.CodeOf(err) != wire.Unavailable:
+			if err := l.refused(err); err != nil {
+				return err
+			}
+		}
+		failures++
+		l.nodes.Sleep(l.draining, nodes.Pause(failures))
+	}
+	return nil
+}
+
+func (l *Link) claimByCall(ctx context.Context, most int) error {
+	request := wire.Claims{Next: l.claim, MaxTasks: most}
+	request.Next.WaitMs = wire.Int(nodes.LongestWait.Milliseconds())
+	var answer wire.Many
+	call := nodes.Call{
+		Method: "GetNextTasks", Request: request, Answer: &answer, Key: nodes.NewKey(), Wait: nodes.LongestWait, RetryFor: patience,
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.draining, cancel)()
+	began := time.Now()
+	tries, err := l.nodes.Count(waiting, call)
+	if err != nil && l.draining.Err() != nil {
+		// It may have just claimed something, which nobody could have until its lease is over. The same key brings that.
+		again, cancel := context.WithTimeout(ctx, askAgainFor)
+		defer cancel()
+		err = l.nodes.Do(again, call)
+	}
+	if err == nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.take(ctx, answer.Tasks, tries > 1 || time.Since(began) > lateAfter)
+	}
+	return err
+}
+
+func (l *Link) actByCall(ctx context.Context, method string, request json.RawMessage) error {
+	var answer wire.One
+	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: request, Answer: &answer, Key: nodes.NewKey(), RetryFor: patience})
+	if err == nil && answer.Task == nil {
+		return wire.Errorf(wire.NotFound, "the task is no longer there")
+	}
+	return err
+}

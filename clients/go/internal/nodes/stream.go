@@ -1,0 +1,137 @@
+package nodes
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// A healthy node says something every ten seconds.
+const silence = 30 * time.Second
+
+const streamType = "application/connect+json"
+
+var errSilent = errors.New("the node is silent")
+
+// Stream is a worker's stream to one node. One goroutine may send while another one receives.
+type Stream struct {
+	nodes    *Nodes
+	at       int32
+	token    string
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	watchdog *time.Timer
+	from     *io.PipeReader
+	to       *io.PipeWriter
+	body     io.Closer
+	frames   *wire.Frames
+}
+
+// Open prepares a stream to the node that answered last. The first Receive connects, and a Send waits for that.
+func (n *Nodes) Open(ctx context.Context) *Stream {
+	s := &Stream{nodes: n, at: n.at.Load(), token: n.token.get()}
+	s.ctx, s.cancel = context.WithCancelCause(ctx)
+	s.from, s.to = io.Pipe()
+	s.watchdog = time.AfterFunc(silence/2, func() { s.cancel(errSilent) })
+	stop := context.AfterFunc(n.open, func() { s.cancel(ErrClosed) })
+	context.AfterFunc(s.ctx, func() {
+		stop()
+		// net/http doesn't look at the context while it waits for more of the request.
+		s.to.CloseWithError(context.Cause(s.ctx))
+	})
+	return s
+}
+
+// Done is closed when the stream is.
+func (s *Stream) Done() <-chan struct{} {
+	return s.ctx.Done()
+}
+
+// Send writes a message. If that fails, Receive says why.
+func (s *Stream) Send(request *wire.WorkRequest) error {
+	message, err := json.Marshal(request)
+	if err == nil {
+		_, err = s.to.Write(wire.Frame(message))
+	}
+	return err
+}
+
+// Receive reads the next message. Its error has the code Unimplemented if there are no streams on this way.
+func (s *Stream) Receive(response *wire.WorkResponse) error {
+	err := s.connect()
+	if err == nil {
+		err = s.frames.Next(response)
+	}
+	switch {
+	case err == nil:
+		s.watchdog.Reset(silence)
+		s.nodes.outage.ends(s.nodes.all[s.at].address)
+	case s.nodes.open.Err() != nil:
+		return ErrClosed
+	case s.ctx.Err() != nil:
+		return context.Cause(s.ctx)
+	case errors.Is(err, io.EOF):
+		return errors.New("the node has ended the worker's stream")
+	}
+	return err
+}
+
+func (s *Stream) connect() error {
+	if s.frames != nil {
+		return nil
+	}
+	to := s.nodes.all[s.at]
+	if to.lacksHTTP2() {
+		return wire.Errorf(wire.Unimplemented, "only HTTP/1.1 reaches %s", to.address)
+	}
+	request, err := newRequest(s.ctx, to, "Work", s.from, s.token)
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", streamType)
+	response, err := to.send(request, false)
+	if err != nil {
+		return err
+	}
+	s.body = response.Body
+	if response.StatusCode != http.StatusOK {
+		return refusal(response)
+	}
+	if kind := response.Header.Get("Content-Type"); !strings.HasPrefix(kind, streamType) {
+		return wire.Errorf(wire.Unimplemented, "%s answers a stream with %q", to.address, kind)
+	}
+	s.watchdog.Reset(silence)
+	s.frames = &wire.Frames{From: bufio.NewReader(response.Body)}
+	return nil
+}
+
+// Close ends the stream. It is for the goroutine that receives.
+func (s *Stream) Close() {
+	s.watchdog.Stop()
+	s.cancel(nil)
+	if s.body != nil {
+		s.body.Close()
+	}
+}
+
+// HasOldToken says whether the token was replaced since the stream showed it.
+func (s *Stream) HasOldToken() bool {
+	return s.nodes.token.differs(s.token)
+}
+
+// Leave lets the next node be asked first.
+func (s *Stream) Leave() {
+	s.nodes.leave(s.at)
+}
+
+// Failed counts the end of the stream as a node that didn't answer.
+func (s *Stream) Failed(why error) {
+	s.nodes.outage.goesOn(why)
+}

@@ -1,0 +1,100 @@
+package wire
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+)
+
+// Code says what kind of error it is, by Connect's names for gRPC's codes.
+type Code string
+
+// The codes that this client tells apart.
+const (
+	Canceled           Code = "canceled"
+	Unknown            Code = "unknown"
+	InvalidArgument    Code = "invalid_argument"
+	DeadlineExceeded   Code = "deadline_exceeded"
+	NotFound           Code = "not_found"
+	AlreadyExists      Code = "already_exists"
+	PermissionDenied   Code = "permission_denied"
+	ResourceExhausted  Code = "resource_exhausted"
+	FailedPrecondition Code = "failed_precondition"
+	Unimplemented      Code = "unimplemented"
+	Internal           Code = "internal"
+	Unavailable        Code = "unavailable"
+	Unauthenticated    Code = "unauthenticated"
+)
+
+var byNumber = [...]Code{
+	"", Canceled, Unknown, InvalidArgument, DeadlineExceeded, NotFound, AlreadyExists, PermissionDenied, ResourceExhausted,
+	FailedPrecondition, "aborted", "out_of_range", Unimplemented, Internal, Unavailable, "data_loss", Unauthenticated,
+}
+
+// Passes says whether another node, or a later try, may succeed.
+func (c Code) Passes() bool {
+	return c == Unavailable || c == Unknown || c == DeadlineExceeded || c == Canceled
+}
+
+// Error is a refusal.
+type Error struct {
+	Code    Code   `json:"code"`
+	Message string `json:"message"`
+}
+
+func (e *Error) Error() string {
+	if e.Message == "" {
+		return string(e.Code)
+	}
+	return e.Message
+}
+
+// Errorf makes an Error.
+func Errorf(code Code, format string, values ...any) *Error {
+	return &Error{code, fmt.Sprintf(format, values...)}
+}
+
+// CodeOf finds the code in an error; it is empty if there is none.
+func CodeOf(err error) Code {
+	var refusal *Error
+	if errors.As(err, &refusal) {
+		return refusal.Code
+	}
+	return ""
+}
+
+// Refusal reads an answer whose status isn't 200. It may be a proxy's, which knows no codes.
+func Refusal(status int, body []byte) *Error {
+	var said Error
+	if json.Unmarshal(body, &said) == nil && slices.Contains(byNumber[1:], said.Code) {
+		return &said
+	}
+	code := Unknown
+	switch status {
+	case http.StatusBadRequest:
+		code = Internal
+	case http.StatusUnauthorized:
+		code = Unauthenticated
+	case http.StatusForbidden:
+		code = PermissionDenied
+	case http.StatusRequestEntityTooLarge:
+		code = ResourceExhausted
+	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusLengthRequired, http.StatusUnsupportedMediaType,
+		http.StatusNotImplemented, http.StatusHTTPVersionNotSupported:
+		code = Unimplemented
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		code = Unavailable
+	}
+	text := strings.Join(strings.Fields(Cut(string(body), 200)), " ")
+	return Errorf(code, "HTTP status %d: %s", status, text)
+}
+
+// IsTooLong says whether the server, or a proxy, has refused a request for its length. Only the message tells that from a full queue.
+func IsTooLong(err error) bool {
+	var refusal *Error
+	return errors.As(err, &refusal) && refusal.Code == ResourceExhausted &&
+		(strings.HasPrefix(refusal.Message, "the request: at most") || strings.HasPrefix(refusal.Message, "HTTP status"))
+}

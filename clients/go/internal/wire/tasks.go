@@ -1,0 +1,275 @@
+package wire
+
+import "encoding/json"
+
+// The messages have those fields of proto/corndogs/v1alpha1 that this client uses; their meaning is told there.
+
+// Task is a task as the server has it.
+type Task struct {
+	UUID            string            `json:"uuid"`
+	Queue           string            `json:"queue"`
+	CurrentState    string            `json:"currentState"`
+	AutoTargetState string            `json:"autoTargetState"`
+	SubmitTime      Int               `json:"submitTime"`
+	UpdateTime      Int               `json:"updateTime"`
+	Payload         []byte            `json:"payload"`
+	Priority        Int               `json:"priority"`
+	Attempt         Int               `json:"attempt"`
+	Worker          string            `json:"worker"`
+	NotBefore       Int               `json:"notBefore"`
+	Metadata        map[string]string `json:"metadata"`
+	UniqueKey       string            `json:"uniqueKey"`
+	MaxAttempts     Int               `json:"maxAttempts"`
+	RetryBackoff    *Backoff          `json:"retryBackoff"`
+	LastError       string            `json:"lastError"`
+	KeepResult      bool              `json:"keepResult"`
+	StartBy         Int               `json:"startBy"`
+	Progress        *Progress         `json:"progress"`
+	Run             string            `json:"run"`
+	Costs           map[string]Int    `json:"costs"`
+	Used            map[string]Int    `json:"used"`
+}
+
+// Target names the task in a request that changes it.
+func (t *Task) Target() Target {
+	return Target{t.UUID, t.Queue, t.CurrentState, t.Attempt}
+}
+
+// Target names a task, and what it must be like.
+type Target struct {
+	UUID         string `json:"uuid"`
+	Queue        string `json:"queue,omitempty"`
+	CurrentState string `json:"currentState,omitempty"`
+	Attempt      Int    `json:"attempt,omitempty"`
+}
+
+// Backoff is RetryBackoff.
+type Backoff struct {
+	Initial       Int `json:"initial,omitempty"`
+	Cap           Int `json:"cap,omitempty"`
+	FactorPercent Int `json:"factorPercent,omitempty"`
+	JitterPercent Int `json:"jitterPercent,omitempty"`
+}
+
+// Progress is how far a worker is.
+type Progress struct {
+	Done  Int    `json:"done"`
+	Total Int    `json:"total"`
+	Text  string `json:"text"`
+}
+
+// Submit is SubmitTaskRequest.
+type Submit struct {
+	Queue             string            `json:"queue"`
+	Payload           []byte            `json:"payload,omitempty"`
+	Priority          Int               `json:"priority,omitempty"`
+	UUID              string            `json:"uuid,omitempty"`
+	NotBefore         Int               `json:"notBefore,omitempty"`
+	UniqueKey         string            `json:"uniqueKey,omitempty"`
+	Metadata          map[string]string `json:"metadata,omitempty"`
+	MaxAttempts       Int               `json:"maxAttempts,omitempty"`
+	RetryBackoff      *Backoff          `json:"retryBackoff,omitempty"`
+	QueueMaxAttempts  bool              `json:"queueMaxAttempts"`
+	QueueRetryBackoff bool              `json:"queueRetryBackoff"`
+	KeepResult        bool              `json:"keepResult,omitempty"`
+	ExpiresIn         Int               `json:"expiresIn,omitempty"`
+	UniqueMode        string            `json:"uniqueMode,omitempty"`
+	After             []string          `json:"after,omitempty"`
+	Before            []string          `json:"before,omitempty"`
+	IfPartFails       string            `json:"ifPartFails,omitempty"`
+	Run               string            `json:"run,omitempty"`
+	Costs             map[string]Int    `json:"costs,omitempty"`
+}
+
+// Submits is SubmitTasksRequest.
+type Submits struct {
+	Tasks []*Submit `json:"tasks"`
+}
+
+// One is any answer with a task, which is nil if there is none.
+type One struct {
+	Task     *Task `json:"task"`
+	Existing bool  `json:"existing"`
+}
+
+// Many is any answer with several tasks.
+type Many struct {
+	Tasks []*Task `json:"tasks"`
+}
+
+// Get is GetTaskRequest.
+type Get struct {
+	UUID   string `json:"uuid"`
+	WaitMs Int    `json:"waitMs,omitempty"`
+}
+
+// Found is GetTaskResponse, and ListedTask.
+type Found struct {
+	Task          *Task  `json:"task"`
+	IsArchived    bool   `json:"isArchived"`
+	IsInFlight    bool   `json:"isInFlight"`
+	NextUUID      string `json:"nextUuid"`
+	Result        []byte `json:"result"`
+	ResultMissing string `json:"resultMissing"`
+}
+
+// List is ListTasksRequest.
+type List struct {
+	Filter      Filter `json:"filter"`
+	PageToken   string `json:"pageToken,omitempty"`
+	WithPayload bool   `json:"withPayload"`
+}
+
+// Filter is TaskFilter.
+type Filter struct {
+	Queue        string            `json:"queue,omitempty"`
+	CurrentState string            `json:"currentState,omitempty"`
+	Run          string            `json:"run,omitempty"`
+	Metadata     map[string]string `json:"metadata,omitempty"`
+	OrArchived   bool              `json:"orArchived"`
+}
+
+// Listed is ListTasksResponse.
+type Listed struct {
+	Tasks         []Found `json:"tasks"`
+	NextPageToken string  `json:"nextPageToken"`
+}
+
+// GetParts is GetPartsRequest.
+type GetParts struct {
+	UUID      string `json:"uuid"`
+	PageSize  int    `json:"pageSize"`
+	PageToken string `json:"pageToken,omitempty"`
+}
+
+// Parts is GetPartsResponse.
+type Parts struct {
+	Parts         []Part `json:"parts"`
+	NextPageToken string `json:"nextPageToken"`
+}
+
+// Part is a task that a join waits for.
+type Part struct {
+	UUID          string `json:"uuid"`
+	State         string `json:"state"`
+	LastError     string `json:"lastError"`
+	Result        []byte `json:"result"`
+	ResultMissing string `json:"resultMissing"`
+}
+
+// Claim is GetNextTaskRequest.
+type Claim struct {
+	Queues          []string `json:"queues"`
+	OverrideTimeout Int      `json:"overrideTimeout"`
+	Worker          string   `json:"worker"`
+	WaitMs          Int      `json:"waitMs,omitempty"`
+}
+
+// Claims is GetNextTasksRequest.
+type Claims struct {
+	Next     Claim `json:"next"`
+	MaxTasks int   `json:"maxTasks"`
+}
+
+// Act changes a task that a worker holds.
+type Act interface {
+	// Names are those of its field in a WorkAct, and of its call.
+	Names() (field, method string)
+}
+
+// Complete is CompleteTaskRequest.
+type Complete struct {
+	Target
+	NextTask      *Submit        `json:"nextTask,omitempty"`
+	FurtherTasks  []*Submit      `json:"furtherTasks,omitempty"`
+	Result        []byte         `json:"result,omitempty"`
+	ResultMissing string         `json:"resultMissing,omitempty"`
+	Used          map[string]Int `json:"used,omitempty"`
+}
+
+// Names implements Act.
+func (*Complete) Names() (field, method string) { return "complete", "CompleteTask" }
+
+// Fail is FailTaskRequest.
+type Fail struct {
+	Target
+	RetryAfter  Int            `json:"retryAfter,omitempty"`
+	Message     string         `json:"message,omitempty"`
+	NotTried    bool           `json:"notTried,omitempty"`
+	Used        map[string]Int `json:"used,omitempty"`
+	PauseLimits []string       `json:"pauseLimits,omitempty"`
+}
+
+// Names implements Act.
+func (*Fail) Names() (field, method string) { return "fail", "FailTask" }
+
+// Extend is ExtendTaskRequest.
+type Extend struct {
+	Target
+	Timeout      Int       `json:"timeout,omitempty"`
+	Progress     *Progress `json:"progress,omitempty"`
+	OnlyProgress bool      `json:"onlyProgress,omitempty"`
+}
+
+// Names implements Act.
+func (*Extend) Names() (field, method string) { return "extend", "ExtendTask" }
+
+// Update is UpdateTaskRequest.
+type Update struct {
+	Target
+	NewState        string `json:"newState"`
+	AutoTargetState string `json:"autoTargetState"`
+	Priority        Int    `json:"priority"`
+	Timeout         Int    `json:"timeout"`
+}
+
+// Names implements Act.
+func (*Update) Names() (field, method string) { return "update", "UpdateTask" }
+
+// WorkRequest is a worker's message in its stream.
+type WorkRequest struct {
+	Hello  *Hello            `json:"hello,omitempty"`
+	Credit Int               `json:"credit,omitempty"`
+	Acts   []json.RawMessage `json:"acts,omitempty"`
+	Drain  bool              `json:"drain,omitempty"`
+}
+
+// Hello is WorkHello.
+type Hello struct {
+	Claim   Claim   `json:"claim"`
+	Held    []Lease `json:"held,omitempty"`
+	Session string  `json:"session"`
+}
+
+// Lease is WorkLease.
+type Lease struct {
+	UUID    string `json:"uuid"`
+	Attempt Int    `json:"attempt"`
+}
+
+// WorkResponse is the server's message in a worker's stream.
+type WorkResponse struct {
+	Tasks     []*Task  `json:"tasks"`
+	Answers   []Answer `json:"answers"`
+	Lost      []Lease  `json:"lost"`
+	IsDrained bool     `json:"isDrained"`
+	IsLeaving bool     `json:"isLeaving"`
+}
+
+// Answer is WorkAnswer.
+type Answer struct {
+	ID      Int    `json:"id"`
+	Code    int    `json:"code"`
+	Message string `json:"message"`
+}
+
+// Err is nil if the act was done.
+func (a Answer) Err() error {
+	switch {
+	case a.Code == 0:
+		return nil
+	case a.Code < 0 || a.Code >= len(byNumber):
+		return &Error{Internal, a.Message}
+	}
+	return &Error{byNumber[a.Code], a.Message}
+}

@@ -1,0 +1,114 @@
+package corndogs_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	corndogs "github.com/catalystcommunity/corndogs/clients/go"
+	"github.com/catalystcommunity/corndogs/clients/go/corndogstest"
+)
+
+func TestAScheduleSubmitsItsTask(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	noted := make(chan number, 100)
+	workOnNotes(t, client, func(_ context.Context, in number) error {
+		noted <- in
+		return nil
+	})
+	must(client.PutSchedule(ctx, corndogs.Schedule{Name: "often", Cron: "* * * * * *"}, note.With(number{5})))(t)
+	equal(t, receive(t, noted), number{5})
+	equal(t, must(client.GetSchedule(ctx, "often"))(t).Submitted > 0, true)
+	is(t, client.DeleteSchedule(ctx, "often"), nil)
+	is(t, client.DeleteSchedule(ctx, "often"), corndogs.ErrNotFound)
+	is(t, errorOf(client.GetSchedule(ctx, "often")), corndogs.ErrNotFound)
+	is(t, errorOf(client.RunSchedule(ctx, "often")), corndogs.ErrNotFound)
+	is(t, errorOf(client.PutSchedule(ctx, corndogs.Schedule{Name: "odd", Cron: "soon"}, note.With(number{}))), corndogs.ErrInvalid)
+}
+
+func TestAPausedScheduleStaysPausedWhenItIsPutAgain(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	yearly := corndogs.Schedule{Name: "yearly", Cron: "@yearly", TimeZone: "Europe/Berlin", Missed: corndogs.MissedNone}
+	put := must(client.PutSchedule(ctx, yearly, note.With(number{1})))(t)
+	equal(t, []any{put.Schedule, put.Function, put.Next.IsZero()}, []any{yearly, "note", false})
+	is(t, client.PauseSchedule(ctx, "yearly"), nil)
+	equal(t, must(client.PutSchedule(ctx, yearly, note.With(number{2}, corndogs.MaxAttempts(3))))(t).Paused, true)
+	is(t, client.ResumeSchedule(ctx, "yearly"), nil)
+	equal(t, must(client.GetSchedule(ctx, "yearly"))(t).Paused, false)
+	task := must(client.RunSchedule(ctx, "yearly"))(t)
+	equal(t, []any{string(task.Payload), task.MaxAttempts}, []any{`{"n":2}`, 3})
+
+	for n := range 101 {
+		must(client.PutSchedule(ctx, corndogs.Schedule{Name: fmt.Sprint(n), Cron: "@yearly"}, note.With(number{})))(t)
+	}
+	equal(t, len(must(client.Schedules(ctx))(t)), 102)
+}
+
+func TestQueueSettings(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	backoff := corndogs.Backoff{Initial: time.Minute, Cap: time.Hour, Factor: 3}
+	is(t, client.SetQueue(ctx, "q", corndogs.MaxInFlight(5), corndogs.MaxWaiting(1), corndogs.MaxClaimsPerSecond(9), corndogs.GroupBy("org"),
+		corndogs.MaxInFlightPerGroup(2), corndogs.Fair(true), corndogs.Weights(map[string]int64{"acme": 3}), corndogs.OrderBy("org", "user"),
+		corndogs.DeadStopsOrder(true), corndogs.Retention(time.Hour), corndogs.DefaultMaxAttempts(4), corndogs.DefaultBackoff(backoff)), nil)
+	is(t, client.PauseQueue(ctx, "q", 0, "repairs"), nil)
+	must(note.Submit(ctx, client, number{}, corndogs.Queue("q")))(t)
+	is(t, errorOf(note.Submit(ctx, client, number{}, corndogs.Queue("q"))), corndogs.ErrFull)
+	want := corndogs.QueueInfo{
+		Waiting: 1, Paused: true, PauseReason: "repairs", MaxInFlight: 5, MaxWaiting: 1, MaxClaimsPerSecond: 9, MaxInFlightPerGroup: 2,
+		GroupBy: "org", Fair: true, Weights: map[string]int64{"acme": 3}, OrderBy: []string{"org", "user"}, DeadStopsOrder: true,
+		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff,
+	}
+	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
+
+	is(t, client.ResumeQueue(ctx, "q"), nil)
+	is(t, client.SetQueue(ctx, "q", corndogs.MaxInFlight(0), corndogs.DeadStopsOrder(false), corndogs.OrderBy(), corndogs.DefaultBackoff(corndogs.Backoff{})), nil)
+	want.Paused, want.PauseReason, want.MaxInFlight, want.OrderBy, want.DeadStopsOrder, want.DefaultBackoff = false, "", 0, nil, false, corndogs.Backoff{}
+	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
+}
+
+func TestLimitsAreSetChangedPausedAndRemoved(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	key := corndogs.LimitKey("a/b", "5%")
+	limit := corndogs.Limit{Name: "tokens", Amount: 100, Per: time.Hour, By: []string{"org", "user"}, Queues: []string{"q"}, Unit: "tokens"}
+	is(t, client.SetLimit(ctx, limit), nil)
+	limit.Amounts = map[string]int64{key: 7}
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "tokens", Amounts: limit.Amounts}), nil)
+	equal(t, must(client.GetLimit(ctx, "tokens"))(t).Limit, limit)
+	is(t, errorOf(note.Submit(ctx, client, number{}, corndogs.Queue("q"), corndogs.Label("org", "a/b"), corndogs.Label("user", "5%"),
+		corndogs.Cost("tokens", 8))), corndogs.ErrInvalid)
+
+	is(t, client.PauseLimit(ctx, "tokens", key, time.Hour, "unpaid"), nil)
+	use := must(client.GetLimit(ctx, "tokens"))(t).Uses[0]
+	equal(t, []any{use.Key, use.PauseReason, use.PausedUntil.IsZero()}, []any{key, "unpaid", false})
+	is(t, client.ResumeLimit(ctx, "tokens", key), nil)
+	for _, use := range must(client.GetLimit(ctx, "tokens"))(t).Uses {
+		equal(t, use.PausedUntil.IsZero(), true)
+	}
+
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "tokens", Amount: -1}), nil)
+	equal(t, must(client.Limits(ctx))(t)[0].Amount, 0)
+	is(t, client.RemoveLimit(ctx, "tokens"), nil)
+	is(t, client.RemoveLimit(ctx, "tokens"), corndogs.ErrNotFound)
+	is(t, client.PauseLimit(ctx, "tokens", "", time.Hour, ""), corndogs.ErrNotFound)
+}
+
+func TestHandlersTellLimitsWhatTheyUsedAndPauseThem(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "tokens", Amount: 1000, Per: time.Hour, By: []string{"org"}, Unit: "tokens"}), nil)
+	workOnNotes(t, client, func(ctx context.Context, in number) error {
+		if in.N == 429 {
+			return fmt.Errorf("asking: %w", corndogs.Throttled(time.Hour, nil, "tokens"))
+		}
+		corndogs.JobFrom(ctx).Used("tokens", in.N)
+		corndogs.JobFrom(ctx).Used("tokens", in.N)
+		return nil
+	})
+	refused := must(note.Submit(ctx, client, number{429}, corndogs.Label("org", "acme"), corndogs.MaxAttempts(1)))(t)
+	task := failedOnce(t, client, refused.UUID)
+	equal(t, []string{task.State, task.LastError}, []string{corndogs.StateWaiting, "asking: too many requests"})
+	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{30}, corndogs.Label("org", "zoo"), corndogs.Cost("tokens", 500)))(t).UUID), nil)
+	uses := must(client.GetLimit(ctx, "tokens"))(t).Uses
+	equal(t, []any{uses[0].Key, uses[0].PausedUntil.IsZero()}, []any{"acme", false})
+	equal(t, []any{uses[1].Key, uses[1].Spent, uses[1].PausedUntil.IsZero()}, []any{"zoo", int64(60), true})
+}

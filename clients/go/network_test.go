@@ -1,0 +1,137 @@
+package corndogs_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corndogs "github.com/catalystcommunity/corndogs/clients/go"
+	"github.com/catalystcommunity/corndogs/clients/go/corndogstest"
+)
+
+func TestAddresses(t *testing.T) {
+	t.Parallel()
+	client := open(t, corndogs.Config{}, "a, b:7", "::1", "[::1]", "[::1]:7", "10.0.0.1")
+	equal(t, client.Addresses(), []string{"a:5080", "b:7", "[::1]:5080", "[::1]:5080", "[::1]:7", "10.0.0.1:5080"})
+	for _, wrong := range []string{"http://a", "http://a:5080", "5080", ":5080", "a:0", "a:70000", "a:b", "a,,b", "a b", "a/b", "me@a"} {
+		is(t, errorOf(corndogs.Open(wrong)), corndogs.ErrInvalid)
+	}
+}
+
+func TestBehindAProxyWithoutHTTP2(t *testing.T) {
+	for _, isSecure := range []bool{false, true} {
+		t.Run(map[bool]string{false: "plain", true: "TLS"}[isSecure], func(t *testing.T) {
+			ctx, log, pass := begin(t), &logged{}, passTo(t, corndogstest.Start(t))
+			proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == "PRI" {
+					http.Error(w, "what?", http.StatusBadRequest)
+					return
+				}
+				pass.ServeHTTP(w, r)
+			}))
+			proxy.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+			t.Cleanup(proxy.Close)
+			config := corndogs.Config{Logger: log.logger()}
+			if isSecure {
+				proxy.StartTLS()
+				config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
+				config.TLS.RootCAs.AddCert(proxy.Certificate())
+			} else {
+				proxy.Start()
+			}
+			corndogstest.Work(t, open(t, config, proxy.Listener.Addr().String()), arithmetic)
+			client := open(t, config, proxy.Listener.Addr().String())
+			join := must(client.Gather(ctx, sum.With(corndogs.None{}), double.With(number{1}), double.With(number{2})))(t)
+			equal(t, must(sum.Result(ctx, client, join.UUID))(t), 6)
+			equal(t, log.has("goes on with calls"), true)
+		})
+	}
+}
+
+func TestAProxysErrorsAreRetriedWithTheSameKey(t *testing.T) {
+	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
+	var tries atomic.Int32
+	client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if tries.Add(1) > 2 {
+			pass.ServeHTTP(w, r)
+			return
+		}
+		pass.ServeHTTP(httptest.NewRecorder(), r)
+		http.Error(w, "<html>bad gateway</html>", http.StatusBadGateway)
+	}))
+	must(note.Submit(ctx, client, number{}))(t)
+	equal(t, len(corndogstest.Tasks(t, client, corndogs.Filter{})), 1)
+}
+
+func TestWithoutAServerCallsSayWhatHappened(t *testing.T) {
+	ctx := begin(t)
+	var tries atomic.Int32
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	address := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		if tries.Add(1) == 2 {
+			cancel()
+		}
+		http.Error(w, "no upstream", http.StatusServiceUnavailable)
+	})
+	err := errorOf(note.Submit(waiting, open(t, corndogs.Config{}, address), number{}))
+	is(t, err, context.Canceled)
+	is(t, err, corndogs.ErrUnavailable)
+	contains(t, err.Error(), address, "no upstream")
+	is(t, errorOf(note.Submit(ctx, open(t, corndogs.Config{RetryFor: 100 * time.Millisecond}, address), number{})), corndogs.ErrUnavailable)
+}
+
+func TestAnotherKindOfServerIsNoSuccess(t *testing.T) {
+	ctx := begin(t)
+	for _, answer := range []string{"<html>welcome</html>", "{}", `{"tasks": [null]}`} {
+		client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, answer) }))
+		contains(t, errorOf(note.Submit(ctx, client, number{})).Error(), "Corndogs")
+		contains(t, errorOf(client.SubmitMany(ctx, note.With(number{}))).Error(), "Corndogs")
+	}
+}
+
+func TestCallersWithShortDeadlinesLeaveAHungNode(t *testing.T) {
+	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
+	var first atomic.Pointer[string]
+	node := func(w http.ResponseWriter, r *http.Request) {
+		if first.CompareAndSwap(nil, &r.Host); *first.Load() == r.Host {
+			<-r.Context().Done()
+			return
+		}
+		pass.ServeHTTP(w, r)
+	}
+	client := open(t, corndogs.Config{}, serve(t, node), serve(t, node))
+	until(t, "the other node", func() bool {
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		return errorOf(note.Submit(short, client, number{})) == nil
+	})
+}
+
+func TestAWorkerStopsThoughItsServerHangs(t *testing.T) {
+	for _, hasStreams := range []bool{true, false} {
+		t.Run(map[bool]string{true: "stream", false: "calls"}[hasStreams], func(t *testing.T) {
+			t.Parallel()
+			var hangs atomic.Bool
+			client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasSuffix(r.URL.Path, "/Work") && !hasStreams {
+					http.Error(w, `{"code": "unimplemented"}`, http.StatusNotImplemented)
+					return
+				}
+				hangs.Store(true)
+				<-r.Context().Done()
+			}))
+			stop := start(t, newWorker(client, nothing, corndogs.Grace(time.Hour)))
+			until(t, "the worker", hangs.Load)
+			is(t, stop(), nil)
+		})
+	}
+}

@@ -1,0 +1,180 @@
+package corndogs
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// Schedule submits a task by the calendar. The server keeps it, and each tick submits its task once: no process has to run for it.
+type Schedule struct {
+	Name string
+	// Cron has minute, hour, day of month, month and day of week, perhaps with the second before them; or it is one of @hourly, @daily,
+	// @weekly, @monthly and @yearly.
+	Cron string
+	// TimeZone is a name such as "Europe/Berlin". The default is UTC.
+	TimeZone string
+	Missed   Missed
+}
+
+// Missed says which of the ticks that passed while no node ran still submit a task.
+type Missed string
+
+// The default is MissedLast.
+const (
+	MissedLast Missed = ""
+	MissedAll  Missed = "MISSED_TICKS_ALL"
+	MissedNone Missed = "MISSED_TICKS_NONE"
+)
+
+// ScheduleInfo is a schedule, and what it has done.
+type ScheduleInfo struct {
+	Schedule
+	Paused bool
+	// Queue and Function are those of its task.
+	Queue, Function string
+	// Next is zero if there is no further tick, and Last if none has submitted a task.
+	Next, Last time.Time
+	LastUUID   string
+	// Skipped ticks submitted nothing: they were missed, a live task had the unique key, or the queue was full.
+	Submitted, Skipped int64
+}
+
+// scheduleRequest has its task as JSON, so that one that is put again loses nothing that this client doesn't know.
+type scheduleRequest struct {
+	Name     string          `json:"name"`
+	Cron     string          `json:"cron"`
+	TimeZone string          `json:"timeZone,omitempty"`
+	Missed   Missed          `json:"missed,omitempty"`
+	Paused   bool            `json:"paused,omitempty"`
+	Task     json.RawMessage `json:"task,omitempty"`
+}
+
+type scheduleMessage struct {
+	scheduleRequest
+	NextTick, LastTick, Submitted, Skipped wire.Int
+	LastTaskUUID                           string
+}
+
+func (m *scheduleMessage) info() ScheduleInfo {
+	var task struct {
+		Queue    string
+		Metadata map[string]string
+	}
+	// Without a task, both stay empty.
+	_ = json.Unmarshal(m.Task, &task)
+	return ScheduleInfo{
+		Schedule: Schedule{m.Name, m.Cron, m.TimeZone, m.Missed}, Paused: m.Paused,
+		Queue: task.Queue, Function: task.Metadata[functionKey],
+		Next: m.NextTick.Time(), Last: m.LastTick.Time(), LastUUID: m.LastTaskUUID,
+		Submitted: int64(m.Submitted), Skipped: int64(m.Skipped),
+	}
+}
+
+// PutSchedule creates or replaces a schedule. Each start of a program may call it: the next tick stays the same if Cron and TimeZone do, and
+// a schedule that somebody has paused stays paused. With [Unique], a tick is skipped while the task of the one before lives.
+func (c *Client) PutSchedule(ctx context.Context, schedule Schedule, task Submission) (ScheduleInfo, error) {
+	submit, err := task.request()
+	if err != nil {
+		return ScheduleInfo{}, err
+	}
+	request := scheduleRequest{Name: schedule.Name, Cron: schedule.Cron, TimeZone: schedule.TimeZone, Missed: schedule.Missed}
+	if request.Task, err = json.Marshal(submit); err != nil {
+		return ScheduleInfo{}, named("PutSchedule", err)
+	}
+	known, err := c.findSchedule(ctx, schedule.Name)
+	if err != nil {
+		return ScheduleInfo{}, err
+	}
+	request.Paused = known != nil && known.Paused
+	return c.putSchedule(ctx, request)
+}
+
+func (c *Client) putSchedule(ctx context.Context, request scheduleRequest) (ScheduleInfo, error) {
+	var answer struct{ Schedule scheduleMessage }
+	err := c.change(ctx, "ScheduleService/PutSchedule", request, &answer)
+	return answer.Schedule.info(), err
+}
+
+func (c *Client) findSchedule(ctx context.Context, name string) (*scheduleMessage, error) {
+	var answer struct{ Schedule *scheduleMessage }
+	err := c.ask(ctx, "ScheduleService/GetSchedule", fields{"name": name}, &answer)
+	return answer.Schedule, err
+}
+
+// orNoSchedule is the error of a call that found none.
+func orNoSchedule(err error, name string) error {
+	if err != nil {
+		return err
+	}
+	return errorf(ErrNotFound, "there is no schedule %q", name)
+}
+
+// GetSchedule returns a schedule, or [ErrNotFound].
+func (c *Client) GetSchedule(ctx context.Context, name string) (ScheduleInfo, error) {
+	known, err := c.findSchedule(ctx, name)
+	if err != nil || known == nil {
+		return ScheduleInfo{}, orNoSchedule(err, name)
+	}
+	return known.info(), nil
+}
+
+// Schedules returns all schedules, in the order of their names.
+func (c *Client) Schedules(ctx context.Context) ([]ScheduleInfo, error) {
+	var all []ScheduleInfo
+	for after := ""; ; after = all[len(all)-1].Name {
+		var page struct {
+			Schedules []scheduleMessage
+			More      bool
+		}
+		if err := c.ask(ctx, "ScheduleService/ListSchedules", fields{"after": after}, &page); err != nil {
+			return nil, err
+		}
+		for _, schedule := range page.Schedules {
+			all = append(all, schedule.info())
+		}
+		if !page.More || len(page.Schedules) == 0 {
+			return all, nil
+		}
+	}
+}
+
+// PauseSchedule lets a schedule have no ticks until [Client.ResumeSchedule].
+func (c *Client) PauseSchedule(ctx context.Context, name string) error {
+	return c.pauseSchedule(ctx, name, true)
+}
+
+// ResumeSchedule ends a pause. The ticks within it are not made up for.
+func (c *Client) ResumeSchedule(ctx context.Context, name string) error {
+	return c.pauseSchedule(ctx, name, false)
+}
+
+func (c *Client) pauseSchedule(ctx context.Context, name string, paused bool) error {
+	known, err := c.findSchedule(ctx, name)
+	if err != nil || known == nil {
+		return orNoSchedule(err, name)
+	}
+	known.Paused = paused
+	_, err = c.putSchedule(ctx, known.scheduleRequest)
+	return err
+}
+
+// RunSchedule submits a schedule's task now, even if it is paused. Its ticks don't change.
+func (c *Client) RunSchedule(ctx context.Context, name string) (TaskInfo, error) {
+	var answer wire.One
+	if err := c.change(ctx, "ScheduleService/RunSchedule", fields{"name": name}, &answer); err != nil || answer.Task == nil {
+		return TaskInfo{}, orNoSchedule(err, name)
+	}
+	return infoOf(answer.Task), nil
+}
+
+// DeleteSchedule deletes a schedule, or returns [ErrNotFound]. The tasks that it has submitted stay.
+func (c *Client) DeleteSchedule(ctx context.Context, name string) error {
+	var answer struct{ Schedule *scheduleMessage }
+	if err := c.change(ctx, "ScheduleService/DeleteSchedule", fields{"name": name}, &answer); err != nil || answer.Schedule == nil {
+		return orNoSchedule(err, name)
+	}
+	return nil
+}

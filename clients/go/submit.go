@@ -1,0 +1,160 @@
+package corndogs
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// How many tasks one call, or one completion, can submit.
+const mostAtOnce = 1000
+
+const (
+	traceParent = "traceparent"
+	traceState  = "tracestate"
+)
+
+// Submit submits a task. [Task.Submit] and [Func.Submit] are the short way to it.
+func (c *Client) Submit(ctx context.Context, task Submission) (TaskInfo, error) {
+	requests, err := c.requests(ctx, task)
+	if err != nil {
+		return TaskInfo{}, err
+	}
+	return c.submit(ctx, requests[0])
+}
+
+func (c *Client) submit(ctx context.Context, request *wire.Submit) (TaskInfo, error) {
+	var answer wire.One
+	if err := c.change(ctx, "SubmitTask", request, &answer); err != nil {
+		return TaskInfo{}, err
+	}
+	if answer.Task == nil {
+		return TaskInfo{}, named("SubmitTask", errIncomplete)
+	}
+	task := infoOf(answer.Task)
+	task.Existing = answer.Existing
+	return task, nil
+}
+
+var errIncomplete = wire.Errorf(wire.Internal, "the answer lacks what was asked for: is this a Corndogs server?")
+
+// SubmitMany submits up to 1,000 tasks, all or none, and returns them in the same order. [slices.Chunk] divides more.
+func (c *Client) SubmitMany(ctx context.Context, tasks ...Submission) ([]TaskInfo, error) {
+	requests, err := c.requests(ctx, tasks...)
+	if err != nil || len(requests) == 0 {
+		return nil, err
+	}
+	return c.submitMany(ctx, requests)
+}
+
+func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]TaskInfo, error) {
+	for _, request := range requests {
+		// Any other uuid in the answer is then that of a task which has the key.
+		if request.UniqueKey != "" && request.UUID == "" {
+			request.UUID = wire.NewUUID()
+		}
+	}
+	var answer wire.Many
+	if err := c.change(ctx, "SubmitTasks", wire.Submits{Tasks: requests}, &answer); err != nil {
+		return nil, err
+	}
+	if len(answer.Tasks) != len(requests) || slices.Contains(answer.Tasks, nil) {
+		return nil, named("SubmitTasks", errIncomplete)
+	}
+	tasks := make([]TaskInfo, len(requests))
+	for at, task := range answer.Tasks {
+		tasks[at] = infoOf(task)
+		tasks[at].Existing = requests[at].UniqueKey != "" && task.UUID != requests[at].UUID
+	}
+	return tasks, nil
+}
+
+// Gather submits parts, and a join that can be claimed once all of them are over. It returns the join, whose handler gets their results from
+// [Parts].
+//
+// Up to 999 parts are submitted all or none, with the join. If this fails for more of them, some may be there already: so give each its
+// [UUID], and call it again. If another task has the join's unique key, that one is returned as existing, and doesn't wait for these parts.
+func (c *Client) Gather(ctx context.Context, join Submission, parts ...Submission) (TaskInfo, error) {
+	requests, err := c.gathered(ctx, join, parts)
+	if err != nil {
+		return TaskInfo{}, err
+	}
+	var last TaskInfo
+	for some := range slices.Chunk(requests, mostAtOnce) {
+		tasks, err := c.submitMany(ctx, some)
+		if err != nil {
+			return TaskInfo{}, err
+		}
+		last = tasks[len(tasks)-1]
+	}
+	return last, nil
+}
+
+// gathered gives the parts, and then the join that names them.
+func (c *Client) gathered(ctx context.Context, join Submission, parts []Submission) ([]*wire.Submit, error) {
+	requests, err := c.requests(ctx, append(slices.Clip(parts), join)...)
+	if err != nil {
+		return nil, err
+	}
+	last := requests[len(parts)]
+	last.After = slices.Clip(last.After)
+	for _, part := range requests[:len(parts)] {
+		part.UUID, part.KeepResult = cmp.Or(part.UUID, wire.NewUUID()), true
+		last.After = append(last.After, part.UUID)
+	}
+	return requests, nil
+}
+
+// requests makes the tasks those of this moment, and of the context's trace and run.
+func (c *Client) requests(ctx context.Context, tasks ...Submission) ([]*wire.Submit, error) {
+	carried := map[string]string{}
+	if c.config.Inject != nil {
+		c.config.Inject(ctx, carried)
+	}
+	var run string
+	if job, ok := ctx.Value(jobKey{}).(*Job); ok {
+		run = job.run
+		inherit(carried, job.trace)
+	}
+	requests := make([]*wire.Submit, len(tasks))
+	for at, task := range tasks {
+		request, err := task.request()
+		if err != nil {
+			return nil, err
+		}
+		request.Run = cmp.Or(request.Run, run)
+		inherit(request.Metadata, carried)
+		requests[at] = request
+	}
+	return requests, nil
+}
+
+// inherit adds what the metadata lacks. One with a trace of its own gets nothing of another.
+func inherit(metadata, from map[string]string) {
+	_, isTraced := metadata[traceParent]
+	for key, value := range from {
+		if _, has := metadata[key]; !has && !(isTraced && key == traceState) {
+			metadata[key] = value
+		}
+	}
+}
+
+// request is a copy, since a Submission may be used many times, and at once.
+func (s Submission) request() (*wire.Submit, error) {
+	if s.err != nil {
+		return nil, s.err
+	}
+	request := s.settings.request
+	if request.Queue == "" {
+		return nil, errorf(ErrInvalid, "a Submission is empty: the method With of a definition makes one")
+	}
+	request.Metadata = maps.Clone(request.Metadata)
+	if s.settings.delay > 0 {
+		request.NotBefore = wire.Nanoseconds(time.Now().Add(s.settings.delay))
+	}
+	return &request, nil
+}

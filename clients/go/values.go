@@ -1,0 +1,180 @@
+package corndogs
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"unicode/utf8"
+)
+
+// None is the type of the arguments of a task that has none.
+type None struct{}
+
+// Raw is the type of arguments, or a result, that travel as they are, not as JSON.
+type Raw []byte
+
+// Validator is for arguments with rules of their own. They are checked at the submit, and before the work.
+type Validator interface {
+	Validate() error
+}
+
+// as finds a method of a value, whether its receiver is a pointer or not.
+func as[Interface, T any](value *T) (Interface, bool) {
+	if found, ok := any(value).(Interface); ok {
+		return found, true
+	}
+	found, ok := any(*value).(Interface)
+	if pointer := reflect.ValueOf(*value); ok && pointer.Kind() == reflect.Pointer && pointer.IsNil() {
+		return found, false
+	}
+	return found, ok
+}
+
+// encodeArguments gives the payload, if a worker will read the same from it.
+func encodeArguments[A any](arguments *A) ([]byte, error) {
+	payload, err := encode(arguments)
+	if err != nil {
+		return nil, err
+	}
+	if _, isRaw := any(arguments).(*Raw); !isRaw && payload[0] != '{' {
+		if string(payload) != "null" || reflect.TypeFor[A]().Kind() != reflect.Map {
+			return nil, fmt.Errorf("they must be a struct or a map, whose names workers in all languages know, got %.40s", payload)
+		}
+		payload = []byte("{}")
+	}
+	_, err = decodeArguments[A](payload)
+	return payload, err
+}
+
+// decodeArguments refuses names that it doesn't know: they are from a newer program, and dropping them would do half of the work.
+func decodeArguments[A any](payload []byte) (arguments A, err error) {
+	if raw, isRaw := any(&arguments).(*Raw); isRaw {
+		*raw = payload
+		return arguments, nil
+	}
+	if payload = bytes.TrimSpace(payload); len(payload) == 0 || string(payload) == "null" {
+		payload = []byte("{}")
+	}
+	if err := decode(payload, &arguments, true); err != nil {
+		return arguments, err
+	}
+	if validator, ok := as[Validator](&arguments); ok {
+		err = validator.Validate()
+	}
+	return arguments, err
+}
+
+// decodeResult gives the zero value if there is none. What a person has answered need not be JSON, if a text is asked for.
+func decodeResult[R any](data []byte) (result R, err error) {
+	if raw, isRaw := any(&result).(*Raw); isRaw {
+		*raw = data
+		return result, nil
+	}
+	if text, isText := any(&result).(*string); isText && !json.Valid(data) {
+		*text = string(data)
+		return result, nil
+	}
+	if len(data) == 0 {
+		return result, nil
+	}
+	if err := decode(data, &result, false); err != nil {
+		return result, errorf(ErrResultMissing, "it is no %v: %w", reflect.TypeFor[R](), err)
+	}
+	return result, nil
+}
+
+func decode(data []byte, into any, isStrict bool) error {
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	// A float64 would round large numbers.
+	decoder.UseNumber()
+	if isStrict {
+		decoder.DisallowUnknownFields()
+	}
+	if err := decoder.Decode(into); err != nil {
+		return err
+	}
+	if _, err := decoder.Token(); err != io.EOF {
+		return errors.New("something follows the JSON")
+	}
+	return nil
+}
+
+// encode refuses what encoding/json would change or drop without a word.
+func encode[T any](value *T) ([]byte, error) {
+	if raw, isRaw := any(value).(*Raw); isRaw {
+		return bytes.Clone(*raw), nil
+	}
+	var encoded bytes.Buffer
+	encoder := json.NewEncoder(&encoded)
+	encoder.SetEscapeHTML(false)
+	// This comes first, as it finds circles.
+	if err := encoder.Encode(value); err != nil {
+		return nil, err
+	}
+	if path, why := findLoss(reflect.ValueOf(value).Elem()); why != "" {
+		return nil, fmt.Errorf("%v%s %s", reflect.TypeFor[T](), path, why)
+	}
+	return bytes.TrimSuffix(encoded.Bytes(), []byte("\n")), nil
+}
+
+var (
+	jsonMarshaler = reflect.TypeFor[json.Marshaler]()
+	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
+)
+
+// findLoss finds a part of a value that JSON doesn't carry.
+func findLoss(value reflect.Value) (path, why string) {
+	if !value.IsValid() {
+		return "", ""
+	}
+	if kind := reflect.PointerTo(value.Type()); kind.Implements(jsonMarshaler) || kind.Implements(textMarshaler) {
+		return "", ""
+	}
+	switch value.Kind() {
+	case reflect.String:
+		if !utf8.ValidString(value.String()) {
+			return "", "is not UTF-8: a []byte carries any bytes"
+		}
+	case reflect.Pointer, reflect.Interface:
+		return findLoss(value.Elem())
+	case reflect.Struct:
+		return findLossInFields(value)
+	case reflect.Slice, reflect.Array:
+		for at := 0; at < value.Len() && value.Type().Elem().Kind() != reflect.Uint8; at++ {
+			if path, why := findLoss(value.Index(at)); why != "" {
+				return fmt.Sprintf("[%d]%s", at, path), why
+			}
+		}
+	case reflect.Map:
+		for key, entry := range value.Seq2() {
+			if path, why = findLoss(key); why == "" {
+				path, why = findLoss(entry)
+			}
+			if why != "" {
+				return fmt.Sprintf("[%#v]%s", key, path), why
+			}
+		}
+	}
+	return "", ""
+}
+
+func findLossInFields(value reflect.Value) (path, why string) {
+	// Generated messages of protobuf keep caches in unexported fields.
+	_, isGenerated := reflect.PointerTo(value.Type()).MethodByName("ProtoReflect")
+	for at := range value.NumField() {
+		switch field := value.Type().Field(at); {
+		case field.Tag.Get("json") == "-":
+		case field.IsExported() || field.Anonymous:
+			if path, why := findLoss(value.Field(at)); why != "" {
+				return "." + field.Name + path, why
+			}
+		case !isGenerated && !value.Field(at).IsZero():
+			return "." + field.Name, "is not exported, and would be lost: export it, or tag it with `json:\"-\"`"
+		}
+	}
+	return "", ""
+}
