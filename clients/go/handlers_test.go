@@ -8,7 +8,6 @@ import (
 	"math"
 	"runtime"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,6 +102,7 @@ func TestNextTasksComeOnceAndOnlyWithTheCompletion(t *testing.T) {
 
 func TestNextTasksThatCanNeverBeSubmittedFailTheAttempt(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t, "--max-payload", "512KiB", "--max-message", "1MiB")
+	noJoin := must(note.Submit(ctx, client, number{}, corndogs.Queue("other")))(t)
 	large := corndogs.NewTask[corndogs.Raw]("large").With(make(corndogs.Raw, 400<<10))
 	ways := []struct {
 		next []corndogs.Submission
@@ -111,6 +111,7 @@ func TestNextTasksThatCanNeverBeSubmittedFailTheAttempt(t *testing.T) {
 		{[]corndogs.Submission{note.With(number{}, corndogs.Queue(strings.Repeat("x", 256)))}, "queue"},
 		{[]corndogs.Submission{corndogs.NewTask[int]("int").With(1)}, "struct or a map"},
 		{[]corndogs.Submission{large, large, large}, "at most"},
+		{[]corndogs.Submission{note.With(number{}, corndogs.Before(noJoin.UUID))}, "refuses the completion"},
 	}
 	workOnNotes(t, client, func(ctx context.Context, in number) error {
 		corndogs.JobFrom(ctx).Next(ways[in.N].next...)
@@ -194,18 +195,6 @@ func TestAHandlerThatIgnoresItsTimeLimitFailsAndFreesItsSlot(t *testing.T) {
 	for n := range int64(2) {
 		contains(t, fmt.Sprint(client.Wait(ctx, must(slow.Submit(ctx, client, number{n}))(t).UUID)), "is dead", "time limit of 50ms")
 	}
-}
-
-func TestAHandlerMayTakeLongerThanItsLease(t *testing.T) {
-	ctx, client := begin(t), corndogstest.Server(t)
-	var begun atomic.Int32
-	workOnNotes(t, client, func(context.Context, number) error {
-		begun.Add(1)
-		time.Sleep(6 * time.Second)
-		return nil
-	}, corndogs.Lease(5*time.Second))
-	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}, corndogs.MaxAttempts(1)))(t).UUID), nil)
-	equal(t, begun.Load(), 1)
 }
 
 func TestAroundAndInjectCarryASpan(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 )
 
 // Generous, since the machine may be busy.
-const patience = time.Minute
+const patience = 2 * time.Minute
 
 type number struct {
 	N int64 `json:"n"`

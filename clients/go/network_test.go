@@ -15,6 +15,7 @@ import (
 
 	corndogs "github.com/catalystcommunity/corndogs/clients/go"
 	"github.com/catalystcommunity/corndogs/clients/go/corndogstest"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
 func TestAddresses(t *testing.T) {
@@ -134,4 +135,38 @@ func TestAWorkerStopsThoughItsServerHangs(t *testing.T) {
 			is(t, stop(), nil)
 		})
 	}
+}
+
+func TestAWorkerThatStopsWaitsForTasksOfASlowServer(t *testing.T) {
+	t.Parallel()
+	const task = `{"tasks": [{"uuid": "u", "attempt": "1", "currentState": "submitted-working", "autoTargetState": "submitted"}], "isDrained": true}`
+	connected, acts := make(chan bool, 1), make(chan string, 1)
+	client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		say := func(message string) {
+			w.Write(wire.Frame([]byte(message)))
+			w.(http.Flusher).Flush()
+		}
+		w.Header().Set("Content-Type", "application/connect+json")
+		say(`{"tasks": [{"uuid": "first", "attempt": "1"}]}`)
+		for frames := (wire.Frames{From: r.Body}); ; {
+			var request wire.WorkRequest
+			switch {
+			case frames.Next(&request) != nil:
+				return
+			case len(request.Acts) > 0 && strings.Contains(string(request.Acts[0]), "first"):
+				say(`{"answers": [{"id": "1"}]}`)
+				connected <- true
+			case request.Drain:
+				time.Sleep(time.Second)
+				say(task)
+			case len(request.Acts) > 0:
+				acts <- string(request.Acts[0])
+				say(`{"answers": [{"id": "2"}]}`)
+			}
+		}
+	}))
+	stop := start(t, newWorker(client, nothing, corndogs.Grace(time.Hour)))
+	receive(t, connected)
+	is(t, stop(), nil)
+	contains(t, receive(t, acts), `"update"`, `"newState":"submitted"`)
 }

@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	// How long a worker that stops waits for tasks that are on their way.
-	lastTasksFor = 500 * time.Millisecond
 	// How long a handler may clean up after it was told to end.
 	cleanUpFor = 5 * time.Second
 	// How long giving tasks back may take after that.
@@ -69,14 +67,11 @@ func (s *shift) windDown() {
 	grace, drained := time.After(s.grace), s.link.Drain()
 	tasks, _ := s.link.Holds()
 	s.client.log().Info("stopping: the worker takes no more tasks, and waits for those that it has", "tasks", tasks, "grace", s.grace)
-	select {
-	case <-drained:
-	case <-time.After(lastTasksFor):
-	}
 	s.waitForTasks(grace, s.halted.Done())
 	s.graceOver.begin()
 	s.waitForTasks(time.After(cleanUpFor), s.halted.Done())
 	s.abandoned.begin()
+	<-drained
 	s.waitForTasks(time.After(giveBackFor), nil)
 	if tasks, _ := s.link.Holds(); tasks > 0 {
 		s.client.log().Warn("the server could not be told what came of some tasks, so they will be done again", "tasks", tasks)
@@ -202,7 +197,8 @@ func (s *shift) complete(held *link.Held, job *Job, complete *wire.Complete) {
 	}
 	switch code := wire.CodeOf(err); {
 	case err == nil:
-	case link.IsLoss(err):
+	// A next task can be refused with the code of a lost lease. If it is that, the failure is refused, too.
+	case code == wire.NotFound, link.IsLoss(err) && complete.NextTask == nil:
 		job.Logger().Warn("not completed, and the work on it is dropped", "error", err)
 	case code == "" || code.Passes():
 		job.Logger().Error("not known whether it is completed", "error", err)

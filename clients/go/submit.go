@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
@@ -68,7 +69,7 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 	tasks := make([]TaskInfo, len(requests))
 	for at, task := range answer.Tasks {
 		tasks[at] = infoOf(task)
-		tasks[at].Existing = requests[at].UniqueKey != "" && task.UUID != requests[at].UUID
+		tasks[at].Existing = requests[at].UniqueKey != "" && !strings.EqualFold(task.UUID, requests[at].UUID)
 	}
 	return tasks, nil
 }

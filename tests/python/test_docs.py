@@ -27,6 +27,7 @@ NOT_RUN = {
     ("docs/testing.md", "tests/reliability.sh"): "it tests the project",
     ("docs/performance.md", "cargo run --release -- run &"): "it measures the project",
     ("docs/autoscaling.md", "- type: external-push"): "test_keda.py does what it says",
+    ("clients/go/README.md", "package main"): "test_go.py runs it",
     ("clients/rust/README.md", "use corndogs_client"): "`cargo test` compiles it",
     ("examples/README.md", "cargo run -p corndogs-client"): "it builds the project",
     ("examples/shop/README.md", "pip install"): "its worker goes on; test_python_pages.py runs it",

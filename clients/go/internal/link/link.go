@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
@@ -23,6 +24,9 @@ const (
 	lookEvery = 250 * time.Millisecond
 	// If a task may have been on its way for longer, its lease is extended before the work.
 	lateAfter = time.Second
+	// How long a worker that stops waits for tasks that are on their way: with a stream, whose node says when they have come, and without.
+	drainStreamFor = 5 * time.Second
+	drainFor       = 500 * time.Millisecond
 )
 
 // errNoStream answers the acts that wait when it turns out that there is no stream.
@@ -41,6 +45,8 @@ type Link struct {
 	drain    context.CancelFunc
 	drained  context.Context
 	setDry   context.CancelFunc
+	// Whether a stream is open, and has said hello.
+	isConnected atomic.Bool
 	// Only for the goroutine of Run.
 	wasServed bool
 	refusals  nodes.Rarely
@@ -97,10 +103,15 @@ func (l *Link) Run(ctx context.Context) error {
 	return nil
 }
 
-// Drain asks for no more tasks. The channel is closed once none are on their way.
+// Drain asks for no more tasks. The channel is closed once none are on their way, or that has taken too long.
 func (l *Link) Drain() <-chan struct{} {
 	l.drain()
 	l.stir()
+	if l.isConnected.Load() {
+		time.AfterFunc(drainStreamFor, l.setDry)
+	} else {
+		time.AfterFunc(drainFor, l.setDry)
+	}
 	return l.drained.Done()
 }
 

@@ -89,11 +89,13 @@ func (l *Link) hello(account *account) *wire.WorkRequest {
 }
 
 func (l *Link) write(stream *nodes.Stream, account *account, request *wire.WorkRequest) {
+	defer l.isConnected.Store(false)
 	for {
 		saysSomething := request.Hello != nil || request.Credit > 0 || request.Drain || len(request.Acts) > 0
 		if saysSomething && stream.Send(request) != nil {
 			return
 		}
+		l.isConnected.Store(true)
 		select {
 		case <-stream.Done():
 			return

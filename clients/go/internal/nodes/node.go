@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -95,24 +96,27 @@ func (n *node) send(request *http.Request, isHTTP1 bool) (*http.Response, error)
 		n.broken.Store(0)
 	case request.Context().Err() != nil, errors.As(err, &failed) && failed.Op == "dial":
 	case n.broken.Add(1) > 1:
-		n.probe(request.Context())
+		n.probe(request)
 	}
 	return response, err
 }
 
-// probe finds out whether only HTTP/1.1 gets through. Proxies refuse HTTP/2 in too many ways to tell it by the error.
-func (n *node) probe(ctx context.Context) {
+// probe finds out whether only HTTP/1.1 gets through. Proxies refuse HTTP/2 in too many ways to tell it by the error. Any answer
+// counts, to a call that changes nothing.
+func (n *node) probe(failed *http.Request) {
 	if !n.probing.TryLock() {
 		return
 	}
 	defer n.probing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	ctx, cancel := context.WithTimeout(failed.Context(), pingTimeout)
 	defer cancel()
 	answers := func(transport *http.Transport) bool {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.base+"/livez", nil)
+		request, err := newRequest(ctx, n, "GetTaskStateCounts", strings.NewReader("{}"), "")
 		if err != nil {
 			return false
 		}
+		request.Header.Set("Content-Type", "application/json")
+		request.Header["Authorization"] = failed.Header["Authorization"]
 		response, err := transport.RoundTrip(request)
 		if err == nil {
 			response.Body.Close()
