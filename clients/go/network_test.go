@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"io"
 	"log/slog"
 	"net/http"
@@ -140,7 +141,7 @@ func TestAWorkerStopsThoughItsServerHangs(t *testing.T) {
 func TestAWorkerThatStopsWaitsForTasksOfASlowServer(t *testing.T) {
 	t.Parallel()
 	const task = `{"tasks": [{"uuid": "u", "attempt": "1", "currentState": "submitted-working", "autoTargetState": "submitted"}], "isDrained": true}`
-	connected, acts := make(chan bool, 1), make(chan string, 1)
+	acts := make(chan string, 2)
 	client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		say := func(message string) {
 			w.Write(wire.Frame([]byte(message)))
@@ -150,23 +151,28 @@ func TestAWorkerThatStopsWaitsForTasksOfASlowServer(t *testing.T) {
 		say(`{"tasks": [{"uuid": "first", "attempt": "1"}]}`)
 		for frames := (wire.Frames{From: r.Body}); ; {
 			var request wire.WorkRequest
-			switch {
-			case frames.Next(&request) != nil:
+			if frames.Next(&request) != nil {
 				return
-			case len(request.Acts) > 0 && strings.Contains(string(request.Acts[0]), "first"):
-				say(`{"answers": [{"id": "1"}]}`)
-				connected <- true
-			case request.Drain:
+			}
+			for _, act := range request.Acts {
+				var said struct {
+					ID               string
+					Complete, Update json.RawMessage
+				}
+				json.Unmarshal(act, &said)
+				say(`{"answers": [{"id": "` + said.ID + `"}]}`)
+				if said.Complete != nil || said.Update != nil {
+					acts <- string(act)
+				}
+			}
+			if request.Drain {
 				time.Sleep(time.Second)
 				say(task)
-			case len(request.Acts) > 0:
-				acts <- string(request.Acts[0])
-				say(`{"answers": [{"id": "2"}]}`)
 			}
 		}
 	}))
 	stop := start(t, newWorker(client, nothing, corndogs.Grace(time.Hour)))
-	receive(t, connected)
+	contains(t, receive(t, acts), `"complete"`)
 	is(t, stop(), nil)
 	contains(t, receive(t, acts), `"update"`, `"newState":"submitted"`)
 }

@@ -151,7 +151,8 @@ func unique(key, mode string) Option {
 	return option(func(s *settings) { s.request.UniqueKey, s.request.UniqueMode = key, mode })
 }
 
-// UUID chooses the task's uuid. A program that submits the same task again, as after its own crash, then makes no second one.
+// UUID chooses the task's uuid. A program that submits the same task again, as after its own crash, then makes no second one. If
+// anything differs, such as the end of a [Delay], that submit returns [ErrExists].
 func UUID(uuid string) Option {
 	return option(func(s *settings) { s.request.UUID = uuid })
 }

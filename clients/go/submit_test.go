@@ -75,6 +75,18 @@ func TestUniqueKeys(t *testing.T) {
 	equal(t, []bool{many[0].Existing, many[1].Existing}, []bool{true, false})
 }
 
+func TestTheSameUUIDMakesNoSecondTask(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	corndogstest.Work(t, client, arithmetic)
+	uuid := corndogs.UUID("0192f5e0-1234-7abc-8def-0123456789ab")
+	for range 2 {
+		equal(t, must(must(double.Submit(ctx, client, number{1}, uuid))(t).Result(ctx))(t), 2)
+	}
+	is(t, errorOf(double.Submit(ctx, client, number{2}, uuid)), corndogs.ErrExists)
+	is(t, errorOf(double.Submit(ctx, client, number{1}, uuid, corndogs.Delay(time.Hour))), corndogs.ErrExists)
+	equal(t, corndogstest.Tasks(t, client, corndogs.Filter{})[0].Attempt, 1)
+}
+
 func TestManyAreSubmittedAllOrNone(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	wrong := note.With(number{}, corndogs.Queue(strings.Repeat("x", 256)))

@@ -32,8 +32,8 @@ class Project:
 
     def run(self, line):
         """Runs a command there, and returns what it printed."""
-        options = {"capture_output": True, "text": True, "timeout": BUILD_PATIENCE, "check": False}
-        ran = subprocess.run(shlex.split(line), cwd=self.home, env=self.variables, **options)
+        options = {"capture_output": True, "text": True, "timeout": BUILD_PATIENCE}
+        ran = subprocess.run(shlex.split(line), cwd=self.home, env=self.variables, check=False, **options)
         assert ran.returncode == 0, f"{line}\n{ran.stdout}{ran.stderr}"
         return ran.stdout
 
