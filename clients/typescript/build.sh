@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# Builds the package into dist/, and the contract's adapter, the benchmark and the tests into build/.
+set -euo pipefail
+cd "$(dirname "$0")"
+
+./install.sh
+node tools/build.js

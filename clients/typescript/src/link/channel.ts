@@ -1,0 +1,127 @@
+/** One `Work` stream, on an HTTP/2 connection of its own. */
+
+import { type ClientHttp2Session, type ClientHttp2Stream, connect } from "node:http2";
+import { type CorndogsError, describe, errorOf } from "../errors.js";
+import { refusalOf, withoutUndefined } from "../http.js";
+import { type Nodes, pathOf } from "../nodes.js";
+import type * as wire from "../wire.js";
+import { FrameReader, frame } from "./frames.js";
+import { now } from "./messages.js";
+
+export interface Lease {
+  uuid: string;
+  attempt?: wire.Int64;
+}
+
+export interface WorkResponse {
+  tasks?: wire.Task[];
+  answers?: { id: string; code?: number; message?: string }[];
+  lost?: Lease[];
+  isDrained?: boolean;
+  isLeaving?: boolean;
+}
+
+const LOOK_MS = 1000;
+/** A link that is quiet for so long gets a ping. */
+const PING_AFTER_MS = 4000;
+/** Without any byte for so long, it is dead. */
+const DEAD_AFTER_MS = 12_000;
+/** A healthy node says something every ten seconds. */
+const SILENCE_MS = 30_000;
+/** HTTP/2's own 64 KiB would make large payloads wait for each round trip. */
+const WINDOW = 4 << 20;
+const CONTENT_TYPE = "application/connect+json";
+
+export class Channel {
+  /** Why it has ended. */
+  readonly ended: Promise<CorndogsError>;
+  /** Whether the answer was one of Corndogs. If not, something on the way may not pass streams. */
+  isUnderstood = false;
+  /** Whether a message has come. */
+  hasSpoken = false;
+  readonly #session: ClientHttp2Session;
+  readonly #stream: ClientHttp2Stream;
+  readonly #timer: NodeJS.Timeout;
+  #resolve: ((why: CorndogsError) => void) | undefined;
+  #spokeAt = now();
+  #heardAt = now();
+  #isPinging = false;
+
+  constructor(nodes: Nodes, node: number, token: string | undefined, hear: (response: WorkResponse) => void) {
+    this.ended = new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+    const broken = (cause: unknown) => this.end(errorOf("unavailable", describe(cause), { cause }));
+    const options = { ...withoutUndefined(nodes.settings.tls), settings: { initialWindowSize: WINDOW } };
+    this.#session = connect(nodes.origin(node), options).on("error", broken);
+    this.#session.once("connect", () => this.#session.destroyed || this.#session.setLocalWindowSize(WINDOW));
+    const headers = { ":method": "POST", ":path": pathOf("Work"), "content-type": CONTENT_TYPE };
+    this.#stream = this.#session.request({ ...headers, ...(token && { authorization: token }) }).on("error", broken);
+    this.#stream.on("close", () => broken("the node has ended the worker's stream"));
+    this.#stream.on("response", ({ ":status": status = 0, "content-type": type }) => {
+      if (status === 200 && type?.startsWith(CONTENT_TYPE)) this.#listen(hear);
+      else this.#readRefusal(status);
+    });
+    this.#timer = setInterval(() => this.#look(nodes.settings.tryTimeoutMs), LOOK_MS);
+  }
+
+  get isOpen(): boolean {
+    return this.#resolve !== undefined;
+  }
+
+  send(json: string): void {
+    if (this.isOpen && this.#stream.writable) this.#stream.write(frame(json));
+  }
+
+  /** The first reason counts. */
+  end(why: CorndogsError): void {
+    this.#resolve?.(why);
+    this.#resolve = undefined;
+    clearInterval(this.#timer);
+    this.#session.destroy();
+  }
+
+  #listen(hear: (response: WorkResponse) => void): void {
+    this.isUnderstood = true;
+    const reader = new FrameReader();
+    this.#stream.on("end", () => this.end(errorOf("unavailable", "the node has ended the worker's stream")));
+    this.#stream.on("data", (chunk: Buffer) => {
+      this.#spokeAt = this.#heardAt = now();
+      try {
+        for (const { isLast, json } of reader.read(chunk)) {
+          if (!this.isOpen) return;
+          const said = JSON.parse(json);
+          if (isLast) return this.end(errorOf(said.error?.code ?? "unavailable", said.error?.message ?? "the stream has ended"));
+          this.hasSpoken = true;
+          hear(said);
+        }
+      } catch (cause) {
+        this.end(errorOf("internal", `the worker's stream can't be read: ${describe(cause)}`));
+      }
+    });
+  }
+
+  #readRefusal(status: number): void {
+    let body = "";
+    this.#stream.setEncoding("utf8").on("data", (chunk) => {
+      body = (body + chunk).slice(0, 65_536);
+    });
+    this.#stream.on("end", () => this.end(refusalOf({ status, body })));
+  }
+
+  #look(openingMs: number): void {
+    const late = (what: string) => this.end(errorOf("deadline_exceeded", what));
+    const quietMs = now() - this.#heardAt;
+    if (!this.isUnderstood) {
+      if (quietMs >= openingMs) late("the node did not answer in time");
+    } else if (quietMs > DEAD_AFTER_MS) late("the link has gone silent");
+    else if (now() - this.#spokeAt > SILENCE_MS) late("the node has gone silent");
+    else if (quietMs > PING_AFTER_MS && !this.#isPinging && !this.#session.destroyed) {
+      this.#isPinging = true;
+      this.#session.ping((error) => {
+        this.#isPinging = false;
+        if (!error) this.#heardAt = now();
+      });
+    }
+  }
+}

@@ -1,0 +1,41 @@
+/** Schemas of any library that follows Standard Schema (https://standardschema.dev), such as zod, valibot and arktype. */
+
+import { describe, InvalidValue } from "./errors.js";
+
+interface Issue {
+  readonly message: string;
+  readonly path?: ReadonlyArray<PropertyKey | { readonly key: PropertyKey }> | undefined;
+}
+
+type Checked<Output> = { readonly value: Output; readonly issues?: undefined } | { readonly issues: ReadonlyArray<Issue> };
+
+/** What this package needs of a schema. */
+export interface Schema<Input = unknown, Output = Input> {
+  readonly "~standard": {
+    readonly version: 1;
+    readonly validate: (value: unknown) => Checked<Output> | Promise<Checked<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+/** What a schema takes. */
+export type InputOf<S> = S extends Schema ? NonNullable<S["~standard"]["types"]>["input"] : void;
+/** What a schema makes of it. */
+export type OutputOf<S> = S extends Schema ? NonNullable<S["~standard"]["types"]>["output"] : void;
+
+/** What a schema makes of a value that came as JSON. Throws {@link InvalidValue}, which names each part that doesn't fit. */
+export async function check(schema: Schema | undefined, value: unknown, name: string): Promise<unknown> {
+  if (!schema) return value;
+  let checked: Checked<unknown>;
+  try {
+    checked = await schema["~standard"].validate(value);
+  } catch (cause) {
+    throw new InvalidValue(`${name}: its schema has thrown ${describe(cause)}`, { cause });
+  }
+  if (!checked.issues) return checked.value;
+  const said = Array.from(checked.issues, ({ path = [], message }) => {
+    const keys = Array.from(path, (part) => String(typeof part === "object" ? part.key : part));
+    return `${[name, ...keys].join(".")}: ${message}`;
+  });
+  throw new InvalidValue(said.join("; "));
+}

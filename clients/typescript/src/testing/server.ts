@@ -1,0 +1,109 @@
+/** A server for tests: a real one, with nothing in it. */
+
+import { type ChildProcess, spawn } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { delimiter, join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
+import { Connection } from "../connection.js";
+import { objectIn } from "../http.js";
+import type { Worker } from "../worker/worker.js";
+
+const PATIENCE_MS = 30_000;
+
+/** A server that runs on this machine, on ports that were free. */
+export interface TestServer {
+  /** `HOST:PORT` for clients. */
+  readonly address: string;
+  /** The URL of its dashboard. */
+  readonly dashboard: string;
+  /** Ends it, and deletes its data. */
+  stop(): Promise<void>;
+}
+
+/** How a test's server is started. */
+export interface ServerOptions {
+  /** More options of `corndogs run`. */
+  args?: readonly string[];
+}
+
+function spawnServer(home: string, args: readonly string[]): ChildProcess {
+  // Variables for another server are none for this one. Without npm's, its package starts the program itself, with nothing between.
+  const kept = Object.entries(process.env).filter(([name]) => !name.startsWith("CORNDOGS_") && name !== "npm_lifecycle_event");
+  const env = { ...Object.fromEntries(kept), PATH: [resolve("node_modules", ".bin"), process.env.PATH].join(delimiter) };
+  const addresses = ["--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"];
+  const command = ["run", "--data-dir", join(home, "data"), "--log-format", "json", ...addresses, ...args];
+  return spawn(process.env.CORNDOGS_BIN || "corndogs", command, { env, stdio: ["ignore", "ignore", "pipe"] });
+}
+
+/** Reads the log until the server is ready. */
+function untilReady(child: ChildProcess): Promise<Omit<TestServer, "stop">> {
+  return new Promise((resolve, reject) => {
+    let [log, address, dashboard] = ["", "", ""];
+    const fail = () => reject(new Error(`the server has not started:\n${log}`));
+    setTimeout(fail, PATIENCE_MS).unref();
+    child.on("close", fail).on("error", (cause) => {
+      reject(
+        new Error("can't start `corndogs`: `npm install --save-dev corndogs` brings it, or CORNDOGS_BIN names it", { cause }),
+      );
+    });
+    createInterface(child.stderr as Readable).on("line", (line) => {
+      log = `${log.slice(-4000)}${line}\n`;
+      const fields = (objectIn(line)?.fields ?? {}) as Record<string, string>;
+      if (fields.message === "listening") [address, dashboard] = [String(fields.address), `http://${fields.http}`];
+      if (fields.message === "ready") resolve({ address, dashboard });
+    });
+  });
+}
+
+/** Starts the program that `CORNDOGS_BIN` names, or else the `corndogs` of node_modules or the PATH. */
+export async function startServer({ args = [] }: ServerOptions = {}): Promise<TestServer> {
+  const home = mkdtempSync(join(tmpdir(), "corndogs-"));
+  const child = spawnServer(home, args);
+  const closed = new Promise((resolve) => child.on("close", resolve));
+  // A program between this and the server, as in the npm package, can pass on only this signal.
+  const kill = () => child.kill("SIGTERM");
+  process.on("exit", kill);
+  const stop = async () => {
+    process.off("exit", kill);
+    kill();
+    await closed;
+    rmSync(home, { recursive: true, force: true });
+  };
+  try {
+    return { ...(await untilReady(child)), stop };
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+}
+
+/**
+ * During `test`, the worker runs, and its client speaks to a new server, wherever it does otherwise. Returns what `test` returns.
+ *
+ * ```ts
+ * await withServer(worker, async () => assert.equal(await corndogs.result(await corndogs.submit(add, { a: 1, b: 2 })), 3));
+ * ```
+ */
+export async function withServer<Value>(
+  worker: Worker,
+  test: (server: TestServer) => Value,
+  options?: ServerOptions,
+): Promise<Awaited<Value>> {
+  const server = await startServer(options);
+  const { connection } = worker.client;
+  const { settings, caller } = connection;
+  const { retryForMs, tryTimeoutMs } = settings;
+  const ours = new Connection({ addresses: [server.address], retryForMs, tryTimeoutMs }, { logger: connection.log });
+  Object.assign(connection, { settings: ours.settings, caller: ours.caller });
+  try {
+    const running = worker.run({ signal: new AbortController().signal });
+    // A worker that is refused fails the test, which would wait for ever otherwise.
+    return await Promise.race([test(server), running.then(() => new Promise<never>(() => {}))]);
+  } finally {
+    await worker.stop({ now: true });
+    Object.assign(connection, { settings, caller });
+    await server.stop();
+  }
+}

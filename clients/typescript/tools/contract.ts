@@ -1,0 +1,151 @@
+/** The adapter for the suite of the clients' contract: tests/clients/README.md says what it does. */
+
+import { spawn } from "node:child_process";
+import { writeSync } from "node:fs";
+import { Socket } from "node:net";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isMainThread, parentPort, Worker as Thread, workerData } from "node:worker_threads";
+import * as corndogs from "corndogs-client";
+import { type Job, RetryAfter, Worker } from "corndogs-client/worker";
+import * as z from "zod/mini";
+import { parse, stringify } from "../src/json.js";
+
+// biome-ignore lint/suspicious/noExplicitAny: what the suite sends has no types
+type Loose = Record<string, any>;
+
+const KINDS = [
+  [corndogs.InvalidValue, "arguments"],
+  [corndogs.InvalidArgument, "invalid"],
+  [corndogs.AlreadyExists, "exists"],
+  [corndogs.ResourceExhausted, "full"],
+  [corndogs.Unavailable, "unavailable"],
+  [corndogs.TaskFailed, "failed"],
+  [corndogs.ResultMissing, "missing"],
+] as const;
+
+const act = corndogs.defineTask("act", { input: z.strictObject({ steps: z.array(z.any()) }), keepResult: true });
+const values = corndogs.defineTask("values", {
+  keepResult: true,
+  input: z.strictObject({
+    integer: z.coerce.bigint(),
+    number: z.number(),
+    text: z.string(),
+    truth: z.boolean(),
+    day: z.iso.date(),
+    moment: z.coerce.date(),
+    price: z.string(),
+    key: z.uuid(),
+    color: z.enum(["red"]),
+    days: z.array(z.iso.date()),
+    keys: z.record(z.string(), z.uuid()),
+    nothing: z.nullable(z.string()),
+  }),
+});
+
+/** 1 after `go`. A thread reads the requests and sets it, since a handler may block the main one. */
+const go: Int32Array = workerData ?? new Int32Array(new SharedArrayBuffer(4));
+let client: corndogs.Client;
+
+function say(said: object): void {
+  writeSync(1, `${stringify(said, "said", true)}\n`);
+}
+
+async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
+  signal.addEventListener("abort", () => say({ event: "cancelled", task: task.uuid }));
+  while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
+}
+
+const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
+  block: () => void Atomics.wait(go, 0, 0),
+  spin: ({ s }) => {
+    for (const end = performance.now() + s * 1000; performance.now() < end; );
+  },
+  wait: (_, job) => wait(job, false),
+  stay: (_, job) => wait(job, true),
+  child: ({ s }) => say({ event: "child", pid: spawn("sleep", [String(s)], { stdio: "ignore" }).pid }),
+  report: async ({ times, s }, { report }) => {
+    for (let done = 1; done <= times; done++) {
+      report(done, times, "rows");
+      await sleep((s * 1000) / times);
+    }
+  },
+  submit: async ({ queue }) => void (await client.submit(act, { steps: [] }, { queue })),
+  next: ({ queue }, { next }) => next(act.with({ steps: [] }, { queue })),
+  fail_first: ({ times }, { task }) => {
+    if (task.attempt <= times) throw new Error("not yet");
+  },
+  use: ({ tokens }, { used }) => used({ tokens }),
+  refuse: ({ limit, s, times }, { task }) => {
+    if (task.attempt <= times) throw new RetryAfter({ seconds: s }, "too many requests", { pause: limit, counts: false });
+  },
+  return: ({ value }) => value,
+  return_long: ({ bytes }) => "x".repeat(bytes),
+  fail: ({ text, cause }) => {
+    throw new Error(text, { cause: new Error(cause) });
+  },
+};
+
+async function doSteps({ steps }: { steps: Loose[] }, job: Job): Promise<unknown> {
+  say({ event: "begun", task: job.task.uuid, attempt: job.task.attempt });
+  let result: unknown;
+  for (const step of steps) {
+    result = STEPS[step.do]?.(step, job);
+    if (result instanceof Promise) result = await result;
+  }
+  say({ event: "ended", task: job.task.uuid });
+  return result;
+}
+
+const REQUESTS: Record<string, (request: Loose) => unknown> = {
+  open: ({ addresses }) => {
+    client = new corndogs.Client(addresses);
+    return client.addresses;
+  },
+  submit: async ({ function: name, arguments: input, queue, uuid, priority, expires_in_s, backoff_s }) => {
+    const expiresIn = expires_in_s && { seconds: expires_in_s };
+    const options = { queue, uuid, priority, expiresIn, backoff: backoff_s && { initial: { seconds: backoff_s } } };
+    if (name === "act") return (await client.submit(act, input, options)).uuid;
+    return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
+  },
+  result: ({ uuid, timeout_s }) => client.result(uuid, { signal: AbortSignal.timeout(timeout_s * 1000) }),
+  work: ({ queue, concurrency, lease_s, grace_s, functions = ["act", "values"] }) => {
+    const worker = new Worker(client, { queues: [queue], concurrency, lease: { seconds: lease_s }, grace: { seconds: grace_s } });
+    if (functions.includes("act")) worker.handle(act, doSteps);
+    if (functions.includes("values")) {
+      worker.handle(values, ({ integer, number, text, truth, moment, ...same }) => {
+        const utc = moment.toISOString().replace(".000", "");
+        return { ...same, integer: String(integer), number: 2 * number, text: text.toUpperCase(), truth: !truth, moment: utc };
+      });
+    }
+    // As in any program, a refusal ends the process. Otherwise it ends once nothing keeps it alive.
+    void worker.run().then(() => reader?.unref());
+  },
+};
+
+async function serve(line: string): Promise<void> {
+  const request = parse(line) as Loose;
+  try {
+    client ??= new corndogs.Client();
+    say({ id: request.id, ok: (await REQUESTS[request.do]?.(request)) ?? null });
+  } catch (error) {
+    const kind = KINDS.find(([type]) => error instanceof type)?.[1] ?? "other";
+    say({ id: request.id, error: { kind, message: String(error) } });
+  }
+}
+
+function read(): void {
+  const lines = createInterface(new Socket({ fd: 0, readable: true, writable: false }));
+  lines.on("close", () => parentPort?.postMessage(null));
+  lines.on("line", (line) => {
+    const request = JSON.parse(line);
+    if (request.do !== "go") return parentPort?.postMessage(line);
+    Atomics.store(go, 0, 1);
+    Atomics.notify(go, 0);
+    say({ id: request.id, ok: null });
+  });
+}
+
+const reader = isMainThread ? new Thread(new URL(import.meta.url), { workerData: go }) : undefined;
+if (reader) reader.on("message", (line) => (line === null ? process.exit(0) : serve(line)));
+else read();
