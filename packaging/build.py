@@ -1,10 +1,11 @@
-"""Makes the packages of a release: the program for pip, npm and Debian, and the client for Python.
+"""Makes the packages of a release: the program for pip, npm and Debian, and the clients for Python and TypeScript.
 
     python packaging/build.py                           compiles it for this machine's architecture, and packages it into dist/
     python packaging/build.py --target x86_64 aarch64   for these
     python packaging/build.py --binary PATH             packages a program that is there already
 
-What it needs is installed into a virtual environment below target/. Programs that it compiles run where glibc is 2.17 or newer.
+It needs Node.js with npm; the rest is installed into a virtual environment below target/.
+Programs that it compiles run where glibc is 2.17 or newer.
 """
 
 import argparse
@@ -97,6 +98,7 @@ def packages(given: argparse.Namespace, tools: Path, work: Path) -> Iterator[Pat
         yield deb(program, work / architecture / "deb", given.into)
     yield npm_command(program, work / "npm-command", given.into)
     yield python_client(tools, given.into)
+    yield typescript_client(work / "npm-client", given.into)
 
 
 def runs_here(program: Path) -> bool:
@@ -180,6 +182,16 @@ def python_client(tools: Path, into: Path) -> Path:
     return max(into.glob("corndogs_client-*.whl"), key=lambda wheel: wheel.stat().st_mtime)
 
 
+def typescript_client(work: Path, into: Path) -> Path:
+    """The package for programs in TypeScript and JavaScript."""
+    source = ROOT / "clients" / "typescript"
+    run(source / "build.sh")
+    shutil.copytree(source / "dist", work / "dist")
+    told = json.loads((source / "package.json").read_text())
+    published = {key: value for key, value in told.items() if key not in ("scripts", "devDependencies")}
+    return npm_pack(published, work, into, 9, source / "README.md")
+
+
 def npm_program(program: Program, work: Path, into: Path) -> Path:
     """The program for one architecture; npm installs only the one that the machine needs."""
     cpu = NAMES[program.architecture]["npm"]
@@ -204,10 +216,10 @@ def npm_about(program: Program, name: str) -> dict[str, object]:
     return {"name": name, **about, "repository": program.about["repository"]}
 
 
-def npm_pack(told: dict[str, object], work: Path, into: Path, compression: int) -> Path:
+def npm_pack(told: dict[str, object], work: Path, into: Path, compression: int, readme: Path = HERE / "README.md") -> Path:
     """Writes an npm package, which is an archive of a folder named `package`."""
     (work / "package.json").write_text(json.dumps(told, indent=2) + "\n")
-    for file in (*(ROOT / license for license in LICENSES), HERE / "README.md"):
+    for file in (*(ROOT / license for license in LICENSES), readme):
         shutil.copy(file, work)
     path = into / f"{str(told['name']).replace('@', '').replace('/', '-')}-{told['version']}.tgz"
     with tarfile.open(path, "w:gz", compresslevel=compression) as archive:

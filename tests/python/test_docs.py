@@ -28,6 +28,7 @@ NOT_RUN = {
     ("docs/performance.md", "cargo run --release -- run &"): "it measures the project",
     ("docs/autoscaling.md", "- type: external-push"): "test_keda.py does what it says",
     ("clients/rust/README.md", "use corndogs_client"): "`cargo test` compiles it",
+    ("clients/typescript/README.md", "import {"): "test_typescript.py runs it",
     ("examples/README.md", "cargo run -p corndogs-client"): "it builds the project",
     ("examples/shop/README.md", "pip install"): "its worker goes on; test_python_pages.py runs it",
     ("examples/web/README.md", "pip install"): "its programs go on; test_web.py runs them",

@@ -218,6 +218,7 @@ def test_the_packages_are_described(packages):
     names = {path.name for path in packages.iterdir()}
     assert any(name.endswith(".whl") and "manylinux" in name for name in names), names
     assert any(name.startswith("corndogs_client-") for name in names), names
+    assert any(name.startswith("corndogs-client-") and name.endswith(".tgz") for name in names), names
 
 
 def test_the_debs_scripts():

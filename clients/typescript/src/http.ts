@@ -21,7 +21,10 @@ export function postFor({ tls }: Settings, ownFetch: ClientOptions["fetch"]): Po
   };
 }
 
-/** By `node:http` or `node:https`. */
+/**
+ * By `node:http` or `node:https`. It is left out of the published types, which must need none of Node.js.
+ * @internal
+ */
 export function postByNode(http: Pick<typeof import("node:http"), "Agent" | "request">, tls: Settings["tls"]): Post {
   // Idle connections are closed soon: each one that went silent would cost a try.
   const agent = new http.Agent({ keepAlive: true, timeout: 4000, ...withoutUndefined(tls) });

@@ -4,8 +4,8 @@ import { CorndogsError, describe, errorOf } from "./errors.js";
 import { type Answer, objectIn, type Post, refusalOf } from "./http.js";
 import type { Logger } from "./log.js";
 import type { Settings } from "./settings.js";
-import { sleep } from "./span.js";
 import { Token } from "./token.js";
+import { onAbort, sleep } from "./waiting.js";
 
 /** What all calls take. */
 export interface CallOptions {
@@ -120,7 +120,7 @@ export class Nodes implements Caller {
     const ending = new AbortController();
     const abort = () => ending.abort();
     const timer = setTimeout(abort, limitMs);
-    signal?.addEventListener("abort", abort);
+    const stopListening = onAbort(signal, abort);
     let answer: Answer;
     try {
       answer = await this.#post(this.origin(node) + pathOf(method), headers, body, ending.signal);
@@ -129,7 +129,7 @@ export class Nodes implements Caller {
       return errorOf("unavailable", describe((cause as Error | undefined)?.cause ?? cause), { cause });
     } finally {
       clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
+      stopListening();
     }
     return (answer.status === 200 && objectIn(answer.body)) || refusalOf(answer);
   }

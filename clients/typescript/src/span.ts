@@ -33,19 +33,3 @@ export function seconds(name: string, span: Span | undefined): number | undefine
   // 1.1 hours are 3960000.0000000005 ms.
   return span === undefined ? undefined : Math.ceil(Math.round(milliseconds(name, span) * 1000) / 1e6);
 }
-
-/** Waits, or throws the signal's reason. */
-export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    signal?.throwIfAborted();
-    const abort = () => {
-      clearTimeout(timer);
-      reject(signal?.reason);
-    };
-    const timer = setTimeout(() => {
-      signal?.removeEventListener("abort", abort);
-      resolve();
-    }, ms);
-    signal?.addEventListener("abort", abort, { once: true });
-  });
-}

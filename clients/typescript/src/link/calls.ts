@@ -3,7 +3,7 @@
 import { CorndogsError, errorOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import { isRefusal, type Nodes } from "../nodes.js";
-import { sleep } from "../span.js";
+import { sleep } from "../waiting.js";
 import * as wire from "../wire.js";
 import { now } from "./messages.js";
 import { type Act, Flag, type Holder, type Refusal } from "./way.js";
@@ -75,10 +75,10 @@ export class Calls {
   }
 
   /** Does an act, and waits for its answer until then. */
-  async act({ kind, request }: Act, until: number): Promise<Refusal> {
+  async act({ kind, request, key }: Act, until: number): Promise<Refusal> {
     const signal = AbortSignal.timeout(Math.ceil(Math.min(Math.max(until - now(), 1), this.#nodes.settings.retryForMs)));
     try {
-      const { task } = await this.#nodes.call<wire.Found>(METHODS[kind], request, { signal });
+      const { task } = await this.#nodes.call<wire.Found>(METHODS[kind], request, { signal, idempotencyKey: key });
       return task ? undefined : errorOf("not_found", "the task is no longer held");
     } catch (error) {
       return error instanceof CorndogsError ? error : errorOf("unavailable", "no answer in time");

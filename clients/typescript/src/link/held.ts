@@ -1,9 +1,10 @@
 /** One held task: its lease, its progress, its end. */
 
+import { randomUUID } from "node:crypto";
 import type { CorndogsError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { cut } from "../platform.js";
-import { sleep } from "../span.js";
+import { sleep } from "../waiting.js";
 import * as wire from "../wire.js";
 import { type Ending, now } from "./messages.js";
 import type { Act, Refusal } from "./way.js";
@@ -164,6 +165,8 @@ export class Held {
 
   #act(kind: Act["kind"], fields: object, until = now() + this.#keeper.patienceMs): Promise<Refusal> {
     const { uuid, queue, currentState, attempt } = this.task;
-    return this.#keeper.act({ kind, request: { uuid, queue, currentState, attempt, ...fields } }, until);
+    // The two frequent ones are answered the same again without a key, which the server would have to keep.
+    const key = kind === "extend" || (this.state === "completing" && kind === "complete") ? undefined : randomUUID();
+    return this.#keeper.act({ kind, key, request: { uuid, queue, currentState, attempt, ...fields } }, until);
   }
 }

@@ -2,7 +2,7 @@
 
 import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
-import { sleep } from "../span.js";
+import { sleep } from "../waiting.js";
 import type * as wire from "../wire.js";
 import { Calls } from "./calls.js";
 import type { Lease } from "./channel.js";

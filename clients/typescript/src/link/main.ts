@@ -65,7 +65,10 @@ parentPort?.on("message", (message: ToLink) => {
 });
 if (setup.hearsSignals) listenForSignals();
 log.info(`started: takes tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);
-link.run().then(() => end(), (error) => {
-  if (!(error instanceof CorndogsError)) throw error;
-  end(error);
-});
+link.run().then(
+  () => end(),
+  (error) => {
+    if (!(error instanceof CorndogsError)) throw error;
+    end(error);
+  },
+);

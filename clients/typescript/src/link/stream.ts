@@ -8,7 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { CorndogsError, errorOf } from "../errors.js";
 import { isPassing, isRefusal, type Nodes } from "../nodes.js";
-import { sleep } from "../span.js";
+import { sleep } from "../waiting.js";
 import { Channel, type WorkResponse } from "./channel.js";
 import { now } from "./messages.js";
 import { type Act, Flag, type Holder, type Refusal } from "./way.js";
@@ -62,9 +62,13 @@ export class Stream {
       return await this.#openAgainAndAgain(served);
     } finally {
       this.#isRunning = false;
-      for (const { answer } of this.#unanswered.values()) answer(BY_CALL);
-      this.#unanswered.clear();
+      this.#leaveToCalls();
     }
+  }
+
+  #leaveToCalls(): void {
+    for (const { answer } of this.#unanswered.values()) answer(BY_CALL);
+    this.#unanswered.clear();
   }
 
   async #openAgainAndAgain(served: Flag): Promise<CorndogsError> {
@@ -79,6 +83,8 @@ export class Stream {
         if (why.code !== "unauthenticated" || (!this.#nodes.token.isNewerThan(shown) && wasUnknown)) throw why;
         wasUnknown = true;
       }
+      // An act that the server can't read would end each stream. In a call, it is refused alone.
+      if (["invalid_argument", "resource_exhausted", "out_of_range"].includes(why.code)) this.#leaveToCalls();
       const mayBeTheWay = !channel.isUnderstood && !isRefusal(why.code);
       callsOnly = mayBeTheWay && (await this.#answersCalls(node, shown)) ? callsOnly + 1 : 0;
       // Once may be a node that came up between the two.
@@ -127,10 +133,10 @@ export class Stream {
   }
 
   /** Does an act, and waits for its answer until then. */
-  act({ kind, request }: Act, until: number): Promise<Refusal | typeof BY_CALL> {
+  act({ kind, request, key }: Act, until: number): Promise<Refusal | typeof BY_CALL> {
     return new Promise((answer) => {
       const id = ++this.#lastId;
-      const pending = { json: JSON.stringify({ id, [kind]: request }), until, answer };
+      const pending = { json: JSON.stringify({ id, key, [kind]: request }), until, answer };
       if (!this.#isRunning || pending.json.length > LONGEST_ACTS) return answer(BY_CALL);
       this.#unanswered.set(id, pending);
       this.#unsent.push(pending);

@@ -8,6 +8,8 @@ import type { Lease } from "./channel.js";
 export interface Act {
   kind: "complete" | "fail" | "extend" | "update";
   request: object;
+  /** With it, an act that is sent again gets its first answer. */
+  key?: string;
 }
 
 /** Why an act was not done; nothing if it was. `unavailable`: there was no answer in time. */

@@ -1,0 +1,194 @@
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { inspect } from "node:util";
+import { Client, defineTask, InvalidArgument, InvalidValue, ResourceExhausted, TaskFailed, Unavailable } from "corndogs-client";
+import { startServer } from "corndogs-client/testing";
+import * as z from "zod";
+import { recorder, until } from "./helpers.js";
+
+const server = await startServer();
+after(() => server.stop());
+const client = new Client(server.address);
+const mail = defineTask<{ order: number; org?: string }>("mail");
+
+describe("a client", { concurrency: true }, () => {
+  test("takes addresses in all their forms", () => {
+    const given = ["node1", " node2:1 ", "::1", "[::1]:2", "http://web/"];
+    assert.deepEqual(new Client(given).addresses, ["node1:5080", "node2:1", "[::1]:5080", "[::1]:2", "web:80"]);
+    assert.deepEqual(new Client("https://a,b:7").addresses, ["a:443", "b:7"]);
+    for (const wrong of ["", "5080", "a:0", "a:65536", "redis://a", "http://a/path", "a,", []]) {
+      assert.throws(() => new Client(wrong), /addresses: /);
+    }
+    assert.throws(() => new Client("http://a", { tls: true }), /TLS is on/);
+    assert.throws(() => new Client({ host: "a" } as object), /host: there is no such option/);
+    assert.throws(() => new Client({ tls: { ca: "ca.crt" } }), /not its name/);
+  });
+
+  test("shows no token when it is logged", () => {
+    const secret = new Client(server.address, { token: "secret" });
+    assert.doesNotMatch(inspect(secret, { depth: null }) + JSON.stringify(secret), /secret/);
+  });
+
+  test("sends all options, and those of a submit go first", async () => {
+    const rich = defineTask<{ order: number; org: string }>("rich", {
+      queue: "options",
+      priority: 1,
+      maxAttempts: 5,
+      labels: ["org"],
+      metadata: { from: "definition", kept: "yes" },
+      unique: ({ order }) => `order-${order}`,
+      costs: ({ order }) => ({ tokens: order + 0.5 }),
+      backoff: { initial: { seconds: 1.5 }, cap: { minutes: 1 }, factor: 1.5, jitter: 0.1 },
+    });
+    const [uuid, notBefore] = [crypto.randomUUID(), new Date("2100-01-01T00:00:00.123Z")];
+    const options = { uuid, notBefore, priority: 2n ** 62n + 1n, run: "run", metadata: { from: "submit" } };
+    const { submittedAt, updatedAt, ...task } = await client.submit(rich, { order: 7, org: "acme" }, options);
+    assert.deepEqual(submittedAt, updatedAt);
+    assert.deepEqual(task, {
+      ...options,
+      name: "rich",
+      queue: "options",
+      state: "submitted",
+      input: { order: 7, org: "acme" },
+      metadata: { function: "rich", org: "acme", from: "submit", kept: "yes" },
+      unique: "order-7",
+      attempt: 0,
+      maxAttempts: 5,
+      costs: { tokens: 8 },
+      used: {},
+      lastError: undefined,
+      progress: undefined,
+      existing: false,
+    });
+    const raw = await client.call<{ task: { retryBackoff: object } }>("GetTask", { uuid });
+    assert.deepEqual(raw.task.retryBackoff, { initial: "2", cap: "60", factorPercent: "150", jitterPercent: "10" });
+    assert.equal((await client.submit(mail, { order: 1 }, { maxAttempts: Infinity })).maxAttempts, Infinity);
+  });
+
+  test("refuses what makes no sense before it calls", async () => {
+    const wrong = [{ delay: 5000 }, { attempts: 3 }, { priority: NaN }, { maxAttempts: 0 }, { notBefore: new Date("no") }];
+    for (const options of [...wrong, { costs: { tokens: -1 } }, { idempotencyKey: "🐕" }]) {
+      const submit = client.submit(mail, { order: 1 }, { queue: "nonsense", ...(options as object) });
+      await assert.rejects(submit, new RegExp(`${Object.keys(options)[0]}\\S*: `));
+    }
+    const dated = defineTask("dated", { queue: "nonsense", input: z.object({ at: z.date(), order: z.number() }) });
+    await assert.rejects(client.submit(dated, { at: new Date(), order: 1 }), /dated\.at: .*z\.coerce\.date/);
+    // @ts-expect-error: the compiler sees it, too
+    await assert.rejects(client.submit(dated, { at: new Date(), order: "1" }), /dated\.order: [^;]*string$/);
+    // @ts-expect-error: the same
+    await assert.rejects(client.submit(mail, "hello"), InvalidValue);
+    assert.equal((await client.queues.get("nonsense")).waiting, 0);
+  });
+
+  test("makes one task of a unique key, or of an idempotency key", async () => {
+    const options = { queue: "unique", unique: "key" };
+    const first = await client.submit(mail, { order: 1 }, options);
+    const kept = await client.submit(mail, { order: 2 }, options);
+    assert.deepEqual([kept.uuid, kept.existing, kept.input], [first.uuid, true, { order: 1 }]);
+    await client.submit(mail, { order: 3 }, { ...options, uniqueMode: "debounce", delay: { hours: 1 } });
+    assert.deepEqual((await client.get(first))?.input, { order: 3 });
+    const again = () => client.submit(mail, { order: 1 }, { queue: "unique", idempotencyKey: "order-1" });
+    assert.equal((await again()).uuid, (await again()).uuid);
+  });
+
+  test("submits many in their order, all or none", async () => {
+    const many = Array.from({ length: 1001 }, (_, order) => mail.with({ order }, { queue: "many" }));
+    const tasks = await client.submitMany(many);
+    assert.deepEqual([tasks.length, new Set(tasks.map(({ uuid }) => uuid)).size], [1001, 1001]);
+    await assert.rejects(
+      client.submitMany([...many.slice(0, 1), mail.with({ order: 1 }, { queue: "x".repeat(256) })]),
+      InvalidArgument,
+    );
+    assert.equal((await client.queues.get("many")).waiting, 1001);
+    assert.deepEqual(await client.submitMany([]), []);
+  });
+
+  test("cancels tasks and runs", async () => {
+    const task = await client.submit(mail, { order: 1 }, { queue: "cancel" });
+    await assert.rejects(client.result(task, { signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
+    assert.equal(await client.cancel(task), true);
+    await assert.rejects(client.result(task), (error) => error instanceof TaskFailed && error.state === "canceled");
+    const unknown = crypto.randomUUID();
+    assert.deepEqual(
+      [await client.get(unknown), await client.cancel(unknown), await client.getRun("none")],
+      [undefined, false, undefined],
+    );
+
+    await client.submit(mail, { order: 1 }, { queue: "cancel", run: "doomed" });
+    assert.deepEqual((await client.getRun("doomed"))?.live, [{ queue: "cancel", state: "submitted", count: 1 }]);
+    assert.equal(await client.cancelRun("doomed"), true);
+    const run = await client.getRun("doomed", { wait: true });
+    assert.deepEqual([run?.isOver, run?.isCanceled, run?.canceled], [true, true, 1]);
+  });
+
+  test("sets, pauses and reads queues", async () => {
+    const defaultBackoff = { initial: { seconds: 7 }, cap: { seconds: 9 }, factor: 3, jitter: 0 };
+    const wanted = { maxWaiting: 1, maxClaimsPerSecond: 9, groupBy: "org", fair: true, weights: { acme: 3 }, defaultBackoff };
+    const settings = await client.queues.set("set", { ...wanted, retention: { days: 1 } });
+    assert.deepEqual(settings, { ...settings, ...wanted, retention: { seconds: 86_400 } });
+    assert.equal((await client.queues.set("set", { defaultBackoff: null })).defaultBackoff, null);
+    assert.deepEqual((await client.queues.set("ordered", { orderBy: ["org"] })).orderBy, ["org"]);
+    assert.deepEqual((await client.queues.set("ordered", { orderBy: [] })).orderBy, []);
+
+    await client.submit(mail, { order: 1 }, { queue: "set" });
+    await assert.rejects(client.submit(mail, { order: 2 }, { queue: "set" }), ResourceExhausted);
+    assert.ok((await client.queues.list()).includes("set"));
+    await client.queues.pause("set", { for: { hours: 1 }, reason: "repairs" });
+    const { paused, waiting } = await client.queues.get("set");
+    assert.deepEqual([paused?.reason, paused?.until instanceof Date, waiting], ["repairs", true, 1]);
+    await client.queues.resume("set");
+    assert.equal((await client.queues.get("set")).paused, undefined);
+  });
+
+  test("keeps schedules, and their pause through a deployment", async () => {
+    const tick = mail.with({ order: 1 }, { queue: "ticks" });
+    await client.schedules.put("often", "* * * * * *", tick);
+    await until(async () => (await client.queues.get("ticks")).waiting);
+    await client.schedules.put("often", "@daily", tick, { paused: true });
+    const put = await client.schedules.put("often", "0 3 * * *", tick, { timeZone: "Europe/Berlin", missed: "none" });
+    assert.deepEqual(
+      [put.paused, put.timeZone, put.task],
+      [true, "Europe/Berlin", { name: "mail", queue: "ticks", input: { order: 1 } }],
+    );
+    assert.deepEqual(await client.schedules.list(), [put]);
+    assert.equal((await client.schedules.run("often"))?.metadata["corndogs.schedule"], "often");
+    await assert.rejects(client.schedules.put("wrong", "never", tick), InvalidArgument);
+    assert.deepEqual([await client.schedules.delete("often"), await client.schedules.delete("often")], [true, false]);
+  });
+
+  test("sets, pauses and deletes limits", async () => {
+    await client.limits.set("calls", { amount: 30, per: { minutes: 1 }, by: "org", queues: "limited", amounts: { acme: 5 } });
+    await client.limits.set("calls", { amount: 40 });
+    assert.equal(await client.limits.pause("calls", { for: { hours: 1 }, key: ["a/b"] }), true);
+    const { uses = [], ...limit } = (await client.limits.get("calls")) ?? {};
+    const wanted = { name: "calls", amount: 40, per: { seconds: 60 }, by: ["org"], queues: ["limited"], amounts: { acme: 5 } };
+    assert.deepEqual(limit, { ...wanted, unit: undefined });
+    assert.equal(uses.find((use) => use.pausedUntil)?.key, "a%2Fb");
+    await client.limits.resume("calls");
+    assert.ok((await client.limits.get("calls"))?.uses.every((use) => !use.pausedUntil));
+    await client.limits.delete("calls");
+    assert.deepEqual(await client.limits.list(), []);
+  });
+
+  test("passes on the program's trace", async () => {
+    const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    const traced = new Client(server.address, { trace: (carrier) => Object.assign(carrier, { traceparent, baggage: "no" }) });
+    assert.deepEqual((await traced.submit(mail, { order: 1 })).metadata, { function: "mail", traceparent });
+  });
+
+  test("tries again behind a proxy's error page, and says why it gives up", async () => {
+    const pages = [502, 503];
+    const flaky = new Client(server.address, {
+      fetch: async (url, init) => (pages.length ? new Response("<html>", { status: pages.pop() }) : fetch(url, init)),
+    });
+    assert.equal((await flaky.submit(mail, { order: 1 })).state, "submitted");
+    const fetchNothing = () => Promise.reject(new TypeError("fetch failed", { cause: new Error("no route") }));
+    const cutOff = new Client(server.address, { retryFor: { milliseconds: 50 }, fetch: fetchNothing, logger: recorder() });
+    await assert.rejects(
+      cutOff.get("x"),
+      (error) => error instanceof Unavailable && /no server answers at .*(no route|in time)/.test(error.message),
+    );
+    const elsewhere = new Client(server.address, { fetch: async () => new Response("<html>log in") });
+    await assert.rejects(elsewhere.submit(mail, { order: 1 }), /no answer of Corndogs: <html>log in/);
+  });
+});

@@ -1,0 +1,217 @@
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { Client, defineTask, ResultMissing, TaskFailed } from "corndogs-client";
+import { startServer } from "corndogs-client/testing";
+import { currentJob, Dead, RetryAfter, Worker } from "corndogs-client/worker";
+import * as z from "zod";
+import { aborted, recorder, until, working } from "./helpers.js";
+
+const server = await startServer();
+after(() => server.stop());
+const log = recorder();
+const client = new Client(server.address, { logger: log });
+
+describe("a worker", { concurrency: 4 }, () => {
+  test("gets and gives values by their schemas", async (t) => {
+    const input = z.object({ at: z.coerce.date(), id: z.coerce.bigint(), days: z.number().default(1) });
+    const later = defineTask("later", {
+      queue: "values",
+      input,
+      output: z.object({ at: z.coerce.date(), id: z.coerce.bigint() }),
+    });
+    working(
+      t,
+      new Worker(client).handle(later, ({ at, id, days }) => ({ at: new Date(+at + days * 86_400_000), id: id + 1n })),
+    );
+    const task = await client.submit(later, { at: new Date(0), id: 2n ** 63n });
+    const result: { at: Date; id: bigint } = await client.result(task);
+    assert.deepEqual(result, { at: new Date(86_400_000), id: 2n ** 63n + 1n });
+    assert.deepEqual(await client.result(task.uuid, { of: later }), result);
+    assert.deepEqual(await client.result(task.uuid), { at: "1970-01-02T00:00:00.000Z", id: 2n ** 63n + 1n });
+  });
+
+  test("completes a task whose result can't be kept", async (t) => {
+    const circle = defineTask<void, object>("circle", { queue: "results" });
+    const response: Record<string, unknown> = {};
+    response.request = { response };
+    working(
+      t,
+      new Worker(client).handle(circle, () => response),
+    );
+    const [unasked, asked] = await client.submitMany([circle.with(), circle.with(undefined, { keepResult: true })]);
+    await assert.rejects(client.result(unasked), (error) => error instanceof ResultMissing && /keepResult/.test(error.message));
+    await assert.rejects(client.result(asked), /result\.request\.response: an object within itself/);
+  });
+
+  test("says what was thrown, whatever it is", async (t) => {
+    const circle = new Error("round");
+    circle.cause = circle;
+    const thrown: [unknown, RegExp][] = [
+      [undefined, /^undefined$/],
+      ["a text", /^a text$/],
+      [{ status: 500 }, /"status":500/],
+      [Object.assign(Object.create(null), { id: 1n }), /can't be shown/],
+      [new Error("nul \0 and half \ud83d"), /^Error: nul . and half \ufffd$/],
+      [new AggregateError([new RangeError("inner")], "all"), /^AggregateError: all: RangeError: inner$/],
+      [circle, /^Error: round, caused by Error: round/],
+    ];
+    const fails = defineTask<{ index: number }>("fails", { queue: "thrown", maxAttempts: 1 });
+    working(
+      t,
+      new Worker(client).handle(fails, ({ index }) => Promise.reject(thrown[index]?.[0])),
+    );
+    for (const [index, [, message]] of thrown.entries()) {
+      await assert.rejects(client.result(await client.submit(fails, { index })), { name: "TaskFailed", state: "dead", message });
+    }
+    assert.ok(log.lines.some((line) => /^fails \S+, attempt 1: failed: AggregateError.*\n +at /.test(line)));
+  });
+
+  test("tries again or gives up as its handler says", async (t) => {
+    class Gone extends Dead {}
+    const moody = defineTask("moody", { queue: "moody", maxAttempts: 5 });
+    const worker = new Worker(client).handle(moody, (_, { task }) => {
+      throw task.attempt === 1 ? new RetryAfter({ seconds: 0 }) : new Gone("no such order", { cause: "404" });
+    });
+    working(t, worker);
+    const task = await client.submit(moody);
+    await assert.rejects(client.result(task), new TaskFailed("no such order, caused by 404", "dead"));
+    assert.equal((await client.get(task))?.attempt, 2);
+    assert.ok(!(new Dead() instanceof Gone));
+  });
+
+  test("fails an attempt at its time limit, though the handler returns then", async (t) => {
+    const slow = defineTask("slow", { queue: "slow", maxAttempts: 1, timeLimit: { milliseconds: 30 } });
+    working(
+      t,
+      new Worker(client).handle(slow, (_, { signal }) => aborted(signal)),
+    );
+    await assert.rejects(client.result(await client.submit(slow)), /longer than its time limit of 0.03 s/);
+  });
+
+  test("finds handlers by an alias, or as the only one of their queue", async (t) => {
+    const renamed = defineTask<{ n: number }, number>("renamed", { queue: "names", aliases: ["old"] });
+    const around = async (job: { task: { queue: string } }, work: () => Promise<unknown>) => `${job.task.queue} ${await work()}`;
+    working(
+      t,
+      new Worker(client, { around }).handle(renamed, ({ n }) => n + (currentJob()?.task.attempt ?? 0)),
+    );
+    for (const metadata of [{ function: "old" }, {}]) {
+      const request = { queue: "names", payload: btoa('{"n": 1}'), keepResult: true, metadata };
+      const { task } = await client.call<{ task: { uuid: string } }>("SubmitTask", request);
+      assert.equal(await client.result(task.uuid), "names 2");
+    }
+  });
+
+  test("sums up the parts of a join", async (t) => {
+    const root = defineTask<{ of: number }, number>("root", { queue: "joins" });
+    const sum = defineTask("sum", { queue: "joins", output: z.array(z.union([z.number(), z.string()])) });
+    const worker = new Worker(client)
+      .handle(root, ({ of }) => (of < 0 ? Promise.reject(new Dead("negative")) : Math.sqrt(of)))
+      .handle(sum, async (_, { parts }) => (await parts(root)).map((part) => (part.ok ? part.result : part.error)));
+    working(t, worker);
+    const parts = [9, -1, 4].map((of) => root.with({ of }));
+    assert.deepEqual(await client.result(await client.gather(parts, sum.with())), [3, "negative", 2]);
+    assert.deepEqual(await client.result(await client.gather([], sum.with())), []);
+    const picky = await client.gather(parts, sum.with(undefined, { ifPartFails: "cancel" }));
+    await assert.rejects(client.result(picky), { state: "canceled" });
+  });
+
+  test("submits what comes next once, and only with its completion", async (t) => {
+    const [plan, count] = [defineTask("plan", { queue: "next" }), defineTask("count", { queue: "next" })];
+    const step = defineTask<{ text: string }, number>("step", { queue: "next" });
+    let lengths: unknown[] = [];
+    const worker = new Worker(client)
+      .handle(plan, (_, { task, next, gather }) => {
+        next(step.with({ text: "" }));
+        // One is too long for the stream.
+        gather([step.with({ text: "ü".repeat(400_000) }), step.with({ text: "a" })], count.with());
+        if (task.attempt === 1) throw new RetryAfter({ seconds: 1 });
+      })
+      .handle(step, ({ text }) => text.length)
+      .handle(count, async (_, { parts }) => {
+        lengths = (await parts()).map(({ result }) => result);
+      });
+    working(t, worker);
+    await client.submit(plan, undefined, { run: "planned" });
+    const run = await client.getRun("planned", { wait: true });
+    assert.deepEqual([run?.submitted, run?.completed, lengths], [5, 5, [400_000, 1]]);
+  });
+
+  test("fails a task whose next one can never be submitted", async (t) => {
+    const large = defineTask<{ text: string }>("large", { queue: "never-next" });
+    const nexts: [() => unknown, RegExp][] = [
+      [() => currentJob()?.next(large.with({ text: "x".repeat(1_100_000) })), /payload/],
+      [() => currentJob()?.next(large.with({ text: "x".repeat(4_000_000) })), /all next tasks can take/],
+      [() => currentJob()?.next(large.with({ text: "" }, { uniqueMode: "other" as "keep" })), /uniqueMode/],
+      [() => currentJob()?.next(large.with({ text: "" }, { metadata: { order: 7 as unknown as string } })), /metadata/],
+      [() => currentJob()?.next(large.with({ text: "" }, { unique: "half \ud83d" })), /^JSON: /],
+      [() => currentJob()?.next(large.with({ text: "" }, { priority: 2n ** 64n })), /priority/],
+      [() => large.with({ text: "" }), /give it to `next`/],
+    ];
+    const first = defineTask<{ index: number }>("first", { queue: "never", maxAttempts: 1 });
+    working(
+      t,
+      new Worker(client).handle(first, ({ index }) => nexts[index]?.[0]()),
+    );
+    for (const [index, [, message]] of nexts.entries()) {
+      const task = await client.submit(first, { index });
+      await assert.rejects(client.result(task, { signal: AbortSignal.timeout(30_000) }), { state: "dead", message });
+    }
+  });
+
+  test("tells limits what was used, and pauses one after a 429", async (t) => {
+    await client.limits.set("tokens", { amount: 10_000, per: { hours: 1 }, unit: "tokens", by: "org", queues: "chat" });
+    const ask = defineTask<{ org: string }>("ask", { queue: "chat", labels: ["org"], costs: { tokens: 4000 }, keepResult: true });
+    const worker = new Worker(client).handle(ask, ({ org }, { used }) => {
+      if (org === "acme") throw new RetryAfter({ hours: 1 }, "too many requests", { pause: "tokens", counts: false });
+      used({ tokens: 100.2 });
+      used({ tokens: 100.2 });
+    });
+    working(t, worker);
+    await client.submit(ask, { org: "acme" });
+    await client.result(await client.submit(ask, { org: "zoo" }));
+    const use = async (key: string) => (await client.limits.get("tokens"))?.uses.find((use) => use.key === key);
+    await until(async () => (await use("acme"))?.pausedUntil);
+    assert.deepEqual([(await use("acme"))?.spent, (await use("zoo"))?.spent], [0, 201]);
+  });
+
+  test("tells progress, and aborts the handler of a canceled task", async (t) => {
+    const long = defineTask("long", { queue: "progress" });
+    let reason: unknown;
+    const worker = new Worker(client).handle(long, async (_, { report, signal }) => {
+      for (let done = 0.5; done < 100_000; done++) report(done, NaN, `line\n${"ü".repeat(200)}`);
+      reason = await aborted(signal);
+    });
+    working(t, worker);
+    const task = await client.submit(long);
+    await until(async () => (await client.get(task))?.progress?.done === 99_999);
+    assert.equal((await client.get(task))?.progress?.text, `line ${"ü".repeat(125)}`);
+    await client.cancel(task);
+    assert.match(String(await until(() => reason)), /AbortError: the task was canceled/);
+  });
+
+  test("lets handlers end in the grace period, and can run again", async (t) => {
+    const polite = defineTask<void, string>("polite", { queue: "grace", keepResult: true });
+    let begun = 0;
+    const worker = new Worker(client, { grace: { days: 100 } }).handle(polite, async (_, { stopping }) => {
+      begun++;
+      await aborted(stopping);
+      return "in time";
+    });
+    for (const round of [1, 2]) {
+      working(t, worker);
+      const task = await client.submit(polite);
+      await until(() => begun === round);
+      await worker.stop();
+      assert.equal(await client.result(task), "in time");
+    }
+  });
+
+  test("is refused for what the server doesn't take", async () => {
+    const worker = new Worker(client, { queues: ["x".repeat(256)] }).handle(defineTask("any"), () => {});
+    await assert.rejects(worker.run({ signal: new AbortController().signal }), { name: "InvalidArgument", message: /queue/ });
+    assert.throws(() => worker.handle(defineTask("any"), () => {}), /has a handler already/);
+    assert.throws(() => new Worker(client, { concurrency: "8" as unknown as number }), /concurrency: .*got "8"/);
+    await assert.rejects(new Worker(client).run(), /no handler/);
+  });
+});

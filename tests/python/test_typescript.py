@@ -1,0 +1,164 @@
+"""The TypeScript client: its own tests, its package as people install it, and what docs/typescript says."""
+
+import json
+import re
+import runpy
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from servers import BINARY, PATIENCE, ROOT, environment
+
+CLIENT = ROOT / "clients" / "typescript"
+PAGES = ROOT / "docs" / "typescript"
+TOOLS = CLIENT / "node_modules"
+STRICT = ["--strict", "--exactOptionalPropertyTypes", "--target", "es2022"]
+
+pytestmark = pytest.mark.skipif(shutil.which("npm") is None, reason="there is no npm here")
+
+MODEL = "export const ask = async (prompt: string, _: AbortSignal) => ({ status: 200, text: `${prompt}!`, tokens: 7 });"
+ASKS = """
+import { answer, chat } from "./chat.js";
+const running = chat.run();
+console.log(await chat.client.result(await chat.client.submit(answer, { prompt: "hi", org: "acme" })));
+console.log((await chat.client.limits.get("tokens"))?.uses[0]?.spent);
+await Promise.all([running, chat.stop()]);
+"""
+# Uses each entry point, and no type of Node.js.
+BOTH_WAYS = """
+import { Client, defineTask } from "corndogs-client";
+import { inPlace } from "corndogs-client/testing";
+import { Worker } from "corndogs-client/worker";
+
+const double = defineTask<{ n: number }, number>("double", { queue: "both", keepResult: true });
+const client = new Client();
+const worker = new Worker(client).handle(double, ({ n }) => 2 * n);
+const ask = async (): Promise<void> => console.log((await client.result(await client.submit(double, { n: 21 }))).toFixed());
+// @ts-expect-error: the types are there
+double.with({ n: "21" });
+inPlace(worker, ask).then(() => Promise.all([worker.run(), ask().then(() => worker.stop())]));
+"""
+
+
+def run(*command, cwd, **variables):
+    known = environment(CORNDOGS_BIN=BINARY, **variables)
+    ran = subprocess.run(command, cwd=cwd, env=known, capture_output=True, text=True, check=False, timeout=5 * PATIENCE)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+    return ran.stdout
+
+
+def tsc(home, *arguments):
+    run("node", TOOLS / "typescript" / "bin" / "tsc", *STRICT, *arguments, cwd=home)
+
+
+def files_of(page):
+    """The code of a page, by the names that stand before it."""
+    blocks = re.findall(r"^([^\n]*)\n\n```[jt]s\n(.*?)```", page.read_text(encoding="utf-8"), re.DOTALL | re.MULTILINE)
+    return {re.match(r"`([\w.]+)`", before)[1]: code for before, code in blocks}
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    """As packaging/build.py makes it, which builds the tests, too."""
+    work = tmp_path_factory.mktemp("package")
+    return runpy.run_path(str(ROOT / "packaging" / "build.py"))["typescript_client"](work / "work", work)
+
+
+def install(package, home):
+    (home / "package.json").write_text('{"type": "module"}', encoding="utf-8")
+    run("npm", "install", "--offline", "--no-audit", "--no-fund", package, cwd=home)
+
+
+@pytest.fixture(scope="module")
+def pages(package, tmp_path_factory):
+    """A folder with the files of all pages, compiled."""
+    home = tmp_path_factory.mktemp("pages")
+    install(package, home)
+    for name in ("zod", "@types"):
+        (home / "node_modules" / name).symlink_to(TOOLS / name)
+    files = {**files_of(PAGES / "README.md"), **files_of(PAGES / "bullmq.md"), "model.ts": MODEL, "asks.ts": ASKS}
+    for name, code in files.items():
+        (home / name).write_text(code, encoding="utf-8")
+    tsc(home, "--module", "node16", "--skipLibCheck", *(name for name in files if name.endswith(".ts")))
+    return home
+
+
+@pytest.fixture
+def address(server):
+    return {"CORNDOGS_ADDRESS": f"127.0.0.1:{server.port}"}
+
+
+@pytest.fixture
+def start_worker(pages, address):
+    """Starts a program of the pages, which must end well at Ctrl-C."""
+    started = []
+
+    def start(name):
+        started.append(subprocess.Popen(["node", name], cwd=pages, env=environment(**address), stdout=subprocess.PIPE, text=True))
+        return started[-1]
+
+    yield start
+    for worker in started:
+        with worker:
+            worker.send_signal(signal.SIGINT)
+            assert worker.wait(PATIENCE) == 0
+
+
+@pytest.mark.parametrize("name", sorted(path.name.split(".")[0] for path in (CLIENT / "test").glob("*.test.ts")))
+def test_its_own_tests(package, name):
+    said = run("node", "--test-reporter=tap", f"build/test/{name}.test.js", cwd=CLIENT)
+    assert re.search(r"^# pass [1-9]", said, re.MULTILINE), said
+
+
+def test_the_package_by_import_and_by_require(package, address, tmp_path):
+    install(package, tmp_path)
+    assert [path.name for path in (tmp_path / "node_modules").glob("[!.]*")] == ["corndogs-client"]
+    for name in ("imports.mts", "requires.cts"):
+        (tmp_path / name).write_text(BOTH_WAYS, encoding="utf-8")
+    tsc(tmp_path, "--skipDefaultLibCheck", "--module", "node16", "imports.mts", "requires.cts")
+    tsc(tmp_path, "--skipDefaultLibCheck", "--module", "esnext", "--moduleResolution", "bundler", "--noEmit", "imports.mts")
+    assert 'require("corndogs-client")' in (tmp_path / "requires.cjs").read_text(encoding="utf-8")
+    for name in ("imports.mjs", "requires.cjs"):
+        assert run("node", name, cwd=tmp_path, **address) == "42\n42\n"
+
+
+def test_the_package_is_described(pages):
+    home = pages / "node_modules" / "corndogs-client"
+    told = json.loads((home / "package.json").read_text(encoding="utf-8"))
+    assert f'\nversion = "{told["version"]}"\n' in (ROOT / "Cargo.toml").read_text(encoding="utf-8")
+    assert not [key for key in told if key.lower().endswith("dependencies") or key == "scripts"]
+    assert {path.name for path in home.iterdir()} == {"dist", "package.json", "README.md", "LICENSE-APACHE", "LICENSE-MIT"}
+    # The next test runs its example.
+    assert files_of(PAGES / "README.md")["hello.mjs"] in (home / "README.md").read_text(encoding="utf-8")
+
+
+def test_the_first_task(start_worker):
+    assert start_worker("hello.mjs").stdout.readline() == "got hello\n"
+
+
+def test_the_manual(pages, address, start_worker):
+    worker = start_worker("main.js")
+    assert run("node", "submit.js", cwd=pages, **address) == "dog.jpg with 100 pixels\n"
+    assert {worker.stdout.readline() for _ in range(2)} == {"mailing order 8\n", "mailing order 9\n"}
+    assert run("node", "album.js", cwd=pages, **address) == "cat.jpg with 200 pixels, dog.jpg with 200 pixels\n"
+    assert run("node", "deploy.js", cwd=pages, **address) == "[ 'nightly' ]\n"
+    assert run("node", "asks.js", cwd=pages, **address) == "hi!\n7\n"
+    assert "# pass 2\n" in run("node", "--test-reporter=tap", "shop.test.js", cwd=pages)
+
+
+def test_coming_from_bullmq(pages, address):
+    assert sorted(run("node", "shop.js", cwd=pages, **address).splitlines()) == ["charged 250", "shipped 12", "shipped 13"]
+
+
+def test_the_benchmark_ends(package, address):
+    for _ in range(3):
+        run(BINARY, "submit-task", "-q", "bench", "--payload", "{}", cwd=CLIENT, **address)
+    assert float(run("node", "build/bench.js", "bench", "nothing", "3", cwd=CLIENT, **address)) >= 0
+
+
+def test_the_scripts_and_the_lock_file():
+    run(Path(sys.executable).with_name("shellcheck"), *CLIENT.glob("*.sh"), cwd=CLIENT)
+    assert '"resolved"' not in (CLIENT / "package-lock.json").read_text(encoding="utf-8")
