@@ -53,14 +53,21 @@ export function stringify(value: unknown, name: string, hasSchema: boolean): str
     return `[${Array.from(values, (each, index) => write(each, `${path}[${index}]`)).join(",")}]`;
   }
 
+  /** A whole second has no fraction, as in the other languages. */
+  function writeDate(date: Date, path: string): string {
+    return Number.isNaN(date.getTime()) ? refuse(path, "an invalid Date") : `"${date.toISOString().replace(".000Z", "Z")}"`;
+  }
+
   function writeFields(value: object, path: string): string {
     // Not by identity: test runners have another `Object` for each file.
     const isPlain = Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
     if (!isPlain) {
       const what = `a ${value.constructor?.name}`;
       const toJSON = (value as { toJSON?: unknown }).toJSON;
+      const tag = Object.prototype.toString.call(value);
+      if (tag === "[object Date]" && hasSchema) return writeDate(value as Date, path);
       if (typeof toJSON === "function") return hasSchema ? write(toJSON.call(value), path) : refuse(path, what, "plain JSON");
-      if (Object.prototype.toString.call(value) !== "[object Object]") refuse(path, what);
+      if (tag !== "[object Object]") refuse(path, what);
       if (!hasSchema) refuse(path, what, "a plain object");
     }
     const fields = Object.entries(value).filter(([, each]) => each !== undefined);

@@ -65,6 +65,8 @@ test("what JSON would change is refused, by its place", () => {
     [circle, /input\.self: an object within itself/],
   ];
   for (const [value, message] of refused) assert.throws(() => stringify(value, "input", false), message);
+  assert.throws(() => stringify({ at: new Date(NaN) }, "input", true), /an invalid Date/);
+  assert.equal(stringify([new Date(0), new Date(1)], "input", true), '["1970-01-01T00:00:00Z","1970-01-01T00:00:00.001Z"]');
   const twice = Object.create(null);
   assert.equal(stringify({ a: twice, b: twice, left: undefined }, "input", false), '{"a":{},"b":{}}');
 });

@@ -51,7 +51,7 @@ export class Channel {
     this.ended = new Promise((resolve) => {
       this.#resolve = resolve;
     });
-    const broken = (cause: unknown) => this.end(errorOf("unavailable", describe(cause), { cause }));
+    const broken = (cause: unknown) => this.end(errorOf("unavailable", describe((cause as Error).cause ?? cause), { cause }));
     const options = { ...withoutUndefined(nodes.settings.tls), settings: { initialWindowSize: WINDOW } };
     this.#session = connect(nodes.origin(node), options).on("error", broken);
     this.#session.once("connect", () => this.#session.destroyed || this.#session.setLocalWindowSize(WINDOW));
