@@ -219,6 +219,18 @@ def row_24_what_comes_next_waits_for_room(trial):
     assert trial.history(uuid) == ["submitted", "claimed", "completed"]
 
 
+def row_24_what_the_server_will_not_read_fails_alone(trial):
+    """It would end the stream that carries it, and each one after that."""
+    worker = trial.worker(concurrency=2)
+    other = trial.submit(WAIT)
+    worker.wait("begun", other)
+    uuid = trial.submit({"do": "next", "queue": f"{trial.queue}-next", "times": 1000}, maxAttempts=1)
+    assert "metadata" in trial.ends(uuid, "dead")["task"].get("lastError", "")
+    worker.do("go")
+    trial.ends(other)
+    assert trial.history(other) == ["submitted", "claimed", "completed"]
+
+
 def row_26_trace_and_run_pass(trial):
     trial.worker()
     queues = [f"{trial.queue}-{kind}" for kind in ("submit", "next")]

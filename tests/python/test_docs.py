@@ -19,6 +19,8 @@ NOT_RUN = {
     ("README.md", "cargo run --release -- run"): "it builds the project",
     ("README.md", "./cluster/run.sh"): "it builds the project; test_cluster_script.py runs it",
     ("README.md", "./tests/run.sh"): "it tests the project",
+    ("README.md", "package main"): "it is that of the client's README, which test_go.py runs",
+    ("README.md", "import { Client"): "it is that of the client's README, which test_typescript.py runs",
     ("docs/backups.md", "export AWS_ACCESS_KEY_ID"): "it needs a bucket; test_backups.py has one",
     ("docs/dashboard.md", "location /corndogs/"): "it is a part of nginx's configuration",
     ("docs/install.md", "python3 packaging/build.py"): "it builds the project; test_packages.py packages the program",
@@ -42,6 +44,9 @@ NOT_RUN = {
 # Output that shows that a command works. If the command doesn't end by itself, Ctrl-C ends it.
 SHOWS = {
     "corndogs work ": 'grep "got hello" $OUTPUT',
+    "app.worker().run()": 'grep "got hello" $OUTPUT',
+    "node:http2": 'grep "got hello" $OUTPUT',
+    "Submits a task, and works": 'grep "got hello" $OUTPUT',
     "cli-worker.sh": "grep hello $OUTPUT",
     "GetNextTask(": "grep hello $OUTPUT",
     "curl -sf --json": "grep hello $OUTPUT",
@@ -155,6 +160,12 @@ class Reader:
         if block.language == "python":
             (self.home / "shown.py").write_text(self.fill(block.text), encoding="utf-8")
             return self.run("python3 shown.py", block.text)
+        if block.language == "js":
+            (self.home / "shown.mjs").write_text(self.fill(block.text), encoding="utf-8")
+            return self.run("node shown.mjs", block.text)
+        if block.language == "rust":
+            assert block.text == (ROOT / "clients" / "rust" / "examples" / "hello.rs").read_text(encoding="utf-8")
+            return self.run(os.path.join(os.path.dirname(BINARY), "examples", "hello"), block.text)
         if block.language == "toml":
             (self.home / "shown.toml").write_text(self.fill(block.text), encoding="utf-8")
             return self.run("corndogs access check shown.toml", block.text)
@@ -257,6 +268,11 @@ def test_what_a_document_shows_works(document, nodes, tmp_path):
                 reader.follow(block)
     finally:
         reader.close()
+
+
+@pytest.mark.parametrize("client", ["go", "typescript"])
+def test_the_first_example_is_that_of_its_client(client):
+    assert blocks(f"clients/{client}/README.md")[0] in blocks("README.md")
 
 
 def tree():

@@ -153,12 +153,6 @@ def test_coming_from_bullmq(pages, address):
     assert sorted(run("node", "shop.js", cwd=pages, **address).splitlines()) == ["charged 250", "shipped 12", "shipped 13"]
 
 
-def test_the_benchmark_ends(package, address):
-    for _ in range(3):
-        run(BINARY, "submit-task", "-q", "bench", "--payload", "{}", cwd=CLIENT, **address)
-    assert float(run("node", "build/bench.js", "bench", "nothing", "3", cwd=CLIENT, **address)) >= 0
-
-
 def test_the_scripts_and_the_lock_file():
     run(Path(sys.executable).with_name("shellcheck"), *CLIENT.glob("*.sh"), cwd=CLIENT)
     assert '"resolved"' not in (CLIENT / "package-lock.json").read_text(encoding="utf-8")

@@ -29,6 +29,9 @@ _MOVED = {grpc.StatusCode.UNAVAILABLE.value[0], grpc.StatusCode.UNKNOWN.value[0]
 _REFUSALS = {grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED}
 # What no later try mends, unless the server has taken the same before.
 _FINAL = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED}
+# An act that the server won't read would end each stream. In a call, it is refused alone. gRPC says INTERNAL in place of any
+# code if the stream ends while something is being written.
+_UNREAD = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.INTERNAL}
 _REMIND_S = 300.0
 _NO_ANSWER = "no answer over the worker's stream in time"
 
@@ -101,6 +104,8 @@ class Stream:
                     if error.code() == grpc.StatusCode.UNIMPLEMENTED:
                         return
                     self._check(error)
+                    if error.code() in _UNREAD:
+                        self._leave_to_calls()
                     # gRPC says no more if the node has ended the stream while something was being written.
                     why = "" if error.code() == grpc.StatusCode.INTERNAL else error.details() or error.code().name
                     is_refusal = error.code() in _REFUSALS
@@ -113,9 +118,13 @@ class Stream:
                 await asyncio.sleep(self._nodes.failed(connection, why, tries, is_refusal))
         finally:
             self.closed = True
-            for asked in self._unanswered.values():
-                if not asked.answer.done():
-                    asked.answer.set_result(None)
+            self._leave_to_calls()
+
+    def _leave_to_calls(self) -> None:
+        for asked in self._unanswered.values():
+            if not asked.answer.done():
+                asked.answer.set_result(None)
+        self._unanswered.clear()
 
     def _check(self, error: grpc.aio.AioRpcError) -> None:
         """Raises what refuses a worker that has never been served."""
@@ -208,7 +217,7 @@ class Stream:
         self._said.set()
 
     async def act(self, act: pb.WorkAct, patience_s: float) -> pb.WorkAnswer | None:
-        """Does an act. None if there is no stream any more. Raises Unavailable if no answer comes."""
+        """Does an act. None if it has to go by a call. Raises Unavailable if no answer comes."""
         self._last_id += 1
         act.id = self._last_id
         asked = _Asked(act, time.monotonic() + patience_s)

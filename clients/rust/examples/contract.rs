@@ -97,7 +97,7 @@ enum Step {
     Child { s: f64 },
     Report { times: u64, s: f64 },
     Submit { queue: String },
-    Next { queue: String },
+    Next { queue: String, times: Option<u32> },
     Fail { text: String, cause: String },
     FailFirst { times: i64 },
     Use { tokens: u32 },
@@ -334,7 +334,11 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                 }
             }
             Step::Submit { queue } => drop(client.submit(queue, &nothing).send().await?),
-            Step::Next { queue } => outcome = Outcome::Next(Submit::json(queue, &nothing)),
+            Step::Next { queue, times } => {
+                let keys = (0..times.unwrap_or(0)).map(|number| format!("key{number}"));
+                let next = Submit::json(queue, &nothing);
+                outcome = Outcome::Next(keys.fold(next, |next, key| next.metadata(key, "value")));
+            }
             Step::Fail { text, cause } => {
                 let cause = Failed {
                     text: cause,

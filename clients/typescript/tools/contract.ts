@@ -71,7 +71,10 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
     }
   },
   submit: async ({ queue }) => void (await client.submit(act, { steps: [] }, { queue })),
-  next: ({ queue }, { next }) => next(act.with({ steps: [] }, { queue })),
+  next: ({ queue, times = 0 }, { next }) => {
+    const metadata = Object.fromEntries(Array.from({ length: times }, (_, number) => [`key${number}`, "value"]));
+    next(act.with({ steps: [] }, { queue, metadata }));
+  },
   fail_first: ({ times }, { task }) => {
     if (task.attempt <= times) throw new Error("not yet");
   },

@@ -168,7 +168,8 @@ async def submit_more(step: dict[str, Any]) -> None:
 
 
 async def follow(step: dict[str, Any]) -> Any:
-    return act.using(queue=step["queue"]).task([])
+    metadata = {f"key{number}": "value" for number in range(step.get("times", 0))}
+    return act.using(queue=step["queue"], metadata=metadata).task([])
 
 
 async def fail(step: dict[str, Any]) -> None:

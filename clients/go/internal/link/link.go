@@ -29,7 +29,7 @@ const (
 	drainFor       = 500 * time.Millisecond
 )
 
-// errNoStream answers the acts that wait when it turns out that there is no stream.
+// errNoStream answers the acts that wait when it turns out that there is no stream for them.
 var errNoStream = errors.New("there is no stream")
 
 // Link is a worker's way to the server: a stream, or calls where there is none.
@@ -148,11 +148,16 @@ func (l *Link) useStream(is bool) {
 	defer l.mu.Unlock()
 	l.hasNoStream = !is
 	if !is {
-		for _, act := range l.unanswered {
-			act.answer <- errNoStream
-		}
-		clear(l.unanswered)
+		l.leaveToCalls()
 	}
+}
+
+// leaveToCalls lets each act without an answer go by a call. It needs the lock.
+func (l *Link) leaveToCalls() {
+	for _, act := range l.unanswered {
+		act.answer <- errNoStream
+	}
+	clear(l.unanswered)
 }
 
 func (l *Link) stir() {

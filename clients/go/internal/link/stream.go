@@ -34,7 +34,14 @@ func (l *Link) runStreams(ctx context.Context) error {
 		if hasSpoken {
 			tries = 0
 		}
-		switch code := wire.CodeOf(err); {
+		code := wire.CodeOf(err)
+		if code == wire.InvalidArgument || code == wire.ResourceExhausted {
+			// An act that the server won't read would end each stream. In a call, it is refused alone.
+			l.mu.Lock()
+			l.leaveToCalls()
+			l.mu.Unlock()
+		}
+		switch {
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, nodes.ErrClosed):

@@ -1,13 +1,10 @@
 //! Completes a task together with many next tasks, and one that waits for them.
 
-use std::time::Duration;
-
 use prost::Message;
 
 use super::held::HeldTask;
 use super::summary::TaskEnd;
 use crate::held::completion;
-use crate::proto::work_act::Act;
 use crate::proto::{CompleteTaskRequest, SubmitTaskRequest};
 use crate::{Error, Submit};
 
@@ -56,11 +53,10 @@ impl HeldTask {
             return self.complete(Some(next), None).await;
         }
         // Earlier servers know no such completions. Some of them would drop the tasks without a word.
-        let link = self.link().filter(|link| link.takes_further_tasks());
-        let link = link.ok_or_else(|| {
+        if !self.link().is_some_and(|link| link.takes_further_tasks()) {
             let why = "this server can't submit several tasks as one ends: it, or another node of its cluster, is too old";
-            Error::Invalid(why.to_owned())
-        })?;
+            return Err(Error::Invalid(why.to_owned()));
+        }
         let request = CompleteTaskRequest {
             further_tasks: further.to_vec(),
             used: self.used.sums(),
@@ -71,8 +67,6 @@ impl HeldTask {
             let why = format!("all next tasks can take {MOST_BYTES} bytes, got {bytes}");
             return Err(Error::Invalid(why));
         }
-        link.act(Act::Complete(request), Duration::MAX)
-            .await
-            .map(drop)
+        self.finish(request).await
     }
 }

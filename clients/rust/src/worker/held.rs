@@ -152,23 +152,32 @@ impl HeldTask {
             used: self.used.sums(),
             ..completion(&self.task, next, result)
         };
-        match self.link() {
-            Some(link) => {
-                let act = Act::Complete(request);
-                link.act(act, Duration::MAX).await.map(drop)
-            }
-            None => self.client.finish(request).await.map(drop),
+        self.finish(request).await
+    }
+
+    /// Sends a completion over the stream, or else by a call.
+    pub(super) async fn finish(&self, request: CompleteTaskRequest) -> Result<(), Error> {
+        if let Some(link) = self.link()
+            && link
+                .act(Act::Complete(request.clone()), Duration::MAX)
+                .await?
+                .is_some()
+        {
+            return Ok(());
         }
+        self.client.finish(request).await.map(drop)
     }
 
     async fn extend(&self, request: ExtendTaskRequest, within: Duration) -> Result<(), Error> {
-        match self.link() {
-            Some(link) => link.act(Act::Extend(request), within).await.map(drop),
-            None => {
-                let extended = self.client.extend_within(request, within);
-                extended.await.map(drop)
-            }
+        if let Some(link) = self.link()
+            && link
+                .act(Act::Extend(request.clone()), within)
+                .await?
+                .is_some()
+        {
+            return Ok(());
         }
+        self.client.extend_within(request, within).await.map(drop)
     }
 
     /// Gives the task back because the worker stops.

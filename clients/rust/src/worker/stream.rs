@@ -95,16 +95,16 @@ impl SessionStream {
         (link, news)
     }
 
-    /// Does an act, and waits for its answer.
+    /// Does an act, and waits for its answer. None if it has to go by a call.
     ///
     /// # Errors
     /// As the unary call. [`Error::Unavailable`] if there is no answer within `within` or the client's own limit.
-    pub async fn act(&self, act: Act, within: Duration) -> Result<WorkAnswer, Error> {
+    pub async fn act(&self, act: Act, within: Duration) -> Result<Option<WorkAnswer>, Error> {
         let (answer, answered) = oneshot::channel();
         let within = within.min(self.patience);
         // If the stream is gone, there is no answer.
         let _ = self.orders.send(Order::Act(Box::new(act), answer));
-        let Ok(Ok(answer)) = timeout(within, answered).await else {
+        let Ok(answer) = timeout(within, answered).await else {
             return Err(Error::Unavailable {
                 tries: 1,
                 elapsed: within,
@@ -113,8 +113,11 @@ impl SessionStream {
                 )),
             });
         };
+        let Ok(answer) = answer else {
+            return Ok(None);
+        };
         match Code::from(answer.code) {
-            Code::Ok => Ok(answer),
+            Code::Ok => Ok(Some(answer)),
             Code::NotFound => Err(Error::NotFound),
             code => Err(Status::new(code, answer.message).into()),
         }
@@ -184,6 +187,10 @@ impl StreamSession {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("the node did not answer in time"),
             };
+            if let Code::InvalidArgument | Code::ResourceExhausted = status.code() {
+                // An act that the server won't read would end each stream. In a call, it is refused alone.
+                self.unanswered.clear();
+            }
             let is_refused = match status.code() {
                 Code::Unimplemented => {
                     let _ = self.news.send(ServerNews::Unknown);

@@ -106,7 +106,11 @@ func (s step) run(ctx context.Context) (err error) {
 	case "submit":
 		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue))
 	case "next":
-		job.Next(actTask.With(steps{[]step{}}, corndogs.Queue(s.Queue)))
+		options := []corndogs.Option{corndogs.Queue(s.Queue)}
+		for number := range s.Times {
+			options = append(options, corndogs.Label(fmt.Sprint("key", number), "value"))
+		}
+		job.Next(actTask.With(steps{[]step{}}, options...))
 	case "use":
 		job.Used("tokens", s.Tokens)
 	case "fail":
