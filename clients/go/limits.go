@@ -100,6 +100,9 @@ func (a *limitsAnswer) info(limit limitMessage) LimitInfo {
 
 // SetLimit adds a limit, or changes the amounts of the one with this name. All else of a limit can't change, and may be left out then.
 func (c *Client) SetLimit(ctx context.Context, limit Limit) error {
+	if limit.Per > 0 && limit.Per < time.Millisecond {
+		return errorf(ErrInvalid, "Per is %v: give it a unit, as in 60*time.Second", limit.Per)
+	}
 	message := limitMessage{
 		Name: limit.Name, Per: wire.Seconds(limit.Per), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
 		Amounts: wire.Convert[wire.Int](limit.Amounts),

@@ -58,6 +58,31 @@ func TestBehindAProxyWithoutHTTP2(t *testing.T) {
 	}
 }
 
+func TestBehindAProxyThatWaitsForTheEndOfEachRequest(t *testing.T) {
+	ctx, log, pass := begin(t), &logged{}, passTo(t, corndogstest.Start(t))
+	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, err := io.ReadAll(r.Body); err == nil {
+			r.Body = io.NopCloser(strings.NewReader(string(body)))
+			pass.ServeHTTP(w, r)
+		}
+	}))
+	proxy.EnableHTTP2 = true
+	proxy.StartTLS()
+	t.Cleanup(proxy.Close)
+	config := corndogs.Config{Logger: log.logger(), TLS: &tls.Config{RootCAs: x509.NewCertPool()}}
+	config.TLS.RootCAs.AddCert(proxy.Certificate())
+	client := open(t, config, proxy.Listener.Addr().String())
+	corndogstest.Work(t, client, arithmetic)
+	equal(t, must(must(double.Submit(ctx, client, number{2}))(t).Result(ctx))(t), 4)
+	equal(t, log.has("goes on with calls"), true)
+}
+
+func TestAPeriodWithoutAUnitIsRefused(t *testing.T) {
+	t.Parallel()
+	err := open(t, corndogs.Config{}, "127.0.0.1:1").SetLimit(t.Context(), corndogs.Limit{Name: "calls", Amount: 30, Per: 60})
+	is(t, err, corndogs.ErrInvalid)
+}
+
 func TestAProxysErrorsAreRetriedWithTheSameKey(t *testing.T) {
 	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
 	var tries atomic.Int32

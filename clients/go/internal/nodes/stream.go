@@ -25,6 +25,7 @@ type Stream struct {
 	nodes    *Nodes
 	at       int32
 	token    string
+	caller   context.Context
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	watchdog *time.Timer
@@ -36,7 +37,7 @@ type Stream struct {
 
 // Open prepares a stream to the node that answered last. The first Receive connects, and a Send waits for that.
 func (n *Nodes) Open(ctx context.Context) *Stream {
-	s := &Stream{nodes: n, at: n.at.Load(), token: n.token.get()}
+	s := &Stream{nodes: n, at: n.at.Load(), token: n.token.get(), caller: ctx}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.from, s.to = io.Pipe()
 	s.watchdog = time.AfterFunc(silence/2, func() { s.cancel(errSilent) })
@@ -75,12 +76,21 @@ func (s *Stream) Receive(response *wire.WorkResponse) error {
 		s.nodes.outage.ends(s.nodes.all[s.at].address)
 	case s.nodes.open.Err() != nil:
 		return ErrClosed
+	case s.frames == nil && context.Cause(s.ctx) == errSilent && s.answersCalls():
+		return wire.Errorf(wire.Unimplemented, "%s answers calls, but not a stream", s.nodes.all[s.at].address)
 	case s.ctx.Err() != nil:
 		return context.Cause(s.ctx)
 	case errors.Is(err, io.EOF):
 		return errors.New("the node has ended the worker's stream")
 	}
 	return err
+}
+
+// answersCalls tells a node that is gone from a proxy that passes a request on only once it has ended.
+func (s *Stream) answersCalls() bool {
+	call := Call{Method: "GetTaskStateCounts", Answer: &struct{}{}}
+	err := s.nodes.try(s.caller, s.nodes.all[s.at], call, []byte("{}"), s.token, s.nodes.TryTimeout)
+	return !wire.CodeOf(err).Passes()
 }
 
 func (s *Stream) connect() error {
