@@ -74,6 +74,7 @@ def fill(server):
 def test_everybody_can_use_every_page(start, open_page):
     server = start()
     dead = fill(server)
+    call(server, "SubmitTask", {"queue": "mail", "run": "weekly"})
     for scheme, width in [("light", 1300), ("dark", 1300), ("light", 390)]:
         page = open_page(server, color_scheme=scheme, viewport={"width": width, "height": 800})
         for path in [*PAGES, f"task/{dead}"]:

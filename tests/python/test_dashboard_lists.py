@@ -185,7 +185,7 @@ def test_tasks_are_found_by_a_part_of_their_error(start, open_page):
     page.get_by_role("button", name="Show").click()
     expect(page.locator("tbody tr")).to_have_count(1)
     page.get_by_role("button", name="Requeue").click()
-    expect(page.get_by_role("dialog")).to_contain_text("with “ROUTE to” in their errors?")
+    expect(page.get_by_role("dialog")).to_contain_text("1 task (error with ROUTE to)?")
 
 
 def test_what_changed_is_in_the_chart(start, open_page):

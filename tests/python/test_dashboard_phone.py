@@ -22,7 +22,7 @@ def test_every_page_fits_a_phone(start, open_page):
     dead = fill(server)
     call(server, "SubmitTask", {"queue": "mail", "run": "weekly"})
     page = open_page(server, color_scheme="dark", **PHONE)
-    for path in [*PAGES, "runs", "run/weekly", f"task/{dead}"]:
+    for path in [*PAGES, "run/weekly", f"task/{dead}"]:
         page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
         expect(page.locator("main table tbody tr").first).to_be_visible()
         assert page.evaluate(WIDER) == 0, path

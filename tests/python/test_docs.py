@@ -59,6 +59,7 @@ SHOWS = {
 # What the documents assume to exist.
 KEYS = '{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}'
 BEFORE = {
+    "README.md": "pip install ./clients/python",
     "docs/tls.md": "pip install pycorndogs grpclib protobuf",
     "docs/access.md": f"echo '{KEYS}' | tee kubernetes.json login.json",
 }
