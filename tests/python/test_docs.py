@@ -197,7 +197,7 @@ class Reader:
         uuids = re.findall(r"\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b", said)
         self.uuid = uuids[-1] if uuids else self.uuid
         # A reader goes on only after the stopped process has ended.
-        if command == f"kill {self.cluster.processes[2].pid}":
+        if command.split()[:2] == ["kill", str(self.cluster.processes[2].pid)]:
             self.cluster.processes[2].wait(PATIENCE)
 
     def serve(self, command):
