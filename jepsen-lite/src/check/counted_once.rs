@@ -38,10 +38,12 @@ pub fn check(view: &View, findings: &mut Findings) {
 }
 
 /// The text of a refusal may differ, since it may name the current worker. A worker stream only says that something was done.
+/// A limit is shown as it is when the answer is made: it may have begun to hold since the first try.
 fn is_same(first: &Outcome, second: &Outcome) -> bool {
     let done = Outcome::Ok(Answer::Done);
     match (first, second) {
         (Outcome::Fenced(_), Outcome::Fenced(_)) => true,
+        (Outcome::Ok(Answer::Limits { .. }), Outcome::Ok(Answer::Limits { .. })) => true,
         (said, other) | (other, said) if *said == done => *other == done || other.task().is_some(),
         (first, second) => first == second,
     }
@@ -77,5 +79,20 @@ fn check_payloads(view: &View, findings: &mut Findings) {
                 broken_by(&[uuid, &seen.uuid], says, [first, operation], findings);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_may_hold_by_the_time_of_a_retry() {
+        let shown = |holds| {
+            let uses = Vec::new();
+            Outcome::Ok(Answer::Limits { holds, uses })
+        };
+        assert!(is_same(&shown(false), &shown(true)));
+        assert!(!is_same(&shown(true), &Outcome::Ok(Answer::Done)));
     }
 }
