@@ -16,8 +16,8 @@ use corndogs::version::NEWEST;
 use criterion::Criterion;
 use uuid::Uuid;
 
-const CUSTOMERS: u64 = 100_000;
-const TASKS_EACH: u64 = 11;
+const CUSTOMERS: u64 = 10_000;
+const TASKS_EACH: u64 = 10;
 const AT_ONCE: u64 = 1000;
 
 struct Bench {
@@ -124,7 +124,7 @@ fn main() {
     let mut criterion = Criterion::default().configure_from_args();
     for (name, customers) in [
         ("claim alone", 0),
-        ("claim beside 1,000,000 blocked", CUSTOMERS),
+        ("claim beside 90,000 blocked", CUSTOMERS),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let mut bench = Bench::with_blocked(dir.path(), customers);

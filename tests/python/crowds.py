@@ -1,6 +1,6 @@
-"""Measures one server with very many tasks: how long a quiet customer waits, and how soon the causes of dead tasks are told.
+"""Measures one server with very many tasks: how long a quiet customer waits, what a claim takes beside blocked tasks, and how soon the causes of dead tasks are told.
 
-python tests/python/crowds.py quiet [TASKS]      python tests/python/crowds.py causes [TASKS]
+python tests/python/crowds.py quiet|blocked|causes [TASKS]
 """
 
 import base64
@@ -103,6 +103,32 @@ def quiet(home: Path, tasks: int) -> None:
         server.stop()
 
 
+def blocked(home: Path, tasks: int) -> None:
+    """Each of very many customers has one task in flight, which its limit allows, and ten that wait. Claims get those of new customers."""
+    servers = {}
+    for size in (0, tasks):
+        (home / str(size)).mkdir()
+        servers[size] = Server(home / str(size))
+        call, customers = Caller(servers[size]), size // 10
+        call("SetLimit", limit={"name": "each", "by": ["customer"], "amount": 1})
+        submit(call, size + customers, lambda number, of=customers: {"queue": "q", "metadata": {"customer": str(number % of)}})
+        while call("GetNextTasks", next={"queue": "q"}, maxTasks=BATCH):
+            pass
+    # Until the server has written what was submitted.
+    time.sleep(10)
+    calls = {size: Caller(server) for size, server in servers.items()}
+    found: dict[int, list[float]] = {size: [] for size in servers}
+    for number, size in itertools.product(range(3000), servers):
+        calls[size]("SubmitTask", queue="q", metadata={"customer": f"new-{number}"})
+        ms, answer = took_ms(calls[size], "GetNextTask", queue="q")
+        assert answer["task"]["metadata"]["customer"] == f"new-{number}"
+        found[size].append(ms)
+    for size, server in servers.items():
+        at = statistics.quantiles(found[size], n=100)
+        print(f"a claim beside {size:,} blocked tasks: p50 {at[49]:.2f} ms, p99 {at[98]:.2f} ms")
+        server.stop()
+
+
 def let_die(server: Server) -> None:
     """Fails tasks until none is left. The name of a column tells their causes apart."""
     call = Caller(server)
@@ -139,4 +165,4 @@ def causes(home: Path, tasks: int) -> None:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as made:
-        {"quiet": quiet, "causes": causes}[sys.argv[1]](Path(made), int(sys.argv[2]) if sys.argv[2:] else 1_000_000)
+        {"quiet": quiet, "blocked": blocked, "causes": causes}[sys.argv[1]](Path(made), int(sys.argv[2]) if sys.argv[2:] else 1_000_000)
