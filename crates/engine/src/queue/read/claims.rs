@@ -16,13 +16,16 @@ fn may_claim(
     if claimable(view, queue, state, now)?.is_some() {
         return Ok(true);
     }
-    if limits::claims_left(view, queue, now) == 0 {
+    // The claim's log entry first does what is due by then: it ends pauses, delays, and tasks that nobody has started.
+    let pause_end = view.controls().next_pause_end();
+    let ends_pause = pause_end.is_some_and(|at_ns| at_ns <= now.steady_ns);
+    if limits::claims_left(view, queue, now) == 0 && !ends_pause {
         return Ok(false);
     }
-    if view.counts().lane(queue, state).delayed == 0 {
+    let lane = view.counts().lane(queue, state);
+    if lane.delayed == 0 && lane.claimable() == 0 {
         return Ok(false);
     }
-    // The claim's log entry first makes claimable what is due by then.
     let delay_ns = first_delay_ns(view, now)?;
     Ok(delay_ns.is_some_and(|delay_ns| delay_ns <= 0))
 }

@@ -223,6 +223,8 @@ fn is_paused(store: &MemoryStore, limit: &Limit, key: &[&str], now_ns: i64) -> b
     let name = crate::store::room::key_name(limit, &group::join(key.iter().copied()));
     let row = store.expiring(&name).unwrap();
     let of_key = row.and_then(|row| crate::store::room::read_key(row).unwrap().pause);
+    // Resuming a limit ends the pauses of its keys, too.
+    let of_key = of_key.filter(|pause| pause.resumed == limit.kept.resumed);
     let pauses = [&limit.kept.pause, &of_key];
     pauses
         .into_iter()

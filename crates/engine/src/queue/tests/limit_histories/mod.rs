@@ -244,7 +244,9 @@ fn run(seed: u64, steps: usize) {
 fn limits_hold_and_leave_nothing_behind_in_random_histories() {
     let seeds = std::env::var("CORNDOGS_LIMIT_SEEDS").unwrap_or_else(|_| "0..20".into());
     let (from, to) = seeds.split_once("..").unwrap();
-    let failed = (from.parse().unwrap()..to.parse().unwrap()).filter(|seed| {
+    // In these, a claim comes as a pause ends, and a limit is resumed while a key is paused.
+    let seeds = (from.parse().unwrap()..to.parse().unwrap()).chain([86, 288]);
+    let failed = seeds.filter(|seed| {
         let steps = 100 + *seed as usize / 20 % 5 * 50;
         std::panic::catch_unwind(|| run(*seed, steps)).is_err()
     });
