@@ -3,7 +3,7 @@
 //! - [`server`]: start, stop and connections, above all others
 //! - [`api`]: the public contract: translate, validate, errors to gRPC codes
 //! - [`http`]: metrics, probes and the dashboard
-//! - [`tally`]: counts live tasks that have failed, by what went wrong
+//! - `tally`: counts live tasks that have failed, by what went wrong
 //! - [`access`]: who may do what
 //! - [`config`]: options, from the command line, the environment and a file
 //! - [`traces`]: spans, and their way to a collector
