@@ -43,6 +43,15 @@ def refused(page):
     return sum(int(record.get("times", 1)) for record in records if record["outcome"] == "UNAUTHENTICATED")
 
 
+def refused_once_written(page, least):
+    """The same, once there are so many: refusals reach the trail in the background."""
+    for _ in range(150):
+        if refused(page) >= least:
+            break
+        page.wait_for_timeout(200)
+    return refused(page)
+
+
 def test_tabs_sign_in_and_out_together(guarded, open_page):
     page = open_page(guarded)
     waiting = page.context.new_page()
@@ -50,7 +59,7 @@ def test_tabs_sign_in_and_out_together(guarded, open_page):
     expect(waiting.get_by_label("Token")).to_be_visible()
     # Each asked who it is, and nothing else.
     page.wait_for_timeout(3000)
-    assert refused(page) == 2
+    assert refused_once_written(page, 2) == 2
     sign_in(page, "wrong")
     expect(page.get_by_text("the token is not known here")).to_be_visible()
     sign_in(page, "ann")
@@ -60,7 +69,7 @@ def test_tabs_sign_in_and_out_together(guarded, open_page):
     other = page.context.new_page()
     other.goto(f"{page.url}tasks?queue=mail")
     expect(other.get_by_text("signed in as ann")).to_be_visible()
-    assert refused(page) == 3
+    assert refused_once_written(page, 3) == 3
     # Another browser knows nothing of it, and nothing is kept for longer than the tabs.
     expect(open_page(guarded).get_by_label("Token")).to_be_visible()
     assert "ann" not in json.dumps(page.context.storage_state())

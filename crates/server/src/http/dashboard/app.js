@@ -81,12 +81,15 @@ function Old() {
 
 function App() {
   const [at, setAt] = useState(move);
+  const [first] = useState(location.hash);
   const [, turn] = useState(0);
   const me = usePolled(async () => { await greeted; return call("WhoAmI"); }, [], SELDOM_MS);
   const isStranger = me.error?.code === "unauthenticated";
   useEffect(() => {
     const listeners = [["hashchange", () => setAt(move())], ["popstate", () => setAt(move())], ["storage", () => turn(turns => turns + 1)]];
     for (const listener of listeners) addEventListener(...listener);
+    // It may have changed before anybody listened.
+    if (location.hash !== first) setAt(move());
     live.addEventListener("stranger", me.again);
     onHanded(me.again);
   }, []);
