@@ -33,13 +33,14 @@ python_packages() {
         cp "$requirements" "$venv/installed.txt"
 }
 
-# The browser for the dashboard's tests, Prometheus and strace for the alerts', and jq for the documents': PyPI has none of them.
+# The browser for the dashboard's tests, Prometheus and strace for the alerts', PostgreSQL for the relay's, and jq for the documents': PyPI has none of them.
 system_packages() {
     local missing=()
     command -v jq >/dev/null || missing+=(jq)
     command -v chromium >/dev/null || missing+=(chromium)
     command -v promtool >/dev/null || missing+=(prometheus)
     command -v strace >/dev/null || missing+=(strace)
+    command -v initdb >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     [ ${#missing[@]} = 0 ] && return
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
         echo "install ${missing[*]}, or some tests are skipped"

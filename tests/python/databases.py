@@ -1,0 +1,89 @@
+"""A real PostgreSQL for tests, on loopback, with its data in a directory of its own."""
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+import uuid
+from pathlib import Path
+
+import psycopg
+import pytest
+from servers import PATIENCE, free_ports
+
+# Debian keeps the server's programs off the path.
+PLACES = [*sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True), *map(Path, os.get_exec_path())]
+PROGRAMS = next((place for place in PLACES if (place / "initdb").exists()), None)
+# PostgreSQL refuses to run as root.
+USER = "postgres" if os.getuid() == 0 else None
+
+
+class Postgres:
+    """A server that trusts whoever comes from this machine. Settings are written as `fsync=off`."""
+
+    def __init__(self, *settings):
+        self.settings = settings
+        self.home = Path(tempfile.mkdtemp(prefix="corndogs-postgres-"))
+        self.data = self.home / "data"
+        if USER:
+            shutil.chown(self.home, USER)
+        (self.port,) = free_ports(1)
+        command = [PROGRAMS / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
+        subprocess.run(command, user=USER, cwd=self.home, check=True, capture_output=True)
+        self.start()
+
+    def url(self, database="postgres"):
+        return f"postgresql://postgres@127.0.0.1:{self.port}/{database}"
+
+    def new_database(self):
+        """The URL of an empty database."""
+        name = f"shop_{uuid.uuid4().hex[:8]}"
+        with psycopg.connect(self.url(), autocommit=True) as admin:
+            admin.execute(f"CREATE DATABASE {name}")
+        return self.url(name)
+
+    def start(self):
+        """Starts it, and waits until it serves."""
+        patience = time.monotonic() + PATIENCE
+        self.process = self._spawn()
+        while time.monotonic() < patience:
+            # It refuses to start while processes of a killed one are left.
+            if self.process.poll() is not None:
+                self.process = self._spawn()
+            with contextlib.suppress(psycopg.OperationalError), psycopg.connect(self.url()):
+                return
+            time.sleep(0.05)
+        raise RuntimeError(f"PostgreSQL did not start:\n{(self.home / 'log').read_text(encoding='utf-8')}")
+
+    def _spawn(self):
+        command = [PROGRAMS / "postgres", "-D", self.data, "-h", "127.0.0.1", "-p", str(self.port), "-k", self.home]
+        command += [f"--{setting}" for setting in self.settings]
+        with open(self.home / "log", "a", encoding="utf-8") as log:
+            return subprocess.Popen(command, user=USER, cwd=self.home, stderr=log)
+
+    def crash(self):
+        """Ends all its processes at once, without a checkpoint: the next start recovers from its log."""
+        self.process.send_signal(signal.SIGQUIT)
+        self.process.wait(PATIENCE)
+
+    def remove(self):
+        self.crash()
+        shutil.rmtree(self.home)
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    if PROGRAMS is None:
+        pytest.skip("PostgreSQL is not installed")
+    server = Postgres()
+    yield server
+    server.remove()
+
+
+@pytest.fixture
+def database(postgres):
+    """The URL of an empty database."""
+    return postgres.new_database()
