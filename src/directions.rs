@@ -16,7 +16,7 @@ const ABOVE: [(&str, &[&str]); 7] = [
 const SERVER: &[&str] = &["crate::server", "crate::api", "crate::http"];
 
 /// Outside crates, and functions, that only some modules may name.
-const PLACES: [(&str, &[&str]); 30] = [
+const PLACES: [(&str, &[&str]); 31] = [
     (
         "axum",
         &["crates/server/src/http", "crates/server/src/server"],
@@ -49,6 +49,7 @@ const PLACES: [(&str, &[&str]); 30] = [
     ("ring", &["crates/net/src/tls"]),
     ("rustls", &["crates/net/src/tls"]),
     ("sled", &["crates/engine/src/store"]),
+    ("tokio_postgres", &["src/cli/postgres"]),
     // `background` and `blocking` have the code for tasks compiled once.
     ("tokio::spawn", &["crates/clock/src/background"]),
     (

@@ -288,12 +288,17 @@ pub fn listed(name: &str) -> Result<String, std::convert::Infallible> {
 
 /// A time, in nanoseconds since 1970; a duration is so long ago.
 pub fn time(text: &str) -> Result<i64, String> {
-    read_time(text, When::Past)
+    read_time(text, clock::wall_ns(), When::Past)
 }
 
 /// A time, in nanoseconds since 1970; a duration is from now on.
 pub(super) fn later(text: &str) -> Result<i64, String> {
-    read_time(text, When::Future)
+    later_than(text, clock::wall_ns())
+}
+
+/// The same, with a duration from that time on.
+pub(super) fn later_than(text: &str, now_ns: i64) -> Result<i64, String> {
+    read_time(text, now_ns, When::Future)
 }
 
 /// Whether a time was given by its distance from now: the same words mean another time at the next call.
@@ -301,10 +306,11 @@ pub static COUNTS_FROM_NOW: AtomicBool = AtomicBool::new(false);
 /// Whether it was told that times without a zone are read as UTC.
 static TOLD: AtomicBool = AtomicBool::new(false);
 
-fn read_time(text: &str, from: When) -> Result<i64, String> {
-    let now_ns = clock::wall_ns();
+fn read_time(text: &str, now_ns: i64, from: When) -> Result<i64, String> {
     let moment = when::moment(text, now_ns, from)?;
-    if when::moment(text, now_ns + 1, from).is_ok_and(|later| later.at_ns != moment.at_ns) {
+    if when::moment(text, now_ns.saturating_add(1), from)
+        .is_ok_and(|later| later.at_ns != moment.at_ns)
+    {
         COUNTS_FROM_NOW.store(true, Ordering::Relaxed);
     }
     if moment.has_no_zone

@@ -7,7 +7,7 @@ use clap::{Arg, Args, Command};
 use super::client::{ChangingClient, SHARED};
 
 /// The groups of commands in `corndogs --help`.
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     ("Start here", &["run", "submit-task", "work"]),
     (
         "One task, step by step",
@@ -62,6 +62,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "cluster", "access", "mark", "audit", "backup", "restore", "verify", "bench",
         ],
     ),
+    ("From PostgreSQL", &["relay", "import"]),
     ("Your shell", &["completions", "man"]),
 ];
 const ELSEWHERE: &str = "`corndogs --help` lists the options for the connection and the output: --address, --format, --deadline, --token-file, --tls-ca and others.";

@@ -11,8 +11,9 @@ use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use super::answer::CallFailure;
-use super::fields::later;
+use super::fields::later_than;
 use super::print::note;
+use crate::clock;
 use crate::config::value::{milliseconds, seconds};
 use crate::reload::{BYTE_ORDER_MARK, as_plain_text};
 use corndogs_server::api::json::{self, Measure};
@@ -31,20 +32,26 @@ const NO_VALUE: &str = "expected value";
 
 /// Parses a request from JSON. Its payload may also be given as `payload_text` or `payload_base64`, and a result likewise.
 pub fn from_json<M: Message + Default>(text: &str) -> Result<M, String> {
-    request(serde_json::from_str(text).map_err(|error| error.to_string())?)
+    written_at(text, clock::wall_ns())
+}
+
+/// The same for a request of that time, from which a time such as `10m` counts.
+pub fn written_at<M: Message + Default>(text: &str, now_ns: i64) -> Result<M, String> {
+    let value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    request(value, now_ns)
 }
 
 /// Reads a request as HTTP does: names in either spelling, numbers also as texts.
-fn request<M: Message + Default>(value: Value) -> Result<M, String> {
+fn request<M: Message + Default>(value: Value, now_ns: i64) -> Result<M, String> {
     let Value::Object(mut request) = value else {
         return Err("must be a JSON object".to_owned());
     };
     read_bytes(&mut request, "payload")?;
     read_bytes(&mut request, "result")?;
-    read_times(&mut request)?;
+    read_times(&mut request, now_ns)?;
     for name in ["next_task", "nextTask"] {
         if let Some(Value::Object(next)) = request.get_mut(name) {
-            let read = read_bytes(next, "payload").and_then(|()| read_times(next));
+            let read = read_bytes(next, "payload").and_then(|()| read_times(next, now_ns));
             read.map_err(|reason| format!("{name}: {reason}"))?;
         }
     }
@@ -102,7 +109,8 @@ impl<M: Message + Default> Items<'_, M> {
         if self.0.len() == MAX_BATCH_TASKS {
             return Err(E::custom(TOO_MANY));
         }
-        self.0.push(request(value).map_err(E::custom)?);
+        self.0
+            .push(request(value, clock::wall_ns()).map_err(E::custom)?);
         Ok(())
     }
 }
@@ -178,19 +186,19 @@ fn first_letter(input: &mut impl BufRead) -> io::Result<Option<u8>> {
 }
 
 /// Reads times and lengths of time as options do. Numbers stay what they are.
-fn read_times(request: &mut Map<String, Value>) -> Result<(), String> {
+fn read_times(request: &mut Map<String, Value>, now_ns: i64) -> Result<(), String> {
     for (name, value) in request {
         if let Value::Object(backoff) = value
             && matches!(&**name, "retry_backoff" | "retryBackoff")
         {
-            read_times(backoff).map_err(|reason| format!("{name}.{reason}"))?;
+            read_times(backoff, now_ns).map_err(|reason| format!("{name}.{reason}"))?;
         }
         let (Value::String(text), Some(measure)) = (&*value, json::measure(name)) else {
             continue;
         };
         let read = match measure {
             // Options refuse a small number as a date; in quotes, it has always been taken here.
-            Measure::Time => later(text).or_else(|why| text.parse().map_err(|_| why)),
+            Measure::Time => later_than(text, now_ns).or_else(|why| text.parse().map_err(|_| why)),
             Measure::Seconds => seconds(text),
             Measure::Milliseconds => milliseconds(text),
         };

@@ -40,6 +40,7 @@ mod new_file;
 mod overview;
 mod parts;
 mod payload;
+mod postgres;
 mod print;
 mod queue;
 mod refusal;
@@ -164,6 +165,8 @@ commands! {
     call Limit(limit::LimitCommand),
     #[command(subcommand)]
     call Cluster(cluster::ClusterCommand),
+    call Relay(Box<postgres::Relay>),
+    call Import(Box<postgres::Import>),
     call Backup(backup::Backup),
     local Restore(restore::Restore),
     local Verify(verify::Verify),

@@ -257,3 +257,38 @@ async fn a_failure_says_why_and_when_to_try_again() {
         ("dead", "no umbrella")
     );
 }
+
+#[tokio::test]
+async fn a_row_of_an_outbox_is_the_same_request_as_a_submit() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let plain = Submit::json("mail", &[u64::MAX]);
+    let full = Submit::bytes("mail", &b"\0\xff"[..])
+        .priority(i64::MIN)
+        .state("new")
+        .timeout(Duration::from_secs(9))
+        .delay(Duration::from_secs(60))
+        .metadata("tenant", "Zoë")
+        .unique_key("only")
+        .max_attempts(0)
+        .keep_result()
+        .run("r")
+        .cost("tokens", 7);
+    for submit in [plain, full] {
+        let row = submit.clone().row().unwrap();
+        let mut line: serde_json::Value = serde_json::from_str(&row.task).unwrap();
+        line["uuid"] = row.uuid.to_string().into();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, line.to_string()).unwrap();
+        let relayed = std::process::Command::new(crate::common::built("corndogs"))
+            .args(["submit-tasks", "-a", &cluster.nodes[0].grpc.to_string()])
+            .stdin(file.reopen().unwrap())
+            .output();
+        assert!(relayed.as_ref().unwrap().status.success(), "{relayed:?}");
+        // The server refuses a uuid that comes again with any other request.
+        let again = client.submit_many([submit.uuid(row.uuid)]).await.unwrap();
+        assert_eq!(again[0].uuid, row.uuid);
+    }
+    let nul = Submit::json("mail", &1).metadata("a", "\0").row();
+    assert!(matches!(nul, Err(Error::Payload(_))));
+}

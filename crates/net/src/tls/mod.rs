@@ -8,6 +8,7 @@
 
 mod client;
 mod connector;
+mod database;
 mod files;
 mod names;
 mod peer;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use client::ClientTls;
 pub use connector::Connector;
+pub use database::{DatabaseFiles, ServerCheck};
 pub use files::{ClientFiles, NodeFiles, PeerFiles, ServerFiles};
 pub use names::{is_for, names};
 pub use peer::PeerTls;

@@ -31,6 +31,8 @@ pub struct Backend {
     pub translator: Translator,
     /// How long answers to calls with an idempotency key are remembered.
     pub idempotency_window: Duration,
+    /// How long archived tasks stay unless their queue says it; none for ever.
+    pub archive_retention: Option<Duration>,
     /// Limits how many lists run at once.
     pub lists: Semaphore,
     /// What has gone wrong with live tasks.
@@ -43,6 +45,7 @@ impl Backend {
         permits: Arc<Permits>,
         translator: Translator,
         idempotency_window: Duration,
+        archive_retention: Option<Duration>,
     ) -> Self {
         Self {
             tally: Tally::start(&permits.node),
@@ -50,6 +53,7 @@ impl Backend {
             permits,
             translator,
             idempotency_window,
+            archive_retention,
             lists: Semaphore::new(LISTS_AT_ONCE),
         }
     }

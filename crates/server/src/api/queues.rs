@@ -51,7 +51,11 @@ pub async fn get(
     check_get(&request)?;
     let now = backend.node.clock().now();
     let look = |view: &dyn View| Ok(described(view, &request, now));
-    backend.node.read(look).await.map_err(status)
+    let mut found = backend.node.read(look).await.map_err(status)?;
+    if let (0, Some(default)) = (found.retention, backend.archive_retention) {
+        found.retention = count(default.as_secs().max(1));
+    }
+    Ok(found)
 }
 
 pub async fn list(
@@ -238,6 +242,7 @@ pub fn described(
         figures: Some(figures),
         groups,
         has_more_groups,
+        retention: kept.retention_s,
     }
 }
 

@@ -16,6 +16,9 @@ mod text;
 use crate::node::Node;
 use crate::node::health::HealthBoard;
 use metrics::Metrics;
+pub use text::MetricsText;
+
+const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
 /// The data for the pages. There is no node until the data directory is open.
 #[derive(Clone)]
@@ -38,6 +41,19 @@ pub fn router(site: Site) -> Router {
         .with_state(site)
 }
 
+/// Serves `/metrics` and `/livez` for a process that is no node, for ever.
+pub async fn serve_metrics(
+    listener: tokio::net::TcpListener,
+    render: impl Fn() -> String + Clone + Send + Sync + 'static,
+) {
+    let scrape = move || std::future::ready(([(header::CONTENT_TYPE, METRICS_TYPE)], render()));
+    let pages = Router::new()
+        .route("/metrics", get(scrape))
+        .route("/livez", get(|| async { "ok\n" }));
+    // It waits and tries again after an error.
+    _ = axum::serve(listener, pages).await;
+}
+
 /// 200 while reads and writes are taken; else 503 and the reason. The text also says which writes are refused, and whether clocks are wrong.
 async fn readyz(State(site): State<Site>) -> Response {
     let health = site.health.get();
@@ -57,7 +73,7 @@ async fn readyz(State(site): State<Site>) -> Response {
 
 async fn scrape(State(site): State<Site>) -> Response {
     match site.metrics.clone().render(site.node.get()).await {
-        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
+        Ok(text) => ([(header::CONTENT_TYPE, METRICS_TYPE)], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
 }

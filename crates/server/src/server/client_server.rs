@@ -142,7 +142,12 @@ fn services(config: &Config, guard: AccessGuard, node: &Node) -> Result<Services
         },
         as_original: config.as_original,
     };
-    let backend = Backend::new(permits.clone(), translator, config.idempotency_window);
+    let backend = Backend::new(
+        permits.clone(),
+        translator,
+        config.idempotency_window,
+        config.archive_retention,
+    );
     let corndogs = Methods {
         calls: Arc::new(Calls::new(Arc::new(backend))),
         max_message: config.max_message,
