@@ -52,7 +52,7 @@ pub async fn perform(
         let worker = BenchWorker {
             run: run.clone(),
             phase: step.phase,
-            end: start + run.seconds,
+            start,
             started: started.clone(),
             meters: meters.clone(),
             number,
@@ -105,7 +105,8 @@ async fn first_failure(workers: &mut JoinSet<Result<(), CallFailure>>) -> Result
 struct BenchWorker {
     run: Arc<BenchRun>,
     phase: Phase,
-    end: Duration,
+    /// When the phase began.
+    start: Duration,
     /// How many tasks of a fill all workers together have started to submit.
     started: Arc<AtomicU64>,
     meters: Arc<Meters>,
@@ -143,14 +144,19 @@ impl BenchWorker {
                 }
                 Phase::Work => return self.work_off().await,
             }
-            self.meters.at(self.number, |meter| meter.tasks += 1);
+            self.count_task();
         }
         Ok(())
     }
 
+    fn count_task(&self) {
+        let after = clock::monotonic().saturating_sub(self.start);
+        self.meters.at(self.number, |meter| meter.finish(after));
+    }
+
     fn is_done(&self) -> bool {
         match self.phase {
-            Phase::Submit | Phase::Lifecycle => clock::monotonic() >= self.end,
+            Phase::Submit | Phase::Lifecycle => clock::monotonic() >= self.start + self.run.seconds,
             Phase::Fill(count) => self.started.fetch_add(1, Ordering::Relaxed) >= count,
             Phase::Drain | Phase::Work => false,
         }
@@ -173,7 +179,7 @@ impl BenchWorker {
             let (completed, claimed) = join!(complete, claims.claim(may_come));
             completed?;
             next = claimed?;
-            self.meters.at(self.number, |meter| meter.tasks += 1);
+            self.count_task();
             if next.is_some() {
                 self.record(0, begun);
             }

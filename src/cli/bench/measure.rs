@@ -11,6 +11,10 @@ use crate::cli::answer::CallFailure;
 /// The longest latency that is recorded; longer ones count as this.
 const LONGEST_US: u64 = 600_000_000;
 const DIGITS: u8 = 3;
+/// Tasks are counted for each slice of a phase.
+const SLICE_MS: u128 = 100;
+/// With fewer whole slices, the worst says nothing.
+const FEWEST_SLICES: usize = 10;
 
 /// Microseconds.
 pub type Latencies = Histogram<u64>;
@@ -31,6 +35,8 @@ pub struct Meter {
     recent: Latencies,
     /// Tasks that the phase has finished.
     pub tasks: u64,
+    /// The same for each slice.
+    slices: Vec<u32>,
     /// Tasks that were claimed before.
     pub duplicates: u64,
     /// Claimed tasks that the run did not submit.
@@ -46,6 +52,7 @@ impl Meters {
             operations: vec![latencies.clone(); phase.operations().len()],
             recent: latencies,
             tasks: 0,
+            slices: Vec::new(),
             duplicates: 0,
             unknown: 0,
         };
@@ -87,6 +94,11 @@ impl Meters {
         for meter in meters {
             let meter = meter.lock();
             all.tasks += meter.tasks;
+            all.slices
+                .resize(all.slices.len().max(meter.slices.len()), 0);
+            for (sum, one) in all.slices.iter_mut().zip(&meter.slices) {
+                *sum += one;
+            }
             all.duplicates += meter.duplicates;
             all.unknown += meter.unknown;
             for (sum, one) in all.operations.iter_mut().zip(&meter.operations) {
@@ -98,6 +110,27 @@ impl Meters {
 }
 
 impl Meter {
+    /// Counts a task that was finished so long after the phase began.
+    pub fn finish(&mut self, after: Duration) {
+        let slice = (after.as_millis() / SLICE_MS) as usize;
+        if self.slices.len() <= slice {
+            self.slices.resize(slice + 1, 0);
+        }
+        self.slices[slice] += 1;
+        self.tasks += 1;
+    }
+
+    /// The tasks of the worst slice, as a share of the median one's. The first and the last don't count: workers begin and end in them.
+    pub fn worst_slice(&self) -> Option<f64> {
+        let mut whole = self
+            .slices
+            .get(1..self.slices.len().checked_sub(1)?)?
+            .to_vec();
+        whole.sort_unstable();
+        let median = *whole.get(whole.len() / 2).filter(|median| **median > 0)?;
+        (whole.len() >= FEWEST_SLICES).then(|| f64::from(whole[0]) / f64::from(median))
+    }
+
     /// Records how long an operation took.
     pub fn record(&mut self, operation: usize, took: Duration) {
         let microseconds = u64::try_from(took.as_micros()).unwrap_or(LONGEST_US);

@@ -43,6 +43,8 @@ pub struct PhaseResult {
     pub seconds: f64,
     pub tasks: u64,
     pub tasks_per_second: f64,
+    /// The tasks of the worst 100 ms, as a share of the median; none if the phase was too short.
+    pub worst_100_ms: Option<f64>,
     /// Whether it ended early, by Ctrl-C or a failure.
     pub cut_short: bool,
     pub duplicates: u64,
@@ -108,6 +110,7 @@ impl BenchReport {
             seconds,
             tasks: total.tasks,
             tasks_per_second: total.tasks as f64 / seconds.max(f64::MIN_POSITIVE),
+            worst_100_ms: total.worst_slice(),
             cut_short,
             duplicates: total.duplicates,
             unknown: total.unknown,
@@ -177,7 +180,7 @@ pub fn table(lines: &[PhaseResult]) -> String {
         return String::new();
     }
     let mut text = format!(
-        "{:<10} {:>7} {:>10}  {:<9} {:>9} {:>9} {:>9} {:>9}\n",
+        "{:<10} {:>7} {:>10}  {:<9} {:>9} {:>9} {:>9} {:>9}  worst 100 ms\n",
         "phase", "workers", "tasks/s", "operation", "p50 ms", "p99 ms", "p99.9 ms", "max ms"
     );
     for line in lines {
@@ -187,6 +190,9 @@ pub fn table(lines: &[PhaseResult]) -> String {
             line.workers,
             grouped(line.tasks_per_second.round() as u64)
         );
+        let mut worst = line
+            .worst_100_ms
+            .map_or_else(String::new, |share| format!("{:>12.0} %", 100.0 * share));
         for operation in &line.operations {
             let [p50, p99, p999, max] = [
                 operation.p50_us,
@@ -198,9 +204,10 @@ pub fn table(lines: &[PhaseResult]) -> String {
             let name = operation.name;
             _ = writeln!(
                 text,
-                "{head:<29}  {name:<9} {p50:>9} {p99:>9} {p999:>9} {max:>9}"
+                "{head:<29}  {name:<9} {p50:>9} {p99:>9} {p999:>9} {max:>9}{worst}"
             );
             head.clear();
+            worst.clear();
         }
     }
     text

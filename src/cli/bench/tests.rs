@@ -66,7 +66,7 @@ fn meters_add_up() {
     for worker in 0..4 {
         meters.at(worker, |meter| {
             meter.record(2, Duration::from_millis(worker as u64 + 1));
-            meter.tasks += 1;
+            meter.finish(Duration::ZERO);
         });
     }
     let total = meters.total().unwrap();
@@ -76,6 +76,22 @@ fn meters_add_up() {
     assert_eq!(meters.recent().unwrap().len(), 4);
     assert_eq!(meters.recent().unwrap().len(), 0);
     assert_eq!(meters.total().unwrap().operations[2].len(), 4);
+}
+
+#[test]
+fn a_stall_shows_in_the_worst_slice() {
+    let worst = |slices: &[usize]| {
+        let meters = Meters::new(Phase::Submit, 2).unwrap();
+        for (slice, tasks) in slices.iter().enumerate() {
+            let after = Duration::from_millis(100 * slice as u64 + 99);
+            (0..*tasks).for_each(|worker| _ = meters.at(worker, |meter| meter.finish(after)));
+        }
+        meters.total().unwrap().worst_slice()
+    };
+    assert_eq!(worst(&[1, 8, 8, 8, 2, 9, 9, 8, 8, 8, 8, 1]), Some(0.25));
+    assert_eq!(worst(&[1, 8, 8, 8, 0, 9, 9, 8, 8, 8, 8, 1]), Some(0.0));
+    assert_eq!(worst(&[8, 8, 2, 8]), None);
+    assert_eq!(worst(&[]), None);
 }
 
 #[test]
@@ -97,6 +113,7 @@ fn a_table_and_a_line() {
         seconds: 2.0,
         tasks: 24_690,
         tasks_per_second: 12_345.0,
+        worst_100_ms: Some(0.25),
         cut_short: false,
         duplicates: 0,
         unknown: 0,
@@ -106,8 +123,8 @@ fn a_table_and_a_line() {
     let json = serde_json::to_value(&line).unwrap();
     assert_eq!(json["operations"]["claim"]["p50_us"], 1500);
     let expected = "\
-phase      workers    tasks/s  operation    p50 ms    p99 ms  p99.9 ms    max ms
-drain           64     12,345  claim         1.500    20.000    30.000  1234.567
+phase      workers    tasks/s  operation    p50 ms    p99 ms  p99.9 ms    max ms  worst 100 ms
+drain           64     12,345  claim         1.500    20.000    30.000  1234.567          25 %
                                complete      1.500    20.000    30.000  1234.567
 ";
     assert_eq!(table(&[line]), expected);
