@@ -133,7 +133,7 @@ class TaskFunction(Generic[P, R]):
         return await self._app.aclient.submit(self.task(*args, **kwargs))
 
     def task(self, *args: P.args, **kwargs: P.kwargs) -> Submit:
-        """The task without submitting it: for `gather`, `submit_many` and `every`, or to return it as what comes next."""
+        """The task without submitting it: for `gather`, `submit_many` and `every`, for its `row`, or to return it as what comes next."""
         if self._is_elsewhere:
             self._app.check_queue(self._options.queue)
         given = self.arguments.bind(args, kwargs)

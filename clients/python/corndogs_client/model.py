@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 from uuid import UUID
 
 from .codec import JSON, Codec
@@ -135,6 +135,15 @@ class Part:
     """Why it failed, or why its result is missing."""
 
 
+class Row(NamedTuple):
+    """A task as a row of the outbox: the parameters of `INSERT INTO corndogs_outbox (uuid, task) VALUES (%s, %s)`."""
+
+    uuid: str
+    """The one that the task will have."""
+    task: str
+    """JSON already."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _SubmitOptions:
     current_state: str = ""
@@ -183,6 +192,17 @@ class Submit(_SubmitOptions):
 
     queue: str = ""
     payload: Any = None
+
+    def row(self) -> Row:
+        """The task as a row of the outbox, which `corndogs relay` submits once its transaction is committed.
+
+        This submits nothing, and runs nothing in place. Each call makes a new uuid, unless the task has its own. A payload without a
+        `codec` is JSON. Raises ValueError for what PostgreSQL would refuse, such as a NUL in the metadata.
+        """
+        # That module needs this one.
+        from ._row import row
+
+        return row(self)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
