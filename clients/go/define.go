@@ -45,8 +45,8 @@ func (d *definition) Name() string {
 	return d.name
 }
 
-// Submission is a task that is ready to be submitted: with others, as what comes next, or by a schedule. [Task.With] and [Func.With] make
-// it. If its arguments don't fit, whatever it is given to fails with [ErrArguments].
+// Submission is a task that is ready to be submitted: with others, as what comes next, by a schedule, or as a [Row]. [Task.With] and
+// [Func.With] make it. If its arguments don't fit, whatever it is given to fails with [ErrArguments].
 type Submission struct {
 	settings settings
 	err      error
