@@ -19,7 +19,7 @@ import { Queues } from "./queues.js";
 import { checkNames, gathered, inherited, requestOf, uuidOf } from "./requests.js";
 import { Schedules } from "./schedules.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
-import type { AnyDefinition, InputAnd, Submission, SubmitOptions, TaskDefinition, TaskRef } from "./task.js";
+import type { AnyDefinition, InputAnd, Submission, SubmitOptions, TaskDefinition, TaskRef, Unsent } from "./task.js";
 import * as wire from "./wire.js";
 
 /** Options that name the definition by which results are read. */
@@ -35,7 +35,7 @@ export type TasksOf<Many extends readonly Submission[]> = {
 /** Where a submitted task keeps its definition, for `result`. */
 const DEFINITION = Symbol.for("corndogs.definition");
 
-function defined<Result>(task: wire.Task, { definition }: Submission): Task<Result> {
+function defined<Result>(task: wire.Task, { definition }: Unsent): Task<Result> {
   return Object.defineProperty(taskOf<Result>(task), DEFINITION, { value: definition });
 }
 

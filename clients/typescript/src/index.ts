@@ -30,6 +30,7 @@ export {
   type AnyDefinition,
   type Backoff,
   defineTask,
+  type Row,
   type Submission,
   type SubmitOptions,
   type TaskDefinition,

@@ -7,7 +7,7 @@ import { toBase64 } from "./platform.js";
 import { check } from "./schema.js";
 import type { ClientOptions } from "./settings.js";
 import { milliseconds, seconds } from "./span.js";
-import type { Backoff, Submission, SubmitOptions, TaskOptions, TaskRef } from "./task.js";
+import type { Backoff, Submission, SubmitOptions, TaskOptions, TaskRef, Unsent } from "./task.js";
 import * as wire from "./wire.js";
 
 const DEFAULT_ATTEMPTS = 25;
@@ -69,7 +69,7 @@ function dueAt({ delay, notBefore }: SubmitOptions): string | undefined {
 }
 
 /** The payload, and the arguments that a worker will make of it. */
-async function encode({ definition, input = {} }: Submission): Promise<{ json: string; args: Record<string, unknown> }> {
+async function encode({ definition, input = {} }: Unsent): Promise<{ json: string; args: Record<string, unknown> }> {
   const { name, options } = definition;
   const json = stringify(input, name, options.input !== undefined);
   if (!json.startsWith("{"))
@@ -97,7 +97,7 @@ function labelsOf(
 }
 
 /** The submit of one task. */
-export async function requestOf(submission: Submission, { trace, run }: Inherited): Promise<wire.Submit> {
+export async function requestOf(submission: Unsent, { trace, run }: Inherited): Promise<wire.Submit> {
   if (!submission?.definition) throw new TypeError("a task to submit is needed, as `sendMail.with({ order: 7 })` makes it");
   const { definition, options: own } = submission;
   const usual = definition.options as TaskOptions<Record<string, unknown>>;

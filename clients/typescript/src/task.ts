@@ -1,5 +1,7 @@
 /** Definitions of tasks: what submitters and workers both import. */
 
+import type { Client } from "./client.js";
+import { rowOf } from "./row.js";
 import type { InputOf, OutputOf, Schema } from "./schema.js";
 import type { Span } from "./span.js";
 
@@ -91,7 +93,7 @@ export type InputAnd<Input, Options> = undefined extends Input
 
 /** A kind of task. Submitters give an `Input` and get a `Result`; handlers get `Args` and give what is `Returned`. */
 export interface TaskDefinition<Input = void, Result = void, Args = Input, Returned = Result> extends AnyDefinition {
-  /** One task of this kind, not yet submitted: for `submitMany`, `gather`, `next` and schedules. */
+  /** One task of this kind, not yet submitted: for `submitMany`, `gather`, `next`, schedules and the outbox. */
   with(...given: InputAnd<Input, SubmitOptions>): Submission<Result>;
   /** Only for the compiler. */
   readonly "~types"?: { input: Input; result: Result; args: Args; returned: Returned };
@@ -102,8 +104,25 @@ export interface Submission<Result = unknown> {
   readonly definition: AnyDefinition;
   readonly input: unknown;
   readonly options: SubmitOptions;
+  /**
+   * The task as a row of the outbox, which `corndogs relay` submits once its transaction is committed. This submits nothing, and runs
+   * nothing in place. A `delay` counts from now, and each call makes a new uuid, unless the task has its own. The client is only asked
+   * for its `trace`. What PostgreSQL would refuse, such as a NUL in the metadata, throws an `InvalidValue`.
+   */
+  row(client?: Client): Promise<Row>;
   /** Only for the compiler. */
   readonly "~result"?: Result;
+}
+
+/** What a request is made of. */
+export type Unsent = Pick<Submission, "definition" | "input" | "options">;
+
+/** The values of `INSERT INTO corndogs_outbox (uuid, task) VALUES ($1, $2::text::jsonb)`. */
+export interface Row {
+  /** The one that the task will have. */
+  readonly uuid: string;
+  /** JSON already. */
+  readonly task: string;
 }
 
 /**
@@ -134,7 +153,10 @@ export function defineTask(name: string, options: AnyDefinition["options"] = {})
     name,
     queue: options.queue || "default",
     options,
-    with: (input?: unknown, options: SubmitOptions = {}): Submission => ({ definition, input, options }),
+    with: (input?: unknown, options: SubmitOptions = {}): Submission => {
+      const unsent: Unsent = { definition, input, options };
+      return { ...unsent, row: (client) => rowOf(unsent, client) };
+    },
   };
   return definition;
 }
