@@ -33,7 +33,7 @@ python_packages() {
         cp "$requirements" "$venv/installed.txt"
 }
 
-# The browser for the dashboard's tests, Prometheus and strace for the alerts', PostgreSQL for the relay's, and jq for the documents': PyPI has none of them.
+# The browser for the dashboard's tests, Prometheus and strace for the alerts', PostgreSQL and GORM for the relay's, and jq for the documents': PyPI has none of them.
 system_packages() {
     local missing=()
     command -v jq >/dev/null || missing+=(jq)
@@ -41,6 +41,7 @@ system_packages() {
     command -v promtool >/dev/null || missing+=(prometheus)
     command -v strace >/dev/null || missing+=(strace)
     command -v initdb >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
+    [ -d /usr/share/gocode/src/github.com/jinzhu/gorm ] || missing+=(golang-github-jinzhu-gorm-dev)
     [ ${#missing[@]} = 0 ] && return
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
         echo "install ${missing[*]}, or some tests are skipped"

@@ -1,0 +1,6 @@
+package orders
+
+type Order struct {
+	ID     int64
+	Number int64
+}
