@@ -6,6 +6,7 @@ use super::fields::{entry, time};
 use super::human;
 use super::json::requests;
 use super::payload::base64_bytes;
+use super::postgres::url::Database;
 use super::time_format::moment;
 use crate::config::when::mistaken_unit;
 use crate::proto::v1alpha1::{CompleteTaskRequest, SubmitTaskRequest, Task};
@@ -52,6 +53,9 @@ fn run(bytes: &[u8]) {
             }
         }
         3 => {
+            if let Ok(database) = Database::parse(&text, |_| None) {
+                assert!(!database.name().contains(char::is_control));
+            }
             if let Ok((key, value)) = entry(&text) {
                 assert_eq!(format!("{key}={value}"), text);
             }
@@ -91,12 +95,14 @@ fn seeds() -> Vec<Vec<u8>> {
         last_error: "a\nb".into(),
         ..Task::default()
     };
-    let inputs: [(u8, &[u8]); 7] = [
+    let inputs: [(u8, &[u8]); 9] = [
         (0, submit.as_bytes()),
         (1, complete.as_bytes()),
         (2, b"2026-01-31T12:00:00Z"),
         (2, b"-7"),
         (3, b"key=value"),
+        (3, b"postgres://u:p@db:1/d?sslmode=require&schema=s"),
+        (3, b"host=db password='a b' sslcert=c sslkey=k"),
         (4, b"cGF5bG9hZA=="),
         (5, &task.encode_to_vec()),
     ];

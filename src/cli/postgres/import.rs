@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
+use super::batch::{Batch, Fate};
 use super::original::{ASIDE, Left, Original, TABLE};
-use super::sender::{Fate, Sender};
+use super::sender::Sender;
 use super::session::Session;
 use super::steps::{Next, Steps, Work};
 use super::trouble::Trouble;
@@ -16,7 +17,6 @@ use crate::cli::client::ClientFlags;
 use crate::cli::human::{lines, quoted, safe};
 use crate::cli::print::note;
 use crate::clock;
-use crate::proto::v1alpha1::SubmitTaskRequest;
 
 /// How often it says how far it is.
 const TELL_EVERY: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ pub struct Import {
     #[command(flatten)]
     database: DatabaseFlag,
     /// A state in which tasks wait, and no worker holds them; may be repeated. Only needed if its auto_target_state is not STATE-working.
-    #[arg(long = "state", value_name = "STATE")]
+    #[arg(long = "state", value_name = "STATE", value_delimiter = ',')]
     states: Vec<String>,
     #[command(flatten)]
     client: ClientFlags,
@@ -74,7 +74,7 @@ impl Import {
         let answer = self.client.answer(&counts, human)?;
         Ok(match (is_done, counts.refused) {
             (false, _) => answer.unmatched(&format!(
-                "stopped early: start it again, since no old worker gets rows in the state {ASIDE}"
+                "stopped early: start it again, since it may have left rows in the state {ASIDE}, which no old worker gets"
             )),
             (true, 0) => answer,
             (true, MOST_REFUSED..) => {
@@ -112,14 +112,14 @@ impl Work for Moving {
     async fn step(&mut self, session: &Session, sender: &mut Sender) -> Result<Next, Trouble> {
         let table = &self.table.clone();
         let original = Original { session, table };
-        let tasks = original.take(&sender.full_queues()).await?;
-        let (fates, ended) = sender.send(&tasks).await;
-        self.settle(&original, &tasks, &fates).await?;
-        ended?;
+        let mut batch = Batch::new(original.take(&sender.full_queues()).await?);
+        let sent = sender.send(&mut batch).await;
+        self.settle(&original, &batch).await?;
+        sent?;
         if self.refused.len() >= MOST_REFUSED {
             return Ok(Next::Done);
         }
-        if !tasks.is_empty() {
+        if !batch.tasks.is_empty() {
             return Ok(Next::AtOnce);
         }
         let last_ns = original
@@ -151,28 +151,17 @@ impl Work for Moving {
 }
 
 impl Moving {
-    async fn settle(
-        &mut self,
-        original: &Original<'_>,
-        tasks: &[SubmitTaskRequest],
-        fates: &[Fate],
-    ) -> Result<(), Trouble> {
-        let (mut submitted, mut refused) = (Vec::new(), Vec::new());
-        for (task, fate) in tasks.iter().zip(fates) {
-            match fate {
-                Fate::Submitted => submitted.push(&*task.uuid),
-                Fate::Refused(why) | Fate::LacksPart(why) => {
-                    if self.refused.len() + refused.len() < NAMED_REFUSED {
-                        note(&format!("row {} is refused: {why}", task.uuid));
-                    }
-                    refused.push(&*task.uuid);
-                }
-                Fate::Waits | Fate::Untried => {}
-            }
-        }
-        original.settle(&submitted, &refused).await?;
+    async fn settle(&mut self, original: &Original<'_>, batch: &Batch) -> Result<(), Trouble> {
+        let (submitted, refused) = (batch.with(&Fate::Submitted), batch.refused());
+        let uuids: Vec<&str> = refused.iter().map(|(uuid, _)| *uuid).collect();
+        original.settle(&submitted, &uuids).await?;
         self.imported += submitted.len();
-        self.refused.extend(refused.into_iter().map(str::to_owned));
+        for (uuid, why) in refused {
+            if self.refused.len() < NAMED_REFUSED {
+                note(&format!("row {uuid} is refused: {why}"));
+            }
+            self.refused.push(uuid.to_owned());
+        }
         if !submitted.is_empty() && clock::monotonic() >= self.next_word {
             self.say(&format!("{} imported so far", self.imported));
         }
@@ -183,7 +172,7 @@ impl Moving {
     fn tell(&mut self, left: &[Left], full_queues: &[&str]) {
         let left: Vec<String> = left
             .iter()
-            .map(|left| described(left, full_queues))
+            .map(|left| described(left, &self.states, full_queues))
             .collect();
         let text = safe(&format!("waits for {}", left.join("; ")));
         let is_due = |told: &String| *told != text && clock::monotonic() >= self.next_word;
@@ -205,6 +194,7 @@ fn described(
         target,
         rows,
     }: &Left,
+    named: &[String],
     full_queues: &[&str],
 ) -> String {
     let rows = match rows {
@@ -214,7 +204,7 @@ fn described(
     match (state == ASIDE, full_queues) {
         (true, []) => format!("{rows} that came or got free just now"),
         (true, full) => format!("{rows} whose queue is full: {}", full.join(", ")),
-        _ if state.strip_suffix("-working") == Some(target) => {
+        _ if state.strip_suffix("-working") == Some(target) || named.contains(target) => {
             format!("{rows} that workers hold, in the state {state}")
         }
         _ => format!(

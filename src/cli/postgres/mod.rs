@@ -3,6 +3,7 @@
 //!
 //! `outbox` and `original` have the SQL; `relay` and `import` say what a step is, and `steps` repeats it through all outages.
 
+mod batch;
 mod import;
 mod metrics;
 mod original;

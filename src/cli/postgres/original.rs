@@ -14,7 +14,8 @@ use crate::proto::v1alpha1::SubmitTaskRequest;
 pub const TABLE: &str = "tasks";
 pub const ASIDE: &str = "corndogs-importing";
 /// The original keeps no mark of a claim, which only swaps the two states. These rows are surely not claimed; `$1` has states that people name.
-const IS_FREE: &str = "(auto_target_state = current_state || '-working' OR update_time = submit_time OR current_state = ANY($1))";
+const IS_FREE: &str = "(auto_target_state = current_state || '-working' OR update_time = submit_time \
+    OR current_state = ANY($1) AND current_state <> auto_target_state || '-working')";
 /// What a row that is set aside had before.
 const STATE: &str = "auto_target_state::jsonb ->> 0";
 const TARGET: &str = "auto_target_state::jsonb ->> 1";

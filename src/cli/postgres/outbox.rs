@@ -8,6 +8,7 @@ use super::session::Session;
 use super::trouble::Trouble;
 
 pub const TABLE: &str = "corndogs_outbox";
+pub const MOST_TASK_BYTES: usize = 16 << 20;
 
 /// The statements that make the table. With `now()`, all rows of a transaction would have the same time, and so no order.
 pub fn definition(table: &str) -> String {
@@ -32,8 +33,8 @@ pub struct Outbox<'a> {
 
 pub struct OutboxRow {
     pub uuid: String,
-    /// JSON.
-    pub task: String,
+    /// JSON, cut off behind `MOST_TASK_BYTES`. A database without an encoding may have any bytes in it.
+    pub task: Vec<u8>,
     /// Seconds since 1970.
     pub at_s: f64,
 }
@@ -58,38 +59,55 @@ impl Outbox<'_> {
         self.session.commit().await
     }
 
-    /// Fails if the table, a column or a right is missing. Returns whether there is an index by time.
-    pub async fn check(&self) -> Result<bool, Trouble> {
-        self.take(f64::INFINITY, &[]).await?;
+    /// Fails if the table, a column or a right is missing. Returns what else is wrong with it.
+    pub async fn check(&self) -> Result<Vec<String>, Trouble> {
+        self.take(f64::INFINITY, &[], &[]).await?;
         self.session
             .query(&self.delete(), &[(&[""; 0].as_slice(), Type::TEXT_ARRAY)])
             .await?;
-        let indexes = "SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0] \
-                       WHERE indrelid = $1::regclass AND attname = 'at' AND indisvalid";
-        let indexes = self
+        let flaws = "SELECT flaw FROM pg_attribute, LATERAL (VALUES
+                (NOT EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indkey[0] = attnum AND indisvalid),
+                    'has no index on `at`, so each look reads all of it; `corndogs relay --create-table` adds one'),
+                (NOT attnotnull, 'lets `at` be NULL: such rows are never submitted'),
+                (row_security_active(attrelid), 'has row-level security: rows that no policy shows to this user are never submitted')
+             ) AS flaws (is_so, flaw) WHERE attrelid = $1::regclass AND attname = 'at' AND is_so";
+        let flaws = self
             .session
-            .query(indexes, &[(&self.table, Type::TEXT)])
+            .query(flaws, &[(&self.table, Type::TEXT)])
             .await?;
         self.session.commit().await?;
-        Ok(!indexes.is_empty())
+        flaws
+            .iter()
+            .map(|row| self.session.value(row, "flaw"))
+            .collect()
     }
 
     /// Begins a transaction, and locks the oldest rows from that time on that no other relay has.
-    pub async fn take(&self, from_s: f64, but_queues: &[&str]) -> Result<Taken, Trouble> {
+    pub async fn take(
+        &self,
+        from_s: f64,
+        but_uuids: &[String],
+        but_queues: &[&str],
+    ) -> Result<Taken, Trouble> {
         // The database writes a payload of JSON as text: it keeps all digits of its numbers.
         let select = format!(
             "SELECT uuid::text AS id, extract(epoch FROM at)::float8 AS at_s, extract(epoch FROM now())::float8 AS now_s,
-                CASE WHEN jsonb_typeof(task -> 'payload') IN ('object', 'array') AND NOT task ? 'payload_text'
-                    THEN task - 'payload' || jsonb_build_object('payload_text', task ->> 'payload') ELSE task END::text AS request
+                substring(convert_to(CASE WHEN jsonb_typeof(task -> 'payload') IN ('object', 'array') AND NOT task ? 'payload_text'
+                    THEN task - 'payload' || jsonb_build_object('payload_text', task ->> 'payload') ELSE task END::text,
+                    CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END::name) FOR {MOST_TASK_BYTES} + 1) AS request
              FROM {} WHERE refused IS NULL AND at >= to_timestamp($1) AND coalesce(task ->> 'queue', '') <> ALL($2)
-             ORDER BY at FOR UPDATE SKIP LOCKED",
+                AND uuid <> ALL($3::uuid[]) ORDER BY at FOR UPDATE SKIP LOCKED",
             self.table
         );
         let session = self.session;
         let batch = session
             .begin_batch(
                 &select,
-                &[(&from_s, Type::FLOAT8), (&but_queues, Type::TEXT_ARRAY)],
+                &[
+                    (&from_s, Type::FLOAT8),
+                    (&but_queues, Type::TEXT_ARRAY),
+                    (&but_uuids, Type::TEXT_ARRAY),
+                ],
             )
             .await?;
         let mut taken = Taken {

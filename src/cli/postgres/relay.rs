@@ -3,7 +3,6 @@
 //! A **pass** goes through the table once, from the oldest row to those of its own start, batch by batch. So rows that must wait are read once
 //! for each pass, and not for each batch; and the next pass finds what was committed late.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +10,11 @@ use std::time::Duration;
 use clap::Args;
 use corndogs_clock::background;
 use parking_lot::Mutex;
-use uuid::Uuid;
 
+use super::batch::{Batch, Fate, canonical};
 use super::metrics::{self, Figures};
-use super::outbox::{self, Outbox, OutboxRow, TABLE, Taken};
-use super::sender::{Fate, Sender};
+use super::outbox::{self, MOST_TASK_BYTES, Outbox, OutboxRow, TABLE, Taken};
+use super::sender::Sender;
 use super::session::Session;
 use super::steps::{Next, POLL, Steps, Work};
 use super::trouble::Trouble;
@@ -31,8 +30,8 @@ use crate::{clock, systemd};
 
 /// While queues are full, a pass reads over their rows: the relay then rests so many times as long as that took.
 const REST_FACTOR: u32 = 4;
-/// The database's times have this resolution.
-const TICK_S: f64 = 1e-6;
+/// The rest after a look that has found nothing: each notification wakes all relays.
+const IN_VAIN_REST: Duration = Duration::from_millis(10);
 
 /// Submits the tasks that programs write into PostgreSQL, in their own transactions.
 ///
@@ -63,7 +62,8 @@ impl Relay {
             table: database.table(TABLE),
             figures: Arc::default(),
             next_look: Duration::ZERO,
-            pass: None,
+            pass: Pass::NEW,
+            reading: Duration::ZERO,
         };
         passes.figures.lock().looked = clock::monotonic();
         let steps = Steps::new(database, &self.client)?;
@@ -102,32 +102,57 @@ struct Passes {
     figures: Arc<Mutex<Figures>>,
     /// When the figures are read again, by the monotonic clock.
     next_look: Duration,
-    pass: Option<Pass>,
+    pass: Pass,
+    /// How long the database took to find the rows of this pass.
+    reading: Duration,
 }
 
-/// How far a pass is, and where it ends, by the rows' times.
-#[derive(Clone, Copy)]
+/// How far a pass is.
 struct Pass {
+    /// The time of the last row that it has read.
     from_s: f64,
-    until_s: f64,
+    /// The rows of just that time that it has left in the table.
+    passed: Vec<String>,
+    /// When it began, by the database's clock.
+    began_s: Option<f64>,
+}
+
+impl Pass {
+    const NEW: Self = Self {
+        from_s: f64::NEG_INFINITY,
+        passed: Vec::new(),
+        began_s: None,
+    };
+
+    /// Goes on behind these rows, of which some wait.
+    fn step_over(&mut self, taken: &Taken, waiting: &[&str]) {
+        self.began_s.get_or_insert(taken.now_s);
+        for row in &taken.rows {
+            if row.at_s != self.from_s {
+                self.from_s = row.at_s;
+                self.passed.clear();
+            }
+            if waiting.contains(&&*row.uuid) {
+                self.passed.push(row.uuid.clone());
+            }
+        }
+    }
 }
 
 impl Work for Passes {
     async fn prepare(&mut self, session: &Session) -> Result<(), Trouble> {
         let checked = self.outbox(session).check().await;
-        let has_index = checked.map_err(|mut trouble| {
+        let flaws = checked.map_err(|mut trouble| {
             if trouble.why.ends_with(&format!("{TABLE}\" does not exist")) {
-                trouble
-                    .why
-                    .push_str("; `corndogs relay --create-table` makes it");
+                trouble.why.push_str("; `corndogs relay --create-table` makes it");
+            } else if trouble.why.contains("does not exist") {
+                trouble.why.push_str("; the table must have the columns and types that `corndogs relay --create-table` prints");
             }
             trouble
         })?;
-        if !has_index {
-            note(&format!(
-                "{TABLE} has no index on `at`, so each look reads all of it; `corndogs relay --create-table` adds one"
-            ));
-        }
+        flaws
+            .iter()
+            .for_each(|flaw| note(&format!("{TABLE} {flaw}")));
         session.run(&format!("LISTEN {TABLE}")).await
     }
 
@@ -143,37 +168,38 @@ impl Work for Passes {
     }
 
     async fn step(&mut self, session: &Session, sender: &mut Sender) -> Result<Next, Trouble> {
-        let pass = self.pass.take();
-        if pass.is_none() {
+        // After trouble, a new one begins.
+        let mut pass = std::mem::replace(&mut self.pass, Pass::NEW);
+        if pass.began_s.is_none() {
             sender.try_full_queues();
+            self.reading = Duration::ZERO;
         }
-        let outbox = self.outbox(session);
-        let from_s = pass.map_or(f64::NEG_INFINITY, |pass| pass.from_s);
         let began = clock::monotonic();
-        let taken = outbox.take(from_s, &sender.full_queues()).await?;
-        let reading = clock::monotonic() - began;
-        let full_before = sender.full_queues().len();
-        let fates = self.relay(&outbox, &taken.rows, sender).await?;
-        let is_settled = |fate: &Fate| matches!(fate, Fate::Submitted | Fate::Refused(_));
-        let has_moved = fates.iter().any(is_settled) || sender.full_queues().len() > full_before;
-        if fates.contains(&Fate::Untried) {
+        let taken = self
+            .outbox(session)
+            .take(pass.from_s, &pass.passed, &sender.full_queues())
+            .await?;
+        self.reading += clock::monotonic() - began;
+        let batch = self.relay(session, &taken.rows, sender).await?;
+        if batch.fates.contains(&Fate::Untried) {
             self.pass = pass;
-        } else if taken.is_full {
-            self.pass = further(pass, &taken, has_moved);
+            return Ok(Next::AtOnce);
         }
-        Ok(
-            match fates.contains(&Fate::Untried)
-                || taken.is_full && (has_moved || self.pass.is_some())
-            {
-                true => Next::AtOnce,
-                false if sender.next_try().is_some() => Next::Rest {
-                    at_least: reading * REST_FACTOR,
-                },
-                false => Next::Rest {
-                    at_least: Duration::ZERO,
-                },
-            },
-        )
+        let waiting = batch.with(&Fate::Waits);
+        if !taken.is_full {
+            let at_least = match sender.full_queues().is_empty() {
+                false => self.reading * REST_FACTOR,
+                true if taken.rows.is_empty() => IN_VAIN_REST,
+                true => Duration::ZERO,
+            };
+            return Ok(Next::Rest { at_least });
+        }
+        pass.step_over(&taken, &waiting);
+        // Rows that come all the time must not keep it from beginning anew.
+        if Some(pass.from_s) <= pass.began_s || waiting.len() == taken.rows.len() {
+            self.pass = pass;
+        }
+        Ok(Next::AtOnce)
     }
 }
 
@@ -188,46 +214,38 @@ impl Passes {
     /// Submits locked rows, and ends their transaction.
     async fn relay(
         &self,
-        outbox: &Outbox<'_>,
+        session: &Session,
         rows: &[OutboxRow],
         sender: &mut Sender,
-    ) -> Result<Vec<Fate>, Trouble> {
-        let mut tasks = Vec::new();
-        let mut fates = Vec::new();
+    ) -> Result<Batch, Trouble> {
+        let (mut tasks, mut refused) = (Vec::new(), Vec::new());
         for row in rows {
-            fates.push(request(row).map_or_else(Fate::Refused, |task| {
-                tasks.push(task);
-                Fate::Untried
-            }));
-        }
-        // Before the submit: afterwards, another relay may have submitted and deleted a part that was lacking.
-        let named: Vec<String> = tasks.iter().flat_map(named).collect();
-        let waiting = outbox.waiting(&named).await?;
-        let (sent, ended) = sender.send(&tasks).await;
-        let readable = fates.iter_mut().filter(|fate| **fate == Fate::Untried);
-        for ((fate, sent), task) in readable.zip(sent).zip(&tasks) {
-            *fate = with_parts(sent, task, &waiting);
-        }
-        self.settle(outbox, rows, &fates).await?;
-        ended.map(|()| fates)
-    }
-
-    async fn settle(
-        &self,
-        outbox: &Outbox<'_>,
-        rows: &[OutboxRow],
-        fates: &[Fate],
-    ) -> Result<(), Trouble> {
-        let (mut submitted, mut refused) = (Vec::new(), Vec::new());
-        for (row, fate) in rows.iter().zip(fates) {
-            match fate {
-                Fate::Submitted => submitted.push(&*row.uuid),
-                Fate::Refused(why) => refused.push((&*row.uuid, shortened(why))),
-                _ => {}
+            match request(row) {
+                Ok(task) => tasks.push(task),
+                Err(why) => refused.push((&*row.uuid, shortened(&why))),
             }
         }
+        let outbox = self.outbox(session);
+        let mut batch = Batch::new(tasks);
+        batch.still_rows = outbox.waiting(&batch.named()).await?;
+        for (uuid, _) in &refused {
+            batch.still_rows.remove(*uuid);
+        }
+        let sent = sender.send(&mut batch).await;
+        refused.extend(
+            batch
+                .refused()
+                .into_iter()
+                .map(|(uuid, why)| (uuid, shortened(why))),
+        );
+        let submitted = batch.with(&Fate::Submitted);
         outbox.settle(&submitted, &refused).await?;
-        match &refused[..] {
+        self.count(&submitted, &refused);
+        sent.map(|()| batch)
+    }
+
+    fn count(&self, submitted: &[&str], refused: &[(&str, String)]) {
+        match refused {
             [] => {}
             [(uuid, why)] => note(&format!("row {uuid} is refused: {why}")),
             [(uuid, why), others @ ..] => note(&format!(
@@ -238,27 +256,22 @@ impl Passes {
         let mut figures = self.figures.lock();
         figures.submitted += submitted.len();
         figures.refused += refused.len();
-        Ok(())
     }
-}
-
-/// The pass after a full batch; none if it is over. If no row has moved, it steps over those of the last time.
-fn further(pass: Option<Pass>, taken: &Taken, has_moved: bool) -> Option<Pass> {
-    let last_s = taken.rows.last()?.at_s;
-    let from_s = if has_moved { last_s } else { last_s + TICK_S };
-    let until_s = pass.map_or(taken.now_s, |pass| pass.until_s);
-    (from_s.is_finite() && from_s <= until_s).then_some(Pass { from_s, until_s })
 }
 
 /// The same row is the same request at each try: else the server would take a repeat for another task.
 fn request(row: &OutboxRow) -> Result<SubmitTaskRequest, String> {
-    if row.task.starts_with('"') {
+    if row.task.len() > MOST_TASK_BYTES {
+        return Err(format!("task: at most {MOST_TASK_BYTES} bytes of JSON"));
+    }
+    let json = std::str::from_utf8(&row.task).map_err(|_| "task: must be in UTF-8")?;
+    if json.starts_with('"') {
         return Err(
             "task: must be a JSON object, and is a string: it was probably encoded twice"
                 .to_owned(),
         );
     }
-    let task: Result<SubmitTaskRequest, _> = written_at(&row.task, (row.at_s * 1e9) as i64);
+    let task: Result<SubmitTaskRequest, _> = written_at(json, (row.at_s * 1e9) as i64);
     let task = task.map_err(|why| format!("task: {why}"))?;
     if !task.uuid.is_empty() && canonical(&task.uuid).as_ref() != Some(&row.uuid) {
         return Err("task: its uuid is not that of the row: leave it out".to_owned());
@@ -267,27 +280,6 @@ fn request(row: &OutboxRow) -> Result<SubmitTaskRequest, String> {
         uuid: row.uuid.clone(),
         ..task
     })
-}
-
-fn canonical(uuid: &str) -> Option<String> {
-    Some(Uuid::try_parse(uuid).ok()?.to_string())
-}
-
-/// The other tasks that a task names.
-fn named(task: &SubmitTaskRequest) -> impl Iterator<Item = String> {
-    let named = task.after.iter().chain(&task.before);
-    named
-        .filter_map(|uuid| canonical(uuid))
-        .filter(|uuid| *uuid != task.uuid)
-}
-
-/// A task that lacks another waits as long as that is in the table.
-fn with_parts(fate: Fate, task: &SubmitTaskRequest, waiting: &BTreeSet<String>) -> Fate {
-    match fate {
-        Fate::LacksPart(_) if named(task).any(|uuid| waiting.contains(&uuid)) => Fate::Waits,
-        Fate::LacksPart(why) => Fate::Refused(why),
-        fate => fate,
-    }
 }
 
 /// A reason may quote its row, however large that is.

@@ -9,9 +9,11 @@ use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status};
 
+use super::batch::{Batch, Fate, replaces};
 use super::trouble::{Peer, Trouble};
 use crate::cli::answer::CallFailure;
 use crate::cli::client::{ClientFlags, ServiceClient, TaskService};
+use crate::cli::human::safe;
 use crate::cli::print::note;
 use crate::cli::refusal::{how_to_start, refusal};
 use crate::cli::time_format::duration;
@@ -20,30 +22,13 @@ use crate::clock;
 use crate::proto::v1alpha1::{GetQueueRequest, SubmitTaskRequest, SubmitTasksRequest};
 use crate::store::rows::digest::digest;
 
-/// A call ends with the task that takes it over this size.
-const CALL_BYTES: usize = 1 << 20;
 /// No call for a batch begins later than this, so that the database doesn't take its transaction for abandoned.
 const BATCH_TIME: Duration = Duration::from_secs(10);
 /// How long a full queue is left alone if it has just taken rows, and if it hasn't.
 const FULL_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 const SAFE_RETENTION_S: i64 = 24 * 3600;
-/// How often a queue's retention is looked at.
-const RETENTION_EVERY: Duration = Duration::from_secs(3600);
-
-/// What became of a row.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fate {
-    /// Its task exists.
-    Submitted,
-    /// It makes no task as it is, for this reason.
-    Refused(String),
-    /// It names a task that doesn't exist, or not yet.
-    LacksPart(String),
-    /// Its queue is full.
-    Waits,
-    /// Time was up, or there was trouble.
-    Untried,
-}
+/// How often the same is said of a queue.
+const TELL_EVERY: Duration = Duration::from_secs(3600);
 
 pub struct Sender {
     service: TaskService,
@@ -54,6 +39,8 @@ pub struct Sender {
     full: BTreeMap<String, Duration>,
     /// Queues that have got tasks, and whether their retention was looked at.
     used: BTreeMap<String, bool>,
+    /// Queues of which it has said that they are full.
+    told_full: BTreeSet<String>,
     used_since: Duration,
 }
 
@@ -68,6 +55,7 @@ impl Sender {
             deadline: client.deadline,
             full: BTreeMap::new(),
             used: BTreeMap::new(),
+            told_full: BTreeSet::new(),
             used_since: clock::monotonic(),
         })
     }
@@ -97,36 +85,27 @@ impl Sender {
         self.full.retain(|_, until| *until > now);
     }
 
-    /// The fate of each task, and what ended the batch early.
-    pub async fn send(&mut self, tasks: &[SubmitTaskRequest]) -> (Vec<Fate>, Result<(), Trouble>) {
-        let mut fates = vec![Fate::Untried; tasks.len()];
-        let ended = self.decide(tasks, &mut fates).await;
-        (fates, ended)
-    }
-
-    async fn decide(
-        &mut self,
-        tasks: &[SubmitTaskRequest],
-        fates: &mut [Fate],
-    ) -> Result<(), Trouble> {
+    /// Decides the fate of each task, unless time is up or there is trouble.
+    pub async fn send(&mut self, batch: &mut Batch) -> Result<(), Trouble> {
         let until = clock::monotonic() + BATCH_TIME;
         let mut had_room = BTreeSet::new();
-        let mut most = tasks.len();
+        let mut most = batch.tasks.len();
         while clock::monotonic() < until {
-            let picked = pick(tasks, fates, &self.full, most);
-            let fate = match (&picked[..], self.submit(tasks, &picked).await) {
+            let picked = batch.pick(most, |queue| self.full.contains_key(queue));
+            let tasks: Vec<_> = picked.iter().map(|&at| &batch.tasks[at]).collect();
+            let fate = match (&tasks[..], self.submit(&tasks).await) {
                 ([], _) => break,
                 (_, Ok(queues)) => {
                     for queue in queues {
                         self.used.entry(queue).or_default();
                     }
-                    had_room.extend(picked.iter().map(|&at| &tasks[at].queue));
-                    most = tasks.len().min(2 * most);
+                    had_room.extend(tasks.iter().map(|task| task.queue.clone()));
+                    most = batch.tasks.len().min(2 * most);
                     Fate::Submitted
                 }
                 ([one], Err(status)) => {
-                    let queue = &tasks[*one].queue;
-                    self.judge(queue, had_room.contains(queue), &status).await?
+                    self.judge(&one.queue, had_room.contains(&one.queue), &status)
+                        .await?
                 }
                 (_, Err(status)) if fate_of(&status).is_none() => return Err(self.trouble(&status)),
                 (many, Err(_)) => {
@@ -134,7 +113,7 @@ impl Sender {
                     continue;
                 }
             };
-            picked.iter().for_each(|&at| fates[at] = fate.clone());
+            batch.decide(&picked, &fate);
         }
         Ok(())
     }
@@ -152,6 +131,9 @@ impl Sender {
         }
         let fate = fate_of(status).ok_or_else(|| self.trouble(status))?;
         if fate == Fate::Waits {
+            if self.told_full.insert(queue.to_owned()) {
+                note(&format!("{}; its rows wait", safe(status.message())));
+            }
             let pause = if had_room {
                 FULL_PAUSES.0
             } else {
@@ -164,19 +146,15 @@ impl Sender {
     }
 
     /// Returns the queues as the server names them.
-    async fn submit(
-        &self,
-        tasks: &[SubmitTaskRequest],
-        picked: &[usize],
-    ) -> Result<Vec<String>, Status> {
-        let made = match picked {
+    async fn submit(&self, tasks: &[&SubmitTaskRequest]) -> Result<Vec<String>, Status> {
+        let made = match tasks {
             [] => Vec::new(),
             [one] => {
-                let answer = self.call(keyed(&tasks[*one]), TaskService::submit_task);
+                let answer = self.call(keyed(one), TaskService::submit_task);
                 answer.await?.task.into_iter().collect()
             }
             many => {
-                let tasks = many.iter().map(|&at| tasks[at].clone()).collect();
+                let tasks = many.iter().map(|&task| task.clone()).collect();
                 let request = Request::new(SubmitTasksRequest { tasks });
                 self.call(request, TaskService::submit_tasks).await?.tasks
             }
@@ -212,8 +190,9 @@ impl Sender {
             }
             self.used.insert(queue, true);
         }
-        if clock::monotonic() > self.used_since + RETENTION_EVERY {
+        if clock::monotonic() > self.used_since + TELL_EVERY {
             self.used.clear();
+            self.told_full.clear();
             self.used_since = clock::monotonic();
         }
     }
@@ -251,40 +230,6 @@ impl Sender {
     }
 }
 
-/// The untried tasks for the next call. Those of full queues that it passes wait.
-fn pick(
-    tasks: &[SubmitTaskRequest],
-    fates: &mut [Fate],
-    full: &BTreeMap<String, Duration>,
-    most: usize,
-) -> Vec<usize> {
-    let (mut picked, mut bytes) = (Vec::new(), 0);
-    for (at, (task, fate)) in tasks.iter().zip(fates).enumerate() {
-        if *fate != Fate::Untried {
-            continue;
-        }
-        if full.contains_key(&task.queue) {
-            *fate = Fate::Waits;
-            continue;
-        }
-        if replaces(task) && !picked.is_empty() {
-            break;
-        }
-        picked.push(at);
-        bytes += task.encoded_len();
-        if replaces(task) || picked.len() >= most || bytes >= CALL_BYTES {
-            break;
-        }
-    }
-    picked
-}
-
-/// Such a submit may change another task, and leave none with its uuid. It goes alone, with an idempotency key: else its repeat would
-/// overwrite a newer payload.
-fn replaces(task: &SubmitTaskRequest) -> bool {
-    task.unique_mode != 0
-}
-
 fn keyed(task: &SubmitTaskRequest) -> Request<SubmitTaskRequest> {
     let mut request = Request::new(task.clone());
     if replaces(task)
@@ -303,10 +248,10 @@ fn fate_of(status: &Status) -> Option<Fate> {
         Code::ResourceExhausted if says("its limit on this node") => return None,
         // An earlier try made the task, which has ended; by now another has its key.
         Code::AlreadyExists if says("is not the one with unique_key") => Fate::Submitted,
-        Code::NotFound => Fate::LacksPart(refusal(status)),
         Code::InvalidArgument
         | Code::AlreadyExists
         | Code::FailedPrecondition
+        | Code::NotFound
         | Code::OutOfRange
         | Code::PermissionDenied
         | Code::ResourceExhausted => Fate::Refused(refusal(status)),

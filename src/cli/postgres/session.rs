@@ -34,7 +34,7 @@ pub struct Session {
 }
 
 /// The first rows of a query.
-pub struct Batch {
+pub struct Fetched {
     pub rows: Vec<Row>,
     /// Whether more may follow.
     pub is_full: bool,
@@ -120,7 +120,7 @@ impl Session {
         &self,
         select: &str,
         parameters: Parameters<'_>,
-    ) -> Result<Batch, Trouble> {
+    ) -> Result<Fetched, Trouble> {
         let declare = format!("DECLARE batch NO SCROLL CURSOR FOR {select}");
         let fetch = format!("FETCH {FETCH_ROWS} FROM batch");
         // The three leave together.
@@ -133,7 +133,7 @@ impl Session {
             bytes += fetched.iter().map(Row::raw_size_bytes).sum::<usize>();
             rows.append(&mut fetched);
             if !is_full || rows.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
-                return Ok(Batch { rows, is_full });
+                return Ok(Fetched { rows, is_full });
             }
             fetched = self.query(&fetch, &[]).await?;
         }

@@ -172,7 +172,7 @@ impl Steps {
             contact.clone(),
         );
         if before != contact {
-            note(&format!("{}; will try until it answers", trouble.why));
+            note(&format!("{}; will try again every second", trouble.why));
         }
     }
 

@@ -16,7 +16,7 @@ const SOCKETS: &str = "/var/run/postgresql";
 /// Settings that are read here, since the driver doesn't know them.
 const OURS: [&str; 5] = ["sslmode", "sslrootcert", "sslcert", "sslkey", "schema"];
 /// Settings of other programs' pools and sessions: the URL of the application should do as it is.
-const NEEDLESS: [&str; 10] = [
+const NEEDLESS: [&str; 11] = [
     "client_encoding",
     "connection_limit",
     "gssencmode",
@@ -26,6 +26,7 @@ const NEEDLESS: [&str; 10] = [
     "pool_timeout",
     "socket_timeout",
     "statement_cache_size",
+    "target_session_attrs",
     "timezone",
 ];
 
@@ -79,7 +80,7 @@ impl Database {
         }
         let (mode, tls) = tls(&ours)?;
         config.ssl_mode(mode);
-        fill_in(&mut config, variable("PGPASSWORD"));
+        fill_in(&mut config, &variable);
         let schema = ours("schema");
         Ok(Self {
             config,
@@ -123,7 +124,9 @@ fn unreadable(error: &tokio_postgres::Error) -> String {
     let is_name = |word: &str| word.bytes().all(|c| c.is_ascii_lowercase() || c == b'_');
     match why.split('`').nth(1).is_some_and(is_name) && why.contains(" option ") {
         true => why,
-        false => format!("must be written as {EXAMPLE}, or as host=HOST dbname=DATABASE"),
+        false => format!(
+            "must be written as {EXAMPLE}, with signs in the password as %40 and the like, or as host=HOST dbname=DATABASE"
+        ),
     }
 }
 
@@ -202,11 +205,22 @@ fn tls(setting: &impl Fn(&str) -> Option<String>) -> Result<(SslMode, DatabaseFi
     ))
 }
 
-fn fill_in(config: &mut Config, password: Option<String>) {
+/// What the name leaves out, from the variables of `psql`.
+fn fill_in(config: &mut Config, variable: &impl Fn(&str) -> Option<String>) {
     if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
-        config.host_path(SOCKETS);
+        config.host(variable("PGHOST").unwrap_or_else(|| SOCKETS.to_owned()));
     }
-    if let Some(password) = password.filter(|_| config.get_password().is_none()) {
+    let port = variable("PGPORT").and_then(|port| port.parse().ok());
+    if let Some(port) = port.filter(|_| config.get_ports().is_empty()) {
+        config.port(port);
+    }
+    if let Some(user) = variable("PGUSER").filter(|_| config.get_user().is_none()) {
+        config.user(user);
+    }
+    if let Some(name) = variable("PGDATABASE").filter(|_| config.get_dbname().is_none()) {
+        config.dbname(name);
+    }
+    if let Some(password) = variable("PGPASSWORD").filter(|_| config.get_password().is_none()) {
         config.password(password);
     }
     if config.get_application_name().is_none() {
