@@ -138,3 +138,35 @@ groups:
           runbook: >-
             `corndogs dead causes` says why they died. Once a cause is gone, `corndogs dead requeue --cause TEXT` lets its tasks run again, and
             `corndogs dead purge` gives them up. Either ends this alert.
+
+      - alert: CorndogsRelayLags
+        expr: max by (namespace, job) (corndogs_relay_lag_seconds) > 300
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Rows in the outbox of {{ $labels.job }} have waited for {{ $value | humanizeDuration }}.
+          runbook: >-
+            Their tasks don't exist yet, and nothing is lost. The relay's log says what holds it up: the database or the server is away, or a queue is
+            full. If it says nothing, rows come faster than it moves them: start another relay.
+      - alert: CorndogsNoRelay
+        expr: |-
+          group by (namespace, job) (max_over_time(corndogs_relay_reaches[1d]))
+          unless group by (namespace, job) (corndogs_relay_reaches{peer="postgres"} == 1)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: No relay of {{ $labels.job }} reads the outbox.
+          runbook: >-
+            Programs go on writing rows, which wait in the table. Start a relay; if it ends at once, its log says what is missing. If it runs, its log says
+            why it can't reach the database.
+      - alert: CorndogsRelayRefusedRows
+        expr: max by (namespace, job) (corndogs_relay_refused_rows) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} rows in the outbox of {{ $labels.job }} were refused."
+          runbook: >-
+            They make no tasks until somebody acts. `SELECT uuid, refused FROM corndogs_outbox WHERE refused IS NOT NULL` says why. Mend the rows or the
+            relay's rights, and set `refused` to `NULL`; or delete them. Either ends this alert.

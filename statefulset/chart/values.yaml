@@ -208,6 +208,8 @@ prometheusRule:
     certificateSeconds: 1209600
     # CorndogsBackupIsOld: the last backup is older. Without any, it fires only if `backup` is switched on.
     backupSeconds: 108000
+    # CorndogsRelayLags: a row of the outbox has waited for longer.
+    relayLagSeconds: 300
 
 # A dashboard for Grafana's sidecar, which finds it by the label. files/dashboard.json can also be imported by hand.
 grafanaDashboard:

@@ -135,3 +135,37 @@ tests:
       - expr: ALERTS{alertstate="firing",queue="sick"}
         eval_time: 30m
         exp_samples: []
+
+  - name: "relays: one of two is gone, the only one restarts, and a backlog is gone after four minutes"
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_relay_reaches{job="shop",instance="1",peer="postgres"}', values: '1x10 stale'}
+      - {series: 'corndogs_relay_reaches{job="shop",instance="2",peer="postgres"}', values: '1x20 stale _x2 1x10 0x2 1x30'}
+      - {series: 'corndogs_relay_lag_seconds{job="shop",instance="2"}', values: '0x20 stale _x2 180 240 0x40'}
+      - {series: 'corndogs_relay_refused_rows{job="shop",instance="2"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h, exp_samples: []}
+
+  - name: "relays: two lag and have refused rows until somebody acts, one can't reach its database, and one is gone for hours"
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_relay_lag_seconds{job="shop",instance="1"}', values: '0+60x20 0x20'}
+      - {series: 'corndogs_relay_lag_seconds{job="shop",instance="2"}', values: '0+60x20 0x20'}
+      - {series: 'corndogs_relay_refused_rows{job="shop",instance="1"}', values: '0x5 2x15 0x20'}
+      - {series: 'corndogs_relay_refused_rows{job="shop",instance="2"}', values: '0x5 2x15 0x20'}
+      - {series: 'corndogs_relay_reaches{job="cut",instance="3",peer="postgres"}', values: '1x20 0x20 1x600'}
+      - {series: 'corndogs_relay_reaches{job="cut",instance="3",peer="corndogs"}', values: '1x600'}
+      - {series: 'corndogs_relay_reaches{job="gone",instance="4",peer="postgres"}', values: '1x60 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CorndogsRelayLags",alertstate="firing",job="shop",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="CorndogsRelayRefusedRows",alertstate="firing",job="shop",severity="warning"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsNoRelay",alertstate="firing",job="cut",severity="warning"}', value: 1}]
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8h
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsNoRelay",alertstate="firing",job="gone",severity="warning"}', value: 1}]
