@@ -22,9 +22,12 @@ USER = "postgres" if os.getuid() == 0 else None
 
 
 class Postgres:
-    """A server that trusts whoever comes from this machine. Settings are written as `fsync=off`."""
+    """A server that trusts whoever comes from this machine. Settings are written as `fsync=off`.
 
-    def __init__(self, *settings):
+    `rules` are lines of pg_hba.conf that come before that trust; `files` are put into its data directory, by name.
+    """
+
+    def __init__(self, *settings, rules=(), files=None):
         self.settings = settings
         self.home = Path(tempfile.mkdtemp(prefix="corndogs-postgres-"))
         self.data = self.home / "data"
@@ -33,7 +36,16 @@ class Postgres:
         (self.port,) = free_ports(1)
         command = [PROGRAMS / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
         subprocess.run(command, user=USER, cwd=self.home, check=True, capture_output=True)
+        trust = (self.data / "pg_hba.conf").read_text(encoding="utf-8")
+        for name, content in {**(files or {}), "pg_hba.conf": "\n".join([*rules, trust]).encode()}.items():
+            self._write(self.data / name, content)
         self.start()
+
+    def _write(self, path, content):
+        path.write_bytes(content)
+        path.chmod(0o600)
+        if USER:
+            shutil.chown(path, USER)
 
     def url(self, database="postgres"):
         return f"postgresql://postgres@127.0.0.1:{self.port}/{database}"
@@ -73,14 +85,49 @@ class Postgres:
         self.crash()
         shutil.rmtree(self.home)
 
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.remove()
+
+
+def sql(url, statement, values=None):
+    """Runs a statement in a transaction of its own, and returns its rows."""
+    with psycopg.connect(url, autocommit=True) as link:
+        cursor = link.execute(statement, values)
+        return cursor.fetchall() if cursor.description else []
+
+
+def value(url, statement, values=None):
+    """The only value that a statement returns."""
+    [(only,)] = sql(url, statement, values)
+    return only
+
+
+@contextlib.contextmanager
+def deletes_held(url, table):
+    """Whoever deletes a row of the table waits until the block ends. Yields a function that lists those who wait."""
+    body = "BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN OLD; END"
+    waiting = """SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'"""
+    with psycopg.connect(url, autocommit=True) as holder:
+        holder.execute("SELECT pg_advisory_lock(1)")
+        holder.execute(f"CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS '{body}'")
+        holder.execute(f"CREATE TRIGGER hold BEFORE DELETE ON {table} FOR EACH ROW EXECUTE FUNCTION hold()")
+        yield lambda: [pid for (pid,) in sql(url, waiting)]
+
+
+def end_connections(url, pids):
+    """Ends these connections, and with them their transactions."""
+    sql(url, "SELECT pg_terminate_backend(pid, %s) FROM unnest(%s::int[]) AS pid", [PATIENCE * 1000, pids])
+
 
 @pytest.fixture(scope="module")
 def postgres():
     if PROGRAMS is None:
         pytest.skip("PostgreSQL is not installed")
-    server = Postgres()
-    yield server
-    server.remove()
+    with Postgres("fsync=off") as server:
+        yield server
 
 
 @pytest.fixture

@@ -66,6 +66,7 @@ class Server:
 
     def __init__(self, home, *options):
         self.home = home
+        self.options = options
         for _ in range(PORT_TRIES):
             self.port, self.http_port = free_ports(2)
             self.process = self._spawn(options)
@@ -83,6 +84,11 @@ class Server:
 
     def stderr(self):
         return (self.home / "stderr").read_text(encoding="utf-8")
+
+    def start_again(self):
+        """Starts it at the same ports, once it has ended."""
+        self.process = self._spawn(self.options)
+        assert is_ready(self.process, self.http_port), self.stderr()
 
     def syncs(self):
         """How often the log was synced."""
