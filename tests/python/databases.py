@@ -133,4 +133,7 @@ def postgres():
 @pytest.fixture
 def database(postgres):
     """The URL of an empty database."""
-    return postgres.new_database()
+    url = postgres.new_database()
+    yield url
+    # Files that the disk has not got yet are removed much sooner.
+    sql(postgres.url(), f"DROP DATABASE {url.rpartition('/')[2]} WITH (FORCE)")

@@ -23,7 +23,7 @@ from pathlib import Path
 import original
 import psycopg
 from databases import PROGRAMS, Postgres, sql, value
-from relays import INSERT, Program, call, claim_all, create_table, payload, until, uuids
+from relays import Program, call, claim_all, create_table, payload, until, uuids
 from servers import Cluster, Server, metric
 
 ORDERS = "CREATE TABLE orders (number bigint PRIMARY KEY, mail uuid NOT NULL)"
@@ -77,12 +77,11 @@ def meanwhile(*steps):
 
 
 def write_order(link, number, notifies):
-    """Writes an order and its mail, and leaves the transaction open."""
-    mail = uuid.uuid4()
-    link.execute("INSERT INTO orders VALUES (%s, %s)", [number, mail])
-    link.execute(INSERT, [mail, json.dumps({"queue": "mail", "payload": {"order": number}})])
-    if notifies:
-        link.execute("NOTIFY corndogs_outbox")
+    """Begins a transaction with an order and its mail, in one round trip, and leaves it open."""
+    mail, task = uuid.uuid4(), json.dumps({"queue": "mail", "payload": {"order": number}})
+    statements = f"""BEGIN; INSERT INTO orders VALUES ({number}, '{mail}');
+        INSERT INTO corndogs_outbox (uuid, task) VALUES ('{mail}', '{task}');"""
+    link.execute(statements + ("NOTIFY corndogs_outbox" if notifies else ""))
 
 
 def order_of(task):
@@ -96,10 +95,10 @@ def is_rolled_back(number):
 def submit_share(url, share, orders):
     """Goes on after the last order of its share that was committed."""
     last = "SELECT number FROM orders WHERE mod(number, %s) = %s ORDER BY number DESC LIMIT 1"
-    with psycopg.connect(url) as link:
+    with psycopg.connect(url, autocommit=True) as link:
         (done,) = link.execute(last, [SUBMITTERS, share]).fetchone() or [share - SUBMITTERS]
         for number in range(done + SUBMITTERS, orders, SUBMITTERS):
-            write_order(link, number, notifies=random.random() < 0.05)
+            write_order(link, number, notifies=random.random() < 0.01)
             time.sleep(LEAST_S * SUBMITTERS / orders)
             (link.rollback if is_rolled_back(number) else link.commit)()
 
@@ -235,7 +234,7 @@ def waits_ms(url, server, numbers, notifies):
         tasks = call(server.port, "GetNextTasks", next={"queue": "mail", "waitMs": 200}, maxTasks=1000).get("tasks", [])
         claimed.update(dict.fromkeys(map(order_of, tasks), time.monotonic()))
 
-    with meanwhile(work), psycopg.connect(url) as link:
+    with meanwhile(work), psycopg.connect(url, autocommit=True) as link:
         for number in numbers:
             time.sleep(random.expovariate(ORDERS_PER_S))
             write_order(link, number, notifies)
