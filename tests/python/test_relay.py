@@ -264,6 +264,17 @@ def test_a_repeated_batch_of_replacements_leaves_one_task_with_the_last_payload(
     assert [(task["uuid"], payload(task)) for task in claim_all(shared, queue)] == [(tasks[0]["uuid"], b"last")]
 
 
+def test_a_repeated_replacement_neither_undoes_a_later_one_nor_follows_a_held_task(relay, outbox, shared, queue):
+    replace = {"queue": queue, "unique_key": "7", "unique_mode": "UNIQUE_MODE_REPLACE"}
+    first, second, last = ([new_uuid(), json.dumps({**replace, "payload_text": text}), ago()] for text in "abc")
+    program = relay()
+    for row in (first, second, last, second):
+        relay_row(program, outbox, row)
+    assert [payload(task) for task in claim_all(shared, queue)] == [b"c"]
+    relay_row(program, outbox, second)
+    assert task_of(shared, second[0]) is None
+
+
 def test_a_row_whose_key_another_task_has_is_done(relay, outbox, shared, queue):
     first, _ = insert_in_order(outbox, *[{"queue": queue, "unique_key": "7"}] * 2)
     relay().empties(outbox)
@@ -398,6 +409,32 @@ def test_a_join_waits_in_the_table_while_its_parts_are_there(parts, relay, outbo
     call(shared.port, "SetQueue", queue=queue, maxWaiting=0)
     program.empties(outbox)
     assert task_of(shared, name)["join"]["left"] == str(parts)
+
+
+@pytest.mark.parametrize("count", [1, BATCH + 100])
+def test_waiting_joins_hold_up_nobody_not_even_in_their_own_queue(count, relay, outbox, shared, queue):
+    fill_up(shared, queue)
+    part = {"uuid": new_uuid(), "queue": queue}
+    joins = [{"queue": f"{queue}-join", "after": [part["uuid"]]}] * count
+    *_, other, same = insert_in_order(outbox, part, *joins, {"queue": f"{queue}-other"}, {"queue": f"{queue}-join"})
+    program = relay()
+    program.until(lambda: task_of(shared, other))
+    program.until(lambda: task_of(shared, same))
+    assert refused_rows(outbox) == {}
+
+
+def test_a_further_part_waits_in_the_table_while_its_join_is_there(relay, outbox, shared, queue):
+    fill_up(shared, queue)
+    part = {"uuid": new_uuid(), "queue": queue}
+    join = {"uuid": new_uuid(), "queue": f"{queue}-join", "after": [part["uuid"]]}
+    insert_in_order(outbox, part, join, {"queue": f"{queue}-further", "before": [join["uuid"]]})
+    [other] = insert(outbox, {"queue": f"{queue}-other"})
+    program = relay()
+    program.until(lambda: task_of(shared, other))
+    call(shared.port, "SetQueue", queue=queue, maxWaiting=0)
+    program.empties(outbox)
+    assert refused_rows(outbox) == {}
+    assert task_of(shared, join["uuid"])["join"]["left"] == "2"
 
 
 def test_a_join_may_be_written_before_its_parts(relay, outbox, shared, queue):
