@@ -20,10 +20,12 @@ import pytest
 import trustme
 import yaml
 from chart import CHART
+from databases import sql
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 from monitoring import MINUTE_S, PROMETHEUS, PROMTOOL, Prometheus, quick_rules
+from relays import create_table, fill_up, insert
 from servers import BINARY, PATIENCE, ROOT, Cluster, environment
 
 RULES = ROOT / "statefulset" / "prometheus-rules.yaml"
@@ -32,6 +34,7 @@ needs_prometheus = pytest.mark.skipif(None in (PROMETHEUS, PROMTOOL), reason="ne
 # Small disks and slow syncs need root, and strace.
 CAN_HARM_DISKS = os.geteuid() == 0 and shutil.which("strace") is not None
 DISK_BYTES = 512 << 20
+RELAY_ALERTS = {"CorndogsRelayLags", "CorndogsRelayRefusedRows", "CorndogsNoRelay"}
 
 
 def alerts():
@@ -180,16 +183,21 @@ def harm_disks(watched):
     return {"CorndogsDiskFillsUp", "CorndogsSlowSyncs"}, strace
 
 
-def assert_all_metrics_exist(watched):
-    """What the rules, the dashboard and the documents name must be in a scrape, and each query of the dashboard must find something."""
+def missing_metrics(ports):
+    """What the rules, the dashboard and the documents name, but no scrape of these ports has."""
     known = set()
-    for port in watched.cluster.http_ports:
+    for port in ports:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics", timeout=PATIENCE) as answer:
             known |= set(re.findall(r"^# TYPE (\w+)", answer.read().decode(), re.MULTILINE))
     used = [rule["expr"] for rule in alerts().values()] + [query for _, query in queries()]
     used.append((ROOT / "docs" / "alerts.md").read_text(encoding="utf-8"))
-    named = {name.removesuffix("_bucket") for name in re.findall(r"(?<![:\w])corndogs_\w+", " ".join(used))}
-    assert named <= known, named - known
+    named = {name.removesuffix("_bucket") for name in re.findall(r"(?<![:\w])(?<!FROM )corndogs_\w+", " ".join(used))}
+    return named - known
+
+
+def assert_all_metrics_exist(watched):
+    """The nodes must have all metrics but the relay's, and each query of the dashboard must find something."""
+    assert not [name for name in missing_metrics(watched.cluster.http_ports) if not name.startswith("corndogs_relay_")]
     empty = [title for title, query in queries() if not watched.prometheus.query(query)]
     assert not empty
 
@@ -223,5 +231,22 @@ def test_each_alert_fires_by_its_fault_and_is_silent_without(watched):
     watched.cluster.kill(2)
     prometheus.until(lambda: "CorndogsNoQuorum" in prometheus.firing())
     assert "CorndogsNodeNotReady" not in prometheus.firing()
-    rest = set(alerts()) - expected - {"CorndogsNodeNotReady", "CorndogsNoQuorum"}
+    rest = set(alerts()) - expected - RELAY_ALERTS - {"CorndogsNodeNotReady", "CorndogsNoQuorum"}
     assert rest <= {"CorndogsStatesDiffer", "CorndogsClockIsWrong", *(() if CAN_HARM_DISKS else ("CorndogsDiskFillsUp", "CorndogsSlowSyncs"))}
+
+
+@needs_prometheus
+def test_the_relays_alerts_fire_by_their_faults_and_are_silent_without(launch, database, server, tmp_path, request):
+    relay = launch("relay", create_table(database), server.port)
+    prometheus = Prometheus(tmp_path, [relay.http_port], quick_rules())
+    request.addfinalizer(prometheus.stop)
+    prometheus.until(lambda: prometheus.query('corndogs_relay_reaches{peer="postgres"} == 1'))
+    prometheus.until(lambda: not prometheus.ask("alerts")["alerts"])
+    assert not [name for name in missing_metrics([relay.http_port]) if name.startswith("corndogs_relay_")]
+
+    fill_up(server, "full")
+    insert(database, {"queue": "full"}, {"colour": "red"})
+    sql(database, "UPDATE corndogs_outbox SET at = at - interval '6 minutes'")
+    prometheus.until(lambda: prometheus.firing() == {"CorndogsRelayLags", "CorndogsRelayRefusedRows"})
+    relay.kill()
+    prometheus.until(lambda: prometheus.firing() == {"CorndogsNoRelay"})
