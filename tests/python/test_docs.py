@@ -1,5 +1,6 @@
 """Runs the commands in the documents like a reader who follows them."""
 
+import json
 import os
 import re
 import signal
@@ -8,11 +9,16 @@ import time
 from dataclasses import dataclass
 
 import bare_venv
+import original
 import pytest
+from databases import PROGRAMS
+from relays import call, payload
 from servers import BINARY, PATIENCE, ROOT, Cluster, Server, environment, free_ports
 
 FILES = ["README.md", "docs/*.md", "clients/*/README.md", "examples/**/README.md"]
 DOCUMENTS = [str(path.relative_to(ROOT)) for pattern in FILES for path in sorted(ROOT.glob(pattern))]
+# These have tests of their own.
+WITH_DATABASE = ["docs/import.md", "docs/outbox.md"]
 
 # How the blocks begin that are not run, and why they aren't.
 NOT_RUN = {
@@ -54,6 +60,7 @@ SHOWS = {
     "pipeline.py fetch": "corndogs get-queues | grep transform",
     "pipeline.py transform": "corndogs get-queues | grep store",
     "pipeline.py store": "ls results | grep json",
+    "relay --postgres postgresql://shop@db.example/shop\n": "corndogs get-queues | grep mail",
 }
 
 # What the documents assume to exist.
@@ -118,8 +125,9 @@ def commands(text):
 class Reader:
     """Follows a document, in a directory that looks like the top of the tree."""
 
-    def __init__(self, home, cluster, stopped):
+    def __init__(self, home, cluster, stopped=None, database=None):
         self.cluster = cluster
+        self.database = database
         self.stopped = stopped
         self.ports = cluster.ports
         self.server = None
@@ -133,11 +141,13 @@ class Reader:
         bare_venv.make(programs.parent)
         (programs / "corndogs").symlink_to(BINARY)
         self.output = home / "output"
-        path = f"{programs}:{os.environ['PATH']}"
+        path = f"{programs}:{os.environ['PATH']}" + (f":{PROGRAMS}" if database else "")
         self.variables = {"PATH": path, "HOME": str(home), "OUTPUT": str(self.output), "PYTHONUNBUFFERED": "1"}
 
     def fill(self, text):
         """Replaces the placeholders in a command."""
+        if self.database:
+            text = re.sub(r"postgresql://\w+@db\.example/\w+", self.database, text)
         node = self.cluster.command(2)
         peer = f"127.0.0.1:{free_ports(1)[0]}"
         meant = {
@@ -179,7 +189,7 @@ class Reader:
 
     def run(self, command, shown):
         """Runs a command until it ends or has shown that it works."""
-        shows = next((check for part, check in SHOWS.items() if part in shown), None)
+        shows = next((check for part, check in SHOWS.items() if part in f"{shown}\n"), None)
         process = self._start(command)
         patience = time.monotonic() + PATIENCE
         while process.poll() is None and not (shows and self._holds(shows)):
@@ -258,9 +268,7 @@ def nodes(tmp_path_factory):
     cluster.stop()
 
 
-@pytest.mark.parametrize("document", DOCUMENTS)
-def test_what_a_document_shows_works(document, nodes, tmp_path):
-    reader = Reader(tmp_path, *nodes)
+def read(document, reader):
     try:
         if document in BEFORE:
             reader.follow(Block("sh", BEFORE[document]))
@@ -269,6 +277,26 @@ def test_what_a_document_shows_works(document, nodes, tmp_path):
                 reader.follow(block)
     finally:
         reader.close()
+
+
+@pytest.mark.parametrize("document", [document for document in DOCUMENTS if document not in WITH_DATABASE])
+def test_what_a_document_shows_works(document, nodes, tmp_path):
+    read(document, Reader(tmp_path, *nodes))
+
+
+def first_mail(cluster):
+    return call(cluster.ports[0], "GetNextTask", queue="mail")["task"]
+
+
+def test_what_the_outboxs_document_shows_works(cluster, database, tmp_path):
+    read("docs/outbox.md", Reader(tmp_path, cluster, database=database))
+    assert json.loads(payload(first_mail(cluster))) == {"order": 7}
+
+
+def test_what_the_imports_document_shows_works(cluster, database, tmp_path):
+    [name] = original.add(original.create_tables(database), original.row("mail"))
+    read("docs/import.md", Reader(tmp_path, cluster, database=database))
+    assert (first_mail(cluster)["uuid"], original.count(database)) == (name, 0)
 
 
 @pytest.mark.parametrize("client", ["go", "typescript"])
