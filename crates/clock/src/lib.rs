@@ -4,6 +4,7 @@ pub mod background;
 pub mod blocking;
 pub mod clock;
 pub mod output;
+pub mod pace;
 pub mod simulation;
 pub mod systemd;
 pub mod version;

@@ -10,7 +10,7 @@ pub mod node;
 mod number_file;
 pub mod raft;
 
-use corndogs_clock::{background, blocking, clock, simulation};
+use corndogs_clock::{background, blocking, clock, pace, simulation};
 use corndogs_engine::{queue, store, traces};
 use corndogs_net::{alive, connection, net, tls};
 use corndogs_protocol::{now, proto};

@@ -9,5 +9,5 @@ pub mod store;
 pub mod testing;
 pub mod traces;
 
-use corndogs_clock::{blocking, clock, simulation, version};
+use corndogs_clock::{blocking, clock, pace, simulation, version};
 use corndogs_protocol::{now, proto};

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::answer::CallFailure;
 use crate::server::data_dir::{is_own, read_identity};
+use crate::store::SteadyFile;
 
 /// The names of the standard output.
 const STDOUT: [&str; 2] = ["-", "/dev/stdout"];
@@ -22,7 +23,13 @@ pub struct NewFile<'a> {
     out: &'a Path,
     /// Where its name comes from, and what it gets; none if it is no file.
     names: Option<(PathBuf, PathBuf)>,
-    file: File,
+    file: Sink,
+}
+
+enum Sink {
+    /// The node's log may be on the same disk.
+    File(SteadyFile),
+    Stream(File),
 }
 
 impl<'a> NewFile<'a> {
@@ -38,7 +45,7 @@ impl<'a> NewFile<'a> {
                 return Ok(Self {
                     out,
                     names: None,
-                    file,
+                    file: Sink::Stream(file),
                 });
             }
             // A link stays one.
@@ -52,7 +59,7 @@ impl<'a> NewFile<'a> {
             let options = options.write(true).create_new(true).mode(0o600);
             Ok(Self {
                 out,
-                file: options.open(&partial)?,
+                file: Sink::File(SteadyFile::new(options.open(&partial)?)),
                 names: Some((partial, name)),
             })
         };
@@ -61,17 +68,20 @@ impl<'a> NewFile<'a> {
 
     /// Adds a piece.
     pub fn write(&mut self, piece: &[u8]) -> Result<(), CallFailure> {
-        let written = self.file.write_all(piece);
+        let written = match &mut self.file {
+            Sink::File(file) => file.write_all(piece),
+            Sink::Stream(stream) => stream.write_all(piece),
+        };
         written.map_err(|error| failed(self.out, &error))
     }
 
     /// Gives it its name, once everything is on disk.
     pub fn finish(&self) -> Result<(), CallFailure> {
-        let Some((partial, name)) = &self.names else {
+        let (Some((partial, name)), Sink::File(file)) = (&self.names, &self.file) else {
             return Ok(());
         };
         let durable = || {
-            self.file.sync_all()?;
+            file.finish()?;
             fs::rename(partial, name)?;
             File::open(directory(name))?.sync_all()
         };

@@ -23,7 +23,7 @@ use super::sync_times::SyncTimes;
 use super::synced::{self, Synced};
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::store::stats::Histogram;
-use crate::{clock, simulation};
+use crate::{clock, pace, simulation};
 
 /// The log's sizes. Only whole files are purged, and what stays in memory is for followers and for apply.
 const SIZES: LogOptions = LogOptions {
@@ -243,6 +243,7 @@ impl LogStore {
             let now = clock::monotonic();
             let took = now.saturating_sub(asked_at);
             times.record(now, took);
+            pace::LOG_SYNCS.record(took);
             metrics::histogram!("corndogs_log_fsync_seconds").record(took.as_secs_f64());
             if result.is_ok() {
                 durable.send_replace(last_index);

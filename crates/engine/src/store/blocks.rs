@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use crate::store::error::{Result, StoreError};
 use crate::store::files::failed;
-use crate::store::steady::SteadyFile;
+use crate::store::steady::{PORTION_BYTES, SteadyFile};
 
 const MAGIC_BYTES: usize = 8;
 const HEAD_BYTES: usize = 9;
@@ -42,7 +42,7 @@ impl BlockWriter {
         let file = File::create(path).map_err(failed("create", path))?;
         let mut writer = Self {
             path: path.to_owned(),
-            file: BufWriter::with_capacity(BUFFER_BYTES, SteadyFile::new(file)),
+            file: BufWriter::with_capacity(PORTION_BYTES, SteadyFile::new(file)),
             written: 0,
         };
         writer.put(&format.magic)?;

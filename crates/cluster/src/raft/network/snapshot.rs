@@ -151,7 +151,7 @@ async fn save(
     chunks: &mut Streaming<SnapshotChunk>,
 ) -> Result<io::Result<()>, Status> {
     let mut file = match open(path, start.offset) {
-        Ok(file) => SteadyFile::new(file),
+        Ok(file) => SteadyFile::behind(file, start.offset),
         Err(error) => return Ok(Err(error)),
     };
     let mut written = start.offset;

@@ -16,6 +16,8 @@ use crate::store::rows::key::RowKey;
 use crate::store::rows::schema::{HEADER, Header, ListedUpto};
 use crate::store::rows::{Direction, Position, Rows, StoredHeader, Table};
 
+const MUCH_SAVED_BYTES: usize = 32 << 20;
+
 /// An open checkpoint.
 #[derive(Debug)]
 pub struct Checkpoint {
@@ -161,6 +163,11 @@ impl Checkpoint {
     /// The bytes of old values that the scan keeps in memory.
     pub fn scan_saved_bytes(&self) -> usize {
         self.scan.lock().as_ref().map_or(0, Scan::saved_bytes)
+    }
+
+    /// Whether that is so much that the scan should take no rests.
+    pub fn scan_keeps_much(&self) -> bool {
+        self.scan_saved_bytes() >= MUCH_SAVED_BYTES
     }
 
     /// Ends the scan.

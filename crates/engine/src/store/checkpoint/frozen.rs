@@ -48,17 +48,17 @@ impl Frozen {
     /// Writes a redo file and syncs it, but not its directory entry. Returns how many free bytes it takes to apply it.
     ///
     /// The new chunks of the indexes are computed from those in the checkpoint, so the
-    /// checkpoint may not change until all of them are written. Ends early if `goes_on` fails.
+    /// checkpoint may not change until all of them are written. `give_way` is called before each row.
     pub fn write_redo(
         &self,
         path: &Path,
         disk: &Checkpoint,
-        goes_on: &dyn Fn() -> Result<()>,
+        give_way: &dyn Fn() -> Result<()>,
     ) -> Result<u64> {
         let mut redo = RedoWriter::create(path)?;
-        let mut sink = Interruptible {
+        let mut sink = Yielding {
             sink: &mut redo,
-            goes_on,
+            give_way,
             large_bytes: 0,
         };
         for table in &self.tables {
@@ -72,24 +72,24 @@ impl Frozen {
     }
 }
 
-/// A sink that takes changes only while `goes_on` succeeds.
-struct Interruptible<'a> {
+/// A sink that gives way before each change.
+struct Yielding<'a> {
     sink: &'a mut dyn Sink,
-    goes_on: &'a dyn Fn() -> Result<()>,
+    give_way: &'a dyn Fn() -> Result<()>,
     /// The bytes of rows that get files of their own.
     large_bytes: u64,
 }
 
-impl Sink for Interruptible<'_> {
+impl Sink for Yielding<'_> {
     fn push(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<()> {
-        (self.goes_on)()?;
+        (self.give_way)()?;
         let large = value.filter(|value| table.is_bundled() && value.len() >= LARGE_BYTES);
         self.large_bytes += large.map_or(0, <[u8]>::len) as u64;
         self.sink.push(table, key, value)
     }
 
     fn push_together(&mut self, table: Table, changes: &[ByteChange]) -> Result<()> {
-        (self.goes_on)()?;
+        (self.give_way)()?;
         self.sink.push_together(table, changes)
     }
 }

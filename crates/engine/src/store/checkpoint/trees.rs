@@ -290,11 +290,18 @@ impl Trees {
             .map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len));
         let bytes: usize = bytes.sum();
         let unflushed = self.unflushed.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unflushed < STEP_BYTES {
-            return Ok(());
+        match unflushed < STEP_BYTES {
+            true => Ok(()),
+            false => self.flush(),
         }
-        self.unflushed.store(0, Ordering::Relaxed);
-        self.sled(|| self.db()?.flush().map(drop))
+    }
+
+    /// Gives the disk what sled has gathered, if anything.
+    pub fn flush(&self) -> Result<()> {
+        match self.unflushed.swap(0, Ordering::Relaxed) {
+            0 => Ok(()),
+            _ => self.sled(|| self.db()?.flush().map(drop)),
+        }
     }
 
     /// Makes all writes durable.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::open_store::OpenStore;
+use crate::pace::Pace;
 use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::checkpoint::scan::parse;
 use crate::store::checkpoint::trees::damage_marker;
@@ -23,7 +24,7 @@ use crate::store::snapshot::file::{
 use crate::store::view::View;
 
 /// How much of a snapshot is written between two looks at the free space.
-const CHECKED_BYTES: usize = 4 << 20;
+const CHECKED_BYTES: u64 = 4 << 20;
 /// The pause between two checks whether a half-written checkpoint is finished.
 const HALF_WRITTEN_PAUSE: Duration = Duration::from_millis(50);
 
@@ -64,30 +65,7 @@ impl OpenStore {
             }
         }
         let tmp = path.with_extension(UNFINISHED);
-        let held_bytes = self.state.lock().held_bytes;
-        let written = (|| {
-            self.check_space(held_bytes)?;
-            let mut unchecked = 0;
-            let mut snapshot = SnapshotWriter::create(&tmp, &header)?;
-            let mut sum = Sum::default();
-            while let Some(scanned) = disk.next_rows()? {
-                parse(&scanned)?.iter().for_each(|record| sum.add(record));
-                let (table, rows) = scanned;
-                for (key, value) in &rows {
-                    snapshot.push(table, key, value)?;
-                    unchecked += value.len();
-                }
-                // Others fill the disk meanwhile, and the log needs what is left.
-                if unchecked >= CHECKED_BYTES {
-                    unchecked = 0;
-                    self.check_space(0)?;
-                }
-            }
-            // The log is purged and older snapshots are removed once this one exists, so it must be one that can be loaded.
-            let whole = sum.check(header.state_hash);
-            whole.map_err(|why| StoreError::damaged("checkpoint", why))?;
-            snapshot.finish()
-        })();
+        let written = self.write_scanned(&disk, &header, &tmp);
         disk.end_scan();
         let bytes = match written {
             Ok(bytes) => bytes,
@@ -99,6 +77,46 @@ impl OpenStore {
         files::publish(&tmp, &path)?;
         remove_others(dir, index)?;
         Ok(SnapshotFile { path, index, bytes })
+    }
+
+    /// Writes the rows of a scan that has begun to a file, and returns its size.
+    fn write_scanned(&self, disk: &Checkpoint, header: &Header, path: &Path) -> Result<u64> {
+        let held_bytes = self.state.lock().held_bytes;
+        self.check_space(held_bytes)?;
+        // The log grows until this is done. So it rests only with room for that, and only while it writes more than checkpoints do meanwhile.
+        let has_room = self.check_space(held_bytes.saturating_mul(4)).is_ok();
+        let checkpoints = || self.progress.borrow().checkpoints;
+        let (mut pace, before) = (Pace::begin(), checkpoints());
+        let is_ahead = |bytes: u64| {
+            checkpoints() - before <= 1 + bytes / self.options.memtable_bytes.max(1) as u64
+        };
+        let (mut bytes, mut checked) = (0, 0);
+        let mut snapshot = SnapshotWriter::create(path, header)?;
+        let mut sum = Sum::default();
+        while let Some(scanned) = disk.next_rows()? {
+            parse(&scanned)?.iter().for_each(|record| sum.add(record));
+            let (table, rows) = scanned;
+            for (key, value) in &rows {
+                snapshot.push(table, key, value)?;
+                bytes += value.len() as u64;
+            }
+            // Others fill the disk meanwhile, and the log needs what is left.
+            if bytes - checked >= CHECKED_BYTES {
+                checked = bytes;
+                self.check_space(0)?;
+            }
+            if let Some(rest) = pace.rest_due()
+                && has_room
+                && is_ahead(bytes)
+                && !disk.scan_keeps_much()
+            {
+                pace.rest(rest);
+            }
+        }
+        // The log is purged and older snapshots are removed once this one exists, so it must be one that can be loaded.
+        let whole = sum.check(header.state_hash);
+        whole.map_err(|why| StoreError::damaged("checkpoint", why))?;
+        snapshot.finish()
     }
 
     /// Replaces the whole state by a snapshot.

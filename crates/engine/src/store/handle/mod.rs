@@ -2,13 +2,14 @@
 
 mod exchange;
 mod open_store;
+mod timetable;
 mod writer;
 
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -43,7 +44,7 @@ const MOST_REFUSALS: u32 = 3;
 #[derive(Clone, Debug)]
 pub struct Store {
     pub(in crate::store) inner: Arc<OpenStore>,
-    _threads: Arc<CheckpointThreads>,
+    _thread: Arc<CheckpointThread>,
 }
 
 /// The locked state, which implements [`View`] and [`crate::store::Changes`].
@@ -82,7 +83,7 @@ impl Store {
                 header: state.header().clone(),
                 disk: Some(disk),
                 published: false,
-                written_pieces: 0,
+                timetable: timetable::Timetable::default(),
             }),
             state: Mutex::new(state),
             job: Mutex::new(None),
@@ -92,13 +93,13 @@ impl Store {
             progress: watch::channel(progress).0,
         });
         let join = writer::start(&inner).map_err(failed("start a thread for", dir))?;
-        let threads = CheckpointThreads {
+        let thread = CheckpointThread {
             inner: inner.clone(),
             join,
         };
         Ok(Self {
             inner,
-            _threads: Arc::new(threads),
+            _thread: Arc::new(thread),
         })
     }
 
@@ -141,10 +142,10 @@ impl Store {
 
     /// How many bytes of changes wait for the checkpoint under way, if log entries have to wait for it, too.
     pub fn held_up_bytes(&self) -> Option<usize> {
+        // They wait in many short moments, between which there is room.
+        let waits = self.inner.is_hurried.load(Ordering::Relaxed) || !self.room();
         let state = self.inner.state.lock();
-        let bytes = state.active_bytes();
-        let is_behind = state.is_frozen() && bytes >= self.inner.options.memtable_bytes / 4;
-        is_behind.then_some(bytes)
+        (waits && state.is_frozen()).then(|| state.active_bytes())
     }
 
     fn most_bytes(&self) -> usize {
@@ -189,7 +190,7 @@ impl Store {
             if self.room() {
                 return;
             }
-            self.inner.hurry();
+            self.inner.is_hurried.store(true, Ordering::Relaxed);
             if progress.changed().await.is_err() {
                 return;
             }
@@ -327,25 +328,27 @@ impl Store {
     }
 }
 
-/// The checkpoint's threads; they end with the last handle.
+/// The checkpoint's thread; it ends with the last handle.
 #[derive(Debug)]
-struct CheckpointThreads {
+struct CheckpointThread {
     inner: Arc<OpenStore>,
-    join: Vec<JoinHandle<()>>,
+    join: Option<JoinHandle<()>>,
 }
 
-impl Drop for CheckpointThreads {
+impl Drop for CheckpointThread {
     fn drop(&mut self) {
         self.inner.signal.send_modify(|signal| signal.stop = true);
         {
-            // While this lock is held, each thread either waits, or will see the flag before it waits.
+            // While this lock is held, the thread either waits, or will see the flag before it waits.
             let _job = self.inner.job.lock();
             self.inner.wake.notify_all();
         }
-        for thread in self.join.drain(..) {
-            if thread.join().is_err() {
-                tracing::error!("a thread of the checkpoint panicked");
-            }
+        if self
+            .join
+            .take()
+            .is_some_and(|thread| thread.join().is_err())
+        {
+            tracing::error!("the checkpoint's thread panicked");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! An open store, as its handles and the threads of the checkpoint share it.
+//! An open store, as its handles and the checkpoint's thread share it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
+use super::timetable::Timetable;
 use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::checkpoint::frozen::Frozen;
 use crate::store::error::{Result, StoreError};
@@ -15,7 +16,7 @@ use crate::store::options::StoreOptions;
 use crate::store::recovery::Paths;
 use crate::store::rows::Header;
 
-/// Shared by all handles and the checkpoint's threads. Take several locks in the order of these fields.
+/// Shared by all handles and the checkpoint's thread. Take several locks in the order of these fields.
 #[derive(Debug)]
 pub struct OpenStore {
     pub paths: Paths,
@@ -27,10 +28,10 @@ pub struct OpenStore {
     /// Held by whoever changes the checkpoint.
     pub writer: Mutex<Writer>,
     pub state: Mutex<StoreState>,
-    /// The frozen changes that wait for the checkpoint's threads.
+    /// The frozen changes that wait for the checkpoint's thread.
     pub job: Mutex<Option<Arc<Frozen>>>,
     pub wake: Condvar,
-    /// Whether new changes have to wait for the checkpoint.
+    /// Whether new changes have had to wait for the checkpoint.
     pub is_hurried: AtomicBool,
     pub signal: watch::Sender<Signal>,
     pub progress: watch::Sender<CheckpointProgress>,
@@ -55,8 +56,7 @@ pub struct Writer {
     pub disk: Option<Arc<Checkpoint>>,
     /// Whether the redo file of the frozen changes has its final name: the changes may then be half written.
     pub published: bool,
-    /// How many pieces of the redo file the other thread has written before it was relieved.
-    pub written_pieces: usize,
+    pub timetable: Timetable,
 }
 
 impl Writer {
@@ -66,7 +66,7 @@ impl Writer {
     }
 }
 
-/// Ends the waits of the threads.
+/// Ends the waits of the thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Signal {
     /// The store closes.

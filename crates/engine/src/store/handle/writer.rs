@@ -1,8 +1,8 @@
-//! The threads that write frozen changes to the checkpoint.
+//! The thread that writes frozen changes to the checkpoint.
 //!
-//! Usually one with low priority does it, so that answers go first. But if new changes have to wait for the checkpoint, answers
-//! wait, too. Then another thread goes on with it, since a process can't raise a priority that it has lowered.
+//! It gives way to answers by its rests, and not by a low priority: on a busy machine, that would leave it behind until answers have to wait for it.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
@@ -12,8 +12,10 @@ use std::{fs, io};
 use futures::future::{Either, select};
 
 use super::open_store::{OpenStore, Signal, WHOLE};
-use crate::blocking::{at_once, stand_back};
+use super::timetable::{AT_END, AT_REDO, FAR_BEHIND};
+use crate::blocking::at_once;
 use crate::clock;
+use crate::pace::Pace;
 use crate::simulation;
 use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::checkpoint::frozen::Frozen;
@@ -28,38 +30,21 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// Free space that a checkpoint leaves to the log.
 pub const SPARE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// Which of the two threads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Pace {
-    /// With low priority.
-    Calm,
-    /// While new changes wait.
-    Hurried,
-}
-
-/// Starts the threads; in a simulation there are none.
-pub fn start(inner: &Arc<OpenStore>) -> io::Result<Vec<JoinHandle<()>>> {
+/// Starts the thread; in a simulation there is none.
+pub fn start(inner: &Arc<OpenStore>) -> io::Result<Option<JoinHandle<()>>> {
     if simulation::is_on() {
-        return Ok(Vec::new());
+        return Ok(None);
     }
-    let spawn = |(name, pace): (&str, Pace)| {
-        let runs = inner.clone();
-        let thread = thread::Builder::new().name(name.to_owned());
-        thread.spawn(move || run(&runs, pace))
-    };
-    let threads = [("checkpoint", Pace::Calm), ("hurried", Pace::Hurried)];
-    threads.into_iter().map(spawn).collect()
+    let runs = inner.clone();
+    let thread = thread::Builder::new().name("checkpoint".to_owned());
+    thread.spawn(move || run(&runs)).map(Some)
 }
 
 /// Writes frozen changes until the store closes.
-fn run(inner: &OpenStore, pace: Pace) {
-    if pace == Pace::Calm {
-        // This also lowers the priority of sled's threads that this thread starts.
-        stand_back();
-    }
+fn run(inner: &OpenStore) {
     let mut pause = FIRST_PAUSE;
-    while let Some(frozen) = next_job(inner, pace) {
-        let written = inner.write(&frozen, pace);
+    while let Some(frozen) = next_job(inner) {
+        let written = inner.write(&frozen);
         if inner.signal.borrow().stop {
             return;
         }
@@ -68,7 +53,6 @@ fn run(inner: &OpenStore, pace: Pace) {
                 pause = FIRST_PAUSE;
                 inner.calm_down();
             }
-            Err(_) if !inner.is_turn_of(pace) => {}
             Err(error) => {
                 inner.note_failure(&error);
                 let mut job = inner.job.lock();
@@ -82,18 +66,18 @@ fn run(inner: &OpenStore, pace: Pace) {
 }
 
 /// The next changes to be written; none when the store closes.
-fn next_job(inner: &OpenStore, pace: Pace) -> Option<Arc<Frozen>> {
+fn next_job(inner: &OpenStore) -> Option<Arc<Frozen>> {
     loop {
         let mut job = inner.job.lock();
         if inner.signal.borrow().stop {
             return None;
         }
-        if job.is_none() || !inner.is_turn_of(pace) {
+        if job.is_none() {
             inner
                 .wake
                 .wait_for(&mut job, inner.options.checkpoint_interval);
         }
-        let found = job.clone().filter(|_| inner.is_turn_of(pace));
+        let found = job.clone();
         drop(job);
         if inner.signal.borrow().stop {
             return None;
@@ -101,8 +85,7 @@ fn next_job(inner: &OpenStore, pace: Pace) -> Option<Arc<Frozen>> {
         match found {
             Some(frozen) => return Some(frozen),
             // Without new log entries, nobody else calls this.
-            None if pace == Pace::Calm => drop(inner.freeze_if_due()),
-            None => {}
+            None => drop(inner.freeze_if_due()),
         }
     }
 }
@@ -147,39 +130,16 @@ impl OpenStore {
         self.wake.notify_all();
     }
 
-    /// New changes have to wait for the checkpoint.
-    pub fn hurry(&self) {
-        self.set_hurried(true);
-    }
-
-    fn set_hurried(&self, is_hurried: bool) {
-        if self.is_hurried.load(Ordering::Relaxed) == is_hurried {
-            return;
-        }
-        // While this lock is held, no thread is between its look at the flag and its wait.
-        let job = self.job.lock();
-        self.is_hurried.store(is_hurried, Ordering::Relaxed);
-        drop(job);
-        self.wake.notify_all();
-    }
-
     /// After a checkpoint: the next one may take its time, unless many changes wait already.
     fn calm_down(&self) {
-        if self.state.lock().active_bytes() < self.options.memtable_bytes / 4 {
-            self.set_hurried(false);
+        if self.fill() < 1.0 {
+            self.is_hurried.store(false, Ordering::Relaxed);
         }
     }
 
-    fn is_turn_of(&self, pace: Pace) -> bool {
-        self.is_hurried.load(Ordering::Relaxed) == (pace == Pace::Hurried)
-    }
-
-    /// Fails once the other thread is to go on.
-    fn keep_turn(&self, pace: Pace) -> Result<()> {
-        match self.is_turn_of(pace) || simulation::is_on() {
-            true => Ok(()),
-            false => Err(StoreError::Checkpoint("another thread goes on".to_owned())),
-        }
+    /// How full the memtable is: at 1, the next checkpoint is due.
+    fn fill(&self) -> f64 {
+        self.state.lock().active_bytes() as f64 / self.options.memtable_bytes as f64
     }
 
     /// In a simulation, writes the frozen changes at once if the log has synced them.
@@ -194,7 +154,7 @@ impl OpenStore {
         if durable.is_some_and(|durable| *durable.borrow() < frozen.index()) {
             return;
         }
-        let written = at_once(|| self.write(&frozen, Pace::Calm));
+        let written = at_once(|| self.write(&frozen));
         let panicked = |error: io::Error| Err(StoreError::Checkpoint(error.to_string()));
         if let Err(error) = written.unwrap_or_else(panicked) {
             self.note_failure(&error);
@@ -214,7 +174,7 @@ impl OpenStore {
     }
 
     /// Makes one checkpoint.
-    fn write(&self, frozen: &Arc<Frozen>, pace: Pace) -> Result<()> {
+    fn write(&self, frozen: &Arc<Frozen>) -> Result<()> {
         self.wait_until_durable(frozen)?;
         self.step("durable")?;
         let mut writer = self.writer.lock();
@@ -224,17 +184,32 @@ impl OpenStore {
         }
         let started = clock::monotonic();
         let disk = writer.disk()?;
+        let (pace, timetable) = (RefCell::new(Pace::begin()), writer.timetable);
+        let give_way = |latest| {
+            let mut pace = pace.borrow_mut();
+            let Some(rest) = pace.rest_due() else {
+                return Ok(());
+            };
+            let lead = timetable.lead(frozen.bytes, pace.worked(), self.fill(), latest);
+            // The portion goes to the disk now, and not with many others, unless the disk is too slow for that.
+            if lead > FAR_BEHIND {
+                disk.flush()?;
+            }
+            if lead > 0.0 {
+                pace.rest(rest);
+            }
+            Ok(())
+        };
         // A retry finishes the redo file of the first attempt: chunks that are computed anew
         // from a half-written checkpoint could be wrong.
         if !writer.published {
-            self.write_redo(frozen, &disk, pace)?;
+            self.write_redo(frozen, &disk, &|| give_way(AT_REDO))?;
             self.step("redo written")?;
             files::publish(&self.paths.redo_tmp, &self.paths.redo)?;
             writer.published = true;
-            writer.written_pieces = 0;
             self.step("redo published")?;
         }
-        self.apply_redo(&disk, pace, &mut writer.written_pieces)?;
+        self.apply_redo(&disk, &|| give_way(AT_END))?;
         self.step("all pieces")?;
         disk.sync()?;
         let disk_bytes = disk.size()?;
@@ -243,6 +218,7 @@ impl OpenStore {
         writer.published = false;
         self.step("redo done")?;
         writer.header = frozen.header.header.clone();
+        writer.timetable.learn(frozen.bytes, pace.borrow().worked());
         self.state.lock().finish();
         let duration = clock::monotonic().saturating_sub(started);
         self.progress.send_modify(|progress| {
@@ -259,21 +235,14 @@ impl OpenStore {
         Ok(())
     }
 
-    /// Writes the changes of the redo file to sled, and tells how far it is. Goes on behind the pieces that the other thread has
-    /// written, and counts its own if that thread is to go on.
-    fn apply_redo(&self, disk: &Checkpoint, pace: Pace, written_pieces: &mut usize) -> Result<()> {
+    /// Writes the changes of the redo file to sled, and tells how far it is.
+    fn apply_redo(&self, disk: &Checkpoint, give_way: &dyn Fn() -> Result<()>) -> Result<()> {
         let path = &self.paths.redo;
         let whole = fs::metadata(path).map_err(failed("read", path))?.len();
-        // After an error, a retry writes all of them again.
-        let skipped = std::mem::take(written_pieces);
-        let (mut bytes, mut pieces) = (0, 0);
+        let mut bytes = 0;
         redo::read(path, |tree, changes| {
-            self.keep_turn(pace)
-                .inspect_err(|_| *written_pieces = pieces.max(skipped))?;
-            pieces += 1;
-            if pieces > skipped {
-                disk.apply(tree, changes)?;
-            }
+            give_way()?;
+            disk.apply(tree, changes)?;
             let lengths = changes
                 .iter()
                 .map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len));
@@ -290,10 +259,14 @@ impl OpenStore {
     }
 
     /// Writes the redo file under its temporary name, if the disk has space for it and for sled's writes.
-    fn write_redo(&self, frozen: &Frozen, disk: &Checkpoint, pace: Pace) -> Result<()> {
+    fn write_redo(
+        &self,
+        frozen: &Frozen,
+        disk: &Checkpoint,
+        give_way: &dyn Fn() -> Result<()>,
+    ) -> Result<()> {
         self.check_space(frozen.bytes)?;
-        let goes_on = || self.keep_turn(pace);
-        let written = frozen.write_redo(&self.paths.redo_tmp, disk, &goes_on);
+        let written = frozen.write_redo(&self.paths.redo_tmp, disk, give_way);
         let checked = written.and_then(|needed| self.check_space(needed));
         if checked.is_err() {
             // The log needs the space. If the file can't be removed, the next attempt overwrites it.

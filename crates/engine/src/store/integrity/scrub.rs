@@ -17,8 +17,6 @@ use crate::store::snapshot::check::Sum;
 const REST_TIMES: u32 = 19;
 /// The longest pause: closing the store waits no longer.
 const LONGEST_REST: Duration = Duration::from_millis(500);
-/// The scan makes no pauses while it keeps at least this much in memory: old rows that checkpoints changed ahead of it.
-const HURRY_BYTES: usize = 32 << 20;
 
 /// The result of a pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +69,7 @@ impl Scrubber {
                 if self.gives_way() {
                     return Ok(Scrubbed::GaveWay);
                 }
-                if disk.scan_saved_bytes() < HURRY_BYTES {
+                if !disk.scan_keeps_much() {
                     let took = clock::monotonic().saturating_sub(began);
                     std::thread::sleep((took * REST_TIMES).min(LONGEST_REST));
                 }
