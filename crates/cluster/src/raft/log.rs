@@ -71,7 +71,6 @@ impl Drop for Appended {
 pub struct LogStore {
     pub(super) log: Arc<Mutex<Log>>,
     durable: Arc<watch::Sender<u64>>,
-    added: watch::Sender<u64>,
     synced: Arc<Synced>,
     times: Arc<SyncTimes>,
     dir: PathBuf,
@@ -113,7 +112,6 @@ impl LogStore {
         Ok(Self {
             log: Arc::new(Mutex::new(log)),
             durable: Arc::new(watch::Sender::new(last)),
-            added: watch::Sender::new(last),
             synced: Arc::new(Synced::new(note, end)),
             times: Arc::default(),
             dir: dir.to_owned(),
@@ -132,11 +130,6 @@ impl LogStore {
     /// The highest index that is synced on this node.
     pub fn durable_index(&self) -> watch::Receiver<u64> {
         self.durable.subscribe()
-    }
-
-    /// The last index that was appended, synced or not.
-    pub fn appended_index(&self) -> watch::Receiver<u64> {
-        self.added.subscribe()
     }
 
     /// The first index that is not purged.
@@ -359,7 +352,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (mut last_index, mut end) = (0, log.end());
         for entry in entries {
             last_index = entry.log_id.index;
-            self.added.send_replace(last_index);
             let payload = StoredPayload::of(&entry.payload).0;
             let record = LogRecord::Entry(to_stored_id(entry.log_id), payload);
             end = log.add(record).map_err(stopped)?;

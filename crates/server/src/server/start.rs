@@ -299,12 +299,7 @@ async fn start_raft(
     let replicated = era::read(&*store.lock()).map_err(|error| failed(error.into()))?;
     clock.observe(replicated);
     let replay = background::spawn(report_replay(log.last_index(), store.clone(), report));
-    let network = PeerNetwork::new(
-        peers.clone(),
-        clock.clone(),
-        store.clone(),
-        log.appended_index(),
-    );
+    let network = PeerNetwork::new(peers.clone(), clock.clone(), store.clone());
     let keep_entries = match config.cluster {
         Some(_) => config.snapshot_every / KEEP_SHARE,
         None => 0,

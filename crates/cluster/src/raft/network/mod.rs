@@ -1,7 +1,6 @@
 //! The peer protocol: what nodes send to each other, and who serves it.
 
 mod acks;
-mod commits;
 mod dial;
 pub mod forward;
 pub mod gate;

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 use tonic::service::interceptor::InterceptedService;
@@ -104,8 +103,6 @@ struct KnownPeers {
     sending: BTreeMap<MemberId, (Arc<AtomicU64>, u64)>,
     /// Up to which index each peer has had committed entries, by its answers.
     had: BTreeMap<MemberId, Arc<AtomicU64>>,
-    /// When each has last asked this node something for a client.
-    asked: BTreeMap<MemberId, watch::Sender<Option<Duration>>>,
 }
 
 impl Peers {
@@ -161,25 +158,6 @@ impl Peers {
     /// Whether the leader lacks a quorum, as far as this node knows.
     pub fn leader_lacks_quorum(&self) -> bool {
         self.inner.lacks_quorum.load(Ordering::Relaxed)
-    }
-
-    /// A follower has passed on a command or a read, or a claim is woken there: somebody there waits for what is committed.
-    pub(super) fn note_client_of(&self, follower: Option<MemberId>) {
-        let state = self.inner.state.lock();
-        if let Some(asked) = follower.and_then(|follower| state.asked.get(&follower)) {
-            asked.send_replace(Some(clock::monotonic()));
-        }
-    }
-
-    /// When that was last noted of a follower, from now on.
-    pub(super) fn asked_by(&self, follower: MemberId) -> watch::Receiver<Option<Duration>> {
-        self.inner
-            .state
-            .lock()
-            .asked
-            .entry(follower)
-            .or_default()
-            .subscribe()
     }
 
     /// A later incarnation of this node has taken its place.

@@ -13,11 +13,10 @@ use openraft::network::{
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
-use tokio::sync::watch;
 use tonic::Status;
 
 use super::peers::{PeerClient, Peers, Purpose, answer_within, trouble};
-use super::{acks, commits, wire};
+use super::{acks, wire};
 use crate::clock::Clock;
 use crate::proto::peer;
 use crate::raft::member_id::MemberId;
@@ -33,22 +32,15 @@ pub struct PeerNetwork {
     peers: Peers,
     clock: Arc<Clock>,
     store: Store,
-    appended: watch::Receiver<u64>,
 }
 
 impl PeerNetwork {
-    /// Appends carry the time of `clock`, and damaged snapshots are replaced from `store`. `appended` is the last index that was added to the log.
-    pub fn new(
-        peers: Peers,
-        clock: Arc<Clock>,
-        store: Store,
-        appended: watch::Receiver<u64>,
-    ) -> Self {
+    /// Appends carry the time of `clock`, and damaged snapshots are replaced from `store`.
+    pub fn new(peers: Peers, clock: Arc<Clock>, store: Store) -> Self {
         Self {
             peers,
             clock,
             store,
-            appended,
         }
     }
 
@@ -60,7 +52,6 @@ impl PeerNetwork {
             peers: self.peers.clone(),
             clock: self.clock.clone(),
             store: self.store.clone(),
-            appended: self.appended.clone(),
         }
     }
 }
@@ -84,7 +75,6 @@ pub struct RaftPeer {
     pub(super) peers: Peers,
     clock: Arc<Clock>,
     pub(super) store: Store,
-    appended: watch::Receiver<u64>,
 }
 
 impl RaftPeer {
@@ -164,11 +154,7 @@ impl NetStreamAppend<TypeConfig> for RaftPeer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            let reasons = commits::Reasons {
-                appended: self.appended.clone(),
-                asked: self.peers.asked_by(self.target),
-            };
-            let (mut requests, unanswered) = acks::follow(commits::carried_along(input, reasons));
+            let (mut requests, unanswered) = acks::follow(input);
             // After a failure, openraft delays the first request: dial only once it is there.
             let Some(first) = requests.next().await else {
                 return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, _>);

@@ -287,7 +287,6 @@ impl PeerService for PeerServer {
         request: Request<Streaming<peer::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let host = self.node(&request)?.host.clone();
-        let (peers, from) = (self.peers.clone(), sender(request.metadata()));
         let mut requests = request.into_inner();
         let (refusals, refused) = mpsc::unbounded_channel();
         background::spawn(async move {
@@ -304,7 +303,6 @@ impl PeerService for PeerServer {
                     refusals.refuse(origin.batch, NoOutcome::NothingDone);
                     continue;
                 }
-                peers.note_client_of(from);
                 host.forwarded(Forwarded {
                     origin,
                     commands: request.commands,
@@ -329,8 +327,6 @@ impl PeerService for PeerServer {
         let from = sender(request.metadata()).ok_or_else(nobody)?;
         let (follower, woken) = Follower::new(from, request.into_inner());
         host.waits(follower).map_err(Status::unavailable)?;
-        let peers = self.peers.clone();
-        let woken = woken.inspect(move |_| peers.note_client_of(Some(from)));
         Ok(Response::new(Box::pin(woken)))
     }
 
@@ -339,9 +335,7 @@ impl PeerService for PeerServer {
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Answer;
-        let node = self.node(&request)?;
-        self.peers.note_client_of(sender(request.metadata()));
-        let result = match node.host.read_index().await {
+        let result = match self.node(&request)?.host.read_index().await {
             Ok(index) => Answer::Index(index),
             Err(why) => Answer::Refusal(why),
         };
