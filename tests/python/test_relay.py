@@ -758,3 +758,30 @@ def test_a_frozen_relay_loses_its_batch_and_goes_on_when_it_wakes(frozen, launch
     frozen.relay.process.send_signal(signal.SIGCONT)
     assert_relays(frozen.relay, frozen.url, shared, queue)
     assert sorted(uuids(claim_all(shared, "frozen"))) == sorted(frozen.names)
+
+
+def test_a_row_in_another_encoding_or_above_the_limit_holds_up_nobody(launch, postgres, shared, queue):
+    name = f"old_{uuid.uuid4().hex[:8]}"
+    sql(postgres.url(), f"CREATE DATABASE {name} TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'")
+    url = create_table(postgres.url(name) + "?client_encoding=UTF8")
+    odd, huge = new_uuid(), new_uuid()
+    texts = {odd: r"E'Espa\xf1a'", huge: "repeat('x', 17000000)"}
+    for row, text in texts.items():
+        sql(url, f"INSERT INTO corndogs_outbox VALUES ('{row}', jsonb_build_object('payload_text', {text}))")
+    good = insert(url, {"queue": queue})
+    launch("relay", url, shared.port).empties(url)
+    assert uuids(claim_all(shared, queue)) == good
+    assert refused_rows(url) == {odd: "task: must be in UTF-8", huge: "task: at most 16777216 bytes of JSON"}
+
+
+def test_it_says_what_keeps_rows_in_the_table(launch, outbox, shared, queue):
+    user = f"relay_{uuid.uuid4().hex[:8]}"
+    sql(outbox, f"CREATE USER {user}; GRANT ALL ON corndogs_outbox TO {user}")
+    sql(outbox, "ALTER TABLE corndogs_outbox ENABLE ROW LEVEL SECURITY, ALTER at DROP NOT NULL")
+    blind = launch("relay", as_user(outbox, user), shared.port)
+    blind.until(lambda: "row-level security" in blind.said() and "NULL" in blind.said())
+    fill_up(shared, queue)
+    insert(outbox, {"queue": queue})
+    owner = launch("relay", outbox, shared.port)
+    owner.until(lambda: f'queue "{queue}" is full' in owner.said())
+    assert "row-level security" not in owner.said()
