@@ -170,7 +170,7 @@ QueueSettings: fair 13 bool, weights 14 map string int64, order_by 15 repeated s
 SetQueueRequest: fair 13 optional bool, weights 14 map string int64, order_by 15 repeated string, dead_stops_order 16 optional bool, pause_for 17 int64, pause_reason 18 optional string
 SetQueueResponse: settings 1 QueueSettings
 GetQueueRequest: queue 1, max_groups 2 int32, after_group 3, largest_first 4 bool
-GetQueueResponse: settings 1 QueueSettings, figures 2 QueueFigures, groups 3 repeated GroupFigures, has_more_groups 4 bool
+GetQueueResponse: settings 1 QueueSettings, figures 2 QueueFigures, groups 3 repeated GroupFigures, has_more_groups 4 bool, retention 5 int64
 GroupFigures: group 1, waiting 2 int64, in_flight 3 int64, delayed 4 int64
 QueueFigures: waiting 1 int64, in_flight 2 int64, delayed 3 int64, claims_used 4 int64, paused_since 5 int64, regrouping 6 bool
 ListQueueSettingsRequest: after_queue 1, limit 2 int64
