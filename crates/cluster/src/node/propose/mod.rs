@@ -31,6 +31,7 @@ mod group_commit;
 mod orderer;
 mod proposal;
 mod proposer;
+mod stragglers;
 
 use std::sync::Arc;
 

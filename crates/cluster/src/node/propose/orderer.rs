@@ -3,7 +3,7 @@
 //! Entries size themselves: while the disks sync one, the commands for the next gather (`group_commit`).
 //! A follower's batch goes into the entry as received, still encoded.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::group_commit::{JustAnswered, gather, take_more};
 use super::proposal::{Proposal, ToOrder, refuse};
 use super::proposer::{LEADER_TIMEOUT, MAX_WAITING, Proposer, timed_out};
+use super::stragglers::{Item, Stragglers};
 use crate::clock::{self, Clock};
 use crate::node::error::NodeError;
 use crate::raft::batches::NoOutcome;
@@ -44,6 +45,8 @@ const OWN_ROUTE: u64 = 0;
 struct UnderWay {
     items: usize,
     commands: u32,
+    /// The sessions of the followers that have commands in it.
+    followers: BTreeSet<u64>,
     since: Duration,
     done: oneshot::Receiver<()>,
 }
@@ -54,10 +57,12 @@ pub async fn run(proposer: Proposer, clock: Arc<Clock>, mut items_in: mpsc::Rece
     let mut under_way = VecDeque::with_capacity(WINDOW_ALONE);
     let mut waiting = Vec::with_capacity(MAX_GROUP_ITEMS);
     let mut answered = JustAnswered::default();
+    let mut stragglers = Stragglers::default();
     loop {
         let is_full = under_way.len() >= window(proposer.raft());
         if !is_full && is_worth_an_entry(&waiting, under_way.back()) {
             let answered = std::mem::take(&mut answered);
+            stragglers.wait(&mut items_in, &mut waiting).await;
             gather(&mut items_in, &mut waiting, MAX_GROUP_ITEMS, &answered).await;
             waiting.retain(ToOrder::is_wanted);
             let rest = waiting.split_off(group_len(&waiting));
@@ -75,10 +80,12 @@ pub async fn run(proposer: Proposer, clock: Arc<Clock>, mut items_in: mpsc::Rece
             biased;
             Some(_) = OptionFuture::from(oldest.map(|entry| &mut entry.done)) => {
                 let entry = under_way.pop_front().filter(|_| under_way.is_empty());
-                answered = entry.map_or_else(JustAnswered::default, |entry| JustAnswered {
-                    at: clock::monotonic(),
-                    all: entry.items + waiting.len() + items_in.len(),
-                });
+                answered = JustAnswered::default();
+                if let Some(entry) = entry {
+                    let earlier = waiting.len() + items_in.len();
+                    (answered.at, answered.all) = (clock::monotonic(), entry.items + earlier);
+                    stragglers.expect(entry.followers, earlier);
+                }
             }
             // While no entry can begin, commands wait in the channel: taking each would cost a wake-up.
             received = items_in.recv_many(&mut waiting, MAX_GROUP_ITEMS), if !is_full => {
@@ -161,6 +168,7 @@ struct Gathered {
     origins: Vec<crate::proto::durable::Origin>,
     /// This node's own batch, if it has commands in the entry.
     own: Option<u64>,
+    followers: BTreeSet<u64>,
     refusals: Vec<(u64, crate::raft::network::host::RefusalSender)>,
 }
 
@@ -176,6 +184,7 @@ impl Gathered {
             commands: Vec::with_capacity(items.len()),
             origins: Vec::new(),
             own: None,
+            followers: BTreeSet::new(),
             refusals: Vec::new(),
         };
         let mut proposals = Vec::new();
@@ -196,6 +205,7 @@ impl Gathered {
 
     fn add(&mut self, batch: Forwarded) {
         self.commands.push(batch.commands);
+        self.followers.insert(batch.origin.session);
         self.refusals.push((batch.origin.batch, batch.refusals));
         self.origins.push(batch.origin);
     }
@@ -249,6 +259,7 @@ impl Gathered {
         proposed.ok().map(|()| UnderWay {
             items,
             commands: commands_count,
+            followers: self.followers,
             since,
             done: settled,
         })

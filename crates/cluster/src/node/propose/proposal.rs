@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::stragglers::Item;
 use crate::node::error::NodeError;
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::Outcome;
@@ -109,17 +110,26 @@ impl ToOrder {
         }
     }
 
-    pub fn commands_count(&self) -> u32 {
+    pub fn is_wanted(&self) -> bool {
+        match self {
+            Self::Own(proposal) => proposal.is_wanted(),
+            Self::Forwarded(_) => true,
+        }
+    }
+}
+
+impl Item for ToOrder {
+    fn commands_count(&self) -> u32 {
         match self {
             Self::Own(proposal) => proposal.count,
             Self::Forwarded(forwarded) => forwarded.origin.commands,
         }
     }
 
-    pub fn is_wanted(&self) -> bool {
+    fn follower(&self) -> Option<u64> {
         match self {
-            Self::Own(proposal) => proposal.is_wanted(),
-            Self::Forwarded(_) => true,
+            Self::Own(_) => None,
+            Self::Forwarded(forwarded) => Some(forwarded.origin.session),
         }
     }
 }
