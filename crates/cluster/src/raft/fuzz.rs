@@ -57,7 +57,14 @@ fn payload(stored: &StoredPayload) {
     };
     if let Payload::Normal(commands) = &payload {
         // Commands that can't be decoded stop the node, but must not panic.
-        drop(commands.decode());
+        let one_by_one = commands.split().and_then(|(rest, commands)| {
+            let commands = commands.into_iter().map(prost::Message::decode);
+            let commands = commands.collect::<Result<_, _>>()?;
+            Ok(crate::proto::durable::LogEntry { commands, ..rest })
+        });
+        if let Ok(whole) = commands.decode() {
+            assert_eq!(one_by_one, Ok(whole));
+        }
         assert_eq!(commands.tagged(), &stored.0);
     }
     assert_eq!(StoredPayload::of(&payload).payload().unwrap(), payload);

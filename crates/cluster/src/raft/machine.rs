@@ -9,16 +9,17 @@ use futures::{Stream, TryStreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
+use prost::Message;
 
 use super::batches::{Applied, Batches};
 use super::codec;
 use super::news::NewsHook;
 use super::types::{Entry, LogId, Payload, StoredMembership, TypeConfig};
 use crate::blocking;
-use crate::proto::durable::Origin;
+use crate::proto::durable::{Command, Origin};
 use crate::queue::{self, Outcome};
 use crate::store::rows::{Header, Position};
-use crate::store::{Changes, SnapshotFile, Store, StoreState, View, read_snapshot};
+use crate::store::{Changes, SnapshotFile, Store, StoreError, StoreState, View, read_snapshot};
 use crate::traces;
 
 /// The name of the threads that work on snapshots.
@@ -117,12 +118,16 @@ pub(super) fn apply_payload(
     };
     match entry.payload {
         Payload::Normal(commands) => {
-            let mut entry = commands.decode().map_err(|error| {
-                let what = format!("log entry {} can't be decoded: {error}", position.index);
-                io::Error::new(io::ErrorKind::InvalidData, what)
-            })?;
-            let origins = std::mem::take(&mut entry.origins);
-            Ok((origins, queue::apply(state, entry, position)?))
+            let index = position.index;
+            let malformed = |error| StoreError::Damaged {
+                what: format!("log entry {index}"),
+                detail: format!("it can't be decoded: {error}"),
+            };
+            let (entry, commands) = commands.split().map_err(malformed)?;
+            let commands = commands.into_iter();
+            let commands = commands.map(|command| Command::decode(command).map_err(malformed));
+            let outcomes = queue::apply_each(state, &entry, commands, position)?;
+            Ok((entry.origins, outcomes))
         }
         Payload::Membership(membership) => {
             let stored = StoredMembership::new(Some(entry.log_id), membership);

@@ -7,7 +7,7 @@ use openraft::RaftTypeConfig;
 use openraft::impls::{BasicNode, BoxedErrorSource, InlineBatch, TokioRuntime, leader_id_adv};
 use openraft::raft::ClientWriteResult;
 use openraft::raft::responder::Responder;
-use prost::encoding::{self, WireType};
+use prost::encoding::{self, DecodeContext, WireType};
 use prost::{DecodeError, Message};
 
 use super::member_id::MemberId;
@@ -137,7 +137,31 @@ impl Commands {
     /// # Errors
     /// If the bytes are malformed.
     pub fn decode(&self) -> Result<durable::LogEntry, DecodeError> {
-        durable::LogEntry::decode(self.0.slice(1.min(self.0.len())..))
+        durable::LogEntry::decode(self.untagged())
+    }
+
+    /// Decodes all but the commands, and returns those as they are.
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn split(&self) -> Result<(durable::LogEntry, Vec<Bytes>), DecodeError> {
+        let (mut rest, mut commands) = (durable::LogEntry::default(), Vec::new());
+        let mut bytes = self.untagged();
+        while !bytes.is_empty() {
+            let (field, wire_type) = encoding::decode_key(&mut bytes)?;
+            let context = DecodeContext::default();
+            match field {
+                COMMANDS => {
+                    encoding::bytes::merge_repeated(wire_type, &mut commands, &mut bytes, context)?;
+                }
+                _ => rest.merge_field(field, wire_type, &mut bytes, context)?,
+            }
+        }
+        Ok((rest, commands))
+    }
+
+    fn untagged(&self) -> Bytes {
+        self.0.slice(1.min(self.0.len())..)
     }
 }
 

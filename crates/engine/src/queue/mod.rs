@@ -81,12 +81,26 @@ use crate::store::{Changes, StoreError};
 /// must stop.
 pub fn apply(
     store: &mut impl Changes,
-    entry: LogEntry,
+    mut entry: LogEntry,
     position: Position,
 ) -> Result<Vec<Outcome>, StoreError> {
-    let now = era::begin(store, &entry)?;
+    let commands = std::mem::take(&mut entry.commands);
+    apply_each(store, &entry, commands.into_iter().map(Ok), position)
+}
+
+/// The same, with the entry's commands beside it, so that each can be decoded at its turn: together they would overflow the processor's cache.
+///
+/// # Errors
+/// As [`apply`], and the first among the commands.
+pub fn apply_each(
+    store: &mut impl Changes,
+    entry: &LogEntry,
+    commands: impl ExactSizeIterator<Item = Result<Command, StoreError>>,
+    position: Position,
+) -> Result<Vec<Outcome>, StoreError> {
+    let now = era::begin(store, entry)?;
     store.pass_time()?;
-    let mut outcomes = Vec::with_capacity(entry.commands.len());
+    let mut outcomes = Vec::with_capacity(commands.len());
     for change in delayed::due(store, now, step::limit(0))?.0 {
         store.record(change)?;
     }
@@ -96,9 +110,9 @@ pub fn apply(
     let expired = start_deadline::due(store, now, step::limit(0))?.0;
     consequences::record_all(store, expired)?;
     consequences::resume(store)?;
-    for (number, command) in entry.commands.into_iter().enumerate() {
+    for (number, command) in commands.enumerate() {
         store.begin_command(number);
-        outcomes.push(perform(store, now, command)?);
+        outcomes.push(perform(store, now, command?)?);
     }
     store.end_entry(position)?;
     Ok(outcomes)

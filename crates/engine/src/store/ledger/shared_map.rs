@@ -98,8 +98,9 @@ impl<V> SharedMap<V> {
             let first = piece.first();
             first.is_some_and(|(first, _)| **first <= *name)
         };
-        let behind = self.pieces.partition_point(begins_before);
-        let piece = behind.saturating_sub(1);
+        // What comes before the first piece belongs into it.
+        let later = self.pieces.get(1..).unwrap_or_default();
+        let piece = later.partition_point(begins_before);
         let rows = self.pieces.get(piece);
         let rows = rows.map(|rows| rows.as_slice()).unwrap_or_default();
         (
