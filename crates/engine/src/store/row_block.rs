@@ -14,7 +14,7 @@ pub type RowRef<'a> = (&'a [u8], Option<&'a [u8]>);
 pub fn append(block: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
     let value_length = value.map_or(0, |value| value.len() + 1);
     let lengths = [key.len(), value_length].map(|length| (length as u32).to_le_bytes());
-    block.extend_from_slice(&lengths.concat());
+    block.extend_from_slice(lengths.as_flattened());
     block.extend_from_slice(key);
     block.extend_from_slice(value.unwrap_or_default());
 }

@@ -16,6 +16,12 @@ use crate::store::row_block::{RowRef, append, rows_of};
 /// A bundle that reaches this size is split. A row may be larger.
 const FULL_BYTES: usize = 4096;
 
+/// A page of sled has up to this many keys: to reserve fewer saves nothing.
+const RESERVED_FROM: usize = 16;
+
+/// A bundle's key and its rows.
+type Bundle<'a> = (&'a [u8], Vec<u8>);
+
 /// A table whose rows are in bundles.
 pub struct Bundles<'a>(pub &'a sled::Tree);
 
@@ -81,10 +87,8 @@ impl<'a> Bundles<'a> {
 
     /// The last key.
     pub fn last_key(&self) -> sled::Result<Option<IVec>> {
-        let Some((_, bundle)) = self.0.last()? else {
-            return Ok(None);
-        };
-        Ok(parse(&bundle)?.last().map(|(key, _)| IVec::from(*key)))
+        let last = self.back(None).next().transpose()?;
+        Ok(last.map(|(key, _)| key))
     }
 
     /// Applies changes. If they are in the order of their keys, each bundle is written once.
@@ -102,25 +106,37 @@ impl<'a> Bundles<'a> {
                 let before = parse(bundle)?.into_iter();
                 rows.extend(before.filter(|(key, _)| is_here(key)));
             }
+            let last_before = rows.last_key_value().map(|(key, _)| *key);
             while let Some((key, value)) = changes.next_if(|(key, _)| is_here(key)) {
                 match value {
                     Some(_) => rows.insert(*key, *value),
                     None => rows.remove(key),
                 };
             }
-            self.replace(old.as_ref(), &rows, end.is_none())?;
+            let bundles = split(&rows, end.is_none());
+            self.reserve(&bundles, last_before)?;
+            self.replace(old.as_ref(), bundles)?;
         }
         Ok(())
     }
 
-    /// Puts new rows in the place of a bundle.
-    fn replace(
+    /// Gives sled the keys of many new bundles before their rows. It writes a page anew whenever it splits one, and then moves what is left
+    /// between the old ones: full bundles would be written six times. These empty ones hide no row, since they come after `last_before`.
+    fn reserve(&self, bundles: &[Bundle<'_>], last_before: Option<&[u8]>) -> sled::Result<()> {
+        let new = bundles.iter().skip(1).map(|(key, _)| *key);
+        let mut new = new.filter(|key| Some(*key) > last_before);
+        if new.clone().count() < RESERVED_FROM {
+            return Ok(());
+        }
+        new.try_for_each(|key| self.0.insert(key, &[]).map(drop))
+    }
+
+    /// Puts new bundles in the place of one.
+    fn replace<'b>(
         &self,
-        old: Option<&ByteRow>,
-        rows: &BTreeMap<&[u8], Option<&[u8]>>,
-        is_last: bool,
+        old: Option<&'b ByteRow>,
+        mut bundles: Vec<Bundle<'b>>,
     ) -> sled::Result<()> {
-        let mut bundles = split(rows, is_last);
         if let Some((old_key, old_bundle)) = old {
             match bundles.first_mut() {
                 // The first one keeps its key: another key would cost a removal.
@@ -163,10 +179,7 @@ fn is_between(key: &[u8], from: ByteBound<'_>, to: ByteBound<'_>) -> bool {
 }
 
 /// Divides rows into bundles: evenly, except at the end of the table, where time-ordered keys are added.
-fn split<'a>(
-    rows: &BTreeMap<&'a [u8], Option<&'a [u8]>>,
-    is_last: bool,
-) -> Vec<(&'a [u8], Vec<u8>)> {
+fn split<'a>(rows: &BTreeMap<&'a [u8], Option<&'a [u8]>>, is_last: bool) -> Vec<Bundle<'a>> {
     let bytes = |value: &Option<&[u8]>| value.map_or(0, <[u8]>::len);
     let total: usize = rows
         .iter()
@@ -176,7 +189,7 @@ fn split<'a>(
         true => FULL_BYTES,
         false => total / total.div_ceil(FULL_BYTES).max(1),
     };
-    let mut bundles: Vec<(&[u8], Vec<u8>)> = Vec::new();
+    let mut bundles: Vec<Bundle<'_>> = Vec::new();
     for (key, value) in rows {
         let has_room = |bundle: &Vec<u8>| bundle.len() < full && bytes(value) < FULL_BYTES;
         match bundles.last_mut().filter(|(_, bundle)| has_room(bundle)) {
@@ -301,5 +314,46 @@ mod tests {
             .into_iter()
             .map(|key| (key.to_vec(), value.to_vec()));
         assert_same(&bundles, &model.collect(), &key(3), &key(30));
+    }
+
+    fn rows(numbers: impl Iterator<Item = u32>) -> Model {
+        let row = |number: u32| (number.to_be_bytes().to_vec(), vec![7; 300]);
+        numbers.map(row).collect()
+    }
+
+    fn changes(rows: &Model) -> Vec<RowRef<'_>> {
+        let rows = rows.iter();
+        rows.map(|(key, row)| (&key[..], Some(&row[..]))).collect()
+    }
+
+    /// New rows come between the old ones and after them, and the process ends, or somebody reads, when their keys are reserved.
+    #[test]
+    fn reserved_keys_hide_no_row() {
+        let db = sled::Config::new().temporary(true).open().unwrap();
+        let bundles = Bundles(&db);
+        let (old, new) = (rows((0..10).map(|at| at * 30)), rows(1..800));
+        bundles.apply(&changes(&old)).unwrap();
+        let all = rows(0..800);
+        let parts = split(&changes(&all).into_iter().collect(), true);
+        let last_before = old.keys().next_back().map(Vec::as_slice);
+        bundles.reserve(&parts, last_before).unwrap();
+        assert!(db.len() > RESERVED_FROM);
+        assert_same(&bundles, &old, &[0, 0, 0, 30], &[0, 0, 2, 0]);
+        bundles.apply(&changes(&new)).unwrap();
+        assert_same(&bundles, &all, &[0, 0, 0, 30], &[0, 0, 2, 0]);
+        assert!(db.iter().values().all(|bundle| !bundle.unwrap().is_empty()));
+    }
+
+    #[test]
+    fn rows_at_the_end_are_written_less_than_twice() {
+        let db = sled::Config::new().temporary(true).open().unwrap();
+        let all = rows(0..20_000);
+        for piece in changes(&all).chunks(800) {
+            Bundles(&db).apply(piece).unwrap();
+        }
+        // Before a flush, sled's file only grows.
+        db.flush().unwrap();
+        let written = db.size_on_disk().unwrap();
+        assert!(written < 2 * 312 * all.len() as u64, "{written}");
     }
 }

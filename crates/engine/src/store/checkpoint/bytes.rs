@@ -19,6 +19,11 @@ pub trait Sink {
 
     /// Takes changes that must be written together.
     fn push_together(&mut self, table: Table, changes: &[ByteChange]) -> Result<()>;
+
+    /// To be called often during long work between two changes: it may rest.
+    fn give_way(&self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// The end of the keys with a lane's prefix. The prefix ends with a 0, which becomes a 1.

@@ -24,6 +24,9 @@ pub const SPARE_TIMES: u64 = 4;
 pub trait FrozenTable: Debug + Send + Sync {
     /// Passes the changes to `sink`. Index entries are packed into the current chunks of the checkpoint.
     fn write(&self, sink: &mut dyn Sink, disk: &Checkpoint) -> Result<()>;
+
+    /// Frees the memory. Tables for which that takes long call `give_way` meanwhile.
+    fn free(self: Box<Self>, _give_way: &dyn Fn()) {}
 }
 
 /// The net changes of several log entries, and the header after them.
@@ -45,6 +48,14 @@ impl Frozen {
         self.header.header.position.index
     }
 
+    /// Frees the memory, and calls `give_way` for each row.
+    pub fn free(self, give_way: &dyn Fn()) {
+        // Later ones hold on to the rows of earlier ones.
+        for table in self.tables.into_iter().rev() {
+            table.free(give_way);
+        }
+    }
+
     /// Writes a redo file and syncs it, but not its directory entry. Returns how many free bytes it takes to apply it.
     ///
     /// The new chunks of the indexes are computed from those in the checkpoint, so the
@@ -55,7 +66,12 @@ impl Frozen {
         disk: &Checkpoint,
         give_way: &dyn Fn() -> Result<()>,
     ) -> Result<u64> {
-        let mut redo = RedoWriter::create(path)?;
+        let bundled = Table::ALL.iter().filter(|table| table.is_bundled());
+        let last_keys = bundled.map(|table| {
+            let last = disk.last_key(*table)?.unwrap_or_default();
+            Ok((*table, last.to_vec()))
+        });
+        let mut redo = RedoWriter::create(path, last_keys.collect::<Result<_>>()?)?;
         let mut sink = Yielding {
             sink: &mut redo,
             give_way,
@@ -92,6 +108,10 @@ impl Sink for Yielding<'_> {
         (self.give_way)()?;
         self.sink.push_together(table, changes)
     }
+
+    fn give_way(&self) -> Result<()> {
+        (self.give_way)()
+    }
 }
 
 /// Passes a row to a sink.
@@ -106,6 +126,12 @@ pub struct FrozenRows<R: Rows>(pub Arc<Overlay<R::Key, R::Value>>);
 impl<R: Rows> FrozenTable for FrozenRows<R> {
     fn write(&self, sink: &mut dyn Sink, _: &Checkpoint) -> Result<()> {
         write_changes::<R>(self.0.changes(), sink)
+    }
+
+    fn free(self: Box<Self>, give_way: &dyn Fn()) {
+        if let Some(overlay) = Arc::into_inner(self.0) {
+            overlay.free(give_way);
+        }
     }
 }
 

@@ -19,12 +19,15 @@ const FORMAT: Format = Format {
 const PIECE: u8 = 1;
 const END: u8 = 2;
 
-/// Keys in a piece. A snapshot's scan waits while a piece is written.
+/// Keys in a piece, unless they are added at the end of a bundled table, which is quick. A snapshot's scan waits while a piece is written.
 pub const PIECE_KEYS: usize = 128;
 /// Chunks of an index in a piece, unless more must be written together. Claims wait while such a piece is written.
 const PACKED_PIECE_KEYS: usize = 16;
 /// A piece ends once it has this many bytes, since payloads can be large.
 pub const PIECE_BYTES: usize = 256 * 1024;
+
+/// Tables, each with its last key, or an empty one.
+pub type LastKeys = Vec<(Table, Vec<u8>)>;
 
 /// Writes a redo file.
 #[derive(Debug)]
@@ -34,17 +37,20 @@ pub struct RedoWriter {
     piece: Vec<u8>,
     keys: usize,
     total: u64,
+    /// The last keys that bundled tables have so far.
+    last_keys: LastKeys,
 }
 
 impl RedoWriter {
     /// Begins a file.
-    pub fn create(path: &Path) -> Result<Self> {
+    pub fn create(path: &Path, last_keys: LastKeys) -> Result<Self> {
         Ok(Self {
             blocks: BlockWriter::create(path, FORMAT)?,
             table: None,
             piece: Vec::new(),
             keys: 0,
             total: 0,
+            last_keys,
         })
     }
 
@@ -80,7 +86,9 @@ impl RedoWriter {
 
 impl Sink for RedoWriter {
     fn push(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<()> {
-        let full = self.keys >= PIECE_KEYS || self.piece.len() >= PIECE_BYTES;
+        let is_added = |(of, last): &(Table, Vec<u8>)| *of == table && key > &last[..];
+        let has_many = self.keys >= PIECE_KEYS && !self.last_keys.iter().any(is_added);
+        let full = has_many || self.piece.len() >= PIECE_BYTES;
         if full || self.table != Some(table) {
             self.begin_piece(table)?;
         }
@@ -138,7 +146,7 @@ mod tests {
     use super::*;
 
     fn write(path: &Path) {
-        let mut redo = RedoWriter::create(path).unwrap();
+        let mut redo = RedoWriter::create(path, Vec::new()).unwrap();
         for number in 0..300u32 {
             let value = format!("value {number}");
             let value = (number % 3 > 0).then_some(value.as_bytes());
@@ -170,10 +178,31 @@ mod tests {
     }
 
     #[test]
+    fn rows_after_the_last_key_make_large_pieces() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("redo");
+        let last_keys = vec![(Table::Live, 299_u32.to_be_bytes().to_vec())];
+        let mut redo = RedoWriter::create(&path, last_keys).unwrap();
+        let value = [0; PIECE_BYTES / 512 - 12];
+        for number in 0..1000_u32 {
+            redo.push(Table::Live, &number.to_be_bytes(), Some(&value))
+                .unwrap();
+        }
+        redo.finish().unwrap();
+        let mut pieces = Vec::new();
+        read(&path, |_, changes| {
+            pieces.push(changes.len());
+            Ok(())
+        })
+        .unwrap();
+        assert_eq!(pieces, [128, 128, 512, 232]);
+    }
+
+    #[test]
     fn what_belongs_together_stays_together() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("redo");
-        let mut redo = RedoWriter::create(&path).unwrap();
+        let mut redo = RedoWriter::create(&path, Vec::new()).unwrap();
         let group = |keys: u8, bytes| {
             let row = |key| (vec![key], Some(vec![0; bytes]));
             (0..keys).map(row).collect::<Vec<_>>()

@@ -48,7 +48,7 @@ fn read_redo(path: &std::path::Path) -> Result<Changes> {
 
 fn write_redo(changes: &Changes) -> Vec<u8> {
     let path = scratch().join("redo-again");
-    let mut redo = RedoWriter::create(&path).unwrap();
+    let mut redo = RedoWriter::create(&path, Vec::new()).unwrap();
     for (table, key, value) in changes {
         redo.push(*table, key, value.as_deref()).unwrap();
     }

@@ -115,6 +115,11 @@ impl<K: Ord + Clone, V> Overlay<K, V> {
         })
     }
 
+    /// Frees its memory, one step for each put.
+    pub fn free(self, give_way: &dyn Fn()) {
+        self.puts.into_iter().for_each(|_| give_way());
+    }
+
     /// How many keys are put.
     pub fn put_count(&self) -> usize {
         self.puts.len()

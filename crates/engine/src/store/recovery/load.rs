@@ -164,7 +164,8 @@ impl<'a> Direct<'a> {
     }
 
     fn add(&mut self, table: Table, change: ByteChange) -> Result<()> {
-        if table != self.table || self.piece.len() >= PIECE_KEYS || self.bytes >= PIECE_BYTES {
+        let has_many = self.piece.len() >= PIECE_KEYS && !table.is_bundled();
+        if table != self.table || has_many || self.bytes >= PIECE_BYTES {
             self.write()?;
             self.table = table;
         }
