@@ -10,8 +10,6 @@ use crate::{clock, simulation};
 
 /// How long work goes on between two looks.
 const PORTION: Duration = Duration::from_micros(500);
-/// A rest is so many times as long as its portion, and up to twice that if syncs were late.
-const REST_TIMES: u32 = 4;
 /// The longest rest: whoever has to hurry, or to end, finds out after it.
 const LONGEST_REST: Duration = Duration::from_millis(20);
 
@@ -59,6 +57,7 @@ impl Syncs {
 #[derive(Debug)]
 pub struct Pace<'a> {
     syncs: &'a Syncs,
+    rest_times: u32,
     /// When this portion began, by the monotonic clock.
     began: Duration,
     /// The syncs' figures when the last one ended.
@@ -68,9 +67,9 @@ pub struct Pace<'a> {
 }
 
 impl Pace<'static> {
-    /// For work that begins now.
-    pub fn begin() -> Self {
-        Self::beside(&LOG_SYNCS, clock::monotonic())
+    /// For work that begins now. A rest is `rest_times` as long as its portion, and up to twice that if syncs were late.
+    pub fn begin(rest_times: u32) -> Self {
+        Self::beside(&LOG_SYNCS, rest_times, clock::monotonic())
     }
 
     /// To be called often. Returns a rest if one is due: take it if there is time.
@@ -90,9 +89,10 @@ impl Pace<'static> {
 }
 
 impl<'a> Pace<'a> {
-    fn beside(syncs: &'a Syncs, now: Duration) -> Self {
+    fn beside(syncs: &'a Syncs, rest_times: u32, now: Duration) -> Self {
         Self {
             syncs,
+            rest_times,
             began: now,
             count: syncs.count.load(Relaxed),
             late_us: syncs.late_us.load(Relaxed),
@@ -111,10 +111,10 @@ impl<'a> Pace<'a> {
         if portion < PORTION {
             return None;
         }
-        let before = std::mem::replace(self, Self::beside(self.syncs, now));
+        let before = std::mem::replace(self, Self::beside(self.syncs, self.rest_times, now));
         self.worked = before.worked + portion;
         let late = Duration::from_micros(self.late_us.wrapping_sub(before.late_us));
-        let rest = (portion + late.min(portion)) * REST_TIMES;
+        let rest = (portion + late.min(portion)) * self.rest_times;
         (self.count != before.count).then_some(rest.min(LONGEST_REST))
     }
 }
@@ -131,7 +131,7 @@ mod tests {
     fn work_rests_while_the_log_syncs_and_longer_if_those_are_late() {
         let syncs = Syncs::default();
         syncs.record(us(100));
-        let mut pace = Pace::beside(&syncs, us(0));
+        let mut pace = Pace::beside(&syncs, 4, us(0));
         assert_eq!(pace.rest_at(us(1000)), None, "nobody has felt it");
         syncs.record(us(100));
         assert_eq!(pace.rest_at(us(1400)), None, "the portion goes on");
@@ -148,7 +148,7 @@ mod tests {
         let syncs = Syncs::default();
         syncs.record(us(100));
         (0..100).for_each(|_| syncs.record(us(5000)));
-        let mut pace = Pace::beside(&syncs, us(0));
+        let mut pace = Pace::beside(&syncs, 4, us(0));
         syncs.record(us(5000));
         assert_eq!(pace.rest_at(us(1000)), Some(us(4000)));
     }

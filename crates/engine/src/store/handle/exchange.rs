@@ -25,6 +25,8 @@ use crate::store::view::View;
 
 /// How much of a snapshot is written between two looks at the free space.
 const CHECKED_BYTES: u64 = 4 << 20;
+/// A snapshot rests so many times as long as it works. A backup or a peer may wait for it.
+const REST_TIMES: u32 = 4;
 /// The pause between two checks whether a half-written checkpoint is finished.
 const HALF_WRITTEN_PAUSE: Duration = Duration::from_millis(50);
 
@@ -86,7 +88,7 @@ impl OpenStore {
         // The log grows until this is done. So it rests only with room for that, and only while it writes more than checkpoints do meanwhile.
         let has_room = self.check_space(held_bytes.saturating_mul(4)).is_ok();
         let checkpoints = || self.progress.borrow().checkpoints;
-        let (mut pace, before) = (Pace::begin(), checkpoints());
+        let (mut pace, before) = (Pace::begin(REST_TIMES), checkpoints());
         let is_ahead = |bytes: u64| {
             checkpoints() - before <= 1 + bytes / self.options.memtable_bytes.max(1) as u64
         };

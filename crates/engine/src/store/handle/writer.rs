@@ -27,6 +27,8 @@ use crate::store::space::Space;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// With time to spare, a checkpoint rests so many times as long as it works.
+const REST_TIMES: u32 = 12;
 /// Free space that a checkpoint leaves to the log.
 pub const SPARE_BYTES: u64 = 16 * 1024 * 1024;
 
@@ -52,6 +54,7 @@ fn run(inner: &OpenStore) {
             Ok(()) => {
                 pause = FIRST_PAUSE;
                 inner.calm_down();
+                inner.free(frozen);
             }
             Err(error) => {
                 inner.note_failure(&error);
@@ -137,6 +140,23 @@ impl OpenStore {
         }
     }
 
+    /// Frees what a checkpoint has written, with rests until the next one is due: the thread that applies entries has to take back each
+    /// freed block of memory, which at once halves its rate for 200 ms.
+    fn free(&self, frozen: Arc<Frozen>) {
+        let pace = RefCell::new(Pace::begin(REST_TIMES));
+        let give_way = || {
+            let mut pace = pace.borrow_mut();
+            if let Some(rest) = pace.rest_due()
+                && self.job.lock().is_none()
+            {
+                pace.rest(rest);
+            }
+        };
+        if let Some(frozen) = Arc::into_inner(frozen) {
+            frozen.free(&give_way);
+        }
+    }
+
     /// How full the memtable is: at 1, the next checkpoint is due.
     fn fill(&self) -> f64 {
         self.state.lock().active_bytes() as f64 / self.options.memtable_bytes as f64
@@ -184,7 +204,7 @@ impl OpenStore {
         }
         let started = clock::monotonic();
         let disk = writer.disk()?;
-        let (pace, timetable) = (RefCell::new(Pace::begin()), writer.timetable);
+        let (pace, timetable) = (RefCell::new(Pace::begin(REST_TIMES)), writer.timetable);
         let give_way = |latest| {
             let mut pace = pace.borrow_mut();
             let Some(rest) = pace.rest_due() else {

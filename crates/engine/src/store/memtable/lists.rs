@@ -140,15 +140,18 @@ impl FrozenTable for FrozenLists {
     fn write(&self, sink: &mut dyn Sink, disk: &Checkpoint) -> Result<()> {
         let mut changes = ListChanges::default();
         for (queue, state, run, uuid) in &self.outdated.live {
+            sink.give_way()?;
             changes.set_live((queue, state, run), *uuid, false);
         }
         for (queue, uuid) in &self.outdated.archived {
             changes.set_archived(queue, *uuid, false);
         }
         for (uuid, task) in self.live.puts(None, Direction::Forward) {
+            sink.give_way()?;
             changes.set_live(lists_of(task), *uuid, true);
         }
         for (uuid, task) in self.archive.puts(None, Direction::Forward) {
+            sink.give_way()?;
             changes.set_archived(&task.queue, *uuid, true);
         }
         changes.write(sink, disk)
