@@ -38,6 +38,8 @@ use report::{BenchReport, ReportFormat};
 /// other, for --seconds. work: as drain, but each worker completes a task and claims the next one at the same time, as the clients'
 /// workers do. Each claimed task is checked: it must be one of this run, and come once. Nothing is retried: the
 /// first error ends the run. Ctrl-C ends it early, with a report.
+///
+/// "worst 100 ms" shows stalls: the tasks of the slowest 100 ms, as a share of those in a median 100 ms. It needs a phase of a second or more.
 #[derive(Debug, Args)]
 pub struct Bench {
     /// What to measure.
