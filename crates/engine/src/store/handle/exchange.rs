@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::open_store::OpenStore;
+use crate::clock;
 use crate::pace::Pace;
 use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::checkpoint::scan::parse;
@@ -25,8 +26,10 @@ use crate::store::view::View;
 
 /// How much of a snapshot is written between two looks at the free space.
 const CHECKED_BYTES: u64 = 4 << 20;
-/// A snapshot rests so many times as long as it works. A backup or a peer may wait for it.
+/// A snapshot rests so many times as long as it works.
 const REST_TIMES: u32 = 4;
+/// And only for so long: a backup waits ten minutes, perhaps for two snapshots.
+const RESTS_FOR: Duration = Duration::from_secs(90);
 /// The pause between two checks whether a half-written checkpoint is finished.
 const HALF_WRITTEN_PAUSE: Duration = Duration::from_millis(50);
 
@@ -89,6 +92,8 @@ impl OpenStore {
         let has_room = self.check_space(held_bytes.saturating_mul(4)).is_ok();
         let checkpoints = || self.progress.borrow().checkpoints;
         let (mut pace, before) = (Pace::begin(REST_TIMES), checkpoints());
+        let began = clock::monotonic();
+        let has_time = || clock::monotonic().saturating_sub(began) < RESTS_FOR;
         let is_ahead = |bytes: u64| {
             checkpoints() - before <= 1 + bytes / self.options.memtable_bytes.max(1) as u64
         };
@@ -109,6 +114,7 @@ impl OpenStore {
             }
             if let Some(rest) = pace.rest_due()
                 && has_room
+                && has_time()
                 && is_ahead(bytes)
                 && !disk.scan_keeps_much()
             {

@@ -9,7 +9,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -89,6 +89,7 @@ impl Store {
             job: Mutex::new(None),
             wake: Condvar::new(),
             is_hurried: AtomicBool::default(),
+            awaited_index: AtomicU64::default(),
             signal: watch::channel(Signal::default()).0,
             progress: watch::channel(progress).0,
         });
@@ -205,6 +206,7 @@ impl Store {
         let mut progress = self.inner.progress.subscribe();
         let failures = progress.borrow().failures;
         let index = self.inner.state.lock().header().position.index;
+        self.inner.awaited_index.fetch_max(index, Ordering::Relaxed);
         loop {
             let (done, failed) = {
                 let now = progress.borrow_and_update();

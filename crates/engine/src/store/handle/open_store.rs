@@ -1,7 +1,7 @@
 //! An open store, as its handles and the checkpoint's thread share it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -33,6 +33,8 @@ pub struct OpenStore {
     pub wake: Condvar,
     /// Whether new changes have had to wait for the checkpoint.
     pub is_hurried: AtomicBool,
+    /// The last log index for whose checkpoint somebody has waited.
+    pub awaited_index: AtomicU64,
     pub signal: watch::Sender<Signal>,
     pub progress: watch::Sender<CheckpointProgress>,
 }

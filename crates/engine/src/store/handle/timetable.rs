@@ -1,16 +1,18 @@
-//! Whether a checkpoint has time to [rest](crate::pace).
+//! How much time a checkpoint has to [rest](crate::pace).
 //!
 //! A checkpoint should be done shortly before the next memtable is full, and get there evenly: then it takes the same small share of disk and
 //! processor all the time, instead of all of them now and then. How far it is, it knows by how long the last one took.
 
 use std::time::Duration;
 
-/// How full the next memtable is when a checkpoint ends that has taken all its time.
-pub const AT_END: f64 = 0.85;
+/// How full the next memtable is when a checkpoint ends that is on time.
+pub const AT_END: f64 = 0.8;
 /// And when its redo file is written: until then, new changes have room for only half a memtable.
-pub const AT_REDO: f64 = 0.4;
+pub const AT_REDO: f64 = 0.35;
 /// A lead at which a checkpoint only cares for its speed.
-pub const FAR_BEHIND: f64 = -0.1;
+const FAR_BEHIND: f64 = -0.1;
+/// The share of its rests that a checkpoint takes while a snapshot, and perhaps a backup, waits for it.
+const SHARE_IF_AWAITED: f64 = 0.25;
 /// What the first checkpoint expects.
 const FIRST_S_PER_BYTE: f64 = 10e-9;
 /// A checkpoint of fewer bytes says little about the next: most of its time goes into its last syncs.
@@ -45,32 +47,31 @@ impl Timetable {
     }
 }
 
+/// How much of its rest a checkpoint takes: the less, the further it is behind. With all or nothing, it would work in bursts.
+pub fn share_of_rest(lead: f64, is_awaited: bool) -> f64 {
+    let most = if is_awaited { SHARE_IF_AWAITED } else { 1.0 };
+    (1.0 - lead / FAR_BEHIND).clamp(0.0, most)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const BYTES: u64 = 64 << 20;
 
-    /// A checkpoint in portions of a millisecond, each with a rest of 20 if there is time, while a memtable fills in `fills_ms`. Returns
-    /// how full that is in the end, and the most portions in a row.
+    /// A checkpoint in portions of a millisecond, each with its share of a rest of 20, while a memtable fills in `fills_ms`. Returns
+    /// how full that is in the end, and how many portions had no rest.
     fn run(timetable: &mut Timetable, takes_ms: u64, fills_ms: f64) -> (f64, u32) {
-        let (mut now_ms, mut in_a_row, mut most) = (0.0, 0, 0);
-        for worked_ms in 1..=takes_ms {
-            (now_ms, in_a_row) = (now_ms + 1.0, in_a_row + 1);
-            most = in_a_row.max(most);
-            if 0.0
-                < timetable.lead(
-                    BYTES,
-                    Duration::from_millis(worked_ms),
-                    now_ms / fills_ms,
-                    AT_END,
-                )
-            {
-                (now_ms, in_a_row) = (now_ms + 20.0, 0);
-            }
+        let (mut now_ms, mut restless) = (0.0, 0);
+        for worked in (1..=takes_ms).map(Duration::from_millis) {
+            now_ms += 1.0;
+            let lead = timetable.lead(BYTES, worked, now_ms / fills_ms, AT_END);
+            let share = share_of_rest(lead, false);
+            now_ms += 20.0 * share;
+            restless += u32::from(share == 0.0);
         }
         timetable.learn(BYTES, Duration::from_millis(takes_ms));
-        (now_ms / fills_ms, most)
+        (now_ms / fills_ms, restless)
     }
 
     #[test]
@@ -78,15 +79,20 @@ mod tests {
         for takes_ms in [200, 500, 1000] {
             let mut timetable = Timetable::default();
             run(&mut timetable, takes_ms, 3000.0);
-            let (fill, in_a_row) = run(&mut timetable, takes_ms, 3000.0);
+            let (fill, restless) = run(&mut timetable, takes_ms, 3000.0);
             assert!((0.8..0.9).contains(&fill), "{fill}");
-            assert!(in_a_row <= 15, "{in_a_row}");
+            assert_eq!(restless, 0);
         }
     }
 
     #[test]
-    fn one_that_is_behind_takes_no_rest() {
-        let (fill, in_a_row) = run(&mut Timetable::default(), 900, 600.0);
-        assert_eq!((fill, in_a_row), (1.5, 900));
+    fn one_that_is_far_behind_takes_no_rest() {
+        let (fill, restless) = run(&mut Timetable::default(), 900, 600.0);
+        assert!(fill < 1.6 && restless > 850, "{fill} {restless}");
+    }
+
+    #[test]
+    fn one_that_is_awaited_takes_shorter_rests() {
+        assert!(share_of_rest(0.5, true) < share_of_rest(0.5, false) / 2.0);
     }
 }

@@ -12,7 +12,7 @@ use std::{fs, io};
 use futures::future::{Either, select};
 
 use super::open_store::{OpenStore, Signal, WHOLE};
-use super::timetable::{AT_END, AT_REDO, FAR_BEHIND};
+use super::timetable::{AT_END, AT_REDO, share_of_rest};
 use crate::blocking::at_once;
 use crate::clock;
 use crate::pace::Pace;
@@ -204,19 +204,20 @@ impl OpenStore {
         }
         let started = clock::monotonic();
         let disk = writer.disk()?;
-        let (pace, timetable) = (RefCell::new(Pace::begin(REST_TIMES)), writer.timetable);
+        let pace = RefCell::new(Pace::begin(REST_TIMES));
+        let (timetable, written_index) = (writer.timetable, writer.header.position.index);
         let give_way = |latest| {
             let mut pace = pace.borrow_mut();
             let Some(rest) = pace.rest_due() else {
                 return Ok(());
             };
             let lead = timetable.lead(frozen.bytes, pace.worked(), self.fill(), latest);
+            let is_awaited = self.awaited_index.load(Ordering::Relaxed) > written_index;
+            let share = share_of_rest(lead, is_awaited);
             // The portion goes to the disk now, and not with many others, unless the disk is too slow for that.
-            if lead > FAR_BEHIND {
+            if share > 0.0 {
                 disk.flush()?;
-            }
-            if lead > 0.0 {
-                pace.rest(rest);
+                pace.rest(rest.mul_f64(share));
             }
             Ok(())
         };
