@@ -84,7 +84,7 @@ pub async fn run(proposer: Proposer, clock: Arc<Clock>, mut items_in: mpsc::Rece
                 if let Some(entry) = entry {
                     let earlier = waiting.len() + items_in.len();
                     (answered.at, answered.all) = (clock::monotonic(), entry.items + earlier);
-                    stragglers.expect(entry.followers, earlier);
+                    stragglers.expect(entry.followers, answered.at, earlier);
                 }
             }
             // While no entry can begin, commands wait in the channel: taking each would cost a wake-up.

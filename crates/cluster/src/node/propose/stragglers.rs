@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
+
+use crate::clock;
 
 /// An entry with this many commands waits for nobody: then the nodes are busy enough with two groups of clients in turns.
 const ENOUGH_COMMANDS: u32 = 20;
@@ -29,7 +31,7 @@ pub trait Item {
 #[derive(Default)]
 pub struct Stragglers {
     /// The followers that had commands in the last entry, and until when they are expected back.
-    expected: Option<(BTreeSet<u64>, Instant)>,
+    expected: Option<(BTreeSet<u64>, Duration)>,
     /// How many items waited already when that entry was done: those are of other clients.
     earlier: usize,
     /// How many waits are left out after one in vain, and how many of those are still to come: many clients don't send again
@@ -39,9 +41,9 @@ pub struct Stragglers {
 }
 
 impl Stragglers {
-    /// An entry with commands of these followers is done, and so many items wait.
-    pub fn expect(&mut self, followers: BTreeSet<u64>, waiting: usize) {
-        self.expected = (!followers.is_empty()).then(|| (followers, Instant::now() + SOON));
+    /// An entry with commands of these followers was done `at` that time, and so many items wait.
+    pub fn expect(&mut self, followers: BTreeSet<u64>, at: Duration, waiting: usize) {
+        self.expected = (!followers.is_empty()).then_some((followers, at + SOON));
         self.earlier = waiting;
     }
 
@@ -58,20 +60,25 @@ impl Stragglers {
             let count: u32 = waiting.iter().map(T::commands_count).sum();
             count >= ENOUGH_COMMANDS || followers.iter().all(is_back)
         };
-        if is_complete(waiting) || Instant::now() >= until {
+        let left = until.saturating_sub(clock::monotonic());
+        if is_complete(waiting) || left.is_zero() {
             return;
         }
         if self.to_skip > 0 {
             self.to_skip -= 1;
             return;
         }
-        while !is_complete(waiting) {
-            let Ok(Some(item)) = timeout_at(until, items.recv()).await else {
-                self.skipped = (self.skipped * 2 + 2).min(MOST_SKIPPED);
-                self.to_skip = self.skipped;
-                return;
-            };
-            waiting.push(item);
+        let all_back = async {
+            while !is_complete(waiting)
+                && let Some(item) = items.recv().await
+            {
+                waiting.push(item);
+            }
+        };
+        if timeout(left, all_back).await.is_err() {
+            self.skipped = (self.skipped * 2 + 2).min(MOST_SKIPPED);
+            self.to_skip = self.skipped;
+            return;
         }
         // A wait in vain costs about what five others save.
         self.skipped = self.skipped * 7 / 8;
@@ -108,10 +115,15 @@ mod tests {
         later
             .iter()
             .for_each(|batch| sender.try_send(*batch).unwrap());
-        stragglers.expect([1, 2].into(), earlier.len());
-        let (mut waiting, began) = ([earlier, &[OWN]].concat(), Instant::now());
+        // However slow the test is, the answer was just now.
+        let at = clock::monotonic() + Duration::from_secs(3600);
+        stragglers.expect([1, 2].into(), at, earlier.len());
+        let (mut waiting, to_skip) = ([earlier, &[OWN]].concat(), stragglers.to_skip);
         stragglers.wait(&mut items, &mut waiting).await;
-        (waiting.len() - earlier.len() - 1, began.elapsed() >= SOON)
+        (
+            waiting.len() - earlier.len() - 1,
+            stragglers.to_skip > to_skip,
+        )
     }
 
     #[tokio::test(start_paused = true)]
