@@ -14,7 +14,7 @@ const DIGITS: u8 = 3;
 /// Tasks are counted for each slice of a phase.
 const SLICE_MS: u128 = 100;
 /// With fewer whole slices, the worst says nothing.
-const FEWEST_SLICES: usize = 10;
+const FEWEST_SLICES: usize = 8;
 
 /// Microseconds.
 pub type Latencies = Histogram<u64>;
@@ -112,12 +112,18 @@ impl Meters {
 impl Meter {
     /// Counts a task that was finished so long after the phase began.
     pub fn finish(&mut self, after: Duration) {
+        let slice = self.reach(after);
+        self.slices[slice] += 1;
+        self.tasks += 1;
+    }
+
+    /// Notes that the phase has lasted so long, with tasks or without. Returns the slice of that moment.
+    pub fn reach(&mut self, after: Duration) -> usize {
         let slice = (after.as_millis() / SLICE_MS) as usize;
         if self.slices.len() <= slice {
             self.slices.resize(slice + 1, 0);
         }
-        self.slices[slice] += 1;
-        self.tasks += 1;
+        slice
     }
 
     /// The tasks of the worst slice, as a share of the median one's. The first and the last don't count: workers begin and end in them.
@@ -127,7 +133,7 @@ impl Meter {
             .get(1..self.slices.len().checked_sub(1)?)?
             .to_vec();
         whole.sort_unstable();
-        let median = *whole.get(whole.len() / 2).filter(|median| **median > 0)?;
+        let median = (*whole.get(whole.len() / 2)?).max(1);
         (whole.len() >= FEWEST_SLICES).then(|| f64::from(whole[0]) / f64::from(median))
     }
 

@@ -39,7 +39,8 @@ use report::{BenchReport, ReportFormat};
 /// workers do. Each claimed task is checked: it must be one of this run, and come once. Nothing is retried: the
 /// first error ends the run. Ctrl-C ends it early, with a report.
 ///
-/// "worst 100 ms" shows stalls: the tasks of the slowest 100 ms, as a share of those in a median 100 ms. It needs a phase of a second or more.
+/// "worst 100 ms" shows stalls: the tasks of the slowest 100 ms, as a share of those in a median 100 ms. 100 % is even, and 0 % a standstill.
+/// It is empty for a phase of less than a second.
 #[derive(Debug, Args)]
 pub struct Bench {
     /// What to measure.

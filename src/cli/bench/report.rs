@@ -97,7 +97,11 @@ impl BenchReport {
 
     /// Adds a phase.
     pub fn add(&mut self, measured: Measured, step: &BenchStep, cut_short: bool) {
-        let total = measured.total;
+        let mut total = measured.total;
+        if cut_short {
+            // Perhaps by a stall.
+            total.reach(measured.elapsed);
+        }
         let seconds = measured.elapsed.as_secs_f64();
         let names = step.phase.operations().iter();
         let operations = names.zip(&total.operations);

@@ -90,8 +90,14 @@ fn a_stall_shows_in_the_worst_slice() {
     };
     assert_eq!(worst(&[1, 8, 8, 8, 2, 9, 9, 8, 8, 8, 8, 1]), Some(0.25));
     assert_eq!(worst(&[1, 8, 8, 8, 0, 9, 9, 8, 8, 8, 8, 1]), Some(0.0));
+    assert_eq!(worst(&[1, 8, 0, 0, 0, 0, 0, 0, 8, 1]), Some(0.0));
     assert_eq!(worst(&[8, 8, 2, 8]), None);
     assert_eq!(worst(&[]), None);
+    let mut ended_by_a_stall = Meters::new(Phase::Submit, 1).unwrap().total().unwrap();
+    (0..20).for_each(|slice| ended_by_a_stall.finish(Duration::from_millis(100 * slice)));
+    assert_eq!(ended_by_a_stall.worst_slice(), Some(1.0));
+    ended_by_a_stall.reach(Duration::from_secs(3));
+    assert_eq!(ended_by_a_stall.worst_slice(), Some(0.0));
 }
 
 #[test]
