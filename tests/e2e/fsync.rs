@@ -224,9 +224,8 @@ async fn a_checkpoint_that_sled_gave_up_ends_the_node() {
         said.contains("a checkpoint failed").then_some(())
     })
     .await;
-    // strace detaches on SIGTERM.
-    let detach = Command::new("kill").arg(strace.id().to_string()).status();
-    assert!(detach.unwrap().success());
+    // Asked to detach from a node that is just ending, strace may wait for ever.
+    strace.kill().unwrap();
     strace.wait().unwrap();
     assert_ends(&mut server, "checkpoints can't be written any more").await;
     let server = server.restart().await;
