@@ -50,7 +50,7 @@ impl Frozen {
 
     /// Frees the memory, and calls `give_way` for each row.
     pub fn free(self, give_way: &dyn Fn()) {
-        // Later ones hold on to the rows of earlier ones.
+        // The last first: the lists share the rows of the tables before them.
         for table in self.tables.into_iter().rev() {
             table.free(give_way);
         }

@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn one_that_is_far_behind_takes_no_rest() {
         let (fill, restless) = run(&mut Timetable::default(), 900, 600.0);
-        assert!(fill < 1.6 && restless > 850, "{fill} {restless}");
+        assert_eq!(((fill * 600.0).round(), restless), (957.0, 889));
     }
 
     #[test]

@@ -140,8 +140,8 @@ impl OpenStore {
         }
     }
 
-    /// Frees what a checkpoint has written, with rests until the next one is due: the thread that applies entries has to take back each
-    /// freed block of memory, which at once halves its rate for 200 ms.
+    /// Frees what a checkpoint has written, with rests until the next one is due. The thread that applies entries has to take back each
+    /// freed block of memory: all of them at once would halve its rate for 200 ms.
     fn free(&self, frozen: Arc<Frozen>) {
         let pace = RefCell::new(Pace::begin(REST_TIMES));
         let give_way = || {
