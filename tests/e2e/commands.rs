@@ -155,7 +155,8 @@ async fn figures_are_shown() {
     let history = "history -q q --current-state submitted --since 24h --step hour";
     let history = run(&server, history, "").await.json();
     let steps = history["steps"].as_array().unwrap();
-    assert!((24..=25).contains(&steps.len()), "{}", steps.len());
+    // 26 if an hour begins between the command's look at the clock and the server's.
+    assert!((24..=26).contains(&steps.len()), "{}", steps.len());
     let submitted = steps
         .iter()
         .map(|step| step["events"]["submitted"].as_i64().unwrap());

@@ -174,7 +174,7 @@ async fn what_is_out_of_bounds_is_refused() {
 async fn windows_are_bounded() {
     let server = Server::start().await;
     let mut api = server.api().await;
-    api.submit(submit("q")).await.unwrap();
+    let task = api.submit(submit("q")).await.unwrap();
     let mut longest = BTreeMap::new();
     for step_length_s in [0, 60, 3600, 86_400] {
         for (since, until) in [
@@ -200,7 +200,13 @@ async fn windows_are_bounded() {
                 .iter()
                 .map(|step| step.events.unwrap().submitted)
                 .sum();
-            assert_eq!(submitted, i64::from(until != 2), "{since} {until}");
+            // A window in the future is the current step, which may have begun since the submit.
+            let first = answer.steps.first();
+            let has_it = match since > task.submit_time {
+                true => first.unwrap().start <= task.submit_time,
+                false => until != 2,
+            };
+            assert_eq!(submitted, i64::from(has_it), "{since} {until}");
         }
     }
     assert_eq!(longest, [(60, 1441), (3600, 193), (86_400, 101)].into());
