@@ -20,6 +20,7 @@ mod attacks;
 mod bad_requests;
 mod batches;
 mod bulk;
+mod bursts;
 mod callers;
 mod causes;
 mod claims;

@@ -4,14 +4,16 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use uuid::Uuid;
 
+use super::list::PIECE;
+use super::steps::{MOST, Steps};
 use super::{Node, NodeError};
 use crate::proto::durable::{self, BulkCursor, command::Kind};
 use crate::queue::Outcome;
 use crate::queue::read::list::{Scope, Search};
 use crate::store::rows::Direction;
 
-/// The most tasks that one log entry looks at: bounds the time to apply it.
-const STEP: u32 = 1000;
+/// How many tasks are looked at first for the next one that matches: mostly it is among them.
+const NEAR: usize = 8;
 
 impl Node {
     /// Changes all live tasks that match the filter, or as many as the command allows.
@@ -30,9 +32,9 @@ impl Node {
     ) -> BoxFuture<'_, Result<Outcome, NodeError>> {
         Box::pin(async move {
             self.read(|_| Ok(())).await?;
-            bulk.limit = STEP;
+            let mut steps = Steps::awaited(MOST);
             loop {
-                let outcome = self.bulk_step(&mut bulk, key.clone()).await;
+                let outcome = self.bulk_step(&mut steps, &bulk, key.clone()).await;
                 let outcome = outcome.map_err(|error| error.after(bulk.already_changed))?;
                 let Outcome::Bulk {
                     matched,
@@ -52,11 +54,19 @@ impl Node {
 
     async fn bulk_step(
         &self,
-        bulk: &mut durable::Bulk,
+        steps: &mut Steps,
+        bulk: &durable::Bulk,
         key: Option<durable::RequestKey>,
     ) -> Result<Outcome, NodeError> {
-        bulk.after = self.before_next(bulk).await?;
-        self.execute(Kind::Bulk(bulk.clone()), key).await
+        let after = self.before_next(bulk).await?;
+        let step = |limit| {
+            Kind::Bulk(durable::Bulk {
+                after,
+                limit,
+                ..bulk.clone()
+            })
+        };
+        steps.take(self, key, step).await
     }
 
     /// Where the next step starts: shortly before the next matching task, or behind all tasks if none matches.
@@ -73,8 +83,10 @@ impl Node {
             scope: Scope::Live,
             direction: Direction::Forward,
         };
+        let mut limit = NEAR;
         loop {
-            let piece = self.piece(search, after).await?;
+            let piece = self.piece(search, after, limit).await?;
+            limit = PIECE;
             if !piece.rows.is_empty() {
                 return Ok(after.map(|uuid| cursor(uuid, before_seq)));
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use corndogs_clock::version;
 
+use super::list::PIECE;
 use super::{Node, NodeError};
 use crate::clock;
 use crate::now::Reading;
@@ -166,7 +167,7 @@ async fn count_future(node: &Node, set: &mut ClockSet) -> Result<(), NodeError> 
     let until = clock::monotonic() + COUNT_LIMIT;
     let mut after = None;
     loop {
-        let piece = node.piece(search, after).await?;
+        let piece = node.piece(search, after, PIECE).await?;
         let now_ns = node.clock.now().wall_ns;
         let is_meant = |task: &Task| {
             task.submit_time_ns > now_ns && !task.is_in_flight() && *task.current_state != *DEAD

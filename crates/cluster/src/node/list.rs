@@ -10,7 +10,7 @@ use crate::queue::TaskRow;
 use crate::queue::read::list::{self, ListPage, Search};
 
 /// Tasks that are looked at under one lock: some hundred microseconds.
-const PIECE: usize = 256;
+pub(super) const PIECE: usize = 256;
 /// How many tasks one call looks at, once it has found something ...
 const MOST_LOOKED_AT: usize = 10_000;
 /// ... and how long it goes on until then: an empty page would look as if there were nothing.
@@ -45,7 +45,7 @@ impl Node {
         let (mut looked_at, mut has_found) = (0, false);
         let until = clock::monotonic() + PATIENCE;
         loop {
-            let piece = self.piece(search, after).await?;
+            let piece = self.piece(search, after, PIECE).await?;
             for row in &piece.rows {
                 match take(row) {
                     Take::Taken => has_found = true,
@@ -68,8 +68,9 @@ impl Node {
         &self,
         search: Search<'_>,
         after: Option<Uuid>,
+        limit: usize,
     ) -> Result<ListPage, NodeError> {
         tokio::task::yield_now().await;
-        self.local(|view| list::piece(view, search, after, PIECE))
+        self.local(|view| list::piece(view, search, after, limit))
     }
 }

@@ -37,6 +37,7 @@ mod retry_refused;
 pub mod schedules;
 mod scrub;
 mod start;
+mod steps;
 mod sweep;
 mod version_gate;
 mod wait;

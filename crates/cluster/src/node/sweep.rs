@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::steps::{MOST, Steps};
 use super::{Node, NodeError};
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::read::claims;
@@ -14,8 +15,6 @@ use crate::queue::{Outcome, forget};
 use crate::store::controls::Controls;
 use crate::store::rows::{BucketKey, Deadline, Delay, Name};
 
-/// The most tasks that one log entry looks at: bounds the time to apply it.
-const STEP: u32 = 1000;
 /// How often to check whether the time must be written to the log.
 const TIME_INTERVAL: Duration = Duration::from_secs(1);
 /// The time is written at least this often while a timeout or a backoff runs, …
@@ -52,16 +51,19 @@ impl Node {
         Box::pin(async move {
             let mut already = 0;
             let mut after = None;
+            let mut steps = Steps::awaited(MOST);
             loop {
-                let step = durable::TimeOut {
-                    at_time_ns,
-                    queue: queue.to_owned(),
-                    after,
-                    limit: STEP,
-                    already,
-                    uses_up_timeout: self.as_original,
+                let step = |limit| {
+                    Kind::TimeOut(durable::TimeOut {
+                        at_time_ns,
+                        queue: queue.to_owned(),
+                        after,
+                        limit,
+                        already,
+                        uses_up_timeout: self.as_original,
+                    })
                 };
-                let outcome = self.execute(Kind::TimeOut(step), key.clone()).await;
+                let outcome = steps.take(self, key.clone(), step).await;
                 let outcome = outcome.map_err(|error| error.after(already))?;
                 let Outcome::TimedOut {
                     tasks,
@@ -79,13 +81,17 @@ impl Node {
         })
     }
 
-    /// Repeats a bounded step until nothing is left to do.
-    async fn in_steps(&self, step: Kind) -> Result<(), NodeError> {
+    /// Repeats the command that `step` makes for a limit, until nothing is left to do.
+    async fn in_steps(
+        &self,
+        steps: &mut Steps,
+        step: impl Fn(u32) -> Kind,
+    ) -> Result<(), NodeError> {
         loop {
             let (Outcome::Purged { more, .. }
             | Outcome::Forgotten { more, .. }
             | Outcome::Regrouped { more, .. }
-            | Outcome::Ripened { more, .. }) = self.execute(step.clone(), None).await?
+            | Outcome::Ripened { more, .. }) = steps.take(self, None, &step).await?
             else {
                 return Err(NodeError::unexpected());
             };
@@ -95,11 +101,9 @@ impl Node {
         }
     }
 
-    async fn all_in_steps(&self, steps: Vec<Kind>) -> Result<(), NodeError> {
-        for step in steps {
-            self.in_steps(step).await?;
-        }
-        Ok(())
+    async fn ripen_all(&self) -> Result<(), NodeError> {
+        let step = |limit| Kind::Ripen(durable::Ripen { limit });
+        self.in_steps(&mut Steps::awaited(MOST), step).await
     }
 
     /// How long the first delayed task still has to wait; none if no task is delayed.
@@ -147,22 +151,22 @@ impl Node {
         })
     }
 
-    /// Checks the next queues after `after`. Returns the commands that delete their old archived tasks, and the last
+    /// Checks the next queues after `after`. Returns those with old archived tasks, each with the time before which they are old, and the last
     /// queue checked; that name is empty once all were checked. A queue's own retention goes before the server's.
     fn expire(
         &self,
         now_ns: i64,
         retention_ns: Option<i64>,
         after: Name,
-    ) -> Result<(Vec<Kind>, Name), NodeError> {
+    ) -> Result<(Vec<(Name, i64)>, Name), NodeError> {
         self.local(|view| {
-            let mut steps = Vec::new();
+            let mut due = Vec::new();
             let mut queue = after;
             for _ in 0..QUEUES_A_LOOK {
                 let index = u64::MAX;
                 let next = view.next_bucket(Some(&BucketKey { queue, index }))?;
                 let Some((key, bucket)) = next else {
-                    return Ok((steps, Name::default()));
+                    return Ok((due, Name::default()));
                 };
                 queue = key.queue;
                 let control = view.controls().of(&queue);
@@ -173,16 +177,9 @@ impl Node {
                 };
                 let before_ns = retention_ns.map(|kept_ns| now_ns.saturating_sub(kept_ns));
                 let before_ns = before_ns.filter(|before_ns| bucket.archived_ns < *before_ns);
-                steps.extend(before_ns.map(|before_ns| {
-                    let (limit, queue) = (STEP, queue.to_string());
-                    Kind::PurgeArchive(durable::PurgeArchive {
-                        before_ns,
-                        limit,
-                        queue,
-                    })
-                }));
+                due.extend(before_ns.map(|before_ns| (queue.clone(), before_ns)));
             }
-            Ok((steps, queue))
+            Ok((due, queue))
         })
     }
 
@@ -192,25 +189,31 @@ impl Node {
         retention_ns: Option<i64>,
         queue: &mut Name,
     ) -> Result<(), NodeError> {
+        // This node's clock says what is due: the replicated time stands still while nothing is proposed.
         let now_ns = self.clock.now().steady_ns;
-        self.all_in_steps(self.forget(now_ns)?.into_iter().collect())
-            .await?;
+        let mut steps = Steps::patient();
+        if self.local(|view| forget::is_due(view, now_ns))? {
+            let step = |limit| Kind::Forget(durable::Forget { limit });
+            self.in_steps(&mut steps, step).await?;
+        }
         for _ in 0..MOST_LOOKS {
-            let (steps, last) = self.expire(now_ns, retention_ns, std::mem::take(queue))?;
+            let (due, last) = self.expire(now_ns, retention_ns, std::mem::take(queue))?;
             *queue = last;
-            self.all_in_steps(steps).await?;
+            for (queue, before_ns) in due {
+                let step = |limit| {
+                    Kind::PurgeArchive(durable::PurgeArchive {
+                        before_ns,
+                        limit,
+                        queue: queue.to_string(),
+                    })
+                };
+                self.in_steps(&mut steps, step).await?;
+            }
             if queue.is_empty() {
                 break;
             }
         }
         Ok(())
-    }
-
-    /// The command that deletes expired answers; none if no answer has expired. That is checked by
-    /// this node's clock: the replicated time stands still while nothing is proposed.
-    fn forget(&self, now_ns: i64) -> Result<Option<Kind>, NodeError> {
-        let is_due = self.local(|view| forget::is_due(view, now_ns))?;
-        Ok(is_due.then_some(Kind::Forget(durable::Forget { limit: STEP })))
     }
 }
 
@@ -223,7 +226,15 @@ pub async fn regroup(node: Node) {
         }
         let regrouped = match node.local(|view| Ok(next_regroup(view.controls()))) {
             Ok(None) => continue,
-            Ok(Some(regroup)) => node.in_steps(Kind::Regroup(regroup)).await,
+            Ok(Some(regroup)) => {
+                let step = |limit| {
+                    Kind::Regroup(durable::Regroup {
+                        limit,
+                        ..regroup.clone()
+                    })
+                };
+                node.in_steps(&mut Steps::awaited(REGROUP_STEP), step).await
+            }
             Err(error) => Err(error),
         };
         if let Err(error) = regrouped {
@@ -237,7 +248,7 @@ fn next_regroup(controls: &Controls) -> Option<durable::Regroup> {
     let regroup = |queue: &str, prepared: &str| durable::Regroup {
         queue: queue.to_owned(),
         prepared: prepared.to_owned(),
-        limit: REGROUP_STEP,
+        ..Default::default()
     };
     if let Some(queue) = controls.regrouping().first() {
         return Some(regroup(queue, ""));
@@ -262,10 +273,7 @@ pub async fn ripen(node: Node) {
                 look = wait.clamp(SHORTEST_LOOK, LONGEST_LOOK);
                 continue;
             }
-            Ok(Some(_)) => {
-                node.in_steps(Kind::Ripen(durable::Ripen { limit: STEP }))
-                    .await
-            }
+            Ok(Some(_)) => node.ripen_all().await,
             Err(error) => Err(error),
         };
         match ripened {
@@ -289,11 +297,8 @@ pub async fn tell_time(node: Node) {
         }
         let told = match node.is_time_untold() {
             Ok(false) => continue,
-            Ok(true) => {
-                // Any log entry carries the time.
-                let ripen = durable::Ripen { limit: STEP };
-                node.in_steps(Kind::Ripen(ripen)).await
-            }
+            // Any log entry carries the time.
+            Ok(true) => node.ripen_all().await,
             Err(error) => Err(error),
         };
         if let Err(error) = told {

@@ -9,11 +9,13 @@ use futures::{Stream, TryStreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::batches::{Applied, Batches};
 use super::codec;
 use super::news::NewsHook;
+use super::step_times::{StepTimes, Stopwatch};
 use super::types::{Entry, LogId, Payload, StoredMembership, TypeConfig};
 use crate::blocking;
 use crate::proto::durable::{Command, Origin};
@@ -44,6 +46,7 @@ pub struct Machine {
     given: Arc<AtomicU64>,
     /// The index of the last snapshot that Raft took to send it to a peer.
     lent: Arc<AtomicU64>,
+    step_times: Arc<Mutex<StepTimes>>,
 }
 
 impl Machine {
@@ -62,6 +65,7 @@ impl Machine {
             news,
             given: Arc::default(),
             lent: Arc::default(),
+            step_times: Arc::default(),
         };
         machine.tell_position()?;
         Ok(machine)
@@ -70,6 +74,10 @@ impl Machine {
     /// The index of the last snapshot that Raft took to send it to a peer: the peer needs the log from there on.
     pub(super) fn lent(&self) -> Arc<AtomicU64> {
         self.lent.clone()
+    }
+
+    pub(super) fn step_times(&self) -> Arc<Mutex<StepTimes>> {
+        self.step_times.clone()
     }
 
     /// Tells `batches` the position of a state that was just opened or installed.
@@ -85,7 +93,9 @@ impl Machine {
         let entry_applied = applied_at(&entry.log_id);
         let (origins, outcomes, news, ended) = {
             let mut state = self.store.lock();
-            let (origins, outcomes) = apply_payload(&mut state, entry)?;
+            let mut stopwatch = Stopwatch::default();
+            let (origins, outcomes) = apply_payload(&mut state, entry, &mut stopwatch)?;
+            stopwatch.add_to(&self.step_times);
             (origins, outcomes, state.take_news(), state.take_ended())
         };
         if !ended.is_empty() {
@@ -110,6 +120,7 @@ fn applied_at(log_id: &LogId) -> Applied {
 pub(super) fn apply_payload(
     state: &mut StoreState,
     entry: Entry,
+    stopwatch: &mut Stopwatch,
 ) -> Result<(Vec<Origin>, Vec<Outcome>), io::Error> {
     let mut position = Position {
         index: entry.log_id.index,
@@ -125,7 +136,11 @@ pub(super) fn apply_payload(
             };
             let (entry, commands) = commands.split().map_err(malformed)?;
             let commands = commands.into_iter();
-            let commands = commands.map(|command| Command::decode(command).map_err(malformed));
+            let commands = commands.map(|command| {
+                let command = Command::decode(command).map_err(malformed)?;
+                stopwatch.begin(&command);
+                Ok(command)
+            });
             let outcomes = queue::apply_each(state, &entry, commands, position)?;
             Ok((entry.origins, outcomes))
         }

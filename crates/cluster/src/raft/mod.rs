@@ -45,6 +45,7 @@ pub mod replay;
 mod simulated;
 mod spare;
 mod status;
+mod step_times;
 mod sync_times;
 mod synced;
 #[cfg(test)]
@@ -66,6 +67,7 @@ use news::NewsHook;
 use partial_snapshot::PartialSnapshot;
 pub use position::{LastEntry, begin_log_at, last_entry_at, members_at, position_alone};
 pub use status::{GroupStatus, Leadership, Member, NodeRole};
+pub use step_times::StepTimes;
 use types::{CallBack, Commands, LeaderId, TypeConfig, WriteResult};
 
 /// The target of openraft's log lines.
@@ -90,6 +92,7 @@ pub struct Raft {
     partial: Arc<Mutex<Option<PartialSnapshot>>>,
     /// The index of the last snapshot that was taken to be sent to a peer.
     lent_snapshot: Arc<AtomicU64>,
+    step_times: Arc<Mutex<StepTimes>>,
     /// As in [`RaftOptions`].
     keep_entries: u64,
 }
@@ -111,7 +114,7 @@ impl Raft {
             let batches = Arc::new(Batches::default());
             let news = Arc::new(NewsHook::default());
             let machine = Machine::new(store.clone(), batches.clone(), news.clone())?;
-            let lent_snapshot = machine.lent();
+            let (lent_snapshot, step_times) = (machine.lent(), machine.step_times());
             let raft = openraft::Raft::new(me, Arc::new(config), network, log.clone(), machine)
                 .await
                 .map_err(|error| io::Error::other(error.to_string()))?;
@@ -126,6 +129,7 @@ impl Raft {
                 incoming: Arc::default(),
                 partial: Arc::default(),
                 lent_snapshot,
+                step_times,
                 keep_entries: options.keep_entries,
             };
             if started.is_founded().await && started.status().is_only_voter() {
@@ -212,6 +216,11 @@ impl Raft {
     /// This node.
     pub fn me(&self) -> MemberId {
         *self.raft.node_id()
+    }
+
+    /// How long this node has worked on steps, and when on a call.
+    pub fn step_times(&self) -> StepTimes {
+        *self.step_times.lock()
     }
 
     /// The batches that this process waits for.

@@ -11,6 +11,7 @@ use futures::executor::block_on;
 
 use super::codec::{StoredPayload, from_stored_id};
 use super::machine::apply_payload;
+use super::step_times::Stopwatch;
 use super::types::{Entry, LogId, Payload};
 use super::verify::LogContents;
 use crate::store::{Eta, ReportProgress, Store, View};
@@ -58,7 +59,8 @@ pub fn replay(
 fn apply(store: &Store, log_id: LogId, payload: Payload) -> io::Result<()> {
     block_on(store.wait_for_room());
     let mut state = store.lock();
-    apply_payload(&mut state, Entry { log_id, payload })?;
+    let entry = Entry { log_id, payload };
+    apply_payload(&mut state, entry, &mut Stopwatch::default())?;
     // Nobody waits for these.
     drop((state.take_news(), state.take_ended()));
     drop(state);

@@ -1,7 +1,7 @@
 //! Makes delayed tasks claimable when the replicated clock reaches their time.
 //!
 //! Delayed tasks have an index of their own. A task enters its line with the first log entry whose clock has reached its
-//! `not_before`. So a claim never has to skip delayed tasks.
+//! `not_before`, or with a later one if very many are due. So a claim never has to skip delayed tasks.
 
 use std::sync::Arc;
 

@@ -98,16 +98,17 @@ pub fn apply_each(
     commands: impl ExactSizeIterator<Item = Result<Command, StoreError>>,
     position: Position,
 ) -> Result<Vec<Outcome>, StoreError> {
+    let before = store.header().now;
     let now = era::begin(store, entry)?;
     store.pass_time()?;
     let mut outcomes = Vec::with_capacity(commands.len());
-    for change in delayed::due(store, now, step::limit(0))?.0 {
+    for change in step::before_commands(&*store, (before, now), delayed::due)? {
         store.record(change)?;
     }
     for change in set_queue::resume_due(store, now) {
         store.record(change)?;
     }
-    let expired = start_deadline::due(store, now, step::limit(0))?.0;
+    let expired = step::before_commands(&*store, (before, now), start_deadline::due)?;
     consequences::record_all(store, expired)?;
     consequences::resume(store)?;
     for (number, command) in commands.enumerate() {

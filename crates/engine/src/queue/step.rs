@@ -6,11 +6,15 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::{Outcome, Refusal};
-use crate::store::Change;
+use crate::now::Now;
 use crate::store::rows::{Extras, Task};
+use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// How many rows a step looks at if the command doesn't say.
 const DEFAULT_LIMIT: usize = 1000;
+/// How many due tasks a log entry takes by itself if the one before has left some: its calls wait for that. The leader's steps do the rest.
+const OF_LEFT_OVER: usize = 16;
 
 /// A command's outcome, and its changes in order.
 pub type Step = (Outcome, Vec<Change>);
@@ -22,6 +26,19 @@ pub(super) fn limit(given: u32) -> usize {
         0 => DEFAULT_LIMIT,
         given => given as usize,
     }
+}
+
+/// What a log entry at `now` does before its commands, of that which is `due` by a time and within a limit. The entry before it was at `before`.
+pub(super) fn before_commands<V: View>(
+    view: &V,
+    (before, now): (Now, Now),
+    due: impl Fn(&V, Now, usize) -> Result<(Vec<Change>, bool), StoreError>,
+) -> Result<Vec<Change>, StoreError> {
+    let (few, more) = due(view, now, OF_LEFT_OVER)?;
+    if !more || view.header().version >= version::WITH_SHARING && due(view, before, 0)?.1 {
+        return Ok(few);
+    }
+    Ok(due(view, now, DEFAULT_LIMIT)?.0)
 }
 
 /// A step that changes nothing and says why.

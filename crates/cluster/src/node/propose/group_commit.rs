@@ -13,7 +13,7 @@ const TURNS: u32 = 4;
 /// Once nothing has come for so many turns, the entry begins. With 64 workers, 50 and 200 were slower.
 const QUIET_TURNS: u32 = 100;
 /// How long after an answer its client is expected back.
-const SOON: Duration = Duration::from_millis(1);
+pub const SOON: Duration = Duration::from_millis(1);
 
 /// The clients of the last entry, if no other was under way: most send their next command in a moment.
 #[derive(Default)]

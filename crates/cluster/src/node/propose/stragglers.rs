@@ -9,12 +9,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::group_commit::SOON;
 use crate::clock;
 
 /// An entry with this many commands waits for nobody: then the nodes are busy enough with two groups of clients in turns.
 const ENOUGH_COMMANDS: u32 = 20;
-/// How long after an answer a follower is expected back.
-const SOON: Duration = Duration::from_millis(1);
 /// After waits in vain, at most so many are left out.
 const MOST_SKIPPED: u32 = 1024;
 

@@ -2,11 +2,12 @@
 
 use super::{command, submit};
 use crate::now::Now;
-use crate::proto::durable::{Claim, LogEntry, Ripen, Submit, command::Kind};
+use crate::proto::durable::{Claim, LogEntry, RaiseVersion, Ripen, Submit, command::Kind};
 use crate::queue::read::claims;
 use crate::queue::{Outcome, apply};
 use crate::store::rows::Position;
 use crate::store::{MemoryStore, View};
+use crate::version::WITH_SHARING;
 
 const TASKS: u64 = 2500;
 const NOT_BEFORE_NS: i64 = 1000;
@@ -63,6 +64,22 @@ fn the_rest_comes_with_the_entries_that_follow() {
         panic!("{outcomes:?}");
     };
     assert_eq!(task.seq, 0);
+}
+
+/// Each call would wait for a thousand tasks, again and again.
+#[test]
+fn from_version_4_on_entries_take_few_of_those_that_are_left() {
+    let mut store = waiting();
+    let version = WITH_SHARING;
+    let raise = Kind::RaiseVersion(RaiseVersion {
+        version,
+        ..RaiseVersion::default()
+    });
+    apply_at(&mut store, NOT_BEFORE_NS - 1, vec![raise]);
+    for claimable_then in [1000, 1016, 1032] {
+        apply_at(&mut store, NOT_BEFORE_NS, Vec::new());
+        assert_eq!(claimable(&store), claimable_then);
+    }
 }
 
 #[test]

@@ -157,6 +157,17 @@ mod tests {
         redo.finish().unwrap();
     }
 
+    fn piece_lengths(redo: RedoWriter, path: &Path) -> Vec<usize> {
+        redo.finish().unwrap();
+        let mut lengths = Vec::new();
+        read(path, |_, changes| {
+            lengths.push(changes.len());
+            Ok(())
+        })
+        .unwrap();
+        lengths
+    }
+
     #[test]
     fn comes_back_in_pieces() {
         let dir = tempfile::tempdir().unwrap();
@@ -188,14 +199,7 @@ mod tests {
             redo.push(Table::Live, &number.to_be_bytes(), Some(&value))
                 .unwrap();
         }
-        redo.finish().unwrap();
-        let mut pieces = Vec::new();
-        read(&path, |_, changes| {
-            pieces.push(changes.len());
-            Ok(())
-        })
-        .unwrap();
-        assert_eq!(pieces, [128, 128, 512, 232]);
+        assert_eq!(piece_lengths(redo, &path), [128, 128, 512, 232]);
     }
 
     #[test]
@@ -211,14 +215,7 @@ mod tests {
             redo.push_together(Table::Ready, &group(keys, bytes))
                 .unwrap();
         }
-        redo.finish().unwrap();
-        let mut pieces = Vec::new();
-        read(&path, |_, changes| {
-            pieces.push(changes.len());
-            Ok(())
-        })
-        .unwrap();
-        assert_eq!(pieces, [16, 1, 200, 2, 3]);
+        assert_eq!(piece_lengths(redo, &path), [16, 1, 200, 2, 3]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod crash;
 mod expiring;
+mod freeing;
 mod groups;
 mod harness;
 mod layered;
