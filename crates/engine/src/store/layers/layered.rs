@@ -7,13 +7,15 @@
 //!
 //! Between checkpoints a key of a lower layer can only become shadowed, never
 //! visible again. So each lower layer has a cursor before which all is known to be
-//! shadowed, and the first visible key costs O(log n) after a million removals.
+//! shadowed, and the first visible key costs O(log n) after a million removals. [`Gaps`] do
+//! the same for the first visible key after another.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::gaps::Gaps;
 use super::overlay::Overlay;
 use super::{Base, KeyRange, RowPage};
 use crate::store::error::Result;
@@ -38,6 +40,8 @@ struct Cursors<K, V> {
     ahead: VecDeque<(K, V)>,
     /// Where the unread base keys begin.
     rest: StartKey<K>,
+    frozen_gaps: Gaps<K>,
+    base_gaps: Gaps<K>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +69,8 @@ impl<K, V> Default for Layered<K, V> {
             frozen: StartKey::Start,
             ahead: VecDeque::new(),
             rest: StartKey::Start,
+            frozen_gaps: Gaps::default(),
+            base_gaps: Gaps::default(),
         };
         Self {
             active: Overlay::default(),
@@ -180,6 +186,9 @@ impl<K: Ord + Clone, V: Clone> Layered<K, V> {
             cursors.rest = StartKey::At(key);
         }
         cursors.ahead.clear();
+        cursors.frozen_gaps = Gaps::default();
+        let put_after = |key: &K| Some(frozen.puts_from(Bound::Excluded(key)).next()?.0);
+        cursors.base_gaps.fill(put_after);
         let first_put = frozen.puts_from(Bound::Unbounded).next();
         if let Some((put, _)) = first_put {
             let behind = match &cursors.rest {
@@ -223,15 +232,19 @@ impl<K: Ord + Clone, V: Clone> Layered<K, V> {
 
     fn next_frozen(&self, after: &K) -> Option<(K, V)> {
         let frozen = self.frozen.as_ref()?;
-        let cursors = self.cursors.borrow();
+        let mut cursors = self.cursors.borrow_mut();
+        let known = cursors.frozen_gaps.skip(after);
         let from = match &cursors.frozen {
-            StartKey::At(key) if key > after => Bound::Included(key),
+            StartKey::At(key) if key > known => Bound::Included(key),
             StartKey::End => return None,
-            _ => Bound::Excluded(after),
+            _ => Bound::Excluded(known),
         };
-        let mut puts = frozen.puts_from(from);
-        let found = puts.find(|(key, _)| !self.active.shadows(key))?;
-        Some((found.0.clone(), found.1.clone()))
+        let mut puts = frozen.puts_from(from).peekable();
+        let shadowed = std::iter::from_fn(|| puts.next_if(|(key, _)| self.active.shadows(key)));
+        if let Some((before, (last, _))) = shadowed.enumerate().last() {
+            cursors.frozen_gaps.note(after, last, before + 1);
+        }
+        puts.next().map(|(key, value)| (key.clone(), value.clone()))
     }
 
     fn first_base(&self, base: &impl Base<K, V>) -> Result<Option<(K, V)>> {
@@ -262,33 +275,36 @@ impl<K: Ord + Clone, V: Clone> Layered<K, V> {
         if first.0 > *after {
             return Ok(Some(first));
         }
-        let cursors = self.cursors.borrow();
+        let mut cursors = self.cursors.borrow_mut();
         let known = cursors.ahead.partition_point(|(key, _)| key <= after);
         for (key, value) in cursors.ahead.range(known..) {
             if !self.shadows(key) {
                 return Ok(Some((key.clone(), value.clone())));
             }
         }
-        let mut from = match &cursors.rest {
+        let known = cursors.base_gaps.skip(after);
+        let mut last = match &cursors.rest {
             StartKey::End => return Ok(None),
-            StartKey::After(key) if key > after => StartKey::After(key.clone()),
-            _ => StartKey::After(after.clone()),
+            StartKey::After(key) => key.max(known).clone(),
+            _ => known.clone(),
         };
-        let mut limit = 2;
-        while let Some(bound) = from.bound() {
-            let rows = base.read(bound, limit)?;
-            let full = rows.len() == limit;
-            limit = READ_AHEAD;
-            let last = rows.last().map(|(key, _)| key.clone());
-            if let Some(row) = rows.into_iter().find(|(key, _)| !self.shadows(key)) {
-                return Ok(Some(row));
+        let (mut limit, mut passed) = (2, 0);
+        let found = 'search: loop {
+            let rows = base.read(Bound::Excluded(&last), limit)?;
+            let is_end = rows.len() < limit;
+            for row in rows {
+                if !self.shadows(&row.0) {
+                    break 'search Some(row);
+                }
+                (last, passed) = (row.0, passed + 1);
             }
-            from = match last {
-                Some(key) if full => StartKey::After(key),
-                _ => StartKey::End,
-            };
-        }
-        Ok(None)
+            if is_end {
+                break None;
+            }
+            limit = READ_AHEAD;
+        };
+        cursors.base_gaps.note(after, &last, passed);
+        Ok(found)
     }
 
     fn shadows(&self, key: &K) -> bool {

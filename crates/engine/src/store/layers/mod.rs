@@ -1,5 +1,6 @@
 //! Tables in layers: recent changes over a base that only checkpoints change. Read [`layered`] first.
 
+mod gaps;
 pub mod layered;
 pub mod overlay;
 

@@ -263,3 +263,72 @@ fn the_head_is_remembered() {
     assert_eq!(pair.first(), None);
     assert_eq!(pair.base.reads.get(), 0);
 }
+
+/// The archive of a queue that is not the first, and backoffs while other tasks wait for a date.
+#[test]
+fn a_head_in_the_middle_is_remembered() {
+    let mut pair = Pair::default();
+    for key in 0..100_000 {
+        pair.put(key, key);
+    }
+    pair.freeze();
+    pair.finish();
+    for key in 1000..21_000 {
+        let found = pair.layered.next(Some(&999), &pair.base).unwrap();
+        assert_eq!(found, Some((key, key)));
+        pair.remove(key);
+        match key % 5000 {
+            0 => pair.freeze(),
+            2500 => pair.finish(),
+            _ => {}
+        }
+    }
+    let reads = pair.base.reads.get();
+    assert!(reads <= 2 * 20_000, "{reads} reads for 20,000 keys");
+}
+
+/// As above, among the changes that a checkpoint is writing.
+#[test]
+fn so_is_one_among_frozen_keys() {
+    thread_local!(static COMPARED: Cell<usize> = const { Cell::new(0) });
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    struct Key(u32);
+    impl Ord for Key {
+        fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+            COMPARED.set(COMPARED.get() + 1);
+            self.0.cmp(&other.0)
+        }
+    }
+    impl PartialOrd for Key {
+        fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+            Some(self.cmp(other))
+        }
+    }
+    struct Empty;
+    impl Base<Key, ()> for Empty {
+        fn get(&self, _: &Key) -> Result<Option<()>> {
+            Ok(None)
+        }
+
+        fn read(&self, _: Bound<&Key>, _: usize) -> Result<Vec<(Key, ())>> {
+            Ok(Vec::new())
+        }
+
+        fn read_some(
+            &self,
+            _: &KeyRange<'_, Key>,
+            wanted: &dyn Fn(&Key) -> bool,
+        ) -> Result<RowPage<Key, ()>> {
+            Ok(RowPage::of(Vec::new(), 1, wanted))
+        }
+    }
+    let mut layered = Layered::default();
+    (0..5000).for_each(|key| layered.insert(Key(key), ()));
+    layered.freeze();
+    for key in 10..5000 {
+        let found = layered.next(Some(&Key(9)), &Empty).unwrap();
+        assert_eq!(found, Some((Key(key), ())));
+        layered.remove(&Key(key));
+    }
+    assert!(COMPARED.get() < 500 * 5000, "{}", COMPARED.get());
+}
