@@ -73,7 +73,7 @@ pub struct ClientFlags {
     /// The server's port, if the address has none [default: 5080].
     #[arg(short = 'p', long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// How long to wait for the answer, in addition to a claim's --wait-ms.
+    /// How long to wait for each answer, in addition to a claim's --wait-ms.
     #[arg(long, value_name = "DURATION", value_parser = deadline, default_value = "30s")]
     pub deadline: Duration,
     /// How the result is shown.

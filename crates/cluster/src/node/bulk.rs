@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use uuid::Uuid;
 
 use super::list::PIECE;
-use super::steps::{MOST, Steps};
+use super::steps::Steps;
 use super::{Node, NodeError};
 use crate::proto::durable::{self, BulkCursor, command::Kind};
 use crate::queue::Outcome;
@@ -32,7 +32,7 @@ impl Node {
     ) -> BoxFuture<'_, Result<Outcome, NodeError>> {
         Box::pin(async move {
             self.read(|_| Ok(())).await?;
-            let mut steps = Steps::awaited(MOST);
+            let mut steps = Steps::of_call(self);
             loop {
                 let outcome = self.bulk_step(&mut steps, &bulk, key.clone()).await;
                 let outcome = outcome.map_err(|error| error.after(bulk.already_changed))?;

@@ -49,6 +49,17 @@ impl Steps {
         }
     }
 
+    /// The same for a call, which may be one of many with a step each. That step stays whole, so that the call is done whole or not at all, but
+    /// it rests for the step before it.
+    pub fn of_call(node: &Node) -> Self {
+        let rested_at = node.raft.step_times().rested_at;
+        let owed = rested_at.saturating_sub(clock::monotonic());
+        Self {
+            owed: owed.min(LONGEST_REST),
+            ..Self::awaited(MOST)
+        }
+    }
+
     /// For work that nobody waits for.
     pub fn patient() -> Self {
         Self {

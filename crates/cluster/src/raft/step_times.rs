@@ -12,6 +12,8 @@ use crate::proto::durable::{Command, command::Kind};
 pub struct StepTimes {
     /// The sum over all steps.
     pub worked: Duration,
+    /// When the last step will have been over for as long as it took, by the monotonic clock.
+    pub rested_at: Duration,
     /// When any other command was last applied, by the monotonic clock.
     pub called_at: Option<Duration>,
 }
@@ -37,6 +39,8 @@ impl Stopwatch {
                 | Kind::Ripen(_)
                 | Kind::TimeOut(_),
             ) => self.step_began = Some(clock::monotonic()),
+            // Work on many tasks writes these itself.
+            Some(Kind::Audit(_)) => {}
             _ => self.has_calls = true,
         }
     }
@@ -46,6 +50,9 @@ impl Stopwatch {
         self.end_step();
         let mut times = times.lock();
         times.worked += self.worked;
+        if !self.worked.is_zero() {
+            times.rested_at = clock::monotonic() + self.worked;
+        }
         if self.has_calls {
             times.called_at = Some(clock::monotonic());
         }
@@ -73,8 +80,11 @@ mod tests {
             stopwatch.add_to(&times);
             *times.lock()
         };
+        let began = clock::monotonic();
         let stepped = apply(Kind::Forget(Default::default()));
         assert!(stepped.worked >= moment && stepped.called_at.is_none());
+        assert!(stepped.rested_at >= began + 2 * moment);
+        assert_eq!(apply(Kind::Audit(Default::default())).called_at, None);
         let called = apply(Kind::Claim(Default::default()));
         assert!(called.worked == stepped.worked && called.called_at.is_some());
     }
