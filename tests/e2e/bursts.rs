@@ -39,6 +39,17 @@ impl Prepared {
     async fn start(burst: Burst, tasks: u64) -> Self {
         let server = Server::start().await;
         let mut api = server.api().await;
+        // The big queue's archive is not the first in the table.
+        let other = SubmitTaskRequest {
+            queue: "a".into(),
+            ..Default::default()
+        };
+        let uuid = api.submit(other).await.unwrap().uuid;
+        let cancel = CancelTaskRequest {
+            uuid,
+            ..Default::default()
+        };
+        api.cancel(cancel).await.unwrap().unwrap();
         let due_ns = now_ns() + 2_000_000_000 + tasks * SUBMIT_NS;
         let task = SubmitTaskRequest {
             queue: QUEUE.into(),
