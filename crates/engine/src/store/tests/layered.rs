@@ -54,6 +54,9 @@ enum Step {
     Put(u32, u32),
     Remove(u32),
     RemoveFirst,
+    /// Ten keys in a row, from this one on: what is shadowed then makes a gap.
+    PutTen(u32),
+    RemoveTen(u32),
     Freeze,
     Merge(usize),
     Finish,
@@ -63,6 +66,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let keys = 0u32..60;
     let step = prop_oneof![
         6 => (keys.clone(), any::<u32>()).prop_map(|(key, value)| Step::Put(key, value)),
+        1 => keys.clone().prop_map(Step::PutTen),
+        1 => keys.clone().prop_map(Step::RemoveTen),
         4 => keys.prop_map(Step::Remove),
         4 => Just(Step::RemoveFirst),
         1 => Just(Step::Freeze),
@@ -131,12 +136,12 @@ impl Pair {
             .first_key_value()
             .map(|(key, value)| (*key, *value));
         assert_eq!(self.first(), first);
-        let next = self
-            .model
-            .range((Bound::Excluded(near), Bound::Unbounded))
-            .next();
-        let found = self.layered.next(Some(&near), &self.base).unwrap();
-        assert_eq!(found, next.map(|(key, value)| (*key, *value)));
+        // Also always after the same key, as the sweeps ask.
+        for after in [near, 40] {
+            let next = self.model.range(after + 1..).next();
+            let found = self.layered.next(Some(&after), &self.base).unwrap();
+            assert_eq!(found, next.map(|(key, value)| (*key, *value)));
+        }
         let found = self.layered.get(&near, &self.base).unwrap();
         assert_eq!(found, self.model.get(&near).copied());
         let copied = |(key, value): (&u32, &u32)| (*key, *value);
@@ -187,6 +192,8 @@ proptest! {
             match step {
                 Step::Put(key, value) => pair.put(key, value),
                 Step::Remove(key) => pair.remove(key),
+                Step::PutTen(first) => (first..first + 10).for_each(|key| pair.put(key, first)),
+                Step::RemoveTen(first) => (first..first + 10).for_each(|key| pair.remove(key)),
                 Step::RemoveFirst => {
                     if let Some((key, _)) = pair.first() {
                         pair.remove(key);
@@ -287,7 +294,7 @@ fn a_head_in_the_middle_is_remembered() {
     assert!(reads <= 2 * 20_000, "{reads} reads for 20,000 keys");
 }
 
-/// As above, among the changes that a checkpoint is writing.
+/// The same among the changes that a checkpoint is writing.
 #[test]
 fn so_is_one_among_frozen_keys() {
     thread_local!(static COMPARED: Cell<usize> = const { Cell::new(0) });
@@ -331,4 +338,19 @@ fn so_is_one_among_frozen_keys() {
         layered.remove(&Key(key));
     }
     assert!(COMPARED.get() < 500 * 5000, "{}", COMPARED.get());
+}
+
+#[test]
+fn a_key_that_is_written_into_a_gap_is_found() {
+    let mut pair = Pair::default();
+    (0..200).for_each(|key| pair.put(2 * key, 0));
+    pair.freeze();
+    pair.finish();
+    (50..100).for_each(|key| pair.remove(2 * key));
+    pair.check(99);
+    pair.put(151, 1);
+    pair.freeze();
+    pair.check(99);
+    pair.finish();
+    pair.check(99);
 }
