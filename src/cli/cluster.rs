@@ -303,7 +303,7 @@ impl PrintedStatus {
                 node.lag
                     .map_or_else(|| "?".to_owned(), |lag| lag.to_string()),
                 node.snapshot_index.to_string(),
-                format!("{} MB", node.disk_bytes.div_ceil(1_000_000)),
+                node.disk_bytes.to_string(),
                 node.state_hash.clone(),
             ]
         }));

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use corndogs::proto::v1alpha1::SubmitTaskRequest;
 use serde_json::{Value, json};
 
-use crate::common::{Server, binary};
+use crate::common::{Server, binary, now_ns};
 
 pub struct Ran {
     pub code: Option<i32>,
@@ -153,10 +153,16 @@ async fn figures_are_shown() {
     assert_eq!(workers["workers"][0]["worker"], "ada");
     assert_eq!(workers["workers"][0]["claimed"], 1);
     let history = "history -q q --current-state submitted --since 24h --step hour";
-    let history = run(&server, history, "").await.json();
+    // The command and the server each look at the clock: asked again if an hour began meanwhile.
+    let hour = || now_ns() / 3_600_000_000_000;
+    let history = loop {
+        let (began, answer) = (hour(), run(&server, history, "").await.json());
+        if began == hour() {
+            break answer;
+        }
+    };
     let steps = history["steps"].as_array().unwrap();
-    // 26 if an hour begins between the command's look at the clock and the server's.
-    assert!((24..=26).contains(&steps.len()), "{}", steps.len());
+    assert!((24..=25).contains(&steps.len()), "{}", steps.len());
     let submitted = steps
         .iter()
         .map(|step| step["events"]["submitted"].as_i64().unwrap());

@@ -28,7 +28,8 @@ pub(super) fn limit(given: u32) -> usize {
     }
 }
 
-/// What a log entry at `now` does before its commands, of that which is `due` by a time and within a limit. The entry before it was at `before`.
+/// The changes that a log entry makes before its commands. `due` finds those that are due by a time, up to a limit, and says whether there are
+/// more. If some were due `before` already, at the time of the last entry, this one takes only a few.
 pub(super) fn before_commands<V: View>(
     view: &V,
     (before, now): (Now, Now),

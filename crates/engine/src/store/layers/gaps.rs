@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-/// Fewer keys are passed again.
+/// A gap of fewer keys is not worth remembering.
 const LEAST_KEYS: usize = 4;
 /// With more gaps, all are forgotten: those that matter are soon found again.
 const MOST_GAPS: usize = 1024;
