@@ -8,6 +8,9 @@
 //!
 //! So an answer is dropped if the next request in flight ends at or before the acknowledged log id: the answer to that
 //! request will say as much. And while openraft books an answer, that is until it asks for the next one, no request is sent.
+//!
+//! openraft's request stream holds a lock of its replication task while it is suspended, and the transport owns that stream for as long
+//! as the peer keeps the call open. Dropping the response side therefore drops the request stream; otherwise the task would deadlock.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -15,6 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use futures::stream::BoxStream;
 use futures::task::AtomicWaker;
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
@@ -33,6 +37,8 @@ struct Shared {
 
 #[derive(Default)]
 struct StreamState {
+    /// openraft's requests; none once the response side is dropped.
+    input: Option<BoxStream<'static, AppendRequest>>,
     /// The last log id of each unanswered request, in the order of the requests.
     under_way: VecDeque<Option<LogId>>,
     /// Openraft has taken an answer, and has not asked for the next one yet.
@@ -40,42 +46,44 @@ struct StreamState {
 }
 
 /// Requests on their way out.
-pub struct Requests<S> {
-    input: S,
-    shared: Arc<Shared>,
-}
+pub struct Requests(Arc<Shared>);
 
-/// Waits for the answers to [`Requests`].
+/// Waits for the answers to [`Requests`]. Dropping it ends them.
 pub struct Unanswered(Arc<Shared>);
 
 /// Answers on their way in. Only those that are safe to book are let through.
 pub struct Acks<A> {
     answers: A,
-    shared: Arc<Shared>,
+    unanswered: Unanswered,
 }
 
 /// Follows the requests of a stream, which the peer answers one by one in their order.
-pub fn follow<S>(input: S) -> (Requests<S>, Unanswered) {
+pub fn follow(input: impl Stream<Item = AppendRequest> + Send + 'static) -> (Requests, Unanswered) {
     let shared = Arc::<Shared>::default();
-    let requests = Requests {
-        input,
-        shared: shared.clone(),
-    };
-    (requests, Unanswered(shared))
+    shared.state.lock().input = Some(input.boxed());
+    (Requests(shared.clone()), Unanswered(shared))
 }
 
-impl<S: Stream<Item = AppendRequest> + Unpin> Stream for Requests<S> {
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        self.0.state.lock().input = None;
+        self.0.booked.wake();
+    }
+}
+
+impl Stream for Requests {
     type Item = AppendRequest;
 
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<AppendRequest>> {
-        let Self { input, shared } = &mut *self;
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<AppendRequest>> {
+        let shared = &self.0;
         shared.booked.register(context.waker());
         // openraft records the request during this call: its record and `under_way` must change together.
         let mut state = shared.state.lock();
-        if state.is_booking {
+        let is_booking = state.is_booking;
+        let Some(input) = &mut state.input else {
+            return Poll::Ready(None);
+        };
+        if is_booking {
             return Poll::Pending;
         }
         let request = ready!(input.poll_next_unpin(context));
@@ -92,7 +100,7 @@ impl Unanswered {
     pub fn answered_by<A>(self, answers: A) -> Acks<A> {
         Acks {
             answers,
-            shared: self.0,
+            unanswered: self,
         }
     }
 }
@@ -104,7 +112,10 @@ where
     type Item = A::Item;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<A::Item>> {
-        let Self { answers, shared } = &mut *self;
+        let Self {
+            answers,
+            unanswered: Unanswered(shared),
+        } = &mut *self;
         if mem::take(&mut shared.state.lock().is_booking) {
             shared.booked.wake();
         }
@@ -159,7 +170,7 @@ mod tests {
     /// A leader's openraft, a stream to a peer, and the peer.
     struct Stream {
         to_send: mpsc::UnboundedSender<AppendRequest>,
-        requests: Box<dyn futures::Stream<Item = AppendRequest> + Unpin>,
+        requests: Requests,
         answers: Acks<stream::BoxStream<'static, Answer>>,
         from_peer: mpsc::UnboundedSender<Answer>,
         in_flight: InFlight,
@@ -208,7 +219,7 @@ mod tests {
             let said = stream::poll_fn(move |context| said.poll_recv(context));
             Self {
                 to_send,
-                requests: Box::new(requests),
+                requests,
                 answers: unanswered.answered_by(said.boxed()),
                 from_peer,
                 in_flight,
@@ -314,6 +325,24 @@ mod tests {
             async { requests.next().await.unwrap() },
             poll_fn(|context| Poll::Ready(answers.poll_next_unpin(context).is_pending())),
         );
+    }
+
+    #[tokio::test]
+    async fn dropping_the_responses_releases_the_request_stream() {
+        for is_booking in [true, false] {
+            let mut stream = Stream::new();
+            stream.step(Step::Send(1));
+            if is_booking {
+                stream.step(Step::Answer);
+                stream.step(Step::Take);
+            }
+            let mut requests = stream.requests;
+            let transport = tokio::spawn(async move { (requests.next().await, requests) });
+            tokio::task::yield_now().await;
+            drop(stream.answers);
+            assert!(stream.to_send.is_closed());
+            assert!(transport.await.unwrap().0.is_none());
+        }
     }
 
     proptest! {
