@@ -261,15 +261,20 @@ pub fn cut_at_install(node: &Path, syncs: u64, cut: Cut) {
 pub fn put(node: &Path, image: Option<&Path>) -> std::io::Result<()> {
     fs::remove_dir_all(node)?;
     fs::create_dir_all(node)?;
-    let mut disk = Disk::default();
     if let Some(image) = image {
         copy(image, node)?;
-        let mut files = Vec::new();
-        list(node, node, &mut files)?;
-        for file in files {
-            let bytes = fs::read(node.join(&file))?;
-            disk.durable.insert(file, bytes);
-        }
+    }
+    make_durable(node)
+}
+
+/// Treats the current files of a stopped node as synced.
+pub fn make_durable(node: &Path) -> std::io::Result<()> {
+    let mut disk = Disk::default();
+    let mut files = Vec::new();
+    list(node, node, &mut files)?;
+    for file in files {
+        let bytes = fs::read(node.join(&file))?;
+        disk.durable.insert(file, bytes);
     }
     disks().nodes.insert(node.to_owned(), disk);
     Ok(())

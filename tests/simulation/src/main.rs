@@ -6,11 +6,13 @@
 mod client;
 mod disk;
 mod invariants;
+mod liveness;
 mod nemesis;
 mod network;
 mod node;
 mod run;
 mod system;
+mod tail_loss;
 mod threads;
 mod volumes;
 mod world;

@@ -264,8 +264,13 @@ impl Nemesis {
 
     /// Whether all nodes are ready and nothing is broken.
     fn is_calm(&self) -> bool {
-        let is_fine = |id| is_ready(id) && world(|world| !world.nodes[&id].may_fail);
-        self.heals_ms.is_empty() && self.starts_ms.is_empty() && (1..=NODES).all(is_fine)
+        self.is_fault_free() && (1..=NODES).all(is_ready)
+    }
+
+    /// Whether all nodes run, and all links and disks work. Wrong clocks and one wrong volume must not stop replication.
+    pub fn is_fault_free(&self) -> bool {
+        let has_bad_disk = world(|world| world.nodes.values().any(|slot| slot.may_fail));
+        self.heals_ms.is_empty() && self.starts_ms.is_empty() && !has_bad_disk
     }
 
     /// Holds back all messages from and to the node.
@@ -323,7 +328,8 @@ impl Nemesis {
         }
     }
 
-    fn crash(&mut self, sim: &mut Sim<'_>, node: u64, power: bool, now_ms: u64) {
+    /// Kills the node or cuts its power, and schedules its restart.
+    pub fn crash(&mut self, sim: &mut Sim<'_>, node: u64, power: bool, now_ms: u64) {
         if self.is_down(node) {
             return;
         }

@@ -11,8 +11,10 @@ use turmoil::{Builder, Sim};
 
 use crate::client::{Caller, Explainer, Streamer, told};
 use crate::invariants::Invariants;
+use crate::liveness::Liveness;
 use crate::nemesis::Nemesis;
 use crate::node::{self, NODES, name};
+use crate::tail_loss::{self, TailLoss};
 use crate::world::{Slot, world};
 use crate::{disk, system, volumes};
 
@@ -20,7 +22,7 @@ const TICK: Duration = Duration::from_millis(1);
 const CLIENTS: u64 = 4;
 /// Workers on streams.
 const STREAMERS: u64 = 2;
-/// How long faults happen.
+/// How long random faults happen.
 const TORMENT_MS: u64 = 12_000;
 /// How long the cluster may take to recover from them.
 const REST_MS: u64 = 40_000;
@@ -33,6 +35,7 @@ pub fn run(seed: u64) -> std::io::Result<()> {
     system::enter(seed);
     system::set_now_ns(0);
     let mut chance = StdRng::seed_from_u64(seed);
+    let tail_loss = TailLoss::new(seed);
     disk::begin(home.path());
     world(|world| world.home = home.path().display().to_string());
     std::panic::set_hook(Box::new(panicked));
@@ -55,7 +58,11 @@ pub fn run(seed: u64) -> std::io::Result<()> {
     }
     add_clients(&mut sim, &mut chance);
     let seed = chance.random();
-    sim.client("operator", volumes::operate(StdRng::seed_from_u64(seed)));
+    sim.client("operator", async move {
+        volumes::operate(StdRng::seed_from_u64(seed)).await?;
+        tail_loss::write_entries().await;
+        Ok(())
+    });
     let is_at_rest = Rc::new(Cell::new(false));
     let rest = is_at_rest.clone();
     let seed = chance.random();
@@ -69,7 +76,8 @@ pub fn run(seed: u64) -> std::io::Result<()> {
         told(|told| told.check(&tasks));
         Ok(())
     });
-    steps(&mut sim, Nemesis::new(chance, home.path()), &is_at_rest);
+    let nemesis = Nemesis::new(chance, home.path());
+    steps(&mut sim, nemesis, tail_loss, &is_at_rest);
     world(|world| {
         world.counts.insert("snapshots installed", disk::installs());
         for slot in world.nodes.values_mut() {
@@ -115,8 +123,14 @@ fn add_clients(sim: &mut Sim<'_>, chance: &mut StdRng) {
     });
 }
 
-fn steps(sim: &mut Sim<'_>, mut nemesis: Nemesis, is_at_rest: &Cell<bool>) {
+fn steps(
+    sim: &mut Sim<'_>,
+    mut nemesis: Nemesis,
+    mut tail_loss: TailLoss,
+    is_at_rest: &Cell<bool>,
+) {
     let mut invariants = Invariants::default();
+    let mut liveness = Liveness::default();
     for now_ms in 0.. {
         system::set_now_ns(now_ms as i64 * 1_000_000);
         world(|world| world.now_ms = now_ms);
@@ -127,13 +141,19 @@ fn steps(sim: &mut Sim<'_>, mut nemesis: Nemesis, is_at_rest: &Cell<bool>) {
                 nemesis.rest(sim, now_ms);
             }
             _ => {
-                nemesis.mend(sim, now_ms, true);
+                tail_loss.advance(sim, &mut nemesis, now_ms);
+                if !tail_loss.keeps_node_down() {
+                    nemesis.mend(sim, now_ms, true);
+                }
                 nemesis.look_after_volumes(sim, now_ms);
-                is_at_rest.set(is_at_rest.get() || agree());
+                is_at_rest.set(is_at_rest.get() || tail_loss.is_finished() && agree());
             }
         }
         match sim.step() {
-            Ok(false) => invariants.look(),
+            Ok(false) => {
+                invariants.look();
+                liveness.check(nemesis.is_fault_free());
+            }
             Ok(true) => return,
             Err(error) => {
                 world(|world| world.violation(format!("it comes to no rest: {error}")));
@@ -147,7 +167,7 @@ fn steps(sim: &mut Sim<'_>, mut nemesis: Nemesis, is_at_rest: &Cell<bool>) {
 }
 
 /// Whether all clients have ended, and all nodes are ready and at the same index.
-fn agree() -> bool {
+pub fn agree() -> bool {
     world(|world| {
         let mut indexes = world.nodes.values().map(|slot| {
             let node = slot.node.as_ref()?;

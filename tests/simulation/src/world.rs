@@ -72,6 +72,10 @@ pub struct World {
     pub to_replace: Option<u64>,
     /// Whether a node has a lost or wrong volume.
     pub has_volume_trouble: bool,
+    /// Whether the loss of a follower's log tail is planned or under way.
+    pub is_tail_loss_pending: bool,
+    /// Whether that fault needs new log entries now.
+    pub needs_entries: bool,
     /// All nodes had the next program at once, so the cluster's version may be raised at any time: no node may go back.
     pub is_upgraded: bool,
     trace: DefaultHasher,
