@@ -80,6 +80,8 @@ impl Node {
         command.args(["--http-listen", &self.place.http.to_string()]);
         // With these options, snapshots, purges of the log and timeouts happen during the run.
         command.args(["--snapshot-every", "500", "--timeout-sweep", "200ms"]);
+        // The checkers need every archived task, and an explicit retention overrides the archive's default size limit.
+        command.args(["--archive-retention", "7d"]);
         command.args(["--log-level", log_level]);
         command.arg("--data-dir").arg(&self.data);
         // The caller's environment must not configure the servers under test.
