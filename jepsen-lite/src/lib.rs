@@ -1,7 +1,7 @@
 //! An adversary for Corndogs: it starts a cluster of real processes, works with it like clients do, breaks its nodes,
 //! records requests and answers, and checks whether a correct server could have given these answers.
 //!
-//! The cluster is a black box: only the public protocol, the metrics, and signals to processes are used. The checkers are pure functions
+//! The cluster is a black box: only the public protocol, the metrics, file metadata, and signals to processes are used. The checkers are pure functions
 //! of a history (`check`), so any recorded history can be checked.
 
 pub mod api;
@@ -12,6 +12,7 @@ pub mod history;
 mod leaders;
 pub mod nemesis;
 mod number;
+pub mod online;
 mod progress;
 mod random;
 mod record;
@@ -24,7 +25,7 @@ pub mod simulated;
 pub mod timeline;
 pub mod workload;
 
-/// Why a run could not be completed. This says nothing about the server.
+/// Why a run could not be completed. This says nothing about the server, unless it is an [`online::OnlineViolation`].
 pub type Failed = Box<dyn std::error::Error + Send + Sync>;
 
 /// The messages and services that are generated from the protocol.

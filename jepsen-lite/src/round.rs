@@ -78,8 +78,8 @@ impl Rounds {
         format!("{workload}-{}", self.number)
     }
 
-    /// Completes, counts and reads the remaining tasks; returns the round's history.
-    pub async fn end(&mut self, places: &[Place]) -> Result<Vec<Operation>, Failed> {
+    /// Completes, counts and reads the remaining tasks.
+    pub async fn end(&mut self, places: &[Place]) -> Result<(), Failed> {
         let workloads = self.settings.workloads.clone();
         let workloads: Vec<(Workload, String)> = workloads
             .into_iter()
@@ -108,7 +108,7 @@ impl Rounds {
         if let Some(first) = drains.first_mut() {
             drain::settle(first).await?;
         }
-        Ok(self.record.take()?)
+        Ok(())
     }
 
     /// The calls that the next round's history begins with: those with an unknown outcome, and those of a few tasks that must never vanish.

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use crate::check::{self, Verdict};
 use crate::cluster::{Cluster, Setup};
 use crate::history::Operation;
-use crate::nemesis::{self, Machine, Nemesis, Planner, torment};
+use crate::nemesis::{self, Chosen, Machine, Nemesis, Planner, torment};
+use crate::online::OnlineViolation;
 use crate::progress::{self, Stage};
 use crate::random::Random;
 use crate::record::Record;
@@ -23,7 +24,7 @@ use crate::{Failed, leaders};
 /// The stream of random numbers for faults.
 const FAULTS: u64 = 0;
 
-/// Stops a background task that only watches.
+/// Stops a background task when it is dropped.
 struct Aside(tokio::task::AbortHandle);
 
 impl Drop for Aside {
@@ -56,15 +57,7 @@ pub async fn run(settings: &RunSettings) -> Result<Report, Failed> {
     let mut cluster = Cluster::start(&setup).await?;
     let began = Instant::now();
     let record = Arc::new(Record::create(settings.out.join("history.jsonl"), began)?);
-    let timeline = Arc::new(Mutex::new(Timeline {
-        plan: planner
-            .preview(settings.time_s)
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-        left_out: chosen.left_out,
-        ..Timeline::default()
-    }));
+    let timeline = Arc::new(Mutex::new(planned(&planner, settings, chosen)));
     progress::announce(&timeline.lock());
     let watch = leaders::watch(cluster.places(), record.clone(), timeline.clone());
     let _watch = Aside(tokio::spawn(watch).abort_handle());
@@ -84,15 +77,21 @@ pub async fn run(settings: &RunSettings) -> Result<Report, Failed> {
         let at = |what: &str| *stage.lock() = format!("round {round} of {rounds_planned}, {what}");
         at("clients work");
         let workers = rounds.begin(&cluster.places(), until).await?;
-        torment(&mut cluster, &mut planner, until, &record, &timeline).await?;
-        for ended in join_all(workers).await {
-            ended?;
-        }
-        at("all is taken out and looked at");
-        let operations = rounds.end(&cluster.places()).await?;
-        cluster.all_run().await?;
+        let clients = workers.iter().map(|worker| Aside(worker.abort_handle()));
+        let clients: Vec<Aside> = clients.collect();
+        let round = async {
+            torment(&mut cluster, &mut planner, until, &record, &timeline).await?;
+            for ended in join_all(workers).await {
+                ended?;
+            }
+            at("all is taken out and looked at");
+            end_round(&mut cluster, &mut rounds).await
+        };
+        let outcome = round.await;
+        drop(clients);
         at("checking");
-        let (operations, verdict) = checked(operations).await?;
+        let online = std::mem::take(&mut cluster.verdict);
+        let (operations, verdict) = judge(outcome, record.take()?, online).await?;
         report.add(&operations, verdict);
         report.timeline = timeline.lock().clone();
         if left.is_zero() || !report.is_valid {
@@ -103,6 +102,41 @@ pub async fn run(settings: &RunSettings) -> Result<Report, Failed> {
     drop(show);
     report.write(&settings.out)?;
     Ok(report)
+}
+
+/// The timeline before the first fault.
+fn planned(planner: &Planner, settings: &RunSettings, chosen: Chosen) -> Timeline {
+    let plan = planner.preview(settings.time_s);
+    Timeline {
+        plan: plan.iter().map(ToString::to_string).collect(),
+        left_out: chosen.left_out,
+        ..Timeline::default()
+    }
+}
+
+/// Drains and reads the queues, with a liveness check before and after.
+async fn end_round(cluster: &mut Cluster, rounds: &mut Rounds) -> Result<(), Failed> {
+    cluster.catch_up().await?;
+    let drained = rounds.end(&cluster.places()).await;
+    // If a stalled node made the drain fail, the stall is the more useful result.
+    cluster.catch_up().await?;
+    drained?;
+    cluster.all_run().await
+}
+
+/// The verdict of a round. The checkers need a complete round, so they skip one that an online violation has ended.
+async fn judge(
+    outcome: Result<(), Failed>,
+    operations: Vec<Operation>,
+    mut online: Verdict,
+) -> Result<(Vec<Operation>, Verdict), Failed> {
+    if let Err(error) = outcome {
+        error.downcast::<OnlineViolation>()?.add_to(&mut online);
+        return Ok((operations, online));
+    }
+    let (operations, mut verdict) = checked(operations).await?;
+    verdict.add(online);
+    Ok((operations, verdict))
 }
 
 /// Runs the checkers on another thread, so that the cluster's watchers go on.

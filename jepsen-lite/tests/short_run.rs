@@ -60,7 +60,9 @@ fn a_short_run_under_all_nemeses_is_valid() {
     }
     let history = File::open(out.path().join("history.jsonl")).unwrap();
     let operations = read(BufReader::new(history)).unwrap();
-    assert_eq!(check(&operations).checkers, report.checkers);
+    let mut history_checkers = report.checkers;
+    assert!(history_checkers.remove("liveness").is_some());
+    assert_eq!(check(&operations).checkers, history_checkers);
     let page = std::fs::read_to_string(out.path().join("report.html")).unwrap();
     assert!(page.contains("<svg") && page.contains("valid: "));
 }

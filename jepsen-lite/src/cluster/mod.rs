@@ -10,15 +10,19 @@ use rustix::process::Signal;
 
 use crate::Failed;
 use crate::api::Place;
+use crate::check::Verdict;
 
 pub mod clock;
 pub mod files;
 mod home;
 pub mod links;
+mod liveness;
 mod node;
 mod operator;
 mod ports;
 mod processes;
+mod sample;
+mod stall;
 mod tools;
 pub mod tracer;
 pub mod volume;
@@ -28,6 +32,8 @@ use clock::FakeClock;
 use files::Loss;
 use home::Home;
 use links::{Links, Way};
+pub use liveness::LONGEST_RECOVERY;
+use liveness::Monitor;
 pub use node::{Node, PATIENCE, Started};
 use ports::Ports;
 use volume::{VOLUME_BYTES, Volume};
@@ -65,6 +71,9 @@ pub struct Cluster {
     pub binary: PathBuf,
     /// Its other version, if versions are mixed.
     pub old_binary: Option<PathBuf>,
+    /// The results of the online checks since they were last taken.
+    pub verdict: Verdict,
+    monitor: Monitor,
     links: Option<Links>,
     ports: Ports,
     gear: Gear,
@@ -80,6 +89,8 @@ impl Cluster {
             nodes: Vec::new(),
             binary: setup.binary.to_owned(),
             old_binary: setup.old_binary.map(Path::to_owned),
+            verdict: Verdict::default(),
+            monitor: Monitor::default(),
             links: setup.gear.links.then(Links::default),
             ports: Ports::new(),
             gear: setup.gear,
@@ -145,6 +156,7 @@ impl Cluster {
             data: self.home.path().join(name).join("data"),
             log,
             links: self.links.clone(),
+            monitor: self.monitor.clone(),
             clock,
             volume,
             child: None,
@@ -157,6 +169,7 @@ impl Cluster {
     /// Removes a node from this list, and kills it if it still runs.
     pub fn forget(&mut self, id: u64) {
         self.nodes.retain(|node| node.place.node != id);
+        self.monitor.forget(id);
         if let Some(links) = &self.links {
             links.forget(id);
         }

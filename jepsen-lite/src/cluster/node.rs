@@ -12,11 +12,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::clock::FakeClock;
 use super::links::Links;
+use super::liveness::Monitor;
+use super::sample::Probe;
 use super::volume::Volume;
 use crate::Failed;
 use crate::api::{Place, http_get};
 
-/// How long a node may take to become ready, or to end.
+/// How long a node may make no progress, or take to exit.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -33,6 +35,7 @@ pub struct Node {
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
     pub(super) links: Option<Links>,
+    pub(super) monitor: Monitor,
     /// Its clock, if the run sets clocks.
     pub clock: Option<FakeClock>,
     /// Its disk, if it has its own.
@@ -99,6 +102,11 @@ impl Node {
         if let Some(links) = &self.links {
             links.is_now(self.place.node, child.id());
         }
+        self.monitor.register(Probe {
+            place: self.place,
+            data: self.data.clone(),
+            process: child.id(),
+        });
         self.child = Some(child);
         self.may_end = false;
         Ok(())
@@ -126,14 +134,30 @@ impl Node {
 
     /// Waits until it is ready. Like a supervisor, restarts it if it has ended because of a failed disk.
     pub async fn ready(&mut self) -> Result<(), Failed> {
-        let mut started = self.started(PATIENCE).await?;
-        if matches!(started, Started::Ended(status) if self.has_failed(status)) {
+        let mut exit = self.ready_or_exit().await?;
+        if exit.is_some_and(|status| self.has_failed(status)) {
             self.start()?;
-            started = self.started(PATIENCE).await?;
+            exit = self.ready_or_exit().await?;
         }
+        match exit {
+            None => Ok(()),
+            Some(status) => Err(self.failed(&format!("ended by itself: {status}"))),
+        }
+    }
+
+    /// Waits until it is ready or has exited, for as long as it makes progress. Returns the status if it has exited.
+    ///
+    /// # Errors
+    /// A liveness violation if it responds but makes no progress.
+    pub async fn ready_or_exit(&mut self) -> Result<Option<ExitStatus>, Failed> {
+        let (monitor, id) = (self.monitor.clone(), self.place.node);
+        let started = tokio::select! {
+            started = self.started(Duration::MAX) => started?,
+            error = monitor.stalled(id) => return Err(error),
+        };
         match started {
-            Started::Ready => Ok(()),
-            Started::Ended(status) => Err(self.failed(&format!("ended by itself: {status}"))),
+            Started::Ready => Ok(None),
+            Started::Ended(status) => Ok(Some(status)),
             Started::Waits(why) => Err(self.failed(&format!("is not ready: {why}"))),
         }
     }

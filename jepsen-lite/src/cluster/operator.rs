@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::Cluster;
+use super::liveness::LONGEST_RECOVERY;
 use super::node::PATIENCE;
 use super::tools::{run, text};
 use crate::Failed;
@@ -21,7 +22,7 @@ impl Cluster {
         let done = |voters: &BTreeSet<u64>, members: &BTreeSet<u64>| {
             !members.contains(&id) && !voters.is_empty()
         };
-        self.change(&["remove-node", &id.to_string()], id, done)
+        self.change(&["remove-node", &id.to_string()], id, PATIENCE, done)
             .await
     }
 
@@ -40,11 +41,15 @@ impl Cluster {
         run(text(&self.binary)?, &arguments).await.map(drop)
     }
 
-    /// `add-node`, sent to the other nodes; the node votes when this returns.
+    /// `add-node`, sent to the other nodes; the node votes when this returns. Waits for as long as the node makes progress.
     pub async fn add_node(&mut self, id: u64) -> Result<(), Failed> {
         let member = format!("{id}={}", self.node(id)?.address);
         let done = |voters: &BTreeSet<u64>, _: &BTreeSet<u64>| voters.contains(&id);
-        self.change(&["add-node", &member], id, done).await
+        let (monitor, arguments) = (self.monitor.clone(), ["add-node", &member]);
+        tokio::select! {
+            added = self.change(&arguments, id, LONGEST_RECOVERY, done) => added,
+            error = monitor.stalled(id) => Err(error),
+        }
     }
 
     /// `transfer-leader`; it may be refused for temporary reasons.
@@ -79,6 +84,7 @@ impl Cluster {
         &mut self,
         arguments: &[&str],
         subject: u64,
+        patience: Duration,
         is_done: impl Fn(&BTreeSet<u64>, &BTreeSet<u64>) -> bool,
     ) -> Result<(), Failed> {
         let began = Instant::now();
@@ -101,7 +107,7 @@ impl Cluster {
                     return Ok(());
                 }
             }
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > patience {
                 return Err(refused);
             }
             tokio::time::sleep(AGAIN).await;

@@ -47,6 +47,17 @@ pub fn has(process: u32, socket: u64) -> bool {
     files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == Path::new(&wanted)))
 }
 
+/// Whether a thread of the process is in uninterruptible sleep, as during a slow `fsync`.
+pub fn waits_for_disk(process: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{process}/task"));
+    threads.into_iter().flatten().flatten().any(|thread| {
+        let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        // The state follows the thread's name, which is in parentheses.
+        let state = stat.rsplit_once(") ").map(|(_, rest)| rest);
+        state.is_some_and(|state| state.starts_with('D'))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, TcpStream};

@@ -100,6 +100,7 @@ pub async fn torment(
         let mut scene = Scene::new(cluster, &planned, until, record, timeline);
         Box::pin(planned.kind.attack(&mut scene)).await?;
         scene.end();
+        cluster.catch_up().await?;
         compare(&mut onlooker).await;
     }
 }

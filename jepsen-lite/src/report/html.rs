@@ -95,6 +95,10 @@ fn broken(report: &Report) -> String {
     let Some(first) = report.violations.first() else {
         return String::new();
     };
+    if first.calls.is_empty() {
+        let (checker, says) = (escape(&first.checker), escape(&first.says));
+        return format!("<h2 class='bad'>Failed check</h2>\n<p><b>{checker}</b>: {says}</p>\n");
+    }
     let events = report.smallest.iter().map(|event| {
         let words = match &event.what {
             What::Invoke { request, .. } => lanes::asks(request),

@@ -1,0 +1,97 @@
+//! Checks that run against the live cluster, because a history cannot show their result.
+
+use std::fmt;
+
+use crate::Failed;
+use crate::check::{Looked, Verdict, Violation};
+
+/// A check of the live cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnlineCheck {
+    /// Every member catches up with the leader.
+    Liveness,
+    /// A node that serves after a corruption has all its rows.
+    CompleteState,
+}
+
+impl OnlineCheck {
+    /// Its name in the report.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Liveness => "liveness",
+            Self::CompleteState => "complete state",
+        }
+    }
+
+    fn promise(self) -> &'static str {
+        match self {
+            Self::Liveness => "after a fault is repaired, every member catches up with the leader",
+            Self::CompleteState => "a node that serves after a corruption has all its rows",
+        }
+    }
+
+    /// The check's counters in a verdict.
+    pub fn counters(self, verdict: &mut Verdict) -> &mut Looked {
+        let looked = verdict.checkers.entry(self.name().to_owned()).or_default();
+        self.promise().clone_into(&mut looked.promise);
+        looked
+    }
+
+    /// An error that ends the run with a violation instead of without a verdict.
+    pub fn violated(self, message: String) -> Failed {
+        Box::new(OnlineViolation {
+            check: self,
+            message,
+        })
+    }
+}
+
+/// A failed [`OnlineCheck`].
+#[derive(Debug)]
+pub struct OnlineViolation {
+    check: OnlineCheck,
+    message: String,
+}
+
+impl OnlineViolation {
+    /// Adds the violation to a verdict.
+    pub fn add_to(self, verdict: &mut Verdict) {
+        let counters = self.check.counters(verdict);
+        counters.looked_at += 1;
+        counters.violations += 1;
+        verdict.violations.push(Violation {
+            checker: self.check.name().to_owned(),
+            says: self.message,
+            tasks: Vec::new(),
+            calls: Vec::new(),
+            rests_on_all: false,
+        });
+    }
+}
+
+impl fmt::Display for OnlineViolation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}: {}", self.check.name(), self.message)
+    }
+}
+
+impl std::error::Error for OnlineViolation {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::Report;
+
+    #[test]
+    fn violation_without_calls_makes_the_report_invalid() {
+        let error = OnlineCheck::Liveness.violated("node 2 is stalled".into());
+        let mut verdict = Verdict::default();
+        let violation = error.downcast::<OnlineViolation>().unwrap();
+        violation.add_to(&mut verdict);
+        let mut report = Report::default();
+        report.add(&[], verdict);
+        assert!(!report.is_valid);
+        assert!(report.verdict().ends_with("liveness: node 2 is stalled"));
+        report.write(tempfile::tempdir().unwrap().path()).unwrap();
+    }
+}
