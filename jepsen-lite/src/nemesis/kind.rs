@@ -49,6 +49,8 @@ pub enum Nemesis {
     BitFlip,
     /// A file of a stopped node is cut off
     Truncate,
+    /// One sector in a file of a stopped node is zeroed
+    ZeroSector,
     /// A node comes back with an empty disk
     Wipe,
     /// Nodes are added and removed, the leader among them
@@ -85,6 +87,7 @@ impl Nemesis {
             Self::PowerAll => "power-all",
             Self::BitFlip => "bit-flip",
             Self::Truncate => "truncate",
+            Self::ZeroSector => "zero-sector",
             Self::Wipe => "wipe",
             Self::Membership => "membership",
             Self::Mistake => "mistake",

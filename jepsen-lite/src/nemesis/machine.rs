@@ -38,9 +38,12 @@ impl Nemesis {
             Self::FailingDisk => &[Need::Tracer],
             Self::DiskFull | Self::NoInodes | Self::Power | Self::PowerAll => &[Need::Volumes],
             Self::PowerTwo => &[Need::Peers, Need::Volumes],
-            Self::BitFlip | Self::Truncate | Self::Wipe | Self::Membership | Self::Mistake => {
-                &[Need::Peers]
-            }
+            Self::BitFlip
+            | Self::Truncate
+            | Self::ZeroSector
+            | Self::Wipe
+            | Self::Membership
+            | Self::Mistake => &[Need::Peers],
             Self::Versions => &[Need::Peers, Need::OldBinary],
         }
     }

@@ -14,6 +14,7 @@ use crate::session::Session;
 use crate::timeline::Timeline;
 
 mod clock;
+mod completeness;
 mod damage;
 mod disk_full;
 mod failing_disk;
@@ -64,6 +65,7 @@ impl Nemesis {
             Self::PowerAll => power::attack(scene, usize::MAX).await,
             Self::BitFlip => damage::attack(scene, damage::Harm::Flip).await,
             Self::Truncate => damage::attack(scene, damage::Harm::Cut).await,
+            Self::ZeroSector => damage::attack(scene, damage::Harm::Zero).await,
             Self::Wipe => wipe::attack(scene).await,
             Self::Membership => membership::attack(scene).await,
             Self::Mistake => mistake::attack(scene).await,
