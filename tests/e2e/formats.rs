@@ -1,4 +1,4 @@
-//! Earlier releases' files can be read: a backup, and a data directory without its checkpoint, which may be built anew.
+//! Earlier releases' files can be read: a backup, a data directory without its checkpoint, and from version 4 on also with it.
 //!
 //! `tests/formats/N` holds what the first program with cluster version N wrote. `CORNDOGS_NEW_FORMAT=N` writes that directory.
 
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::access::{by, caller, role};
 use crate::common::{Server, Setup, binary, keyed, until};
-use crate::teams;
+use crate::{keyed_limits, teams};
 
 /// How the names of files begin that a later program may build anew, or that belong to a running process.
 const NOT_KEPT: [&str; 4] = ["LOCK", "checkpoint", "redo", "spare"];
@@ -37,6 +37,12 @@ fn copy(from: &Path, to: &Path) {
             false => drop(fs::copy(path, to.join(name)).unwrap()),
         }
     }
+}
+
+/// Copies sled's files, and the redo file that belongs to them.
+fn copy_checkpoint(from: &Path, to: &Path) {
+    copy(&from.join("checkpoint"), &to.join("checkpoint"));
+    fs::copy(from.join("redo.done"), to.join("redo.done")).unwrap();
 }
 
 fn corndogs(args: &[&str]) {
@@ -91,6 +97,8 @@ async fn told(server: &Server) -> Value {
         .schedules
         .list_schedules(ListSchedulesRequest::default());
     let schedules = schedules.await.unwrap().into_inner();
+    let limits = api.client.get_limits(GetLimitsRequest::default());
+    let limits = limits.await.unwrap().into_inner().limits;
     // A retry with a key from that time gets the answer from that time.
     let again = api.client.submit_task(keyed("a-key", by_key())).await;
     json!({
@@ -101,6 +109,7 @@ async fn told(server: &Server) -> Value {
         "runs": runs,
         "settings": settings,
         "schedules": schedules,
+        "limits": limits,
         "again": again.unwrap().into_inner(),
     })
 }
@@ -341,6 +350,79 @@ async fn fill_with_joins(server: &Server) {
     api.client.cancel_run(cancel).await.unwrap();
 }
 
+/// What exists from version 4 on: limits with usage, exceptions and pauses, costs, fair scheduling and ordering keys.
+async fn fill_with_limits(server: &Server) {
+    let mut api = server.api().await;
+    let quota = Limit {
+        unit: "tokens".into(),
+        amount: Some(100),
+        per: 365 * 24 * 3600,
+        amounts: [("large".to_owned(), 1000)].into(),
+        ..keyed_limits::one_by("quota", &["org"], &["fair"])
+    };
+    keyed_limits::set(&mut api, quota).await.unwrap();
+    let fair = SetQueueRequest {
+        queue: "fair".into(),
+        group_by: Some("org".into()),
+        fair: Some(true),
+        weights: [("large".to_owned(), 3)].into(),
+        ..Default::default()
+    };
+    let ordered = SetQueueRequest {
+        queue: "ordered".into(),
+        order_by: vec!["user".into()],
+        dead_stops_order: Some(true),
+        ..Default::default()
+    };
+    for settings in [fair, ordered] {
+        api.client.set_queue(settings).await.unwrap();
+    }
+    keyed_limits::prepared(&api).await;
+    for org in ["spent", "large", "spent", "paused", "large", "small"] {
+        let task = SubmitTaskRequest {
+            costs: keyed_limits::tokens(60),
+            claim_timeout: YEAR_S,
+            ..keyed_limits::task("fair", &format!("org={org}"))
+        };
+        api.submit(task).await.unwrap();
+    }
+    for user in ["ann", "ann", "ben"] {
+        let task = SubmitTaskRequest {
+            claim_timeout: YEAR_S,
+            ..keyed_limits::task("ordered", &format!("user={user}"))
+        };
+        api.submit(task).await.unwrap();
+    }
+    keyed_limits::pause(&mut api, "quota", "paused", YEAR_S).await;
+    let spent = api.claim(claim_of("fair")).await.unwrap().unwrap();
+    keyed_limits::complete(&mut api, &spent).await;
+    for queue in ["fair", "ordered"] {
+        api.claim(claim_of(queue)).await.unwrap().unwrap();
+    }
+}
+
+fn claim_of(queue: &str) -> GetNextTaskRequest {
+    GetNextTaskRequest {
+        queue: queue.into(),
+        ..Default::default()
+    }
+}
+
+/// Usage, pauses, fair scheduling and ordering keys of [`fill_with_limits`] still decide which tasks are claimed.
+async fn assert_limits_hold(server: &Server) {
+    let mut api = server.api().await;
+    for (queue, key, expected) in [
+        ("fair", "org", &["small", "large"][..]),
+        ("ordered", "user", &["ben"]),
+    ] {
+        let mut claimed = Vec::new();
+        while let Some(task) = api.claim(claim_of(queue)).await.unwrap() {
+            claimed.push(task.metadata[key].clone());
+        }
+        assert_eq!(claimed, expected);
+    }
+}
+
 /// Writes a directory of `tests/formats`: half of the state is in a snapshot, the rest in the log.
 async fn write(format: &Path, version: u32) {
     let home = tempfile::tempdir().unwrap();
@@ -358,6 +440,7 @@ async fn write(format: &Path, version: u32) {
     fill(&server).await;
     fill_with_answers(&server).await;
     fill_with_joins(&server).await;
+    fill_with_limits(&server).await;
     // A minute's figures are summed up when it is over.
     tokio::time::sleep(Duration::from_secs(61)).await;
     let snapshots = data.join("group-0/snapshot");
@@ -378,6 +461,7 @@ async fn write(format: &Path, version: u32) {
     server.stop().await;
     let _ = fs::remove_dir_all(format);
     copy(&data, &format.join("data"));
+    copy_checkpoint(&data.join("group-0"), &format.join("with-checkpoint"));
     // A backup first writes another snapshot, which contains everything.
     let server = server.restart().await;
     let (backup, address) = (format.join("backup"), server.grpc.to_string());
@@ -408,10 +492,22 @@ async fn what_was_written_by_each_version_is_read() {
             "--data-dir",
             restored.to_str().unwrap(),
         ]);
-        for data in [kept, restored] {
+        let mut directories = vec![kept, restored];
+        if format.join("with-checkpoint").exists() {
+            let migrated = home.path().join("migrated");
+            copy(&format.join("data"), &migrated);
+            copy_checkpoint(&format.join("with-checkpoint"), &migrated.join("group-0"));
+            // Without them, only a migration of the checkpoint can recover the state.
+            fs::remove_dir_all(migrated.join("group-0/snapshot")).unwrap();
+            directories.push(migrated);
+        }
+        for data in directories {
             let server = Setup::at(&data).start().await;
             let what = data.display().to_string();
             assert_holds(&told(&server).await, &wanted, &what);
+            if wanted.get("limits").is_some() {
+                assert_limits_hold(&server).await;
+            }
         }
         versions += 1;
     }
