@@ -39,7 +39,7 @@ spec:
           mountPath: /backup
   containers:
     - name: restore
-      image: corndogs:0.1.0
+      image: corndogs:0.2.0
       args: ["restore", "/backup/corndogs.backup", "--data-dir", "/data"]
       volumeMounts:
         - name: backup
