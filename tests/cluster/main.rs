@@ -61,6 +61,7 @@ mod schedules;
 mod scrub;
 mod secrets;
 mod shared_runs;
+mod shutdown;
 mod slow_links;
 mod snapshot;
 mod stale;

@@ -3,14 +3,27 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io;
 use std::panic::PanicHookInfo;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{FilterExt, Targets, dynamic_filter_fn};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{Config, LogFormat};
 use crate::output::{self, STDERR};
+
+static IS_RAFT_MUTED: AtomicBool = AtomicBool::new(false);
+
+/// Drops openraft's messages from now on, except at debug level. Call this before a deliberate stop: openraft logs an error for
+/// each request and internal notification that reaches it afterwards.
+pub(super) fn mute_raft() {
+    IS_RAFT_MUTED.store(!tracing::enabled!(tracing::Level::DEBUG), Ordering::Relaxed);
+}
+
+fn is_muted(target: &str) -> bool {
+    IS_RAFT_MUTED.load(Ordering::Relaxed) && target.starts_with(crate::raft::LIBRARY)
+}
 
 /// Lines on their way to stderr.
 struct StderrLines;
@@ -47,7 +60,8 @@ pub(super) fn start(config: &Config) {
         .with_target(crate::raft::LIBRARY, noisy)
         .with_target("corndogs", config.log_level)
         // Who did what is logged even if only errors are.
-        .with_target("audit", audit);
+        .with_target("audit", audit)
+        .and(dynamic_filter_fn(|event, _| !is_muted(event.target())));
     let layer = tracing_subscriber::fmt::layer().with_writer(|| StderrLines);
     let layer = match config.log_format {
         LogFormat::Human => layer.with_ansi(output::is_terminal()).boxed(),

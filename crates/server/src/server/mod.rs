@@ -173,6 +173,7 @@ async fn give_up(calls: ClientServer, node: &Node) {
 
 /// Stops Raft and writes everything applied to the checkpoint, so that the next start is quick.
 async fn shut_down(node: &Node) {
+    logging::mute_raft();
     node.raft().shutdown().await;
     if let Err(error) = node.store().checkpoint_now().await {
         tracing::warn!(%error, "no last checkpoint: the next start replays more of the log");
