@@ -49,6 +49,7 @@ impl Machine {
         let commands = kinds.into_iter().map(|kind| Command {
             kind: Some(kind),
             key: None,
+            audit_record: None,
         });
         let entry = LogEntry {
             now: Some(Now::both(self.index as i64)),

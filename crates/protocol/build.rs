@@ -141,6 +141,8 @@ fn compile_durable() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         // Digests and the log need the same encoding every time, so maps must be ordered.
         .btree_map(".")
+        // Few commands have one.
+        .boxed(".corndogs.durable.v1.Command.audit_record")
         // The store's rows contain it, and serde encodes them.
         .message_attribute(
             ".corndogs.durable.v1.Now",

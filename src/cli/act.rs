@@ -81,6 +81,14 @@ struct Progress {
 }
 
 impl Progress {
+    /// The operation as one call names it. `continues` says whether another call follows if tasks remain.
+    fn act(&self, continues: bool) -> Act {
+        Act {
+            continues,
+            ..self.act.clone()
+        }
+    }
+
     /// Takes a step, and adds what it did.
     async fn step(
         &mut self,
@@ -120,6 +128,7 @@ impl BulkSelection {
             // Whoever repeats a command with its key sends the same again.
             id: id.unwrap_or_else(|| clock::random_uuid().to_string()),
             about: self.about(&client.client).await,
+            continues: false,
         };
         let mut progress = Progress {
             sum: BulkReport {
@@ -194,6 +203,7 @@ impl BulkSelection {
                     0 => STEP,
                     most => (most - progress.sum.changed).min(STEP),
                 };
+                target.act = Some(progress.act(most == 0 || most - progress.sum.changed > STEP));
             }
             progress.step(call(Some(target.clone()))).await?;
             let is_over = client.key().is_some() || progress.sum.next_page_token.is_empty();
@@ -215,6 +225,7 @@ impl BulkSelection {
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CallFailure>,
     ) -> Result<bool, CallFailure> {
         let mut request = self.list();
+        let mut is_announced = false;
         while !progress.stop.is_told {
             let look = page(&client.client, request.clone());
             let found = progress.stop.after(look).await;
@@ -223,9 +234,16 @@ impl BulkSelection {
             };
             let found = found?;
             let tasks = found.tasks.into_iter().filter_map(|listed| listed.task);
-            let uuids: Vec<_> = tasks.map(|task| task.uuid).collect();
+            let mut uuids: Vec<_> = tasks.map(|task| task.uuid).collect();
+            let continues = !found.next_page_token.is_empty();
+            if uuids.is_empty() && !continues && is_announced {
+                // This call changes nothing, but marks the operation as finished in the audit trail.
+                uuids.push(uuid::Uuid::nil().to_string());
+            }
             if !uuids.is_empty() {
+                is_announced = continues;
                 let mut target = self.target(progress);
+                target.act = Some(progress.act(continues));
                 target.filter = Some(TaskFilter {
                     uuids,
                     ..self.filter.clone()

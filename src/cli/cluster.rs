@@ -32,6 +32,9 @@ pub enum ClusterCommand {
 }
 
 /// Shows all nodes, as the node at --address sees them.
+///
+/// With --format json, `is_restart_safe` says whether any one node can be restarted without an outage: the cluster has at least three
+/// voters, and all are ready and caught up.
 #[derive(Debug, Args)]
 pub struct Status {
     #[command(flatten)]
@@ -201,6 +204,8 @@ struct PrintedStatus {
     outlook: String,
     /// What is wrong with the clocks; empty if nothing is.
     clock_trouble: String,
+    /// Whether any one node can be restarted without an outage.
+    is_restart_safe: bool,
 }
 
 #[derive(Serialize)]
@@ -237,6 +242,7 @@ impl From<StatusResponse> for PrintedStatus {
             last_backup: status.last_backup,
             outlook: status.outlook,
             clock_trouble: status.clock_trouble,
+            is_restart_safe: status.is_restart_safe,
         }
     }
 }

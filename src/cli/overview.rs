@@ -2,13 +2,18 @@
 
 use clap::Args;
 
-use super::answer::{CallAnswer, CallFailure};
-use super::client::{ClientFlags, TaskService};
-use super::human::{lines, safe, spelled};
+use super::answer::{CallAnswer, CallFailure, OutputFormat};
+use super::client::{ClientFlags, ClusterService, TaskService};
+use super::human::{grouped, lines, safe, spelled};
 use super::table::{head, paragraph, table};
+use super::time_format::duration;
 use super::watch::WatchFlag;
 use super::{incidents, known};
-use crate::proto::v1alpha1::{GetOverviewRequest, GetOverviewResponse, QueueOverview};
+use crate::proto::cluster::StatusRequest;
+use crate::proto::v1alpha1::{
+    ArchiveStatus, GetOverviewRequest, GetOverviewResponse, QueueOverview,
+};
+use corndogs_server::api::archive::size;
 
 /// Says what goes wrong, since when and why, sums up all queues, and shows those that need somebody, and the largest.
 #[derive(Debug, Args)]
@@ -45,15 +50,56 @@ impl ShowOverview {
         response
             .incidents
             .retain(|incident| is_asked || incident.queues.iter().any(is_found));
-        let answer = self.client.answer(&response, human)?;
+        let warning = self.cluster_warning().await;
+        let answer = self
+            .client
+            .answer(&response, |response| human(response, warning.as_deref()))?;
         Ok(match response.queues.is_empty() && !is_asked {
             true => known::or_unknown(&self.client, &self.search, answer).await,
             false => answer,
         })
     }
+
+    /// The cluster's outlook, if a voter is unreachable, not ready or not caught up. None if the caller may not see it.
+    async fn cluster_warning(&self) -> Option<String> {
+        if self.client.format != OutputFormat::Human {
+            return None;
+        }
+        let status = self
+            .client
+            .read(StatusRequest {}, ClusterService::status)
+            .await
+            .ok()?;
+        let has_absent = status.nodes.iter().any(|node| node.role == "unreachable");
+        let voters = status.nodes.iter().filter(|node| node.role != "learner");
+        let is_impaired = voters.count() > 2 && !status.is_restart_safe;
+        (has_absent || is_impaired).then_some(status.outlook)
+    }
 }
 
-fn human(response: &GetOverviewResponse) -> String {
+/// The size of the archive, and how far back it reaches.
+fn archive(status: &ArchiveStatus) -> String {
+    let limit = match status.max_bytes {
+        0 => String::new(),
+        max_bytes => format!(" of {}", size(max_bytes.unsigned_abs())),
+    };
+    let is_over_limit = status.max_bytes > 0 && status.bytes > status.max_bytes;
+    let cause = match (status.is_trimmed, is_over_limit) {
+        (true, _) => " (limited by --max-archive, except in queues with their own retention)",
+        (false, true) => {
+            " (--max-archive yields to explicit retentions, and needs cluster version 5)"
+        }
+        (false, false) => "",
+    };
+    format!(
+        "{}, {}{limit}, reaches back {}{cause}",
+        grouped(status.tasks.unsigned_abs()),
+        size(status.bytes.unsigned_abs()),
+        duration(status.reach_s.max(1))
+    )
+}
+
+fn human(response: &GetOverviewResponse, cluster_warning: Option<&str>) -> String {
     let sums = [
         ("queues", response.queue_count),
         ("waiting", response.waiting),
@@ -61,8 +107,17 @@ fn human(response: &GetOverviewResponse) -> String {
         ("delayed", response.delayed),
         ("dead", response.dead),
     ];
-    let sums = sums.map(|(name, count)| (name, count.to_string()));
-    let begin = incidents::shown(response) + &lines(&sums);
+    let mut sums = sums.map(|(name, count)| (name, count.to_string())).to_vec();
+    let archived = response.archive.as_ref().filter(|status| status.tasks > 0);
+    sums.extend(archived.map(|status| ("archived", archive(status))));
+    let incidents = match cluster_warning {
+        None => incidents::shown(response),
+        Some(warning) if response.incidents.iter().all(|one| one.until != 0) => {
+            paragraph("", &safe(warning)) + "\n"
+        }
+        Some(warning) => paragraph("", &safe(warning)) + &incidents::shown(response),
+    };
+    let begin = incidents + &lines(&sums);
     if response.queues.is_empty() {
         return begin;
     }

@@ -66,8 +66,7 @@ async fn the_odd_one_out_stops_serving_and_the_others_go_on() {
     let (mut cluster, id) = stopped(&mut random).await;
     let others = cluster.others(id);
     let hash = state_hash(&cluster, others[0]).await;
-    plant::change_payload(cluster.node(id).data_dir(), PAYLOAD);
-    plant::change_hash(cluster.node(id).data_dir(), hash);
+    plant::diverge(cluster.node(id).data_dir(), PAYLOAD, hash);
     cluster.node_mut(id).start();
     let said = until_unready(&cluster, id, "is not that of the nodes").await;
     assert_refuses(&cluster, id).await;
@@ -121,7 +120,7 @@ async fn without_a_majority_neither_serves_until_there_is_one() {
         panic!("three nodes");
     };
     let hash = state_hash(&cluster, right).await;
-    plant::change_hash(cluster.node(id).data_dir(), hash);
+    plant::diverge(cluster.node(id).data_dir(), PAYLOAD, hash);
     cluster.node_mut(third).kill();
     cluster.node_mut(id).start();
     for one in [id, right] {

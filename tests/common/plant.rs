@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use corndogs::store::rows::{Record, Table};
+
 /// Opens the checkpoint. Removes the note about its last write first: a changed header must not look like an unfinished write.
 fn open(data_dir: &Path) -> sled::Db {
     let group = data_dir.join("group-0");
@@ -37,8 +39,28 @@ pub fn change_payload(data_dir: &Path, bytes: &[u8]) {
     db.flush().unwrap();
 }
 
-/// Changes the stored state hash.
-pub fn change_hash(data_dir: &Path, hash: u64) {
+/// The sum of the hashes of all live tasks. sled holds them in bundles of rows.
+fn live_hash(data_dir: &Path) -> u64 {
+    let live = open(data_dir).open_tree("live").unwrap();
+    let mut sum = 0u64;
+    for bundle in live.iter().values().map(Result::unwrap) {
+        let mut rest = &bundle[..];
+        while let Some((lengths, row)) = rest.split_first_chunk::<8>() {
+            let length = |at: usize| u32::from_le_bytes(lengths[at..at + 4].try_into().unwrap());
+            let (key, row) = row.split_at(length(0) as usize);
+            let (value, next) = row.split_at(length(4) as usize - 1);
+            sum = sum.wrapping_add(Record::read(Table::Live, key, value).unwrap().hash());
+            rest = next;
+        }
+    }
+    sum
+}
+
+/// Changes a payload and the state hash with it, as a wrong computation would: only a comparison with other nodes can detect that.
+pub fn diverge(data_dir: &Path, bytes: &[u8], hash: u64) {
+    let other_rows = hash.wrapping_sub(live_hash(data_dir));
+    change_payload(data_dir, bytes);
+    let changed = other_rows.wrapping_add(live_hash(data_dir));
     let db = open(data_dir);
     let header = db.open_tree("header").unwrap();
     // The header is the only row.
@@ -46,7 +68,7 @@ pub fn change_hash(data_dir: &Path, hash: u64) {
     let mut value = header.get(key).unwrap().unwrap().to_vec();
     let bytes = hash.to_le_bytes();
     let at = value.windows(8).position(|found| found == bytes);
-    value[at.expect("the state hash in the header")] ^= 1;
+    value[at.expect("the state hash in the header")..][..8].copy_from_slice(&changed.to_le_bytes());
     header.insert(key, value).unwrap();
     db.flush().unwrap();
 }

@@ -141,14 +141,15 @@ EventCounts: refused 9 int64
 GetRunResponse: stuck 14
 GetHistoryResponse: marks 4 repeated Mark
 GetOverviewRequest: with_incidents 6 bool
-GetOverviewResponse: incidents 9 repeated Incident, counted_percent 10 int32, lately 11 EventCounts, last_failure 12 int64
+GetOverviewResponse: incidents 9 repeated Incident, counted_percent 10 int32, lately 11 EventCounts, last_failure 12 int64, archive 13 ArchiveStatus
+ArchiveStatus: tasks 1 int64, bytes 2 int64, max_bytes 3 int64, reach_s 4 int64, is_trimmed 5 bool
 ListTasksRequest: error_part 11
 Schedule: last_skipped 13 int64, skip_reason 14
 ";
 
 /// What goes wrong, and why.
 const INCIDENT_MESSAGES: &str = "
-Act: id 1, about 2
+Act: id 1, about 2, continues 3 bool
 Incident: kind 1, text 2, since 3 int64, until 4 int64, tasks 5 int64, dead 6 int64, queues 7 repeated string, causes 8 repeated Cause, cause_count 9 int64, subject 10, done_at 11 int64
 Cause: cause 1, dead 2 int64, retried 3 int64, queues 4 repeated CauseInQueue, first_time 5 int64, last_time 6 int64, last_error 7, last_uuid 8, values 9 repeated CauseValues, failures 10 int64
 CauseInQueue: queue 1, dead 2 int64, retried 3 int64
@@ -170,7 +171,7 @@ QueueSettings: fair 13 bool, weights 14 map string int64, order_by 15 repeated s
 SetQueueRequest: fair 13 optional bool, weights 14 map string int64, order_by 15 repeated string, dead_stops_order 16 optional bool, pause_for 17 int64, pause_reason 18 optional string
 SetQueueResponse: settings 1 QueueSettings
 GetQueueRequest: queue 1, max_groups 2 int32, after_group 3, largest_first 4 bool
-GetQueueResponse: settings 1 QueueSettings, figures 2 QueueFigures, groups 3 repeated GroupFigures, has_more_groups 4 bool, retention 5 int64
+GetQueueResponse: settings 1 QueueSettings, figures 2 QueueFigures, groups 3 repeated GroupFigures, has_more_groups 4 bool, retention 5 int64, trimmed_retention 6 int64
 GroupFigures: group 1, waiting 2 int64, in_flight 3 int64, delayed 4 int64
 QueueFigures: waiting 1 int64, in_flight 2 int64, delayed 3 int64, claims_used 4 int64, paused_since 5 int64, regrouping 6 bool
 ListQueueSettingsRequest: after_queue 1, limit 2 int64

@@ -250,6 +250,7 @@ async fn an_act_of_several_calls_has_one_receipt() {
             }),
             max_tasks: 1,
             act: Some(Act {
+                continues: Default::default(),
                 id: "a".into(),
                 about: "no route".into(),
             }),

@@ -15,6 +15,7 @@ mod common;
 
 mod access;
 mod additions;
+mod archive_limit;
 #[allow(dead_code)]
 mod attacks;
 mod bad_requests;

@@ -1,5 +1,8 @@
 //! The node regularly reads all rows on disk, so a changed row is not served for long.
 
+use std::fs;
+use std::os::unix::fs::FileExt;
+
 use corndogs::proto::v1alpha1::*;
 
 use crate::common::{Server, plant, until};
@@ -17,22 +20,41 @@ async fn with_task() -> (Server, Task) {
 }
 
 #[tokio::test]
-async fn a_rotten_row_is_found_and_the_state_rebuilt() {
+async fn changed_row_is_found_at_startup_and_the_checkpoint_rebuilt() {
     let (mut server, task) = with_task().await;
     assert_eq!(server.stop().await, Some(0));
     plant::change_payload(server.data_dir(), PAYLOAD);
-    let mut server = server.restart_at_once();
-    // The node ends, and its next start builds the state anew.
-    let ended = server.wait().await;
-    let said = server.stderr();
-    assert_eq!(ended.code(), Some(1), "{said}");
-    let last = said.lines().last().unwrap_or_default();
-    let words = "its rows do not match its state hash";
-    assert!(last.contains("ERROR") && last.contains(words), "{said}");
-    let mut server = server.restart().await;
+    let server = server.restart().await;
     let found = server.api().await.get(&task.uuid).await.unwrap();
     assert_eq!(found, Some(task));
+    let log = server.stderr();
+    assert!(log.contains("do not match its state hash"), "{log}");
+}
+
+#[tokio::test]
+async fn corruption_stops_a_running_node_and_the_next_start_rebuilds() {
+    let (mut server, _) = with_task().await;
+    // A large row has its own file, which sled's cache doesn't hide.
+    let submit = SubmitTaskRequest {
+        payload: vec![7; 512 << 10].into(),
+        ..Default::default()
+    };
+    let task = server.api().await.submit(submit).await.unwrap();
     assert_eq!(server.stop().await, Some(0));
+    let mut server = server.restart().await;
+    let large = server.data_dir().join("group-0/checkpoint/large");
+    let file = fs::read_dir(large).unwrap().next().unwrap().unwrap().path();
+    let file = fs::OpenOptions::new().write(true).open(file).unwrap();
+    file.write_all_at(&[0; 512], 4096).unwrap();
+
+    let ended = server.wait().await;
+    let log = server.stderr();
+    assert_eq!(ended.code(), Some(1), "{log}");
+    let last = log.lines().last().unwrap_or_default();
+    assert!(last.contains("ERROR") && last.contains("damaged"), "{log}");
+    let server = server.restart().await;
+    let found = server.api().await.get(&task.uuid).await.unwrap();
+    assert_eq!(found, Some(task));
 }
 
 #[tokio::test]

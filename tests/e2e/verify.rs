@@ -329,7 +329,6 @@ async fn a_row_that_is_lost_from_any_keyspace_is_missed() {
         "live",
         "ready",
         "deadlines",
-        "delayed",
         "unique",
         "counts",
         "archive",

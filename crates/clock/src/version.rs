@@ -16,8 +16,11 @@ pub const WITH_RESULTS: u32 = 3;
 /// From this version on, those who share a cluster keep out of each other's way: a run is canceled only where its caller may, the dead take
 /// no room in limited queues, and the wall time can be set.
 pub const WITH_SHARING: u32 = 4;
+/// From this version on, history is bounded by size, the timers of different queues run independently, claims skip expired tasks, and an
+/// operator's command writes its own audit record.
+pub const WITH_BOUNDED_HISTORY: u32 = 5;
 /// The newest version that this program knows.
-pub const NEWEST: u32 = WITH_SHARING;
+pub const NEWEST: u32 = WITH_BOUNDED_HISTORY;
 /// A version for tests, which no release will have. Only debug builds know it.
 #[cfg(debug_assertions)]
 pub const MADE_UP: u32 = 1_000_000;

@@ -176,12 +176,7 @@ pub fn assert_in_step(store: &MemoryStore) {
 
 /// Delayed tasks must stand in no lane, and unique keys must lead to the live tasks that have them.
 fn assert_delayed_in_step(store: &MemoryStore) {
-    let mut delayed = Vec::new();
-    let mut after = None;
-    while let Some((ripening, uuid)) = store.next_delayed(after).unwrap() {
-        delayed.push(uuid);
-        after = Some(ripening);
-    }
+    let delayed = delay_timers(store);
     let is_delayed = |task: &&std::sync::Arc<crate::store::rows::Task>| task.is_delayed;
     let rows = store.live_tasks().filter(is_delayed);
     let mut found: Vec<_> = rows.map(|task| (task.not_before_ns, task.seq)).collect();
@@ -202,4 +197,11 @@ fn assert_delayed_in_step(store: &MemoryStore) {
             assert_ne!(store.unique(&task.queue, key).unwrap(), Some(task.uuid));
         }
     }
+}
+
+/// The timers of all delayed tasks: those that wait for a timestamp, then those in a backoff.
+pub fn delay_timers(view: &impl View) -> Vec<(crate::store::rows::Deadline, uuid::Uuid)> {
+    let timers = crate::store::rows::Timer::DELAYS.into_iter();
+    let timers = timers.map(|timer| view.timers(timer, crate::store::TimerRange::ALL).unwrap());
+    timers.flatten().collect()
 }

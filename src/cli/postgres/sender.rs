@@ -174,6 +174,7 @@ impl Sender {
                 ..Default::default()
             });
             let retention_s = match self.call(request, TaskService::get_queue).await {
+                Ok(found) if found.trimmed_retention > 0 => found.trimmed_retention,
                 // An earlier server tells only the queue's own.
                 Ok(found) => found
                     .retention

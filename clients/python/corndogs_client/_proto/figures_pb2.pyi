@@ -224,7 +224,7 @@ class GetOverviewRequest(_message.Message):
     def __init__(self, search: _Optional[str] = ..., max_queues: _Optional[int] = ..., by_name: bool = ..., after_queue: _Optional[str] = ..., queue: _Optional[str] = ..., with_incidents: bool = ...) -> None: ...
 
 class GetOverviewResponse(_message.Message):
-    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure")
+    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive")
     QUEUE_COUNT_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -237,6 +237,7 @@ class GetOverviewResponse(_message.Message):
     COUNTED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     LATELY_FIELD_NUMBER: _ClassVar[int]
     LAST_FAILURE_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVE_FIELD_NUMBER: _ClassVar[int]
     queue_count: int
     waiting: int
     in_flight: int
@@ -249,7 +250,22 @@ class GetOverviewResponse(_message.Message):
     counted_percent: int
     lately: EventCounts
     last_failure: int
-    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ...) -> None: ...
+    archive: ArchiveStatus
+    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ...) -> None: ...
+
+class ArchiveStatus(_message.Message):
+    __slots__ = ("tasks", "bytes", "max_bytes", "reach_s", "is_trimmed")
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REACH_S_FIELD_NUMBER: _ClassVar[int]
+    IS_TRIMMED_FIELD_NUMBER: _ClassVar[int]
+    tasks: int
+    bytes: int
+    max_bytes: int
+    reach_s: int
+    is_trimmed: bool
+    def __init__(self, tasks: _Optional[int] = ..., bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reach_s: _Optional[int] = ..., is_trimmed: bool = ...) -> None: ...
 
 class QueueOverview(_message.Message):
     __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late")

@@ -318,12 +318,14 @@ class BulkTarget(_message.Message):
     def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., include_in_flight: bool = ..., max_tasks: _Optional[int] = ..., page_token: _Optional[str] = ..., act: _Optional[_Union[Act, _Mapping]] = ...) -> None: ...
 
 class Act(_message.Message):
-    __slots__ = ("id", "about")
+    __slots__ = ("id", "about", "continues")
     ID_FIELD_NUMBER: _ClassVar[int]
     ABOUT_FIELD_NUMBER: _ClassVar[int]
+    CONTINUES_FIELD_NUMBER: _ClassVar[int]
     id: str
     about: str
-    def __init__(self, id: _Optional[str] = ..., about: _Optional[str] = ...) -> None: ...
+    continues: bool
+    def __init__(self, id: _Optional[str] = ..., about: _Optional[str] = ..., continues: bool = ...) -> None: ...
 
 class CancelTasksRequest(_message.Message):
     __slots__ = ("target",)

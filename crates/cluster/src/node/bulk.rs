@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::list::PIECE;
 use super::steps::Steps;
-use super::{Node, NodeError};
+use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, BulkCursor, command::Kind};
 use crate::queue::Outcome;
 use crate::queue::read::list::{Scope, Search};
@@ -28,13 +28,13 @@ impl Node {
     pub fn bulk(
         &self,
         mut bulk: durable::Bulk,
-        key: Option<durable::RequestKey>,
+        envelope: Envelope,
     ) -> BoxFuture<'_, Result<Outcome, NodeError>> {
         Box::pin(async move {
             self.read(|_| Ok(())).await?;
             let mut steps = Steps::of_call(self);
             loop {
-                let outcome = self.bulk_step(&mut steps, &bulk, key.clone()).await;
+                let outcome = self.bulk_step(&mut steps, &bulk, envelope.clone()).await;
                 let outcome = outcome.map_err(|error| error.after(bulk.already_changed))?;
                 let Outcome::Bulk {
                     matched,
@@ -56,7 +56,7 @@ impl Node {
         &self,
         steps: &mut Steps,
         bulk: &durable::Bulk,
-        key: Option<durable::RequestKey>,
+        envelope: Envelope,
     ) -> Result<Outcome, NodeError> {
         let after = self.before_next(bulk).await?;
         let step = |limit| {
@@ -66,7 +66,7 @@ impl Node {
                 ..bulk.clone()
             })
         };
-        steps.take(self, key, step).await
+        steps.take(self, envelope, step).await
     }
 
     /// Where the next step starts: shortly before the next matching task, or behind all tasks if none matches.

@@ -20,6 +20,7 @@ mod disk;
 mod error;
 mod growth;
 pub mod health;
+pub mod history;
 mod leadership;
 pub mod list;
 mod member_changes;
@@ -32,6 +33,7 @@ mod reader;
 mod readiness;
 pub mod remedy;
 mod replication_lag;
+mod replication_watch;
 mod reports;
 mod retry_refused;
 pub mod schedules;
@@ -39,6 +41,7 @@ mod scrub;
 mod start;
 mod steps;
 mod sweep;
+mod timers;
 mod version_gate;
 mod wait;
 
@@ -58,6 +61,8 @@ use other_cluster::OtherCluster;
 use propose::Proposer;
 use reader::Reader;
 use replication_lag::ReplicationLag;
+pub use replication_watch::Replication;
+use replication_watch::ReplicationWatch;
 use reports::Reports;
 use scrub::Compared;
 pub use start::NodeOptions;
@@ -95,6 +100,9 @@ pub struct NodeParts {
     removed: AtomicBool,
     /// How far the other members are behind, while this node leads.
     replication_lag: ReplicationLag,
+    /// Whether replication to the other members makes progress, while this node leads.
+    replication: Mutex<ReplicationWatch>,
+    history: history::HistoryLimits,
     /// The latest results of comparing states with the peers.
     compared: Mutex<Compared>,
     /// The data directory's disk, as it was last looked at.
@@ -111,6 +119,21 @@ pub struct NodeParts {
 
 /// Whether a schedule, by its name, author and queue, may submit its task.
 pub type MayTick = Box<dyn Fn(&str, &str, &str) -> bool + Send + Sync>;
+
+/// What accompanies each command of a call.
+#[derive(Clone, Debug, Default)]
+pub struct Envelope {
+    /// The call's idempotency key.
+    pub key: Option<durable::RequestKey>,
+    /// The audit record that the command writes together with its changes.
+    pub audit: Option<Box<durable::AuditRecord>>,
+}
+
+impl From<Option<durable::RequestKey>> for Envelope {
+    fn from(key: Option<durable::RequestKey>) -> Self {
+        Self { key, audit: None }
+    }
+}
 
 impl Deref for Node {
     type Target = NodeParts;
@@ -136,9 +159,23 @@ impl Node {
         kind: Kind,
         key: Option<durable::RequestKey>,
     ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
+        self.execute_in(kind, key.into())
+    }
+
+    /// The same with an audit record.
+    ///
+    /// # Errors
+    /// As [`Node::execute`].
+    pub fn execute_in(
+        &self,
+        kind: Kind,
+        Envelope { key, audit }: Envelope,
+    ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
+        let kind = Some(kind);
         let command = durable::Command {
-            kind: Some(kind),
+            kind,
             key,
+            audit_record: audit,
         };
         match self.check_writes(std::slice::from_ref(&command)) {
             Ok(()) => Either::Left(self.proposer.propose(command)),
@@ -242,13 +279,19 @@ impl Node {
         &self,
         query: impl FnOnce(&dyn View) -> Result<T, StoreError>,
     ) -> Result<T, NodeError> {
-        let result = query(&*self.store.lock());
+        let state = self.store.lock();
+        // Some queries read only memory, which may hold what was read from the corrupt checkpoint.
+        let result = state.check_sound().and_then(|()| query(&*state));
+        drop(state);
         result.map_err(|error| self.unreadable(&error))
     }
 
     /// The state can't be read, so the node fails.
     fn unreadable(&self, error: &StoreError) -> NodeError {
-        tracing::error!(%error, "the state can't be read: the node ends");
+        self.store.note_error(error);
+        if !matches!(self.health.get(), Health::Failed(_)) {
+            tracing::error!(%error, "the state can't be read: the node ends");
+        }
         self.health.set(Health::Failed(error.to_string()));
         NodeError::Unavailable(format!("the state can't be read: {error}"))
     }

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use super::health::Health;
 use super::remedy::lost;
-use super::{Node, member_changes, scrub};
+use super::{Node, Replication, member_changes, scrub};
 use crate::background;
 use crate::blocking;
 use crate::proto::{cluster, peer};
@@ -79,11 +79,22 @@ impl Node {
         self.store.lock().header().version
     }
 
+    /// The size of the checkpoint and the log.
+    pub(super) fn disk_bytes(&self) -> u64 {
+        self.store.metrics().checkpoint_disk_bytes + self.raft.log().figures().disk_bytes
+    }
+
     /// The node as it sees itself.
     pub fn describe(&self) -> cluster::Node {
         let status = self.raft.status();
         let header = self.store.lock().header().clone();
         let (syncs, space) = (self.raft.log().sync_times(), self.space());
+        let members_at_least = |least| {
+            let members = self.replication().into_iter();
+            members
+                .filter_map(|(id, state)| (state >= least).then_some(id))
+                .collect()
+        };
         cluster::Node {
             id: status.id.id(),
             role: role(status.role).into(),
@@ -92,8 +103,7 @@ impl Node {
             last_log_index: status.last_log_index,
             applied_index: header.position.index,
             snapshot_index: status.snapshot_index,
-            disk_bytes: self.store.metrics().checkpoint_disk_bytes
-                + self.raft.log().figures().disk_bytes,
+            disk_bytes: self.disk_bytes(),
             state_hash: header.state_hash,
             lag: None,
             refuses_writes: self.health.get().refuses_growth().unwrap_or_default(),
@@ -105,6 +115,8 @@ impl Node {
             changes: self.changes(),
             clock_ahead_ms: Some(self.clock.wall_ahead_ns() / 1_000_000),
             clock_is_off: self.clock_is_off(),
+            lagging_members: members_at_least(Replication::Lagging),
+            stalled_members: members_at_least(Replication::Stalled),
         }
     }
 }

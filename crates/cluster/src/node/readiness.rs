@@ -43,6 +43,10 @@ pub async fn watch(node: Node) {
             node.raft.batches().give_up_all(NoOutcome::Unknown);
             return;
         }
+        if let Some(error) = node.store.corruption() {
+            node.unreadable(&error);
+            return;
+        }
         let now = clock::monotonic();
         let trouble = trouble(&node, &status);
         if let Leadership::Mine { .. } = node.raft.leadership() {
@@ -145,6 +149,7 @@ async fn raise_first(node: &Node) {
     let command = Command {
         kind: Some(raise),
         key: None,
+        audit_record: None,
     };
     if let Err(why) = node.proposer.propose(command).await {
         tracing::warn!("the cluster's version can't be raised: {why}; will try again");

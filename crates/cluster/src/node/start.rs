@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::health::HealthBoard;
+use super::history::{self, HistoryLimits, HistoryOptions};
 use super::other_cluster::OtherCluster;
 use super::reader::Reader;
 use super::replication_lag::ReplicationLag;
@@ -14,7 +15,7 @@ use super::reports::Reports;
 use super::wait::Waits;
 use super::{
     Node, NodeParts, clocks, compaction, disk, leadership, membership_upkeep, other_cluster,
-    propose, readiness, reports, schedules, scrub, sweep,
+    propose, readiness, replication_watch, reports, schedules, scrub, sweep,
 };
 use crate::background;
 use crate::clock::Clock;
@@ -31,8 +32,8 @@ pub struct NodeOptions {
     pub as_original: bool,
     /// The highest cluster version that this node agrees to.
     pub agreed_version: u32,
-    /// How long archived tasks are kept; none means for ever.
-    pub archive_retention: Option<Duration>,
+    /// Retentions and size limits.
+    pub history: HistoryOptions,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
     /// How often all rows on the disk are read and compared; none means never.
@@ -68,6 +69,8 @@ impl Node {
             joining: tokio::sync::Mutex::default(),
             removed: AtomicBool::default(),
             replication_lag: ReplicationLag::default(),
+            replication: Mutex::default(),
+            history: HistoryLimits::new(options.history.clone()),
             compared: Mutex::default(),
             space: Mutex::default(),
             room: Mutex::default(),
@@ -82,6 +85,8 @@ impl Node {
         background::spawn(compaction::run(node.clone(), options.snapshot_every));
         background::spawn(compaction::note_synced(node.clone()));
         background::spawn(membership_upkeep::run(node.clone()));
+        background::spawn(replication_watch::run(node.clone()));
+        background::spawn(replication_watch::probe(node.clone()));
         disk::start(&node, &options.data_dir);
         background::spawn(scrub::compare(node.clone()));
         if let Some(every) = options.scrub_every {
@@ -97,7 +102,7 @@ impl Node {
         if let Some(interval) = options.timeout_sweep {
             background::spawn(sweep::time_out(node.clone(), interval));
         }
-        background::spawn(sweep::forget(node.clone(), options.archive_retention));
+        history::start(&node);
         node
     }
 }

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use super::{Node, NodeError};
+use super::{Envelope, Node, NodeError};
 use crate::clock;
-use crate::proto::durable::{RequestKey, command::Kind};
+use crate::proto::durable::command::Kind;
 use crate::queue::Outcome;
 
 /// The most tasks that one step looks at.
@@ -76,7 +76,7 @@ impl Steps {
     pub async fn take(
         &mut self,
         node: &Node,
-        key: Option<RequestKey>,
+        envelope: Envelope,
         step: impl FnOnce(u32) -> Kind,
     ) -> Result<Outcome, NodeError> {
         let called_at = node.raft.step_times().called_at;
@@ -87,7 +87,7 @@ impl Steps {
             tokio::time::sleep(rest).await;
         }
         let (began, before) = (clock::monotonic(), node.raft.step_times().worked);
-        let outcome = node.execute(step(limit), key).await;
+        let outcome = node.execute_in(step(limit), envelope).await;
         let (ended, worked) = (clock::monotonic(), node.raft.step_times().worked - before);
         self.owed = self.owed.saturating_sub(began - rested_from);
         self.learn(limit, worked, ended - began, ended);

@@ -1,5 +1,4 @@
-//! The leader's periodic work: times out due tasks, makes delayed tasks claimable, and deletes old
-//! archived tasks and remembered answers.
+//! The leader's periodic work: times out due tasks, makes delayed tasks claimable, and moves tasks to new groups.
 //!
 //! Nothing here changes the state directly: it proposes log entries, as a client would.
 
@@ -8,12 +7,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::steps::{MOST, Steps};
-use super::{Node, NodeError};
+use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, command::Kind};
+use crate::queue::Outcome;
 use crate::queue::read::claims;
-use crate::queue::{Outcome, forget};
 use crate::store::controls::Controls;
-use crate::store::rows::{BucketKey, Deadline, Delay, Name};
+use crate::store::rows::{Deadline, Timer};
+use corndogs_clock::version;
 
 /// How often to check whether the time must be written to the log.
 const TIME_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,12 +21,6 @@ const TIME_INTERVAL: Duration = Duration::from_secs(1);
 const LONGEST_UNTOLD_WAITING_NS: i64 = 10 * NS_PER_S;
 /// … and this often otherwise, for retentions, which last days.
 const LONGEST_UNTOLD_NS: i64 = 3600 * NS_PER_S;
-/// How often to look for old archived tasks and remembered answers.
-const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
-/// How many queues are checked at once: the store is locked meanwhile.
-const QUEUES_A_LOOK: usize = 100;
-/// How many such checks are made in a row; the remaining queues come next time.
-const MOST_LOOKS: usize = 10;
 
 const NS_PER_S: i64 = 1_000_000_000;
 /// The most tasks that one step of regrouping looks at: fewer, since it reads each of them.
@@ -46,7 +40,7 @@ impl Node {
         &'a self,
         at_time_ns: i64,
         queue: &'a str,
-        key: Option<durable::RequestKey>,
+        envelope: Envelope,
     ) -> BoxFuture<'a, Result<Outcome, NodeError>> {
         Box::pin(async move {
             let mut already = 0;
@@ -63,7 +57,7 @@ impl Node {
                         uses_up_timeout: self.as_original,
                     })
                 };
-                let outcome = steps.take(self, key.clone(), step).await;
+                let outcome = steps.take(self, envelope.clone(), step).await;
                 let outcome = outcome.map_err(|error| error.after(already))?;
                 let Outcome::TimedOut {
                     tasks,
@@ -82,7 +76,7 @@ impl Node {
     }
 
     /// Repeats the command that `step` makes for a limit, until nothing is left to do.
-    async fn in_steps(
+    pub(super) async fn in_steps(
         &self,
         steps: &mut Steps,
         step: impl Fn(u32) -> Kind,
@@ -91,7 +85,7 @@ impl Node {
             let (Outcome::Purged { more, .. }
             | Outcome::Forgotten { more, .. }
             | Outcome::Regrouped { more, .. }
-            | Outcome::Ripened { more, .. }) = steps.take(self, None, &step).await?
+            | Outcome::Ripened { more, .. }) = steps.take(self, Envelope::default(), &step).await?
             else {
                 return Err(NodeError::unexpected());
             };
@@ -101,7 +95,17 @@ impl Node {
         }
     }
 
+    async fn time_out_all(&self) -> Result<(), NodeError> {
+        if self.version() >= version::WITH_BOUNDED_HISTORY && self.run_timeouts_by_queue().await? {
+            return Ok(());
+        }
+        self.clean_up(0, "", Envelope::default()).await.map(drop)
+    }
+
     async fn ripen_all(&self) -> Result<(), NodeError> {
+        if self.version() >= version::WITH_BOUNDED_HISTORY {
+            return self.run_delays_by_queue().await;
+        }
         let step = |limit| Kind::Ripen(durable::Ripen { limit });
         self.in_steps(&mut Steps::awaited(MOST), step).await
     }
@@ -115,7 +119,7 @@ impl Node {
 
     fn anything_due(&self) -> Result<bool, NodeError> {
         let now_ns = self.clock.now().steady_ns;
-        let first = self.local(|view| view.next_deadline(None))?;
+        let first = self.local(|view| view.next_timer(Timer::Timeout, None))?;
         Ok(first.is_some_and(|(deadline, _)| deadline.at_ns < now_ns))
     }
 
@@ -126,11 +130,11 @@ impl Node {
         self.local(|view| {
             let told_ns = view.header().now.steady_ns;
             let (at_ns, seq) = (told_ns, u64::MAX);
-            let deadline = view.next_deadline(Some(Deadline { at_ns, seq }))?;
-            let backoff = view.first_delayed(Delay::For)?;
+            let deadline = view.next_timer(Timer::Timeout, Some(Deadline { at_ns, seq }))?;
+            let backoff = view.next_timer(Timer::Backoff, None)?;
             let ends = [
                 deadline.map(|(deadline, _)| deadline.at_ns),
-                backoff.map(|(ripening, _)| ripening.at_ns),
+                backoff.map(|(due, _)| due.at_ns),
             ];
             let first_ns = ends.into_iter().flatten().min();
             // What limits have spent comes back by this time, too.
@@ -149,71 +153,6 @@ impl Node {
             });
             Ok(now_ns.saturating_sub(told_ns) > untold_ns)
         })
-    }
-
-    /// Checks the next queues after `after`. Returns those with old archived tasks, each with the time before which they are old, and the last
-    /// queue checked; that name is empty once all were checked. A queue's own retention goes before the server's.
-    fn expire(
-        &self,
-        now_ns: i64,
-        retention_ns: Option<i64>,
-        after: Name,
-    ) -> Result<(Vec<(Name, i64)>, Name), NodeError> {
-        self.local(|view| {
-            let mut due = Vec::new();
-            let mut queue = after;
-            for _ in 0..QUEUES_A_LOOK {
-                let index = u64::MAX;
-                let next = view.next_bucket(Some(&BucketKey { queue, index }))?;
-                let Some((key, bucket)) = next else {
-                    return Ok((due, Name::default()));
-                };
-                queue = key.queue;
-                let control = view.controls().of(&queue);
-                let retention_s = control.map_or(0, |control| control.settings.retention_s);
-                let retention_ns = match retention_s {
-                    0 => retention_ns,
-                    retention_s => Some(retention_s.saturating_mul(NS_PER_S)),
-                };
-                let before_ns = retention_ns.map(|kept_ns| now_ns.saturating_sub(kept_ns));
-                let before_ns = before_ns.filter(|before_ns| bucket.archived_ns < *before_ns);
-                due.extend(before_ns.map(|before_ns| (queue.clone(), before_ns)));
-            }
-            Ok((due, queue))
-        })
-    }
-
-    /// Deletes old answers, and old archived tasks of some queues after `queue`. Sets `queue` to the last queue checked.
-    async fn forget_all(
-        &self,
-        retention_ns: Option<i64>,
-        queue: &mut Name,
-    ) -> Result<(), NodeError> {
-        // This node's clock says what is due: the replicated time stands still while nothing is proposed.
-        let now_ns = self.clock.now().steady_ns;
-        let mut steps = Steps::patient();
-        if self.local(|view| forget::is_due(view, now_ns))? {
-            let step = |limit| Kind::Forget(durable::Forget { limit });
-            self.in_steps(&mut steps, step).await?;
-        }
-        for _ in 0..MOST_LOOKS {
-            let (due, last) = self.expire(now_ns, retention_ns, std::mem::take(queue))?;
-            *queue = last;
-            for (queue, before_ns) in due {
-                let step = |limit| {
-                    Kind::PurgeArchive(durable::PurgeArchive {
-                        before_ns,
-                        limit,
-                        queue: queue.to_string(),
-                    })
-                };
-                self.in_steps(&mut steps, step).await?;
-            }
-            if queue.is_empty() {
-                break;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -316,29 +255,11 @@ pub async fn time_out(node: Node, interval: Duration) {
         }
         let swept = match node.anything_due() {
             Ok(false) => continue,
-            Ok(true) => node.clean_up(0, "", None).await,
+            Ok(true) => node.time_out_all().await,
             Err(error) => Err(error),
         };
-        match swept {
-            Ok(outcome) => tracing::debug!(?outcome, "timed out due tasks"),
-            Err(error) => tracing::warn!(%error, "due tasks were not timed out; will try again"),
-        }
-    }
-}
-
-/// Deletes expired answers, and archived tasks older than their queue's retention or else
-/// `retention`, if there is one, for as long as this node leads.
-pub async fn forget(node: Node, retention: Option<Duration>) {
-    let retention_ns = retention.map(|retention| i64::try_from(retention.as_nanos()));
-    let retention_ns = retention_ns.map(|retention_ns| retention_ns.unwrap_or(i64::MAX));
-    let mut queue = Name::default();
-    loop {
-        tokio::time::sleep(RETENTION_INTERVAL).await;
-        if !node.leads() {
-            continue;
-        }
-        if let Err(error) = node.forget_all(retention_ns, &mut queue).await {
-            tracing::warn!(%error, "old answers and archived tasks were not deleted; will try again");
+        if let Err(error) = swept {
+            tracing::warn!(%error, "due tasks were not timed out; will try again");
         }
     }
 }

@@ -144,6 +144,7 @@ fn command() -> Bytes {
     Commands::encode_one(&Command {
         kind: Some(Kind::RunSchedule(run)),
         key: None,
+        audit_record: None,
     })
 }
 

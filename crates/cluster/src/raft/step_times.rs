@@ -34,10 +34,13 @@ impl Stopwatch {
             Some(
                 Kind::Bulk(_)
                 | Kind::Forget(_)
+                | Kind::ForgetEarly(_)
                 | Kind::PurgeArchive(_)
                 | Kind::Regroup(_)
                 | Kind::Ripen(_)
-                | Kind::TimeOut(_),
+                | Kind::RunTimers(_)
+                | Kind::TimeOut(_)
+                | Kind::TrimArchive(_),
             ) => self.step_began = Some(clock::monotonic()),
             // Work on many tasks writes these itself.
             Some(Kind::Audit(_)) => {}
@@ -75,7 +78,11 @@ mod tests {
         let apply = |kind| {
             let mut stopwatch = Stopwatch::default();
             let kind = Some(kind);
-            stopwatch.begin(&Command { kind, key: None });
+            stopwatch.begin(&Command {
+                kind,
+                key: None,
+                audit_record: None,
+            });
             std::thread::sleep(moment);
             stopwatch.add_to(&times);
             *times.lock()

@@ -245,6 +245,7 @@ fn newer_commands() -> super::types::Commands {
             ..RaiseVersion::default()
         })),
         key: None,
+        audit_record: None,
     };
     let command = super::types::Commands::encode_one(&command);
     super::types::Commands::splice(Default::default(), [&command].into_iter(), Vec::new())

@@ -2,18 +2,21 @@
 //!
 //! Both are documents, named by the time of the record. Each kind has its own limit, so that a flood of refusals removes no act. An act may take
 //! several calls: they are one record.
+//!
+//! From cluster version 5 on, an operator's command carries its record and writes it together with its changes, so the trail is exact after a
+//! crash. The end of the call only adds an error, or the final count of a call that has a single command.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::Outcome;
 use super::step::Step;
+use super::{Outcome, document};
 use crate::now::Now;
-use crate::proto::durable::{Audit, AuditRecord};
+use crate::proto::durable::{Audit, AuditRecord, command::Kind};
 use crate::store::rows::{DocumentKey, Name};
-use crate::store::{Change, StoreError, View, reserved};
+use crate::store::{Change, Changes, StoreError, View, reserved};
 use crate::version;
 
 /// The kinds of documents, and how many there are at most.
@@ -21,6 +24,72 @@ const ACTS: (u8, usize) = (reserved::ACTS, 10_000);
 const REFUSALS: (u8, usize) = (reserved::REFUSALS, 1000);
 /// An act's earlier calls are looked for among so many records.
 const MOST_LOOKS: usize = 200;
+
+/// Applies a command, and adds what it changed to the audit record of its call.
+pub(super) fn perform<S: Changes>(
+    store: &mut S,
+    now: Now,
+    mut record: AuditRecord,
+    kind: Option<Kind>,
+    perform_once: impl FnOnce(&mut S, Now, Option<Kind>) -> Result<Outcome, StoreError>,
+) -> Result<Outcome, StoreError> {
+    let (changed_before, names_tasks) = match &kind {
+        Some(Kind::Bulk(bulk)) => {
+            let names_tasks = bulk
+                .filter
+                .as_ref()
+                .is_some_and(|filter| !filter.uuids.is_empty());
+            (bulk.already_changed, names_tasks)
+        }
+        Some(Kind::TimeOut(time_out)) => (time_out.already, false),
+        _ => (0, false),
+    };
+    let hash = store.header().state_hash;
+    let outcome = perform_once(store, now, kind)?;
+    let (changed, is_unfinished) = match outcome {
+        Outcome::Refused(_) => return Ok(outcome),
+        Outcome::Bulk {
+            changed,
+            after,
+            is_done,
+            ..
+        } => {
+            let client_continues = record.is_unfinished && (after.is_some() || names_tasks);
+            (changed, !is_done || client_continues)
+        }
+        Outcome::TimedOut { tasks, resume } => (tasks, resume.is_some()),
+        _ => (u64::from(store.header().state_hash != hash), false),
+    };
+    record.changed = i64::try_from(changed.saturating_sub(changed_before)).unwrap_or(i64::MAX);
+    record.is_unfinished = is_unfinished;
+    record.is_counted_by_steps = matches!(outcome, Outcome::Bulk { .. } | Outcome::TimedOut { .. });
+    let changes = match known(store, &record) {
+        Some((name, known)) => {
+            let sum = AuditRecord {
+                changed: known.changed.saturating_add(record.changed),
+                last_ns: now.wall_ns,
+                is_unfinished,
+                is_counted_by_steps: record.is_counted_by_steps,
+                ..known
+            };
+            vec![document::write(store, ACTS.0, name, &sum)]
+        }
+        None => {
+            step(
+                store,
+                now,
+                Audit {
+                    records: vec![record],
+                },
+            )
+            .1
+        }
+    };
+    changes
+        .into_iter()
+        .try_for_each(|change| store.record(change))?;
+    Ok(outcome)
+}
 
 pub(super) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
     let documents = view.documents();
@@ -66,41 +135,42 @@ pub(super) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
     (Outcome::Task(None), changes)
 }
 
-/// The change that adds a call to the record of its act, if there is one.
-fn begun(view: &impl View, now: Now, record: &AuditRecord) -> Option<Change> {
-    if record.act.is_empty() || record.is_refusal {
+/// The record that an earlier call of the same bulk operation, or an earlier command of the same call, has written; with its name.
+fn known(view: &impl View, record: &AuditRecord) -> Option<(Name, AuditRecord)> {
+    if record.is_refusal || record.act.is_empty() && record.call_id.is_empty() {
         return None;
     }
-    let of_kind = || view.documents().of_kind(ACTS.0);
-    let newest = of_kind().skip(of_kind().count().saturating_sub(MOST_LOOKS));
-    let known = newest.filter_map(|(name, value)| {
-        let known = AuditRecord::decode(value.clone()).ok()?;
-        let is_same = |of: fn(&AuditRecord) -> [&str; 4]| of(&known) == of(record);
-        is_same(|one| [&one.act, &one.call, &one.caller, &one.address])
-            .then_some((name, value, known))
-    });
-    let (name, value, known) = known.last()?;
-    let failed = record.code != 0;
-    let sum = AuditRecord {
-        changed: known.changed.saturating_add(record.changed),
-        last_ns: now.wall_ns,
-        code: if failed { record.code } else { known.code },
-        message: if failed {
-            &record.message
-        } else {
-            &known.message
-        }
-        .clone(),
-        ..known.clone()
+    let is_same = |known: &AuditRecord| {
+        let same = |of: fn(&AuditRecord) -> [&str; 4]| of(known) == of(record);
+        let same_call = || {
+            // A retry after an error is a new record, unless the first call had begun a bulk operation.
+            let goes_together = known.code == 0 || known.is_counted_by_steps;
+            known.call_id == record.call_id && known.subject == record.subject && goes_together
+        };
+        same(|one| [&one.act, &one.call, &one.caller, &one.address])
+            && (!record.act.is_empty() || same_call())
     };
-    Some(Change::Document {
-        key: DocumentKey {
-            kind: ACTS.0,
-            name: name.clone(),
-        },
-        before: Some(value.clone()),
-        after: Some(sum.encode_to_vec().into()),
-    })
+    let newest = view.documents().of_kind(ACTS.0).rev().take(MOST_LOOKS);
+    let mut newest =
+        newest.filter_map(|(name, value)| Some((name, AuditRecord::decode(value.clone()).ok()?)));
+    let (name, known) = newest.find(|(_, known)| is_same(known))?;
+    Some((name.clone(), known))
+}
+
+/// The change that adds the end of a call to its record, if there is one.
+fn begun(view: &impl View, now: Now, record: &AuditRecord) -> Option<Change> {
+    let (name, mut sum) = known(view, record)?;
+    let failed = record.code != 0;
+    if record.call_id.is_empty() {
+        sum.changed = sum.changed.saturating_add(record.changed);
+    } else if !failed && !sum.is_counted_by_steps {
+        sum.changed = record.changed;
+    }
+    sum.last_ns = now.wall_ns;
+    if failed {
+        (sum.code, sum.message) = (record.code, record.message.clone());
+    }
+    Some(document::write(view, ACTS.0, name, &sum))
 }
 
 /// The records with earlier times, where `earlier` changes them. No two get the same time.

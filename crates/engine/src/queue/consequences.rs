@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::{cancel_run, document, joins, links, runs, spend, unique};
+use super::{cancel_run, document, group_review, joins, links, runs, spend, unique};
 use crate::store::reserved::CHANGED_PARTS;
 use crate::store::rows::Name;
 use crate::store::{Change, Changes, StoreError, View};
@@ -73,6 +73,9 @@ impl Consequences {
         self.runs.note(&change);
         let forgotten = links::forget_parts(&*store, &change)?;
         let spent = spend::by_end(&*store, &change)?;
+        for review in group_review::started_by(&*store, &change)? {
+            store.record(review)?;
+        }
         store.record(change)?;
         spent
             .into_iter()

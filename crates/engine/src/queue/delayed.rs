@@ -5,30 +5,19 @@
 
 use std::sync::Arc;
 
-use super::step::{Step, limit};
-use super::{Outcome, consequences, start_deadline, target};
+use super::{step, target};
 use crate::now::Now;
-use crate::proto::durable::Ripen;
-use crate::store::rows::{DEAD, Delay, Task, TaskCondition};
+use crate::store::rows::{DEAD, Task, TaskCondition, Timer};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
-pub(super) fn step(view: &impl View, now: Now, ripen: Ripen) -> Result<Step, StoreError> {
-    let limit = limit(ripen.limit);
-    let (mut changes, more) = due(view, now, limit)?;
-    let (expired, more_expired) = start_deadline::due(view, now, limit)?;
-    let more = more || more_expired || consequences::are_left(view);
-    changes.extend(expired);
-    let tasks = changes.len() as u64;
-    Ok((Outcome::Ripened { tasks, more }, changes))
-}
-
-/// The changes that make up to `limit` due tasks claimable, and whether more are due. Of each kind of delay, the task
-/// that was due first comes first.
+/// The changes that make up to `limit` due tasks of one queue, or of all, claimable, and whether more are due. Of each kind of delay, the
+/// task that was due first comes first.
 ///
 /// Costs nothing if no task is delayed.
 pub(super) fn due(
     view: &impl View,
+    queue: Option<&str>,
     now: Now,
     limit: usize,
 ) -> Result<(Vec<Change>, bool), StoreError> {
@@ -36,19 +25,16 @@ pub(super) fn due(
     if !view.counts().any_delayed() {
         return Ok((changes, false));
     }
-    for delay in Delay::ALL {
-        let mut next = view.first_delayed(delay)?;
-        while let Some((ripening, uuid)) = next
-            && ripening.delay == delay
-            && ripening.left_ns(now) <= 0
-        {
-            if changes.len() >= limit {
-                return Ok((changes, true));
-            }
-            let before = target::indexed(view, "delayed", uuid)?;
+    for timer in Timer::DELAYS {
+        let left = limit - changes.len();
+        let (tasks, more) = step::due_timers(view, (timer, queue), timer.now_ns(now), left)?;
+        for uuid in tasks {
+            let before = target::indexed(view, "timers", uuid)?;
             let after = Arc::new(ripe(view, now, &before));
             changes.push(Change::Replace { before, after });
-            next = view.next_delayed(Some(ripening))?;
+        }
+        if more {
+            return Ok((changes, true));
         }
     }
     Ok((changes, false))

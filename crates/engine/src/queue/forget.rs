@@ -1,9 +1,12 @@
 //! Forget: deletes expired remembered answers, in the order in which they expired, and results whose time is over.
 
+use std::collections::BTreeSet;
+
 use super::step::{Step, limit};
 use super::{Outcome, results, runs};
 use crate::now::Now;
-use crate::proto::durable::Forget;
+use crate::proto::durable::{Forget, ForgetEarly};
+use crate::store::rows::{ExpiringKind, Name};
 use crate::store::{Change, StoreError, View};
 
 /// Whether there is something to forget at this steady time.
@@ -53,5 +56,31 @@ pub(super) fn step(view: &impl View, now: Now, forget: Forget) -> Result<Step, S
             _ => {}
         }
     }
+    Ok((Outcome::Forgotten { answers, more }, changes))
+}
+
+/// Deletes the given idempotency responses and finished runs before they expire.
+pub(super) fn early(view: &impl View, forget: ForgetEarly) -> Result<Step, StoreError> {
+    let rows: BTreeSet<_> = forget
+        .rows
+        .into_iter()
+        .map(|row| (row.expires_ns, row.key))
+        .collect();
+    let (mut answers, mut changes) = (0, Vec::new());
+    for (expires_ns, key) in rows {
+        let key = Name::from(key);
+        // Runs with live tasks never expire, and neither do the rows of their queues.
+        let may_go = ExpiringKind::of(&key).is_some() && expires_ns < i64::MAX;
+        let row = view.expiring(&key)?;
+        if let Some(row) = row.filter(|row| may_go && row.expires_ns == expires_ns) {
+            changes.extend(runs::forget_queues(view, &key, usize::MAX)?);
+            changes.push(Change::Forget {
+                expiry: row.expiry(&key),
+                footprint: row.footprint(&key),
+            });
+            answers += 1;
+        }
+    }
+    let more = false;
     Ok((Outcome::Forgotten { answers, more }, changes))
 }

@@ -15,6 +15,9 @@ const NS_PER_S: u64 = 1_000_000_000;
 
 /// How many claims a queue allows now; `u64::MAX` if it has no limit.
 pub fn claims_left(view: &(impl View + ?Sized), queue: &str, now: Now) -> u64 {
+    if super::group_review::blocks(view, queue) {
+        return 0;
+    }
     match view.controls().of(queue) {
         Some(control) => free_places(view, queue, control).min(in_pace(view, control, now)),
         None => u64::MAX,

@@ -95,6 +95,13 @@ pub(super) fn forget_parts(view: &impl View, change: &Change) -> Result<Vec<Chan
     Ok(changes)
 }
 
+/// Whether any join is live.
+pub(super) fn any_join(view: &impl View) -> Result<bool, StoreError> {
+    let start = to_parts(Uuid::nil(), 0);
+    let next = view.next_link(&start)?;
+    Ok(next.is_some_and(|(key, _)| key.leads == Leads::ToParts) || view.link(&start)?.is_some())
+}
+
 /// Whether a live join names a part that has ended: then the part's result stays.
 pub(super) fn is_named(view: &impl View, part: Uuid) -> Result<bool, StoreError> {
     for link in joins_of(view, part)? {

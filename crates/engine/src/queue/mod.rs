@@ -25,6 +25,7 @@ mod fail;
 pub mod filter;
 pub mod forget;
 mod give_back;
+mod group_review;
 mod grouping;
 mod joins;
 pub mod limits;
@@ -43,6 +44,7 @@ pub mod read;
 mod regroup;
 pub mod remember;
 pub mod results;
+mod run_timers;
 pub mod runs;
 pub mod schedule;
 mod set_limit;
@@ -57,6 +59,7 @@ mod take_over;
 pub mod target;
 mod timeout;
 pub mod transition;
+pub mod trim_archive;
 mod unique;
 mod update;
 pub mod within;
@@ -127,12 +130,19 @@ pub fn apply_each(
 ///
 /// # Errors
 /// If the store can't read its rows, or a change doesn't fit the state.
-fn perform(store: &mut impl Changes, now: Now, command: Command) -> Result<Outcome, StoreError> {
-    match command.key {
-        None => perform_once(store, now, command.kind),
-        Some(key) => remember::perform(store, now, key, |store| {
-            perform_once(store, now, command.kind)
-        }),
+fn perform<S: Changes>(store: &mut S, now: Now, command: Command) -> Result<Outcome, StoreError> {
+    let Command {
+        kind,
+        key,
+        audit_record,
+    } = command;
+    let perform_audited = |store: &mut S| match audit_record {
+        None => perform_once(store, now, kind),
+        Some(record) => audit::perform(store, now, *record, kind, perform_once),
+    };
+    match key {
+        None => perform_audited(store),
+        Some(key) => remember::perform(store, now, key, perform_audited),
     }
 }
 
@@ -163,7 +173,10 @@ fn perform_once(
         Some(Kind::SubmitTasks(batch)) => submit_tasks::step(view, now, batch),
         Some(Kind::ClaimTasks(batch)) => return claim_tasks::perform(store, now, batch),
         Some(Kind::CompleteTasks(batch)) => return complete_tasks::perform(store, now, batch),
-        Some(Kind::Ripen(ripen)) => delayed::step(view, now, ripen),
+        Some(Kind::Ripen(ripen)) => return run_timers::in_due_order(store, now, ripen),
+        Some(Kind::RunTimers(run)) => return run_timers::by_queue(store, now, run),
+        Some(Kind::TrimArchive(trim)) => trim_archive::step(view, now, trim),
+        Some(Kind::ForgetEarly(forget)) => forget::early(view, forget),
         Some(Kind::Fail(fail)) => fail::step(view, now, fail),
         Some(Kind::PutSchedule(put)) => schedule::put(view, now, put),
         Some(Kind::DeleteSchedule(delete)) => schedule::delete(view, delete),

@@ -143,6 +143,15 @@ pub enum Outcome {
         /// Whether there is a limit of that name, or was one before it was removed.
         is_known: bool,
     },
+    /// One step of trimming the archive to its size limit.
+    Trimmed {
+        /// How many tasks it deleted.
+        deleted: u64,
+        /// How many tasks it kept because they are still needed.
+        kept: u64,
+        /// Whether more tasks were archived before the given time.
+        more: bool,
+    },
 }
 
 impl Outcome {
@@ -163,6 +172,7 @@ impl Outcome {
             Self::TimedOut { resume, .. } => resume.is_none(),
             Self::Bulk { is_done, .. } => *is_done,
             Self::Purged { .. }
+            | Self::Trimmed { .. }
             | Self::Ripened { .. }
             | Self::Forgotten { .. }
             | Self::Regrouped { .. }

@@ -13,9 +13,9 @@ use crate::proto::durable::Submit;
 use crate::store::limits::Limit;
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, Header,
-    IndexEntry, Link, LinkKey, Name, Ripening, StartDeadline, Task, TaskList,
+    IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer,
 };
-use crate::store::{Change, Fitting, Ledger, StoreError, TaskPage, UuidPage, View};
+use crate::store::{Change, Fitting, Ledger, StoreError, TaskPage, TimerRange, UuidPage, View};
 
 type Result<T> = std::result::Result<T, StoreError>;
 
@@ -223,23 +223,12 @@ impl<V: View> View for Planned<'_, V> {
         self.view.next_standing(queue, state, after)
     }
 
-    fn next_deadline(&self, after: Option<Deadline>) -> Result<Option<(Deadline, Uuid)>> {
-        self.view.next_deadline(after)
+    fn timers(&self, timer: Timer, range: TimerRange<'_>) -> Result<Vec<(Deadline, Uuid)>> {
+        self.view.timers(timer, range)
     }
 
-    fn next_delayed(&self, after: Option<Ripening>) -> Result<Option<(Ripening, Uuid)>> {
-        self.view.next_delayed(after)
-    }
-
-    fn first_start_deadline(&self) -> Option<StartDeadline> {
-        self.view.first_start_deadline()
-    }
-
-    fn next_start_deadline(
-        &self,
-        after: Option<StartDeadline>,
-    ) -> Result<Option<(StartDeadline, Uuid)>> {
-        self.view.next_start_deadline(after)
+    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
+        self.view.due_queues(timer, until_ns)
     }
 
     fn find(&self, entry: IndexEntry<'_>) -> Result<Option<Uuid>> {

@@ -115,6 +115,11 @@ pub(super) fn is_kept(view: &impl View, task: Uuid) -> Result<bool, StoreError> 
     Ok(view.expiring(&name(task))?.is_some())
 }
 
+/// Whether any task has a result.
+pub(super) fn any(view: &impl View) -> Result<bool, StoreError> {
+    Ok(first(view)?.is_some())
+}
+
 /// Whether any result's time is over.
 ///
 /// # Errors

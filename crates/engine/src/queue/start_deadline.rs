@@ -5,34 +5,24 @@
 use std::sync::Arc;
 
 use super::archive::ended;
-use super::{names, target};
+use super::{names, step, target};
 use crate::now::Now;
-use crate::store::rows::{Task, TaskCondition, TransitionKind};
+use crate::store::rows::{Task, TaskCondition, Timer, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
-/// The changes that end up to `limit` tasks, the one whose time came first before the others, and whether there are more. Costs
+/// The changes that end up to `limit` tasks of one queue, or of all, the one whose time came first before the others, and whether there are more. Costs
 /// nothing if no task has such a time.
 pub(super) fn due(
     view: &impl View,
+    queue: Option<&str>,
     now: Now,
     limit: usize,
 ) -> Result<(Vec<Change>, bool), StoreError> {
     let mut changes = Vec::new();
-    if view
-        .first_start_deadline()
-        .is_none_or(|first| first.at_ns > now.steady_ns)
-    {
-        return Ok((changes, false));
-    }
-    let mut next = view.next_start_deadline(None)?;
-    while let Some((deadline, uuid)) = next
-        && deadline.at_ns <= now.steady_ns
-    {
-        if changes.len() >= limit {
-            return Ok((changes, true));
-        }
-        let before = target::indexed(view, "start deadlines", uuid)?;
+    let (tasks, more) = step::due_timers(view, (Timer::Expiry, queue), now.steady_ns, limit)?;
+    for uuid in tasks {
+        let before = target::indexed(view, "timers", uuid)?;
         changes.push(match waits_longer(view, now, &before) {
             Some(after) => Change::Replace {
                 before,
@@ -44,9 +34,8 @@ pub(super) fn due(
                 Change::Cancel { before, after }
             }
         });
-        next = view.next_start_deadline(Some(deadline))?;
     }
-    Ok((changes, false))
+    Ok((changes, more))
 }
 
 /// A task that can't be claimed yet, since the wall time is later at its `not_before` than was planned: it gets its whole time all the same.

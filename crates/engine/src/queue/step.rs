@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::{Outcome, Refusal};
 use crate::now::Now;
-use crate::store::rows::{Extras, Task};
-use crate::store::{Change, StoreError, View};
+use crate::store::rows::{Extras, Task, Timer};
+use crate::store::{Change, StoreError, TimerRange, View};
 use crate::version;
 
 /// How many rows a step looks at if the command doesn't say.
@@ -33,13 +33,32 @@ pub(super) fn limit(given: u32) -> usize {
 pub(super) fn before_commands<V: View>(
     view: &V,
     (before, now): (Now, Now),
-    due: impl Fn(&V, Now, usize) -> Result<(Vec<Change>, bool), StoreError>,
+    due: impl Fn(&V, Option<&str>, Now, usize) -> Result<(Vec<Change>, bool), StoreError>,
 ) -> Result<Vec<Change>, StoreError> {
-    let (few, more) = due(view, now, OF_LEFT_OVER)?;
-    if !more || view.header().version >= version::WITH_SHARING && due(view, before, 0)?.1 {
+    let (few, more) = due(view, None, now, OF_LEFT_OVER)?;
+    if !more || view.header().version >= version::WITH_SHARING && due(view, None, before, 0)?.1 {
         return Ok(few);
     }
-    Ok(due(view, now, DEFAULT_LIMIT)?.0)
+    Ok(due(view, None, now, DEFAULT_LIMIT)?.0)
+}
+
+/// Up to `limit` tasks of one queue, or of all, whose timer is due at `until_ns` or earlier, and whether there are more.
+pub(super) fn due_timers(
+    view: &impl View,
+    (timer, queue): (Timer, Option<&str>),
+    until_ns: i64,
+    limit: usize,
+) -> Result<(Vec<Uuid>, bool), StoreError> {
+    let range = TimerRange {
+        queue,
+        after: None,
+        until_ns,
+        limit: limit.saturating_add(1),
+    };
+    let due = view.timers(timer, range)?;
+    let more = due.len() > limit;
+    let tasks = due.into_iter().take(limit).map(|(_, uuid)| uuid);
+    Ok((tasks.collect(), more))
 }
 
 /// A step that changes nothing and says why.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::give_back::{Retry, given_back};
-use super::step::{Step, limit};
+use super::step::{Step, due_timers, limit};
 use super::{Outcome, target};
 use crate::now::Now;
 use crate::proto::durable::TimeOut;
-use crate::store::rows::{Deadline, Task, TransitionKind};
-use crate::store::{Change, StoreError, View};
+use crate::store::rows::{Deadline, Task, Timer, TransitionKind};
+use crate::store::{Change, StoreError, TimerRange, View};
 
 pub(super) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step, StoreError> {
     let limit = limit(time_out.limit);
@@ -16,37 +16,65 @@ pub(super) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
         0 => now.wall_ns,
         at_time_ns => at_time_ns,
     };
-    let due_ns = now.steady_at(at_time_ns);
-    let mut after = time_out.after.map(|after| Deadline {
+    let after = time_out.after.map(|after| Deadline {
         at_ns: after.at_ns,
         seq: after.seq,
     });
+    let range = TimerRange {
+        queue: None,
+        after,
+        until_ns: last_due_ns(now, at_time_ns),
+        limit,
+    };
+    let due = view.timers(Timer::Timeout, range)?;
     let mut changes = Vec::new();
-    let mut looked_at = 0;
-    while looked_at < limit {
-        let next = view.next_deadline(after)?;
-        let Some((deadline, uuid)) = next.filter(|next| next.0.at_ns < due_ns) else {
-            break;
-        };
-        let before = target::indexed(view, "deadlines", uuid)?;
-        // The wall time may reach `not_before` later than the steady time predicted: a task that is still delayed times
-        // out only if its deadline has passed by the wall time, too.
-        let is_over = before
-            .expires_at_ns()
-            .is_some_and(|at_ns| at_ns < at_time_ns);
-        let runs = is_over || !before.is_delayed;
-        if runs && (time_out.queue.is_empty() || *before.queue == *time_out.queue) {
-            let after = Arc::new(timed_out(now, &before, time_out.uses_up_timeout));
-            changes.push(Change::TimeOut { before, after });
+    for (_, uuid) in &due {
+        let before = target::indexed(view, "timers", *uuid)?;
+        if time_out.queue.is_empty() || *before.queue == *time_out.queue {
+            changes.extend(change(now, at_time_ns, before, time_out.uses_up_timeout));
         }
-        after = Some(deadline);
-        looked_at += 1;
     }
+    let last = due.last().map(|(deadline, _)| *deadline);
     let outcome = Outcome::TimedOut {
         tasks: time_out.already.saturating_add(changes.len() as u64),
-        resume: after.filter(|_| looked_at == limit),
+        resume: last.filter(|_| due.len() == limit),
     };
     Ok((outcome, changes))
+}
+
+/// The changes that time out up to `limit` due tasks of a queue, and whether more are due.
+pub(super) fn due(
+    view: &impl View,
+    queue: &str,
+    now: Now,
+    (limit, uses_up_timeout): (usize, bool),
+) -> Result<(Vec<Change>, bool), StoreError> {
+    let until_ns = last_due_ns(now, now.wall_ns);
+    let (tasks, more) = due_timers(view, (Timer::Timeout, Some(queue)), until_ns, limit)?;
+    let mut changes = Vec::new();
+    for uuid in tasks {
+        let before = target::indexed(view, "timers", uuid)?;
+        changes.extend(change(now, now.wall_ns, before, uses_up_timeout));
+    }
+    Ok((changes, more))
+}
+
+/// A timeout is due once its deadline is strictly before the given wall time.
+fn last_due_ns(now: Now, at_time_ns: i64) -> i64 {
+    now.steady_at(at_time_ns).saturating_sub(1)
+}
+
+/// The change for a task whose deadline has passed by the steady time.
+fn change(now: Now, at_time_ns: i64, before: Arc<Task>, uses_up_timeout: bool) -> Option<Change> {
+    // The wall time may reach `not_before` later than the steady time predicted: a task that is still delayed times
+    // out only if its deadline has passed by the wall time, too.
+    let is_over = before
+        .expires_at_ns()
+        .is_some_and(|at_ns| at_ns < at_time_ns);
+    (is_over || !before.is_delayed).then(|| {
+        let after = Arc::new(timed_out(now, &before, uses_up_timeout));
+        Change::TimeOut { before, after }
+    })
 }
 
 /// The row after its timeout. A lease that timed out counts as a failure, so the task's backoff applies.

@@ -64,6 +64,8 @@ pub enum Change {
         /// The bucket as the view gave it.
         bucket: Bucket,
     },
+    /// A task of a bucket that was just purged stays in the archive, in the bucket of the current log entry.
+    Rearchive(Arc<Task>),
     /// A row that expires is added, under a key that holds none.
     Remember {
         /// Its key.
@@ -140,6 +142,7 @@ impl Change {
             | Self::Fail { before, after } => (Some(before), Some(after)),
             Self::Complete { before, .. } | Self::Cancel { before, .. } => (Some(before), None),
             Self::PurgeArchive { .. }
+            | Self::Rearchive(_)
             | Self::Remember { .. }
             | Self::Forget { .. }
             | Self::Link { .. }

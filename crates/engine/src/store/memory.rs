@@ -1,6 +1,6 @@
 //! The state in plain maps: for tests, and as the simplest specification of a store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -12,9 +12,11 @@ use crate::store::ledger::Ledger;
 use crate::store::ledger::limits::Limit;
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, IndexEntry,
-    Link, LinkKey, Name, Position, Ripening, StartDeadline, Task, TaskList,
+    Link, LinkKey, Name, Position, Task, TaskList, Timer,
 };
-use crate::store::{Change, Changes, Fitting, StoreError, TaskPage, UuidPage, View, memory_limits};
+use crate::store::{
+    Change, Changes, Fitting, StoreError, TaskPage, TimerRange, UuidPage, View, memory_limits,
+};
 
 type Ready = BTreeMap<ClaimOrder, Arc<Task>>;
 
@@ -24,9 +26,8 @@ pub struct MemoryStore {
     live: BTreeMap<Uuid, Arc<Task>>,
     /// By queue, then by state. No map in it is empty.
     ready: BTreeMap<Name, BTreeMap<Name, Ready>>,
-    deadlines: BTreeMap<Deadline, Uuid>,
-    delayed: BTreeMap<Ripening, Uuid>,
-    start_deadlines: BTreeMap<StartDeadline, Uuid>,
+    /// The queue and the task of each running timer.
+    timers: BTreeMap<(Timer, Deadline), (Name, Uuid)>,
     archive: BTreeMap<Uuid, Arc<Task>>,
     buckets: BTreeMap<BucketKey, Bucket>,
     expiring: BTreeMap<Name, ExpiringRow>,
@@ -68,6 +69,18 @@ impl MemoryStore {
             .flat_map(BTreeMap::values)
     }
 
+    fn timers_of(
+        &self,
+        timer: Timer,
+        until_ns: i64,
+    ) -> impl Iterator<Item = (Deadline, &Name, Uuid)> {
+        let bound = |at_ns, seq| (timer, Deadline { at_ns, seq });
+        let timers = self
+            .timers
+            .range(bound(i64::MIN, 0)..=bound(until_ns, u64::MAX));
+        timers.map(|((_, due), (queue, uuid))| (*due, queue, *uuid))
+    }
+
     fn ready_map(&self, queue: &str, state: &str) -> Option<&Ready> {
         self.ready.get(queue)?.get(state)
     }
@@ -98,8 +111,12 @@ impl MemoryStore {
             _ => return Err(damaged("tasks", before, "is not the row to be archived")),
         }
         self.index(Some(before), None)?;
-        if self.archive.insert(after.uuid, after.clone()).is_some() {
-            return Err(damaged("archive", after, "is archived already"));
+        self.insert_archived(after)
+    }
+
+    fn insert_archived(&mut self, task: &Arc<Task>) -> Result<()> {
+        if self.archive.insert(task.uuid, task.clone()).is_some() {
+            return Err(damaged("archive", task, "is archived already"));
         }
         Ok(())
     }
@@ -115,20 +132,18 @@ impl MemoryStore {
                 return Err(StoreError::damaged("archive", detail));
             }
         }
+        let oldest = self.oldest_bucket(&key.queue)?;
+        self.ledger.note_purged(key, bucket, oldest.as_ref());
         Ok(())
     }
 
     /// Updates the indexes after a live task was added, changed or removed.
     fn index(&mut self, before: Option<&Arc<Task>>, after: Option<&Arc<Task>>) -> Result<()> {
         if let Some(before) = before {
-            remove(&mut self.deadlines, "deadlines", before, before.deadline())?;
-            remove(&mut self.delayed, "delayed", before, before.ripening())?;
-            remove(
-                &mut self.start_deadlines,
-                "lapses",
-                before,
-                before.start_deadline(),
-            )?;
+            for timer in before.timers().into_iter().flatten() {
+                let missing = || damaged("timers", before, "is missing");
+                self.timers.remove(&timer).ok_or_else(missing)?;
+            }
             if before.is_claimable() {
                 self.remove_ready(before)?;
             }
@@ -136,14 +151,12 @@ impl MemoryStore {
         let Some(after) = after else {
             return Ok(());
         };
-        insert(&mut self.deadlines, "deadlines", after, after.deadline())?;
-        insert(&mut self.delayed, "delayed", after, after.ripening())?;
-        insert(
-            &mut self.start_deadlines,
-            "lapses",
-            after,
-            after.start_deadline(),
-        )?;
+        for timer in after.timers().into_iter().flatten() {
+            let task = (after.queue.clone(), after.uuid);
+            if self.timers.insert(timer, task).is_some() {
+                return Err(damaged("timers", after, "takes the place of another task"));
+            }
+        }
         match after.is_claimable() {
             true => self.insert_ready(after),
             false => Ok(()),
@@ -274,23 +287,22 @@ impl View for MemoryStore {
         (memory_limits::fitting(self, queue, state), None)
     }
 
-    fn next_deadline(&self, after: Option<Deadline>) -> Result<Option<(Deadline, Uuid)>> {
-        Ok(next(&self.deadlines, after.as_ref()))
+    fn timers(&self, timer: Timer, range: TimerRange<'_>) -> Result<Vec<(Deadline, Uuid)>> {
+        let timers = self.timers_of(timer, range.until_ns);
+        let timers = timers.filter(|(due, queue, _)| {
+            Some(*due) > range.after && range.queue.is_none_or(|wanted| ***queue == *wanted)
+        });
+        let timers = timers.map(|(due, _, uuid)| (due, uuid));
+        Ok(timers.take(range.limit).collect())
     }
 
-    fn next_delayed(&self, after: Option<Ripening>) -> Result<Option<(Ripening, Uuid)>> {
-        Ok(next(&self.delayed, after.as_ref()))
-    }
-
-    fn first_start_deadline(&self) -> Option<StartDeadline> {
-        self.start_deadlines.keys().next().copied()
-    }
-
-    fn next_start_deadline(
-        &self,
-        after: Option<StartDeadline>,
-    ) -> Result<Option<(StartDeadline, Uuid)>> {
-        Ok(next(&self.start_deadlines, after.as_ref()))
+    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
+        let mut seen = BTreeSet::new();
+        let queues = self.timers_of(timer, until_ns).map(|(_, queue, _)| queue);
+        Ok(queues
+            .filter(|queue| seen.insert(*queue))
+            .cloned()
+            .collect())
     }
 
     fn find(&self, entry: IndexEntry<'_>) -> Result<Option<Uuid>> {
@@ -353,6 +365,7 @@ impl Changes for MemoryStore {
                 self.archive(before, after)?;
             }
             Change::PurgeArchive { key, bucket } => self.expire(key, bucket)?,
+            Change::Rearchive(task) => self.insert_archived(task)?,
             Change::Remember {
                 key,
                 row,
@@ -386,32 +399,6 @@ impl Changes for MemoryStore {
             }
         }
         Ok(())
-    }
-}
-
-/// Adds a task's entry to an index, if it has one there.
-fn insert<K: Ord>(
-    index: &mut BTreeMap<K, Uuid>,
-    name: &str,
-    task: &Task,
-    key: Option<K>,
-) -> Result<()> {
-    match key.and_then(|key| index.insert(key, task.uuid)) {
-        None => Ok(()),
-        Some(_) => Err(damaged(name, task, "takes the place of another task")),
-    }
-}
-
-/// Removes a task's entry from an index, if it has one there.
-fn remove<K: Ord>(
-    index: &mut BTreeMap<K, Uuid>,
-    name: &str,
-    task: &Task,
-    key: Option<K>,
-) -> Result<()> {
-    match key.is_none_or(|key| index.remove(&key).is_some()) {
-        true => Ok(()),
-        false => Err(damaged(name, task, "is missing")),
     }
 }
 

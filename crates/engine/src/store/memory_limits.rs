@@ -14,7 +14,7 @@ use crate::store::view::{Fitting, View};
 
 /// The task of a queue and state that is claimed next, but for limits without a key.
 pub fn first(store: &MemoryStore, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {
-    let tasks: Vec<&Arc<Task>> = store.ready_tasks(queue, state).collect();
+    let tasks: Vec<&Arc<Task>> = unexpired(store, queue, state).collect();
     let rules = Rules { store, queue };
     match rules.are_none() {
         true => Ok(tasks.first().map(|task| (*task).clone())),
@@ -24,7 +24,7 @@ pub fn first(store: &MemoryStore, queue: &str, state: &str) -> Result<Option<Arc
 
 /// How many tasks fit. Where a limit counts units, only whether any does.
 pub fn fitting(store: &MemoryStore, queue: &str, state: &str) -> Fitting {
-    let tasks: Vec<&Arc<Task>> = store.ready_tasks(queue, state).collect();
+    let tasks: Vec<&Arc<Task>> = unexpired(store, queue, state).collect();
     let rules = Rules { store, queue };
     if rules.are_none() {
         return (tasks.len() as u64).into();
@@ -44,9 +44,7 @@ pub fn first_at(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Option<
         let rules = Rules { store, queue };
         let states = counts.states.iter().filter(|(state, _)| ***state != *DEAD);
         for (state, _) in states.filter(|_| limit.covers(queue)) {
-            let tasks = store
-                .ready_tasks(queue, state)
-                .filter(|task| begins(task, key));
+            let tasks = unexpired(store, queue, state).filter(|task| begins(task, key));
             let (here, inside) = split(key, &tasks.collect::<Vec<_>>());
             found.extend(here.into_iter().min_by_key(|task| task.place()).cloned());
             for (key, tasks) in inside {
@@ -55,6 +53,15 @@ pub fn first_at(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Option<
         }
     }
     Ok(found.into_iter().min_by_key(|task| task.place()))
+}
+
+fn unexpired<'a>(
+    store: &'a MemoryStore,
+    queue: &'a str,
+    state: &'a str,
+) -> impl Iterator<Item = &'a Arc<Task>> {
+    let tasks = store.ready_tasks(queue, state);
+    tasks.filter(|task| task.place().expires_ns > store.expired_upto_ns())
 }
 
 struct Rules<'a> {

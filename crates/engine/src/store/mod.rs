@@ -45,7 +45,9 @@ pub use error::StoreError;
 pub use eta::{Eta, ReportProgress};
 pub use handle::{Store, StoreGuard};
 pub use integrity::{diverged_in, lost_in, scrub, verify};
-pub use ledger::{Ledger, controls, counts, documents, groups, limits, runs, shared_map, taken};
+pub use ledger::{
+    Ledger, controls, counts, documents, groups, history, limits, runs, shared_map, taken,
+};
 pub use memory::MemoryStore;
 pub use memtable::state::StoreState;
 pub use memtable::{awaited, hashes, leases, news, troubled};
@@ -54,4 +56,4 @@ pub use snapshot::file::{SnapshotFile, SnapshotReader, position_in, read_snapsho
 pub use snapshot::pieces::pieces;
 pub use space::Space;
 pub use steady::SteadyFile;
-pub use view::{Changes, Fitting, TaskPage, UuidPage, View};
+pub use view::{Changes, Fitting, TaskPage, TimerRange, UuidPage, View};

@@ -38,6 +38,10 @@ documents! {
     LINEAGE = 16;
     /// Limits, by name; without one, the last number that a limit got: `queue::set_limit`.
     LIMITS = 17;
+    /// How far the size limit has trimmed the archive, without a name: `queue::trim_archive`.
+    ARCHIVE_TRIMMED = 18;
+    /// Queues whose groups are being re-evaluated, by queue: `queue::group_review`.
+    GROUP_REVIEWS = 19;
 }
 
 /// Between two names that are stored as one: those of a caller and its request key or session, of a state and a group, of a run and a

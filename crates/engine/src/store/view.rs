@@ -13,8 +13,8 @@ use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::limits::Limit;
 use crate::store::rows::{
-    Bucket, BucketKey, ClaimOrder, Deadline, Delay, Direction, ExpiringRow, Expiry, Footprint,
-    Header, IndexEntry, Link, LinkKey, Name, Position, Ripening, StartDeadline, Task, TaskList,
+    Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, Header,
+    IndexEntry, Link, LinkKey, Name, Position, Task, TaskList, Timer,
 };
 use crate::store::stats::Figures;
 use crate::version;
@@ -38,6 +38,29 @@ pub struct UuidPage {
     pub uuids: Vec<Uuid>,
     /// All tasks up to this one were looked at; none if no more are left.
     pub resume: Option<Uuid>,
+}
+
+/// Selects timers of one kind, in the order in which they are due.
+#[derive(Clone, Copy, Debug)]
+pub struct TimerRange<'a> {
+    /// Only those of this queue.
+    pub queue: Option<&'a str>,
+    /// Only those after this one.
+    pub after: Option<Deadline>,
+    /// Only those that are due at this time or earlier.
+    pub until_ns: i64,
+    /// The most timers.
+    pub limit: usize,
+}
+
+impl TimerRange<'_> {
+    /// All timers of all queues.
+    pub const ALL: Self = Self {
+        queue: None,
+        after: None,
+        until_ns: i64::MAX,
+        limit: usize::MAX,
+    };
 }
 
 /// How many tasks have room.
@@ -159,26 +182,33 @@ pub trait View {
     /// exactly if [`View::first_ready`] finds nothing; where limits count units, it goes by what the first task of each key costs.
     fn fitting(&self, queue: &str, state: &str) -> (Fitting, Option<i64>);
 
-    /// The live task whose deadline comes next after `after`, or the first one.
-    fn next_deadline(&self, after: Option<Deadline>) -> Result<Option<(Deadline, Uuid)>>;
+    /// The running timers in a range, with their tasks.
+    fn timers(&self, timer: Timer, range: TimerRange<'_>) -> Result<Vec<(Deadline, Uuid)>>;
 
-    /// The delayed task that comes next after `after`, or the first one.
-    fn next_delayed(&self, after: Option<Ripening>) -> Result<Option<(Ripening, Uuid)>>;
+    /// The queues that have such a timer due at `until_ns` or earlier, the longest due first.
+    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>>;
 
-    /// When the first task ends that nobody has started; none if none has such a time. Costs nothing.
-    fn first_start_deadline(&self) -> Option<StartDeadline>;
-
-    /// The task that ends next after `after` because nobody has started it, or the first one.
-    fn next_start_deadline(
+    /// The timer of any queue that is due next after `after`, or first.
+    fn next_timer(
         &self,
-        after: Option<StartDeadline>,
-    ) -> Result<Option<(StartDeadline, Uuid)>>;
+        timer: Timer,
+        after: Option<Deadline>,
+    ) -> Result<Option<(Deadline, Uuid)>> {
+        let range = TimerRange {
+            after,
+            limit: 1,
+            ..TimerRange::ALL
+        };
+        Ok(self.timers(timer, range)?.pop())
+    }
 
-    /// Of the tasks with that kind of delay, the one that becomes claimable first.
-    fn first_delayed(&self, delay: Delay) -> Result<Option<(Ripening, Uuid)>> {
-        let (at_ns, seq) = (i64::MIN, 0);
-        let first = self.next_delayed(Some(Ripening { delay, at_ns, seq }))?;
-        Ok(first.filter(|(ripening, _)| ripening.delay == delay))
+    /// Claims skip tasks that expired at this steady time or earlier, and that no log entry has archived yet. Before cluster version 5,
+    /// they skip none.
+    fn expired_upto_ns(&self) -> i64 {
+        match self.header().version >= version::WITH_BOUNDED_HISTORY {
+            true => self.header().now.steady_ns,
+            false => i64::MIN,
+        }
     }
 
     /// The live task that an index has at exactly this entry.
@@ -194,6 +224,17 @@ pub trait View {
 
     /// The bucket of the archive that comes next after `after`, or first: by queue, then the oldest first.
     fn next_bucket(&self, after: Option<&BucketKey>) -> Result<Option<(BucketKey, Bucket)>>;
+
+    /// The oldest bucket of a queue's archive.
+    fn oldest_bucket(&self, queue: &Name) -> Result<Option<Bucket>> {
+        // The first log entry archives no task, so all of the queue's buckets come after this key.
+        let start = BucketKey {
+            queue: queue.clone(),
+            index: 0,
+        };
+        let next = self.next_bucket(Some(&start))?;
+        Ok(next.and_then(|(key, bucket)| (key.queue == *queue).then_some(bucket)))
+    }
 
     /// The row of that key that expires, whether or not it has.
     fn expiring(&self, key: &str) -> Result<Option<ExpiringRow>>;

@@ -14,10 +14,10 @@ use tonic::{Code, Status};
 use super::origin::CallOrigin;
 use super::status::{CODES, shortened};
 use crate::access::{Caller, On, Role};
-use crate::background;
 use crate::node::Node;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1::Act;
+use crate::{background, clock, version};
 
 /// Refusals are recorded together, so that a flood of them is a few records.
 const GATHERED_FOR: Duration = Duration::from_secs(5);
@@ -27,11 +27,15 @@ const MOST_REFUSALS: usize = 20;
 const LONGEST: usize = 500;
 /// How long an answer waits for its record to be replicated.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// An unfinished operation without progress for this long was interrupted.
+const INTERRUPTED_AFTER_NS: i64 = 10_000_000_000;
 
 /// Records who did what. Clones share it.
 #[derive(Clone)]
 pub struct AuditTrail {
     node: Node,
+    /// The cluster's wall time when this node started.
+    started_ns: i64,
     refusals: Arc<Mutex<BTreeMap<CountedRefusals, u64>>>,
 }
 
@@ -49,6 +53,7 @@ impl AuditTrail {
     /// Records in the node's state, for as long as somebody has a clone of this.
     pub fn new(node: Node) -> Self {
         let trail = Self {
+            started_ns: node.clock().now().wall_ns,
             node,
             refusals: Arc::default(),
         };
@@ -107,6 +112,25 @@ impl AuditTrail {
         }
     }
 
+    /// Gives a record of this time its outcome, if its operation is unfinished.
+    pub fn with_outcome(
+        &self,
+        time_ns: i64,
+        mut record: durable::AuditRecord,
+    ) -> durable::AuditRecord {
+        if !record.is_unfinished || record.code != 0 {
+            return record;
+        }
+        let silent_since_ns = self.node.clock().now().wall_ns - INTERRUPTED_AFTER_NS;
+        let (code, message) =
+            match time_ns.max(record.last_ns) <= silent_since_ns.max(self.started_ns) {
+                true => (Code::Aborted, "it was interrupted; the count is exact"),
+                false => (Code::Unknown, "it has not finished yet"),
+            };
+        (record.code, record.message) = (code.into(), message.to_owned());
+        record
+    }
+
     /// Begins the record of a call. `subject` says what it is about, and `act` which act it is a part of.
     pub fn begin(
         &self,
@@ -130,6 +154,7 @@ impl AuditTrail {
         };
         PendingRecord {
             node: self.node.clone(),
+            continues: act.is_some_and(|act| act.continues),
             record: Some(record),
         }
     }
@@ -173,6 +198,8 @@ impl CountedRefusals {
 pub struct PendingRecord {
     node: Node,
     record: Option<durable::AuditRecord>,
+    /// Whether the client makes another call if tasks remain.
+    continues: bool,
 }
 
 impl PendingRecord {
@@ -184,6 +211,24 @@ impl PendingRecord {
             caller => caller.to_owned(),
         });
         named.unwrap_or_default()
+    }
+
+    /// The record that the call's commands write together with their changes; none before cluster version 5. Retries with the same
+    /// idempotency key share one record.
+    pub fn for_commands(
+        &mut self,
+        key: Option<&durable::RequestKey>,
+    ) -> Option<Box<durable::AuditRecord>> {
+        let record = self
+            .record
+            .as_mut()
+            .filter(|_| self.node.version() >= version::WITH_BOUNDED_HISTORY)?;
+        record.call_id =
+            key.map_or_else(|| clock::random_uuid().to_string(), |key| key.key.clone());
+        Some(Box::new(durable::AuditRecord {
+            is_unfinished: self.continues,
+            ..record.clone()
+        }))
     }
 
     /// Records how it ended, and how many things it has changed.
@@ -283,6 +328,7 @@ pub fn shown(request: &impl Serialize) -> String {
         && let Some(Value::Object(act)) = target.get_mut("act")
     {
         act.remove("id");
+        act.remove("continues");
         target.remove("page_token");
         if let Some(Value::Object(filter)) = target.get_mut("filter") {
             filter.remove("uuids");

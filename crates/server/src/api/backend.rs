@@ -69,8 +69,8 @@ impl Backend {
         mut kind: Kind,
         terms: Terms,
     ) -> impl Future<Output = Result<Outcome, Status>> + use<> {
-        let key = terms.bind(&mut kind);
-        let outcome = self.node.execute(kind, key);
+        let envelope = terms.seal(&mut kind);
+        let outcome = self.node.execute_in(kind, envelope);
         async { outcome.await.map_err(status) }
     }
 

@@ -86,8 +86,8 @@ async fn run<A: From<BulkResult>>(
     let target = target.unwrap_or_default();
     let given = target.filter.clone().unwrap_or_default();
     let bulk = command(method, target, act)?;
-    let (bulk, key) = terms.bind_bulk(bulk);
-    match backend.node.bulk(bulk, key).await.map_err(status)? {
+    let (bulk, envelope) = terms.bind_bulk(bulk);
+    match backend.node.bulk(bulk, envelope).await.map_err(status)? {
         Outcome::Bulk {
             matched,
             changed,

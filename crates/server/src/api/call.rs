@@ -130,14 +130,15 @@ impl Call {
         let work = pin!(async {
             let pass = self.permit(&origin, &request).await?;
             let terms = self.terms(&origin, &pass, &request)?;
-            let Some(record) = self.begin_record(&origin, &pass, &request) else {
+            let Some(mut record) = self.begin_record(&origin, &pass, &request) else {
                 return work(request, terms).await.map(|(answer, _)| answer);
             };
             let operator = record.operator();
+            let audit = record.for_commands(terms.key.as_ref());
             let asked = request.clone();
             let done = tokio::select! {
                 biased;
-                done = work(request, Terms { operator, ..terms }) => done,
+                done = work(request, Terms { operator, audit, ..terms }) => done,
                 status = self.backend.permits.revoked(&origin, &asked) => Err(status),
             };
             record.end(done.as_ref().map(|(_, changed)| *changed)).await;

@@ -37,13 +37,12 @@ pub async fn run(
             return cancel_now(node, &request.run, &caller, terms.operator).await;
         }
     }
-    let mut kind = Kind::CancelRun(durable::CancelRun {
+    let kind = Kind::CancelRun(durable::CancelRun {
         run: request.run,
         undo: request.undo,
         ..durable::CancelRun::default()
     });
-    let key = terms.bind(&mut kind);
-    let (is_known, others_left) = match node.execute(kind, key).await.map_err(status)? {
+    let (is_known, others_left) = match backend.execute(kind, terms).await? {
         Outcome::Run(run) => (run.is_some(), false),
         Outcome::CanceledRun {
             is_known,
@@ -92,7 +91,7 @@ async fn cancel_now(
             operator: operator.clone(),
             ..durable::Bulk::default()
         };
-        node.bulk(bulk, None).await.map_err(status)?;
+        node.bulk(bulk, None.into()).await.map_err(status)?;
     }
     Ok((response, response.is_known.into()))
 }

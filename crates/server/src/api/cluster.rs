@@ -47,11 +47,13 @@ pub async fn status(
         cluster_version: node.version(),
         last_backup: node.last_backup().map(backups::shown),
         outlook: String::new(),
+        is_restart_safe: false,
         clock_trouble: String::new(),
         restored_from: node.restored_from().map(backups::restored_from),
     };
     status.clock_trouble = clock_trouble(&status.nodes, leader);
     status.outlook = sentences::outlook(&status);
+    status.is_restart_safe = sentences::is_restart_safe(&status);
     Ok(status)
 }
 
@@ -114,7 +116,11 @@ pub async fn audit(
         left.collect::<Vec<_>>()
     };
     let left = backend.tally.read(left).await.map_err(codes::status)?;
-    let records = found.into_iter().zip(left);
+    let trail = &backend.permits.trail;
+    let found = found
+        .into_iter()
+        .map(|(time, record)| (time, trail.with_outcome(time, record)));
+    let records = found.zip(left);
     let records = records.map(|((time, record), left)| AuditRecord {
         time,
         caller: record.caller,

@@ -22,7 +22,7 @@ pub struct RequestDefaults {
 }
 
 /// Translates requests, with the settings of the operator.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Translator {
     /// What empty fields mean.
     pub defaults: RequestDefaults,

@@ -1,5 +1,6 @@
 //! The public gRPC services: translate, validate, ask the node, answer. `calls` has them all.
 
+pub mod archive;
 pub(crate) mod audit;
 pub(crate) mod backend;
 mod backups;

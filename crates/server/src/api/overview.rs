@@ -9,7 +9,7 @@ use super::message::count;
 use super::permit::LOOK;
 use super::status::status;
 use super::validate::{self, invalid};
-use super::{figures, incidents, queues};
+use super::{archive, figures, incidents, queues};
 use crate::access::{Caller, On};
 use crate::blocking::Aside;
 use crate::node::NodeError;
@@ -64,10 +64,17 @@ pub async fn get(
         ..choice
     };
     let seen = look(backend, only, looked_at, &caller, now).await?;
-    let (incidents, counted_percent) = match request.with_incidents {
+    let (mut incidents, counted_percent) = match request.with_incidents {
         true => troubles(backend, Some(&seen).filter(|_| is_whole), &caller, now).await?,
         false => (Vec::new(), 0),
     };
+    let survey = caller
+        .has(LOOK, On::AllQueues)
+        .then(|| node.archive_survey());
+    let survey = survey.transpose().map_err(status)?;
+    if request.with_incidents {
+        incidents.splice(..0, survey.as_ref().and_then(archive::incident));
+    }
     let (mut overview, mut holds) = seen;
     overview.has_more |= overview.queues.len() > limit;
     overview.queues.truncate(limit);
@@ -90,6 +97,7 @@ pub async fn get(
         counted_percent,
         lately: Some(figures::events(&overview.lately)),
         last_failure: overview.last_failed_ns,
+        archive: survey.as_ref().map(archive::status),
     })
 }
 

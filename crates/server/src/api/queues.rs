@@ -55,6 +55,9 @@ pub async fn get(
     if let (0, Some(default)) = (found.retention, backend.archive_retention) {
         found.retention = count(default.as_secs().max(1));
     }
+    let archive = backend.node.archive_survey().map_err(status)?;
+    let trimmed = archive.trimmed_retention(&request.queue);
+    found.trimmed_retention = trimmed.map_or(0, |trimmed| count(trimmed.as_secs().max(1)));
     Ok(found)
 }
 
@@ -243,6 +246,7 @@ pub fn described(
         groups,
         has_more_groups,
         retention: kept.retention_s,
+        trimmed_retention: 0,
     }
 }
 

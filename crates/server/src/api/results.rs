@@ -1,5 +1,6 @@
 //! Results of tasks: what a worker may give, and how long it is kept.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,12 +12,12 @@ use crate::proto::durable::{Complete, Found};
 pub const MAX_RESULT_BYTES: usize = 64 << 10;
 
 /// How long results are kept, and how much room they have.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct ResultLimits {
     /// How long each one stays.
     pub kept: Duration,
-    /// About how many bytes all of them take; then the oldest are forgotten.
-    pub most_bytes: u64,
+    /// About how many bytes all of them take; then the oldest are forgotten. The default follows the size of the volumes.
+    pub most_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
 }
 
 impl ResultLimits {
@@ -54,7 +55,7 @@ impl ResultLimits {
             Some(found) => Complete {
                 found: Some(found),
                 kept_ns: i64::try_from(self.kept.as_nanos()).unwrap_or(i64::MAX),
-                most_bytes: self.most_bytes,
+                most_bytes: (self.most_bytes)(),
                 ..complete
             },
         })

@@ -180,12 +180,12 @@ pub async fn cancel(
 pub async fn clean_up(
     backend: &Backend,
     request: CleanUpTimedOutRequest,
-    terms: Terms,
+    mut terms: Terms,
 ) -> Result<(CleanUpTimedOutResponse, i64), Status> {
     validate::not_negative("at_time", request.at_time)?;
     validate::name("queue", &request.queue)?;
     let node = &backend.node;
-    let cleaned_up = node.clean_up(request.at_time, &request.queue, terms.key);
+    let cleaned_up = node.clean_up(request.at_time, &request.queue, terms.take_envelope());
     match cleaned_up.await.map_err(status)? {
         Outcome::TimedOut { tasks, .. } => {
             let timed_out = count(tasks);

@@ -8,7 +8,10 @@ use uuid::Uuid;
 
 use super::permit::{CANCEL, CheckedTasks};
 use crate::access::Caller;
-use crate::proto::durable::{Bulk, Complete, RequestKey, Submit, Target, command::Kind};
+use crate::node::Envelope;
+use crate::proto::durable::{
+    AuditRecord, Bulk, Complete, RequestKey, Submit, Target, command::Kind,
+};
 
 /// A queue that no task is in: names have no control characters.
 const NOWHERE: &str = "\0";
@@ -18,6 +21,8 @@ const NOWHERE: &str = "\0";
 pub struct Terms {
     /// The caller's idempotency key.
     pub key: Option<RequestKey>,
+    /// The audit record that its commands write.
+    pub audit: Option<Box<AuditRecord>>,
     /// Who makes the change, if that is told; empty for workers and submitters.
     pub operator: String,
     /// Whether that is told only of tasks that no worker holds.
@@ -29,7 +34,22 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Binds a command, and returns its key.
+    /// Removes and returns what accompanies the call's commands.
+    pub fn take_envelope(&mut self) -> Envelope {
+        Envelope {
+            key: self.key.take(),
+            audit: self.audit.take(),
+        }
+    }
+
+    /// Binds a command, and returns its envelope.
+    pub fn seal(mut self, kind: &mut Kind) -> Envelope {
+        let audit = self.audit.take();
+        let key = self.bind(kind);
+        Envelope { key, audit }
+    }
+
+    /// Binds a command that writes no audit record, and returns its key.
     pub fn bind(self, kind: &mut Kind) -> Option<RequestKey> {
         let seen = &self.seen;
         match kind {
@@ -80,7 +100,8 @@ impl Terms {
     }
 
     /// The same for a change of many tasks.
-    pub fn bind_bulk(self, mut bulk: Bulk) -> (Bulk, Option<RequestKey>) {
+    pub fn bind_bulk(mut self, mut bulk: Bulk) -> (Bulk, Envelope) {
+        let envelope = self.take_envelope();
         bulk.operator = self.operator;
         if let Some(filter) = &mut bulk.filter {
             for uuid in &filter.uuids {
@@ -91,7 +112,7 @@ impl Terms {
                 }
             }
         }
-        (bulk, self.key)
+        (bulk, envelope)
     }
 }
 

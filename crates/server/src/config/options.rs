@@ -8,6 +8,7 @@ use super::settings::{Draft, LogFormat};
 use super::value::{
     duration, is_word, level, members, name, or_word, positive, seconds, size, socket, switch,
 };
+use crate::node::history::SizeLimit;
 
 /// An option of `corndogs run`: the flag `--name`, the variable `CORNDOGS_NAME`, the TOML key `name`.
 pub struct ConfigOption {
@@ -75,11 +76,12 @@ options! {
     "as-original", "true|false", "false", "Compares, leases and times out as the original's code did, for clients that rely on it", |d, t| switch(t).map(|v| d.config.as_original = v);
     "hold-version", "N", "", "Keeps the cluster at version N or below, so that its nodes may go back to an earlier program", |d, t| positive(t).map(|v| d.config.hold_version = u32::try_from(v).ok());
     "timeout-sweep", "DURATION|off", "1s", "How often due tasks are timed out without being asked", |d, t| or_word(t, "off").map(|v| d.config.timeout_sweep = v);
-    "archive-retention", "DURATION|forever", "7d", "How long completed and canceled tasks stay", |d, t| or_word(t, "forever").map(|v| d.config.archive_retention = v);
+    "archive-retention", "DURATION|forever", "7d", "How long finished tasks stay in the archive. If this option is set, it takes precedence over --max-archive", |d, t| or_word(t, "forever").map(|v| d.config.archive_retention = v);
+    "max-archive", "BYTES|auto|off", "auto", "The size limit of the archive; the oldest tasks are deleted first. auto: a tenth of the smallest node's volume, or less if other data shares it", |d, t| size_limit(t).map(|v| d.config.max_archive = v);
     "scrub-every", "DURATION|off", "1d", "How often all rows on the disk are read and compared with what was written", |d, t| or_word(t, "off").map(|v| d.config.scrub_every = v);
-    "idempotency-window", "DURATION", "10m", "How long idempotency keys are kept", |d, t| some_time(t).map(|v| d.config.idempotency_window = v);
+    "idempotency-window", "DURATION", "10m", "How long idempotency keys are kept. Unless this option is set, the oldest are deleted early when they take a twentieth of the volume", |d, t| some_time(t).map(|v| d.config.idempotency_window = v);
     "result-retention", "DURATION", "1d", "How long the results of tasks are kept that were submitted with keep_result", |d, t| some_time(t).map(|v| d.config.result_retention = v);
-    "max-results", "BYTES", "1GiB", "How much all results may take; beyond it, the oldest are forgotten", |d, t| size(t).map(|v| d.config.max_results = v);
+    "max-results", "BYTES|auto|off", "auto", "The size limit of all results; the oldest are deleted first. auto: a sixteenth of the smallest node's volume, at most 1GiB", |d, t| size_limit(t).map(|v| d.config.max_results = v);
     "io-threads", "N|auto", "auto", "Threads that serve connections; 0: one thread does everything; auto: all cores but two", |d, t| threads(t).map(|v| d.config.io_threads = v);
     "max-payload", "BYTES", "1MiB", "The longest payload of a task", |d, t| size(t).map(|v| d.config.max_payload = v);
     "max-message", "BYTES", "16MiB", "The longest gRPC message", |d, t| size(t).map(|v| d.config.max_message = v);
@@ -114,6 +116,15 @@ fn some_time(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("must be more than 0".to_owned()),
         some => Ok(some),
+    }
+}
+
+fn size_limit(text: &str) -> Result<SizeLimit, String> {
+    match size(text) {
+        _ if is_word(text, "auto") => Ok(SizeLimit::Auto),
+        _ if is_word(text, "off") => Ok(SizeLimit::Off),
+        Ok(bytes) => Ok(SizeLimit::Bytes(bytes as u64)),
+        Err(why) => Err(format!("{why}; auto and off are also accepted")),
     }
 }
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 use tracing::level_filters::LevelFilter;
 
 use super::node_id::NodeId;
-use super::origin::{ConfigError, Overruled, Setting};
+use super::origin::{ConfigError, Origin, Overruled, Setting};
+use crate::node::history::SizeLimit;
 use crate::reload::NamedFile;
 use crate::tls::{PeerFiles, ServerFiles};
 use crate::version;
@@ -40,6 +41,8 @@ pub struct Config {
     pub timeout_sweep: Option<Duration>,
     /// How long archived tasks stay; `None` is for ever.
     pub archive_retention: Option<Duration>,
+    /// The size limit of the archive.
+    pub max_archive: SizeLimit,
     /// How often all rows on the disk are read and compared; `None` is never.
     pub scrub_every: Option<Duration>,
     /// How long idempotency keys are kept.
@@ -47,7 +50,7 @@ pub struct Config {
     /// How long results of tasks are kept.
     pub result_retention: Duration,
     /// About how many bytes all results may take.
-    pub max_results: usize,
+    pub max_results: SizeLimit,
     /// Threads that serve connections; `None` is all cores but two.
     pub io_threads: Option<usize>,
     /// The longest payload of a task, in bytes.
@@ -83,6 +86,14 @@ pub struct Config {
     pub overruled: Vec<Overruled>,
 }
 
+impl Config {
+    /// Whether the operator has set an option, as opposed to a default of the program or of its package.
+    pub fn is_explicit(&self, option: &str) -> bool {
+        let setting = self.settings.iter().find(|setting| setting.name == option);
+        setting.is_some_and(|setting| !matches!(setting.origin, Origin::Default | Origin::Usual(_)))
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -98,10 +109,11 @@ impl Default for Config {
             snapshot_every: 100_000,
             timeout_sweep: Some(Duration::from_secs(1)),
             archive_retention: Some(Duration::from_secs(7 * 24 * 3600)),
+            max_archive: SizeLimit::Auto,
             scrub_every: Some(Duration::from_secs(24 * 3600)),
             idempotency_window: Duration::from_secs(600),
             result_retention: Duration::from_secs(24 * 3600),
-            max_results: 1 << 30,
+            max_results: SizeLimit::Auto,
             io_threads: None,
             max_payload: 1 << 20,
             max_message: 16 << 20,

@@ -83,14 +83,15 @@ pub fn milliseconds(text: &str) -> Result<i64, String> {
 
 /// Bytes: `1048576`, `64KiB`, `1MiB`, `1GiB`; at least 1. The letters' case doesn't matter.
 pub fn size(text: &str) -> Result<usize, String> {
-    let reason = || "must be a number of bytes such as 1048576, 64KiB or 1MiB".to_owned();
+    let reason = || "must be a whole number of bytes such as 1048576, 64KiB or 1MiB".to_owned();
     let (count, unit) = split_number(text.trim()).ok_or_else(reason)?;
     let unit: u64 = match &*unit.trim().to_ascii_lowercase() {
         "" | "b" => 1,
         "kib" => 1 << 10,
         "mib" => 1 << 20,
         "gib" => 1 << 30,
-        "k" | "kb" | "m" | "mb" | "g" | "gb" => {
+        "tib" => 1 << 40,
+        "k" | "kb" | "m" | "mb" | "g" | "gb" | "t" | "tb" => {
             return Err(format!("{}: KB and the like mean two things", reason()));
         }
         _ => return Err(reason()),
@@ -101,7 +102,7 @@ pub fn size(text: &str) -> Result<usize, String> {
     match bytes {
         Some(0) => Err("must be more than 0".to_owned()),
         Some(bytes) => Ok(bytes),
-        None => Err("must be at most 1GiB".to_owned()),
+        None => Err("is too large".to_owned()),
     }
 }
 

@@ -138,7 +138,10 @@ fn services(config: &Config, guard: AccessGuard, node: &Node) -> Result<Services
         max_payload_bytes: config.max_payload,
         results: ResultLimits {
             kept: config.result_retention,
-            most_bytes: config.max_results as u64,
+            most_bytes: Arc::new({
+                let node = node.clone();
+                move || node.max_result_bytes()
+            }),
         },
         as_original: config.as_original,
     };

@@ -26,6 +26,16 @@ pub(super) fn settle(config: &Config) -> Result<(), ServerError> {
             config.max_payload
         );
     }
+    if config.is_explicit("archive-retention")
+        && matches!(
+            config.max_archive,
+            crate::node::history::SizeLimit::Bytes(_)
+        )
+    {
+        tracing::warn!(
+            "--archive-retention takes precedence over --max-archive, which then only triggers a warning; to limit the archive by size, leave --archive-retention unset"
+        );
+    }
     for overruled in &config.overruled {
         tracing::warn!("{overruled}");
     }

@@ -26,6 +26,7 @@ use crate::connection::Connection;
 use crate::http::{Site, metrics::Metrics, router};
 use crate::net::TcpListener;
 use crate::node::health::HealthBoard;
+use crate::node::history::HistoryOptions;
 use crate::node::remedy::Remedy;
 use crate::node::{Node, NodeOptions};
 use crate::queue::era;
@@ -332,7 +333,14 @@ fn options(config: &Config) -> NodeOptions {
         agreed_version: config
             .known_version
             .min(config.hold_version.unwrap_or(u32::MAX)),
-        archive_retention: config.archive_retention,
+        history: HistoryOptions {
+            archive_retention: config.archive_retention,
+            is_retention_explicit: config.is_explicit("archive-retention"),
+            max_archive: config.max_archive,
+            idempotency_window: config.idempotency_window,
+            is_window_explicit: config.is_explicit("idempotency-window"),
+            max_results: config.max_results,
+        },
         snapshot_every: config.snapshot_every,
         scrub_every: config.scrub_every,
         data_dir: config.data_dir.clone(),

@@ -200,12 +200,14 @@ mod tests {
                 ..Default::default()
             })),
             key: None,
+            audit_record: None,
         };
         assert_eq!(claimed_bytes(&claims(1000)), 1000 * CLAIMED_TASK_BYTES);
         let submits = Kind::SubmitTasks(durable::SubmitTasks::default());
         let submits = durable::Command {
             kind: Some(submits),
             key: None,
+            audit_record: None,
         };
         assert_eq!(claimed_bytes(&submits), 0);
     }

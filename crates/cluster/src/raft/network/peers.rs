@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 use tonic::service::interceptor::InterceptedService;
@@ -103,6 +104,15 @@ struct KnownPeers {
     sending: BTreeMap<MemberId, (Arc<AtomicU64>, u64)>,
     /// Up to which index each peer has had committed entries, by its answers.
     had: BTreeMap<MemberId, Arc<AtomicU64>>,
+    replication: BTreeMap<MemberId, ReplicationStreams>,
+}
+
+/// The streams that replicate entries or a snapshot to one peer.
+#[derive(Default)]
+struct ReplicationStreams {
+    opened: u64,
+    /// A change ends the open ones.
+    restart: watch::Sender<()>,
 }
 
 impl Peers {
@@ -223,6 +233,36 @@ impl Peers {
     pub(super) fn had_by(&self, member: MemberId) -> Arc<AtomicU64> {
         let mut state = self.inner.state.lock();
         state.had.entry(member).or_default().clone()
+    }
+
+    /// Counts a new replication stream to a peer. The future completes when the stream must end.
+    pub(super) fn begin_replication(&self, to: MemberId) -> impl Future<Output = ()> + use<> {
+        let mut state = self.inner.state.lock();
+        let streams = state.replication.entry(to).or_default();
+        streams.opened += 1;
+        let mut restart = streams.restart.subscribe();
+        // An error means that the node has stopped, which ends the stream, too.
+        async move { drop(restart.changed().await) }
+    }
+
+    /// How many replication streams to a peer were begun.
+    pub fn replication_streams(&self, to: MemberId) -> u64 {
+        let state = self.inner.state.lock();
+        state
+            .replication
+            .get(&to)
+            .map_or(0, |streams| streams.opened)
+    }
+
+    /// Ends the replication streams to a peer. Raft then opens new ones, on new connections.
+    pub fn restart_replication(&self, to: MemberId) {
+        let mut state = self.inner.state.lock();
+        state
+            .channels
+            .retain(|(member, purpose), _| *member != to || *purpose == Purpose::Status);
+        if let Some(streams) = state.replication.get(&to) {
+            streams.restart.send_replace(());
+        }
     }
 
     /// How much of a snapshot was sent to that peer, while one is on its way.

@@ -52,6 +52,7 @@ impl PeerNetwork {
             peers: self.peers.clone(),
             clock: self.clock.clone(),
             store: self.store.clone(),
+            sends_heartbeats: false,
         }
     }
 }
@@ -61,6 +62,13 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 
     async fn new_client(&mut self, target: MemberId, node: &BasicNode) -> RaftPeer {
         self.way(target, node, Purpose::Log)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: MemberId, node: &BasicNode) -> RaftPeer {
+        RaftPeer {
+            sends_heartbeats: true,
+            ..self.way(target, node, Purpose::Log)
+        }
     }
 
     async fn new_snapshot_client(&mut self, target: MemberId, node: &BasicNode) -> RaftPeer {
@@ -75,6 +83,7 @@ pub struct RaftPeer {
     pub(super) peers: Peers,
     clock: Arc<Clock>,
     pub(super) store: Store,
+    sends_heartbeats: bool,
 }
 
 impl RaftPeer {
@@ -153,6 +162,31 @@ impl NetStreamAppend<TypeConfig> for RaftPeer {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
+        if self.sends_heartbeats {
+            return self.open_stream(input);
+        }
+        Box::pin(async move {
+            let mut restarted = Box::pin(self.peers.begin_replication(self.target));
+            let responses = tokio::select! {
+                biased;
+                opened = self.open_stream(input) => opened?,
+                () = &mut restarted => return Err(unreachable(&restart_status())),
+            };
+            Ok(Box::pin(responses.take_until(restarted)) as BoxStream<'s, _>)
+        })
+    }
+}
+
+/// The error of a stream that the leader ends because it made no progress.
+pub(super) fn restart_status() -> Status {
+    Status::aborted("replication is restarted")
+}
+
+impl RaftPeer {
+    fn open_stream<'s>(
+        &'s self,
+        input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>> {
         Box::pin(async move {
             let (mut requests, unanswered) = acks::follow(input);
             // After a failure, openraft delays the first request: dial only once it is there.

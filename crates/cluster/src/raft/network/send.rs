@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::peers::{Peers, trouble};
-use super::raft_client::RaftPeer;
+use super::raft_client::{RaftPeer, restart_status};
 use super::wire;
 use crate::background;
 use crate::blocking;
@@ -86,7 +86,9 @@ impl NetSnapshot<TypeConfig> for RaftPeer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let restarted = self.peers.begin_replication(self.target);
         tokio::select! {
+            () = restarted => Err(gone(&restart_status())),
             sent = self.send_snapshot(&vote, snapshot) => sent,
             closed = cancel => Err(closed.into()),
         }

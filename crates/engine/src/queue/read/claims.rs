@@ -2,8 +2,8 @@
 
 use crate::now::Now;
 use crate::proto::durable::Claim;
-use crate::queue::{claim, consequences, limits};
-use crate::store::rows::Delay;
+use crate::queue::{claim, consequences, group_review, limits};
+use crate::store::rows::Timer;
 use crate::store::{StoreError, View};
 
 /// Whether a claim may now find a task in that queue and state.
@@ -36,16 +36,14 @@ fn may_claim(
 /// # Errors
 /// If the view can't answer.
 pub fn first_delay_ns(view: &(impl View + ?Sized), now: Now) -> Result<Option<i64>, StoreError> {
-    if consequences::are_left(view) {
+    if consequences::are_left(view) || group_review::any(view) {
         return Ok(Some(0));
     }
-    let deadline = view.first_start_deadline().map(|deadline| deadline.at_ns);
     let pause_end = view.controls().next_pause_end();
-    let first = deadline.into_iter().chain(pause_end).min();
-    let mut first_ns = first.map(|at_ns| at_ns.saturating_sub(now.steady_ns));
-    for delay in Delay::ALL {
-        if let Some((ripening, _)) = view.first_delayed(delay)? {
-            let left_ns = ripening.left_ns(now);
+    let mut first_ns = pause_end.map(|at_ns| at_ns.saturating_sub(now.steady_ns));
+    for timer in [Timer::NotBefore, Timer::Backoff, Timer::Expiry] {
+        if let Some((due, _)) = view.next_timer(timer, None)? {
+            let left_ns = due.at_ns.saturating_sub(timer.now_ns(now));
             first_ns = Some(first_ns.map_or(left_ns, |first_ns: i64| first_ns.min(left_ns)));
         }
     }

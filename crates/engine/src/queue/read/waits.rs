@@ -57,9 +57,9 @@ pub fn why(view: &dyn View, task: &Task, now: Now) -> Result<Obstacles, StoreErr
     };
     match task.condition() {
         TaskCondition::Delayed => {
-            let ripening = task.ripening();
-            waits.delayed_until_ns =
-                ripening.map_or(0, |ripening| until_ns(ripening.left_ns(applied)));
+            waits.delayed_until_ns = task.delay_timer().map_or(0, |(timer, due)| {
+                until_ns(due.at_ns.saturating_sub(timer.now_ns(applied)))
+            });
         }
         TaskCondition::Behind => {
             waits.behind = task.extras.behind.as_ref().map(|behind| behind.uuid);

@@ -18,6 +18,7 @@ fn entry(store: &mut MemoryStore, at_s: [i64; 2], era: u64, kinds: impl IntoIter
     let commands = kinds.into_iter().map(|kind| Command {
         kind: Some(kind),
         key: None,
+        audit_record: None,
     });
     let entry = LogEntry {
         now: Some(Now { wall_ns, steady_ns }),

@@ -164,7 +164,11 @@ fn a_malformed_next_task_completes_nothing() {
 #[test]
 fn what_is_malformed_is_not_remembered() {
     let key = Some(request_key("k", 1, 5));
-    assert_malformed(Command { kind: None, key });
+    assert_malformed(Command {
+        kind: None,
+        key,
+        audit_record: None,
+    });
     for length in [0, 15, 17] {
         let key = durable::RequestKey {
             request_digest: Bytes::from(vec![1; length]),

@@ -7,11 +7,14 @@
     reason = "a test fails by panicking, and need not be fast"
 )]
 
+mod audit_records;
+mod bursts;
 mod conditions;
 mod eras;
 mod figures;
 mod filter_model;
 mod fuzz;
+mod history_limits;
 mod joins;
 mod lately;
 mod later_model;
@@ -59,6 +62,7 @@ fn command(kind: Kind) -> Command {
     Command {
         kind: Some(kind),
         key: None,
+        audit_record: None,
     }
 }
 

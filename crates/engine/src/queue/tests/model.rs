@@ -236,6 +236,9 @@ impl Model {
             // Its logs have no second era.
             Kind::PlanTick(_) => Answer::Schedule(None),
             Kind::SetLimit(_) | Kind::PauseLimit(_) => unreachable!("the model has no limits"),
+            Kind::RunTimers(_) | Kind::TrimArchive(_) | Kind::ForgetEarly(_) => {
+                unreachable!("the model has no bursts")
+            }
             Kind::TakeOver(_) | Kind::Audit(_) | Kind::NoteBackup(_) | Kind::CancelRun(_) => {
                 Answer::Task(None)
             }

@@ -41,7 +41,7 @@ proptest! {
             let (mut commands, mut expected) = (Vec::new(), Vec::new());
             for (act, key) in acts {
                 let kind = Some(resolver.resolve(&model, act));
-                let command = Command { kind, key };
+                let command = Command { kind, key, audit_record: None };
                 let answer = model.apply(&command);
                 if let Answer::Bulk(_, _, after, _) = &answer {
                     resolver.bulk = after.map(|(uuid, before_seq)| BulkCursor {

@@ -337,7 +337,9 @@ impl From<&Outcome> for Answer {
             Outcome::Forgotten { answers, more } => Answer::Forgotten(*answers, *more),
             Outcome::Regrouped { tasks, more } => Answer::Regrouped(*tasks, *more),
             Outcome::Run(_) | Outcome::CanceledRun { .. } => unreachable!("the model has no runs"),
-            Outcome::Limit { .. } => unreachable!("the model has no limits"),
+            Outcome::Limit { .. } | Outcome::Trimmed { .. } => {
+                unreachable!("the model has no limits")
+            }
             Outcome::Queue(_) | Outcome::Version(_) => Answer::Set,
             Outcome::Refused(refusal) => Answer::from(refusal),
         }

@@ -31,12 +31,8 @@ pub fn assert_same_state(store: &MemoryStore, model: &Model) {
             assert_eq!(store.counts().of(queue, state), live);
         }
     }
-    let mut delayed = Vec::new();
-    let mut after = None;
-    while let Some((ripening, uuid)) = store.next_delayed(after).unwrap() {
-        delayed.push((ripening.at_ns, uuid));
-        after = Some(ripening);
-    }
+    let delayed = crate::testing::delay_timers(store).into_iter();
+    let delayed: Vec<_> = delayed.map(|(due, uuid)| (due.at_ns, uuid)).collect();
     assert_eq!(delayed, model.delayed(), "delayed");
     let mut expected: Vec<Row> = Vec::new();
     for entry in model.tasks.iter().filter(|entry| entry.archived.is_some()) {

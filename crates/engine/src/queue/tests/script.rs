@@ -218,6 +218,7 @@ impl Script {
         let command = durable::Command {
             kind: Some(kind),
             key,
+            audit_record: None,
         };
         match &mut self.open {
             Some(commands) => {
@@ -269,11 +270,8 @@ impl Script {
                 output.push_str(&names.join(" "));
             }
             "delayed" => {
-                let mut after = None;
-                while let Some((ripening, uuid)) = self.store.next_delayed(after)? {
-                    let at = print_time(ripening.at_ns);
-                    writeln!(output, "{} at {at}", name_of(uuid))?;
-                    after = Some(ripening);
+                for (due, uuid) in crate::testing::delay_timers(&self.store) {
+                    writeln!(output, "{} at {}", name_of(uuid), print_time(due.at_ns))?;
                 }
             }
             "claimable" => {

@@ -246,6 +246,7 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
         Outcome::Purged { tasks, more } => {
             format!("{tasks} forgotten{}", only_if(*more, ", there are more"))
         }
+        Outcome::Trimmed { .. } => format!("{outcome:?}"),
         Outcome::Ripened { tasks, more } => {
             format!(
                 "{tasks} became claimable{}",

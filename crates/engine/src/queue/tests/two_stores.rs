@@ -1,10 +1,11 @@
 //! Two stores that apply the same log: one goes by the rules of limits, one by its trees. Both must come to the same.
 
 use tempfile::TempDir;
+use uuid::Uuid;
 
 use crate::now::Now;
 use crate::proto::durable::command::Kind;
-use crate::proto::durable::{LogEntry, RaiseVersion, Regroup};
+use crate::proto::durable::{Claim, LogEntry, RaiseVersion, Regroup, Submit, SubmitTasks};
 use crate::queue::{Outcome, apply};
 use crate::store::rows::Position;
 use crate::store::{Changes, MemoryStore, Store, StoreOptions, View};
@@ -18,7 +19,17 @@ pub struct TwoStores {
     pub now: Now,
 }
 
-fn apply_one(store: &mut impl Changes, now: Now, kind: Option<Kind>) -> Option<Outcome> {
+/// A claim with a lease of one second.
+pub fn claim(queue: &str) -> Kind {
+    Kind::Claim(Claim {
+        queue: queue.into(),
+        current_state: "submitted".into(),
+        override_timeout_s: 1,
+        ..Claim::default()
+    })
+}
+
+pub fn apply_one(store: &mut impl Changes, now: Now, kind: Option<Kind>) -> Option<Outcome> {
     let entry = LogEntry {
         now: Some(now),
         commands: kind.map(command).into_iter().collect(),
@@ -61,6 +72,23 @@ impl TwoStores {
         outcome.unwrap()
     }
 
+    /// Applies any number of submits.
+    pub fn submit_all(&mut self, tasks: impl IntoIterator<Item = Submit>) {
+        let tasks: Vec<Submit> = tasks.into_iter().collect();
+        for tasks in tasks.chunks(1000).map(<[Submit]>::to_vec) {
+            let outcome = self.apply(Kind::SubmitTasks(SubmitTasks { tasks }));
+            assert!(matches!(outcome, Outcome::Tasks(_)), "{outcome:?}");
+        }
+    }
+
+    /// Claims a task of a queue.
+    pub fn claim(&mut self, queue: &str) -> Option<Uuid> {
+        match self.apply(claim(queue)) {
+            Outcome::Task(task) => task.map(|task| task.uuid),
+            outcome => panic!("{outcome:?}"),
+        }
+    }
+
     /// A log entry without commands: only time passes.
     pub fn pass_time(&mut self) {
         apply_one(&mut self.memory, self.now, None);
@@ -80,6 +108,7 @@ impl TwoStores {
         let state = self.store().lock();
         assert_eq!(state.header(), self.memory.header());
         assert_eq!(state.ledger().taken(), self.memory.ledger().taken());
+        assert_eq!(state.ledger().history(), self.memory.ledger().history());
     }
 
     fn reopen(&mut self) {

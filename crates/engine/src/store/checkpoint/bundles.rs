@@ -210,10 +210,16 @@ fn parse(bundle: &[u8]) -> sled::Result<Vec<RowRef<'_>>> {
 }
 
 /// The rows of a bundle whose keys are before the next bundle's.
+pub fn counted_rows<'a>(bundle: &'a [u8], end: Option<&[u8]>) -> sled::Result<Vec<RowRef<'a>>> {
+    let mut rows = parse(bundle)?;
+    rows.retain(|(key, _)| end.is_none_or(|end| *key < end));
+    Ok(rows)
+}
+
+/// Copies of the same.
 fn rows_before(bundle: sled::Result<ByteRow>, end: Option<&[u8]>) -> Vec<sled::Result<ByteRow>> {
     let rows = bundle.and_then(|(_, bundle)| {
-        let rows = parse(&bundle)?.into_iter();
-        let rows = rows.take_while(|(key, _)| end.is_none_or(|end| *key < end));
+        let rows = counted_rows(&bundle, end)?.into_iter();
         let row = |(key, value): RowRef<'_>| (key.into(), value.unwrap_or_default().into());
         Ok(rows.map(row).collect::<Vec<ByteRow>>())
     });

@@ -108,12 +108,13 @@ mod tests {
             inverted_priority: -1,
             submit_time_ns: 2,
             seq: 3,
+            expires_ns: 4,
         };
         assert_eq!(
             hex(&encode(&[(place, Uuid::from_u128(5))])),
             concat!(
-                "7fffffffffffffff8000000000000002000000000000000300000000000000",
-                "000000000000000005",
+                "7fffffffffffffff800000000000000200000000000000038000000000000004",
+                "00000000000000000000000000000005",
             )
         );
     }

@@ -13,8 +13,8 @@ use crate::store::error::{Result, StoreError};
 use crate::store::layers::{Base, KeyRange, RowPage};
 use crate::store::row_block::RowRef;
 use crate::store::rows::key::RowKey;
-use crate::store::rows::schema::{HEADER, Header, ListedUpto};
-use crate::store::rows::{Direction, Position, Rows, StoredHeader, Table};
+use crate::store::rows::schema::{HEADER, Header};
+use crate::store::rows::{Direction, Rows, StoredHeader, Table};
 
 const MUCH_SAVED_BYTES: usize = 32 << 20;
 
@@ -52,7 +52,6 @@ impl Checkpoint {
         let disk = Self::from(Trees::create(path)?);
         let header = Header::encode(&StoredHeader::default())?;
         disk.write(Table::Header, &[(&HEADER.to_bytes(), Some(&header))])?;
-        disk.set_listed_upto(Some(&Position::default()))?;
         Ok(disk)
     }
 
@@ -66,13 +65,6 @@ impl Checkpoint {
         let bytes = self.get_bytes(Table::Header, &HEADER.to_bytes())?;
         let missing = || self.damaged("no header");
         Header::decode(&HEADER, &bytes.ok_or_else(missing)?)
-    }
-
-    /// Notes up to where the lists have all tasks; `None` while they lack some.
-    pub fn set_listed_upto(&self, position: Option<&Position>) -> Result<()> {
-        let value = position.map(ListedUpto::encode).transpose()?;
-        let row = (&HEADER.to_bytes()[..], value.as_deref());
-        self.apply(Table::ListedUpto, &[row])
     }
 
     /// All rows of a table, in key order.

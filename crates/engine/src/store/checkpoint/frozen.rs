@@ -14,7 +14,7 @@ use super::redo::RedoWriter;
 use crate::store::error::Result;
 use crate::store::layers::overlay::Overlay;
 use crate::store::rows::key::RowKey;
-use crate::store::rows::schema::{HEADER, Header, ListedUpto};
+use crate::store::rows::schema::{HEADER, Header};
 use crate::store::rows::{IndexKey, Rows, StoredHeader, Table};
 
 /// Free bytes that sled needs for each byte of changes: sled does not survive a full disk.
@@ -81,7 +81,6 @@ impl Frozen {
             table.write(&mut sink, disk)?;
         }
         let large_bytes = sink.large_bytes;
-        put::<ListedUpto>(&mut redo, &HEADER, &self.header.header.position)?;
         put::<Header>(&mut redo, &HEADER, &self.header)?;
         let small_bytes = redo.finish()?.saturating_sub(large_bytes);
         Ok(small_bytes.saturating_mul(SPARE_TIMES) + large_bytes)

@@ -6,12 +6,13 @@ use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::bundles::Bundles;
+use super::bundles::{Bundles, counted_rows};
 use super::bytes::{ByteBound, ByteRow};
 use super::large::{LARGE_BYTES, LargeRows};
 use crate::store::error::{Result, StoreError};
@@ -23,9 +24,10 @@ use crate::store::steady::STEP_BYTES;
 /// sled uses several times this much memory. A larger cache made nothing faster with a million tasks.
 const CACHE_BYTES: u64 = 24 * 1024 * 1024;
 const FORMAT_KEY: &[u8] = b"format";
-const FORMAT: &[u8] = b"corndogs checkpoint 2";
-/// The same, but large rows may be in files. Earlier programs then build a new checkpoint.
-const FORMAT_WITH_FILES: &[u8] = b"corndogs checkpoint 3";
+/// Earlier programs don't know this layout, and rebuild their own from the snapshot and the log.
+const FORMAT: &[u8] = b"corndogs checkpoint 4";
+/// Layouts with the same rows, but other indexes.
+const EARLIER_FORMATS: [&[u8]; 2] = [b"corndogs checkpoint 2", b"corndogs checkpoint 3"];
 /// A row may change between the reading of its key and its file: then both are read again.
 const READ_TRIES: u32 = 3;
 /// A process that was just killed, or a handle that was just dropped, may hold the lock for a moment.
@@ -41,8 +43,9 @@ pub struct Trees {
     /// Blob files that are known to be durable: sled does not sync them.
     blobs: Mutex<HashSet<std::ffi::OsString>>,
     large: LargeRows,
-    /// Whether the format says that rows may be in files.
-    has_files: AtomicBool,
+    has_earlier_layout: bool,
+    /// The corruption that was found first. From then on, the state reads nothing from this checkpoint.
+    corruption: OnceLock<(String, String)>,
     /// Bytes of keys and values that were written since sled's last flush.
     unflushed: AtomicUsize,
 }
@@ -78,16 +81,21 @@ impl Trees {
 
     /// Opens existing ones.
     pub fn open(path: &Path) -> Result<Self> {
-        let trees = Self::open_any(path)?;
+        let mut trees = Self::open_any(path)?;
         let format = trees.sled(|| trees.tree(Table::Header).get(FORMAT_KEY))?;
         match format.as_deref() {
             Some(FORMAT) => Ok(trees),
-            Some(FORMAT_WITH_FILES) => {
-                trees.has_files.store(true, Ordering::Relaxed);
+            Some(format) if EARLIER_FORMATS.contains(&format) => {
+                trees.has_earlier_layout = true;
                 Ok(trees)
             }
             _ => Err(trees.damaged("an unknown format")),
         }
+    }
+
+    /// Whether an earlier program wrote it. Its rows can be read, but not its indexes.
+    pub fn has_earlier_layout(&self) -> bool {
+        self.has_earlier_layout
     }
 
     /// An error that names the checkpoint.
@@ -117,7 +125,8 @@ impl Trees {
             trees: Vec::new(),
             blobs: Mutex::default(),
             large,
-            has_files: AtomicBool::default(),
+            has_earlier_layout: false,
+            corruption: OnceLock::new(),
             unflushed: AtomicUsize::new(0),
         };
         for table in Table::ALL {
@@ -132,9 +141,29 @@ impl Trees {
         self.db.as_ref().ok_or_else(closed)
     }
 
-    /// Removes all rows of a table that is not bundled.
-    pub fn clear(&self, table: Table) -> Result<()> {
-        self.sled(|| self.tree(table).clear())
+    /// Passes all rows of a table to `visit`, in key order and without copying them. The table must not change meanwhile.
+    pub fn each_row(
+        &self,
+        table: Table,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut rows = self.sled(|| Ok(self.tree(table).iter()))?;
+        let mut next = self.sled(|| rows.next().transpose())?;
+        while let Some((key, value)) = next {
+            next = self.sled(|| rows.next().transpose())?;
+            if !table.is_bundled() {
+                visit(&key, &value)?;
+                continue;
+            }
+            let end = next.as_ref().map(|(key, _)| &key[..]);
+            for (key, value) in self.sled(|| counted_rows(&value, end))? {
+                match value.filter(|value| !value.is_empty()) {
+                    Some(value) => visit(key, value)?,
+                    None => visit(key, &self.large_row(table, key)?.unwrap_or_default())?,
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Up to `limit` rows between two bounds.
@@ -261,7 +290,6 @@ impl Trees {
         let mut rows = changes.to_vec();
         for (key, value) in &mut rows {
             if let Some(large) = value.filter(|value| value.len() >= LARGE_BYTES) {
-                self.note_files()?;
                 self.large.put(table, key, large)?;
                 *value = Some(&[]);
             }
@@ -269,18 +297,6 @@ impl Trees {
         self.sled(|| Bundles(self.tree(table)).apply(&rows))?;
         let mut without_file = rows.iter().filter(|(_, value)| *value != Some(&[]));
         without_file.try_for_each(|(key, _)| self.large.remove(table, key))
-    }
-
-    /// Changes the format before the first row gets a file.
-    fn note_files(&self) -> Result<()> {
-        if !self.has_files.load(Ordering::Relaxed) {
-            self.sled(|| {
-                self.tree(Table::Header)
-                    .insert(FORMAT_KEY, FORMAT_WITH_FILES)
-            })?;
-            self.has_files.store(true, Ordering::Relaxed);
-        }
-        Ok(())
     }
 
     /// Flushes sled often, so that syncs of the log never wait for one large flush: call this after each write.
@@ -341,19 +357,27 @@ impl Trees {
         Ok(self.sled(|| self.db()?.size_on_disk())? + self.large.bytes())
     }
 
-    /// Marks the checkpoint as damaged, so that the next start rebuilds it.
-    pub fn mark_damaged(&self) {
-        if let Err(error) = files::mark(&damage_marker(&self.path)) {
+    /// Passes on a result after [`Self::note_error`].
+    pub fn noting_damage<T>(&self, result: Result<T>) -> Result<T> {
+        result.inspect_err(|error| self.note_error(error))
+    }
+
+    /// If the error reports corruption, stops further reads of the state, and makes the next start rebuild the checkpoint.
+    pub fn note_error(&self, error: &StoreError) {
+        if let StoreError::Damaged { what, detail } = error
+            && self.corruption.set((what.clone(), detail.clone())).is_ok()
+            && let Err(error) = files::mark(&damage_marker(&self.path))
+        {
             tracing::error!(%error, "the checkpoint can't be marked as damaged");
         }
     }
 
-    /// Marks the checkpoint as damaged if the result says so.
-    pub fn noting_damage<T>(&self, result: Result<T>) -> Result<T> {
-        if let Err(StoreError::Damaged { .. }) = &result {
-            self.mark_damaged();
+    /// Fails if corruption was found.
+    pub fn check_sound(&self) -> Result<()> {
+        match self.corruption.get() {
+            None => Ok(()),
+            Some((what, detail)) => Err(StoreError::damaged(what, detail)),
         }
-        result
     }
 
     fn sled<T>(&self, action: impl FnOnce() -> sled::Result<T>) -> Result<T> {

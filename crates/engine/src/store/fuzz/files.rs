@@ -97,6 +97,7 @@ fn records() -> Vec<Record> {
         archived_ns: 5,
         hash_sum: 6,
         uuids: vec![uuid::Uuid::from_u128(7)],
+        extra_bytes: 0,
     };
     let key = BucketKey {
         queue: "queue".into(),

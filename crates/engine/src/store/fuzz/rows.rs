@@ -15,11 +15,11 @@ use crate::store::reserved::{PACES, SETTINGS};
 use crate::store::rows::key::RowKey;
 use crate::store::rows::schema::{
     Archive, Buckets, Counts, Documents as DocumentRows, Expiries, Expiring, Figures, HEADER,
-    Header, Leases, Links, ListedUpto, Live, Unique,
+    Header, Leases, Links, Live, Unique,
 };
 use crate::store::rows::{
-    Bucket, BucketKey, ClaimOrder, Deadline, Delay, DocumentKey, IndexKey, LaneCount, Leads, Link,
-    LinkKey, Ripening, Rows, StartDeadline, StoredHeader, Table, Task,
+    Bucket, BucketKey, ClaimOrder, Deadline, DocumentKey, IndexKey, LaneCount, Leads, Link,
+    LinkKey, Rows, StoredHeader, Table, Task,
 };
 use crate::store::stats;
 use crate::testing::expiring_row;
@@ -38,15 +38,12 @@ fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let (table, key, value) = (input.byte(), input.chunk(), input.rest());
     match Table::from_number(table) {
-        None => {}
+        None | Some(Table::Delayed | Table::StartDeadlines | Table::ListedUpto) => {}
         Some(Table::Live) => task::<Live>(key, value),
         Some(Table::Archive) => task::<Archive>(key, value),
         Some(Table::Ready) => packed::<ClaimOrder>(key, value),
         Some(Table::Deadlines) => packed::<Deadline>(key, value),
-        Some(Table::Delayed) => packed::<Ripening>(key, value),
         Some(Table::Listed) => packed::<Uuid>(key, value),
-        Some(Table::StartDeadlines) => packed::<StartDeadline>(key, value),
-        Some(Table::ListedUpto) => drop(row::<ListedUpto>(key, value)),
         Some(Table::Buckets) => drop(row::<Buckets>(key, value)),
         Some(Table::Counts) => drop(row::<Counts>(key, value)),
         Some(Table::Header) => drop(row::<Header>(key, value)),
@@ -132,17 +129,16 @@ fn seeds() -> Vec<Vec<u8>> {
         seeds.push(seed_of::<Live>(&task.uuid, &task));
         seeds.push(seed_of::<Archive>(&task.uuid, &task));
     }
-    let (delay, at_ns, seq) = (Delay::For, 5, 6);
+    let (at_ns, seq) = (5, 6);
     seeds.push(packed_seed(&[
         (Deadline { at_ns, seq }, uuid),
         (Deadline { at_ns, seq: 7 }, uuid),
     ]));
-    seeds.push(packed_seed(&[(Ripening { delay, at_ns, seq }, uuid)]));
-    seeds.push(packed_seed(&[(StartDeadline { at_ns, seq }, uuid)]));
     let bucket = Bucket {
         archived_ns: 5,
         hash_sum: 6,
         uuids: vec![uuid],
+        extra_bytes: 7,
     };
     for queue in ["", "queue"] {
         let key = BucketKey {

@@ -138,7 +138,7 @@ impl OpenStore {
             index,
             bytes,
         };
-        recovery::build(&self.paths, Some(&snapshot), &ReportProgress::default())?;
+        let history = recovery::build(&self.paths, Some(&snapshot), &ReportProgress::default())?;
         snapshot.path = snapshot_path(&self.paths.snapshots, index);
         let near = snapshot.path.with_extension(UNFINISHED);
         if snapshot.path != path {
@@ -159,7 +159,12 @@ impl OpenStore {
         let disk = Arc::new(recovery::swap(&self.paths)?);
         writer.epoch += 1;
         writer.published = false;
-        *state = StoreState::new(disk.clone(), writer.epoch, self.options.known_version)?;
+        *state = StoreState::new(
+            disk.clone(),
+            history,
+            writer.epoch,
+            self.options.known_version,
+        )?;
         writer.header = state.header().clone();
         let disk_bytes = disk.size()?;
         writer.disk = Some(disk);

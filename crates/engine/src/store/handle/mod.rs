@@ -66,8 +66,9 @@ impl Store {
             options.memtable_bytes = options.memtable_bytes.min(most);
         }
         let paths = Paths::new(dir);
-        let disk = Arc::new(recovery::open_checkpoint(&paths, &options.report)?);
-        let state = StoreState::new(disk.clone(), 0, options.known_version)?;
+        let (disk, history) = recovery::open_checkpoint(&paths, &options.report)?;
+        let disk = Arc::new(disk);
+        let state = StoreState::new(disk.clone(), history, 0, options.known_version)?;
         let progress = CheckpointProgress {
             index: state.header().position.index,
             disk_bytes: disk.size()?,
@@ -260,6 +261,18 @@ impl Store {
         error
             .filter(|_| progress.refusals >= MOST_REFUSALS)
             .cloned()
+    }
+
+    /// The corruption that was found in the checkpoint, by any reader or writer; none if none was. The node must stop.
+    pub fn corruption(&self) -> Option<StoreError> {
+        self.inner.state.lock().check_sound().err()
+    }
+
+    /// If the error reports corruption, stops further reads, and makes the next start rebuild the checkpoint.
+    pub fn note_error(&self, error: &StoreError) {
+        if let Ok(disk) = self.inner.state.lock().disk() {
+            disk.note_error(error);
+        }
     }
 
     /// The last log index in the checkpoint.

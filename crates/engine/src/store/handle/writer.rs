@@ -182,6 +182,9 @@ impl OpenStore {
     }
 
     fn note_failure(&self, error: &StoreError) {
+        if let Ok(disk) = self.writer.lock().disk() {
+            disk.note_error(error);
+        }
         tracing::error!(%error, "a checkpoint failed and will be tried again");
         self.progress.send_modify(|progress| {
             progress.failures += 1;

@@ -13,7 +13,7 @@ use crate::store::ledger::taken::Taken;
 use crate::store::memtable::group_heads::GroupHeads;
 use crate::store::memtable::offers::{Look, Offers};
 use crate::store::memtable::state::StoreState;
-use crate::store::rows::{DEAD, Direction, INDEXES, Leads, Table, TaskList};
+use crate::store::rows::{DEAD, Direction, Leads, Table, TaskList};
 use crate::store::{StoreError, View, stats};
 
 impl StoreState {
@@ -25,16 +25,13 @@ impl StoreState {
         let (disk, tables) = (self.disk()?, &self.tables);
         let mut hash = 0u64;
         let mut counts = Counts::default();
-        let mut entries = [0; INDEXES];
+        let mut entries = 0;
         tables.live.each(disk, |uuid, task| {
             same("live tasks", &task.uuid, uuid)?;
             hash = hash.wrapping_add(task.hash());
             counts.count(task);
-            for (count, entry) in entries.iter_mut().zip(task.entries()) {
-                let Some(entry) = entry else {
-                    continue;
-                };
-                *count += 1;
+            for entry in task.entries().into_iter().flatten() {
+                entries += 1;
                 same("an index", &tables.find(entry, disk)?, &Some(task.uuid))?;
             }
             Ok(())
@@ -48,11 +45,11 @@ impl StoreState {
         self.check_lists()?;
         same(
             "heads of groups",
-            &GroupHeads::find(&tables.ready, self.counts().groups(), disk)?,
+            &GroupHeads::find(&self.head_source()?)?,
             &self.group_heads,
         )?;
         let mut offers = Offers::default();
-        offers.build(&mut Look::at(self), |_| true)?;
+        offers.build(&mut Look::at(self))?;
         same("offers of groups", &offers.shown(), &self.offers.shown())?;
         let hash = hash.wrapping_add(self.check_archive()?);
         let hash = hash.wrapping_add(self.check_expiring()?);

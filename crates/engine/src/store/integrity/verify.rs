@@ -160,11 +160,9 @@ impl CheckpointCopy {
     /// # Errors
     /// If something is damaged.
     pub fn check(&self) -> Result<Sound> {
-        let disk = Arc::new(recovery::reopen(
-            &Paths::new(&self.dir),
-            &ReportProgress::default(),
-        )?);
-        let state = StoreState::new(disk.clone(), 0, version::known())?;
+        let (disk, history) = recovery::reopen(&Paths::new(&self.dir), &ReportProgress::default())?;
+        let disk = Arc::new(disk);
+        let state = StoreState::new(disk.clone(), history, 0, version::known())?;
         state.check()?;
         let count = |table: &Table| Ok((table.name(), disk.row_count(*table)?));
         Ok(Sound {

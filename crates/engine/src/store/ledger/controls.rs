@@ -216,6 +216,34 @@ impl Controls {
         Ok(ControlChange::None)
     }
 
+    /// What [`Self::change`] would return, or a change that affects no key. Changes nothing.
+    ///
+    /// # Errors
+    /// If the document can't be decoded.
+    pub fn preview(&self, key: &DocumentKey, after: Option<&Bytes>) -> Result<ControlChange> {
+        Ok(match key.kind {
+            SETTINGS => {
+                let after = after.map(|value| decode(key, value)).transpose()?;
+                let none = QueueSettings::default();
+                let before = self
+                    .of(&key.name)
+                    .map_or(&none, |control| &control.settings);
+                match sorts_alike(before, after.as_ref().unwrap_or(&none)) {
+                    true => ControlChange::None,
+                    false => ControlChange::Queue(key.name.clone()),
+                }
+            }
+            LIMITS if !key.name.is_empty() => {
+                let after = after.map(|value| decode(key, value)).transpose()?;
+                ControlChange::Limit(LimitChange {
+                    before: self.limits.get(&key.name).cloned(),
+                    after: after.map(|kept| Limit::new(key.name.clone(), kept).into()),
+                })
+            }
+            _ => ControlChange::None,
+        })
+    }
+
     fn change_settings(&mut self, queue: &Name, after: Option<QueueSettings>) -> ControlChange {
         let is_regrouping = after
             .as_ref()

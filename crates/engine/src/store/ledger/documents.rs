@@ -45,14 +45,15 @@ impl Documents {
     }
 
     /// All documents of a kind, by name.
-    pub fn of_kind(&self, kind: u8) -> impl Iterator<Item = (&Name, &Bytes)> {
-        let from = DocumentKey {
+    pub fn of_kind(&self, kind: u8) -> impl DoubleEndedIterator<Item = (&Name, &Bytes)> {
+        let first_of = |kind| DocumentKey {
             kind,
             name: Name::default(),
         };
-        let rows = self.rows.range((Bound::Included(from), Bound::Unbounded));
-        rows.take_while(move |(key, _)| key.kind == kind)
-            .map(|(key, value)| (&key.name, value))
+        let end = kind.checked_add(1).map(first_of);
+        let end = end.map_or(Bound::Unbounded, Bound::Excluded);
+        let rows = self.rows.range((Bound::Included(first_of(kind)), end));
+        rows.map(|(key, value)| (&key.name, value))
     }
 
     /// The name of the last document of a kind.

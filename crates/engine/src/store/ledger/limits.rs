@@ -1,6 +1,6 @@
 //! Limits, decoded once for each change of their documents.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::proto::durable;
@@ -98,12 +98,15 @@ impl Limit {
 
     /// Whether two states of a limit let the same claims through.
     fn lets_through_as(&self, other: &Self) -> bool {
-        let same = self.kept.amount == other.kept.amount
+        self.equals_but_for_exceptions(other) && self.amounts == other.amounts
+    }
+
+    fn equals_but_for_exceptions(&self, other: &Self) -> bool {
+        self.kept.amount == other.kept.amount
             && self.kept.number == other.kept.number
             && self.kept.pause == other.kept.pause
             && self.kept.resumed == other.kept.resumed
-            && self.holds() == other.holds();
-        same && self.amounts == other.amounts
+            && self.holds() == other.holds()
     }
 }
 
@@ -211,4 +214,40 @@ pub struct LimitChange {
     pub before: Option<Arc<Limit>>,
     /// None if it was removed.
     pub after: Option<Arc<Limit>>,
+}
+
+/// The keys whose capacity a change of a limit can affect.
+#[derive(Debug, PartialEq, Eq)]
+pub enum AffectedKeys {
+    /// These keys, and the longer keys that begin with them.
+    Some(HashSet<Name>),
+    /// All keys.
+    All,
+}
+
+impl LimitChange {
+    /// Whether the limit applies to a queue, before or after the change.
+    pub fn covers(&self, queue: &str) -> bool {
+        self.states().any(|limit| limit.covers(queue))
+    }
+
+    /// The limit before and after the change, where it exists.
+    pub fn states(&self) -> impl Iterator<Item = &Arc<Limit>> {
+        self.before.iter().chain(&self.after)
+    }
+
+    /// The keys whose capacity the change can affect.
+    pub fn affected_keys(&self) -> AffectedKeys {
+        // A limit without keys is checked at the claim. If it counts units, it also decides which tasks can never fit.
+        let ignores_groups = |limit: &Arc<Limit>| limit.depth() == 0 && limit.kept.unit.is_empty();
+        match (&self.before, &self.after) {
+            _ if self.states().all(ignores_groups) => AffectedKeys::Some(HashSet::new()),
+            (Some(before), Some(after)) if before.equals_but_for_exceptions(after) => {
+                let keys = before.amounts.keys().chain(after.amounts.keys());
+                let changed = keys.filter(|key| before.amount_of(key) != after.amount_of(key));
+                AffectedKeys::Some(changed.cloned().collect())
+            }
+            _ => AffectedKeys::All,
+        }
+    }
 }

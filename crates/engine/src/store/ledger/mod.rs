@@ -4,6 +4,7 @@ pub mod controls;
 pub mod counts;
 pub mod documents;
 pub mod groups;
+pub mod history;
 pub mod limits;
 pub mod runs;
 pub mod shared_map;
@@ -21,6 +22,7 @@ use crate::version;
 use controls::{ControlChange, Controls};
 use counts::Counts;
 use documents::{Documents, FrozenDocuments};
+use history::HistorySize;
 use limits::Limit;
 use taken::Taken;
 
@@ -38,6 +40,7 @@ pub struct Ledger {
     controls: Controls,
     /// What tasks take of limits.
     taken: Taken,
+    history: HistorySize,
     /// The tasks that the current log entry has archived so far, by queue.
     archived: BTreeMap<Name, Bucket>,
 }
@@ -52,6 +55,7 @@ impl Ledger {
         counts: Counts,
         documents: Documents,
         figures: Figures,
+        history: HistorySize,
     ) -> Result<Self> {
         let controls = Controls::read(&documents)?;
         Ok(Self {
@@ -61,6 +65,7 @@ impl Ledger {
             controls,
             documents,
             figures,
+            history,
             archived: BTreeMap::new(),
         })
     }
@@ -88,6 +93,16 @@ impl Ledger {
     /// What tasks take of limits now.
     pub fn taken(&self) -> &Taken {
         &self.taken
+    }
+
+    /// The size of the archive, idempotency responses and runs.
+    pub fn history(&self) -> &HistorySize {
+        &self.history
+    }
+
+    /// Subtracts a purged bucket from the size of the history. Only the store knows `oldest`, the queue's oldest remaining bucket.
+    pub fn note_purged(&mut self, key: &BucketKey, bucket: &Bucket, oldest: Option<&Bucket>) {
+        self.history.remove_bucket(&key.queue, bucket, oldest);
     }
 
     /// The documents that changed since they were last frozen.
@@ -161,11 +176,17 @@ impl Ledger {
                 self.subtract_hash(bucket.hash_sum);
                 Ok(())
             }
-            Change::Remember { footprint, .. } => {
+            Change::Rearchive(task) => {
+                self.add_to_bucket(task);
+                Ok(())
+            }
+            Change::Remember { key, footprint, .. } => {
+                self.history.remember(key, *footprint);
                 self.add_hash(footprint.hash);
                 Ok(())
             }
-            Change::Forget { footprint, .. } => {
+            Change::Forget { expiry, footprint } => {
+                self.history.forget(&expiry.key, *footprint);
                 self.subtract_hash(footprint.hash);
                 Ok(())
             }
@@ -242,6 +263,7 @@ impl Ledger {
                     archived_ns,
                     ..bucket
                 };
+                self.history.add_bucket(&queue, &bucket);
                 (BucketKey { queue, index }, bucket)
             });
         Ok(buckets.collect())
@@ -278,13 +300,20 @@ impl Ledger {
 
     fn archive(&mut self, before: &Task, after: &Task) -> Result<()> {
         check_same(before, after)?;
-        let hash = after.hash();
         self.subtract_hash(before.hash());
-        self.add_hash(hash);
-        let bucket = self.archived.entry(after.queue.clone()).or_default();
-        bucket.hash_sum = bucket.hash_sum.wrapping_add(hash);
-        bucket.uuids.push(after.uuid);
+        self.add_to_bucket(after);
         self.uncount(before)
+    }
+
+    fn add_to_bucket(&mut self, task: &Task) {
+        let hash = task.hash();
+        self.add_hash(hash);
+        let bucket = self.archived.entry(task.queue.clone()).or_default();
+        bucket.hash_sum = bucket.hash_sum.wrapping_add(hash);
+        bucket.uuids.push(task.uuid);
+        if self.header.version >= version::WITH_BOUNDED_HISTORY {
+            bucket.extra_bytes += task.extra_archived_bytes();
+        }
     }
 
     fn count(&mut self, task: &Task) {

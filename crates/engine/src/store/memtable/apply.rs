@@ -26,6 +26,7 @@ impl Changes for StoreState {
     }
 
     fn pass_time(&mut self) -> Result<()> {
+        self.skip_expired_heads()?;
         match self.offers.is_due(self.header().now.steady_ns) {
             true => self.offer(Offers::pass_time),
             false => Ok(()),
@@ -53,6 +54,7 @@ impl Changes for StoreState {
                 self.archive(before, after)?;
             }
             Change::PurgeArchive { key, bucket } => self.expire(key, bucket)?,
+            Change::Rearchive(task) => self.insert_archived(task)?,
             Change::Remember {
                 key,
                 row,
@@ -65,7 +67,6 @@ impl Changes for StoreState {
             // Only the ledger keeps these.
             Change::Document { .. } | Change::Refuse { .. } => {}
         }
-        self.follow_start_deadlines(&change)?;
         self.note_loosened(&change);
         let (before, after) = change.live_rows();
         self.watched.tell(before, after);
@@ -84,12 +85,17 @@ impl Changes for StoreState {
         let control = self.ledger.absorb(&change)?;
         self.tell_run(&change);
         self.follow_control(control)?;
+        self.follow_review(&change)?;
         self.follow_limit_rows(&change)?;
+        if let Change::RaiseVersion(_) = change {
+            self.skip_expired_heads()?;
+        }
         self.follow_groups(&change)
     }
 
     fn end_entry(&mut self, position: Position) -> Result<()> {
         for (key, bucket) in self.ledger.end_entry(position)? {
+            self.held_bytes += bucket.held_bytes();
             self.tables.buckets.insert(key, bucket);
         }
         self.in_entry = false;
@@ -163,17 +169,20 @@ impl StoreState {
         let recent = self.tables.live.remove(&before.uuid);
         self.leave_lists(before, recent.as_ref());
         self.forget_row(recent);
-        self.loose_bytes += after.memory_bytes();
-        let grown = self.held_bytes + Task::HELD_ARCHIVED_BYTES;
-        self.held_bytes = grown.saturating_sub(before.held_bytes());
+        self.held_bytes = self.held_bytes.saturating_sub(before.held_bytes());
         self.index(Some(before), None);
-        if self.tables.archive.recent(&after.uuid).flatten().is_some() {
+        self.insert_archived(after)
+    }
+
+    fn insert_archived(&mut self, task: &Arc<Task>) -> Result<()> {
+        if self.tables.archive.recent(&task.uuid).flatten().is_some() {
             return Err(StoreError::damaged(
                 "archive",
-                format!("task {} is archived already", after.uuid),
+                format!("task {} is archived already", task.uuid),
             ));
         }
-        self.tables.archive.insert(after.uuid, after.clone());
+        self.loose_bytes += task.memory_bytes();
+        self.tables.archive.insert(task.uuid, task.clone());
         Ok(())
     }
 
@@ -199,8 +208,9 @@ impl StoreState {
             }
             self.forget_row(recent);
         }
-        let held = Task::HELD_ARCHIVED_BYTES * bucket.uuids.len() as u64;
-        self.held_bytes = self.held_bytes.saturating_sub(held);
+        self.held_bytes = self.held_bytes.saturating_sub(bucket.held_bytes());
+        let oldest = self.oldest_bucket(&key.queue)?;
+        self.ledger.note_purged(key, bucket, oldest.as_ref());
         Ok(())
     }
 
@@ -215,6 +225,7 @@ impl StoreState {
         }
         self.loose_bytes += row.value.len();
         self.held_bytes += footprint.held_bytes();
+        self.limit_rows.invalidate(key);
         self.tables.expiring.insert(key.clone(), row.clone());
         self.tables.expiries.insert(row.expiry(key), footprint);
         self.awaited.tell(key);
@@ -229,6 +240,7 @@ impl StoreState {
         if cfg!(debug_assertions) && self.expiring(&expiry.key)?.is_none() {
             return Err(damaged_row(&expiry.key, "is missing"));
         }
+        self.limit_rows.invalidate(&expiry.key);
         self.tables.expiries.remove(expiry);
         let recent = self.tables.expiring.remove(&expiry.key);
         let in_memory = recent.map_or(0, |row| row.value.len());
@@ -290,21 +302,6 @@ impl StoreState {
         {
             self.run_ends.tell(&task.extras.run);
         }
-    }
-
-    fn follow_start_deadlines(&mut self, change: &Change) -> Result<()> {
-        let (before, after) = change.live_rows();
-        let deadline = |task: Option<&Arc<Task>>| task.and_then(|task| task.start_deadline());
-        let (gone, new) = (deadline(before), deadline(after));
-        if gone != new && gone.is_some() && gone == self.first_start_deadline {
-            self.first_start_deadline = self.next_start_deadline(None)?.map(|(first, _)| first);
-        } else if let Some(new) = new {
-            self.first_start_deadline = Some(
-                self.first_start_deadline
-                    .map_or(new, |first| first.min(new)),
-            );
-        }
-        Ok(())
     }
 
     fn take_over(&mut self, session: &Name, stream: u64) -> Result<()> {

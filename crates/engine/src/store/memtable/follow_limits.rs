@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use prost::Message;
+
 use super::state::StoreState;
+use crate::proto::durable::GroupReview;
 use crate::store::change::Change;
 use crate::store::error::Result;
 use crate::store::ledger::controls::ControlChange;
-use crate::store::reserved::SETTINGS;
+use crate::store::ledger::limits::AffectedKeys;
+use crate::store::reserved::{GROUP_REVIEWS, SETTINGS};
 use crate::store::room;
-use crate::store::rows::{Task, TaskCondition};
+use crate::store::rows::{Name, Task, TaskCondition};
 use crate::store::view::View;
 
 impl StoreState {
@@ -21,7 +26,7 @@ impl StoreState {
             return Ok(());
         }
         for task in &grouped {
-            self.follow_group_head(task)?;
+            self.follow_group_head((&task.queue, &task.current_state, &task.extras.group))?;
         }
         let costs_other = before
             .zip(after)
@@ -53,28 +58,53 @@ impl StoreState {
         })
     }
 
+    /// Moves the heads of groups past tasks that have expired.
+    pub(super) fn skip_expired_heads(&mut self) -> Result<()> {
+        while let Some((queue, state, group)) = self.group_heads.expired(self.expired_upto_ns()) {
+            self.follow_group_head((&queue, &state, &group))?;
+            self.offer(|offers, look| offers.look_at(look, &(queue, state), &group))?;
+        }
+        Ok(())
+    }
+
     /// Updates what groups offer after a change of settings or limits.
     pub(super) fn follow_control(&mut self, change: ControlChange) -> Result<()> {
-        let limit = match change {
+        let change = match change {
             ControlChange::None => return Ok(()),
             ControlChange::Queue(queue) => {
-                return self.offer(|offers, look| offers.build(look, |other| *other == queue));
+                return self.offer(|offers, look| offers.review_all(look, |other| *other == queue));
             }
-            ControlChange::Limit(limit) => limit,
+            ControlChange::Limit(change) => change,
         };
-        for limit in [&limit.before, &limit.after].into_iter().flatten() {
+        for limit in change.states() {
             self.notes.loosened_by(limit);
         }
-        self.offer(|offers, look| match (&limit.before, &limit.after) {
-            (Some(before), Some(after)) if before.kept.number == after.kept.number => {
-                // Where units are counted, a single task may cost more than there is now.
-                offers.look_at_all(look, after.depth(), |queue| after.covers(queue))
-            }
-            (before, after) => offers.build(look, |queue| {
-                let mut both = [before, after].into_iter().flatten();
-                both.any(|limit| limit.covers(queue))
-            }),
+        let covers = |queue: &Name| change.covers(queue);
+        self.offer(|offers, look| match change.affected_keys() {
+            AffectedKeys::All => offers.review_all(look, covers),
+            AffectedKeys::Some(keys) => offers.review_keys(look, &keys, covers),
         })
+    }
+
+    /// Re-evaluates more of a queue's groups as its review progresses, and all remaining ones when it ends.
+    pub(super) fn follow_review(&mut self, change: &Change) -> Result<()> {
+        let Change::Document { key, before, after } = change else {
+            return Ok(());
+        };
+        if key.kind != GROUP_REVIEWS {
+            return Ok(());
+        }
+        let left = |value: &Option<Bytes>| {
+            let review = value
+                .clone()
+                .and_then(|value| GroupReview::decode(value).ok());
+            review.map_or(0, |review| review.groups_left)
+        };
+        if after.is_none() {
+            self.notes.loosened(&key.name);
+        }
+        let progress = (left(before), left(after));
+        self.offer(|offers, look| offers.continue_review(look, &key.name, progress))
     }
 
     /// Updates what groups offer after something else is remembered of a limit's key, or of a group's turn.

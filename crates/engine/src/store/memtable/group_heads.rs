@@ -7,16 +7,33 @@ use std::ops::Bound;
 
 use uuid::Uuid;
 
-use super::index::Index;
+use super::ready::ReadyIndex;
 use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::error::Result;
 use crate::store::ledger::groups::{GroupCounts, lane_name};
-use crate::store::rows::{ClaimOrder, LaneCount, Name, Task};
+use crate::store::rows::{ClaimOrder, Deadline, Name};
 
 /// The heads of all groups, by queue and state.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct GroupHeads {
     queues: HashMap<Name, HashMap<Name, StateHeads>>,
+    /// The heads that expire, with their queue, state and group.
+    expiring: BTreeMap<Deadline, GroupLane>,
+}
+
+/// A queue, a state and a group.
+pub type GroupLane = (Name, Name, Name);
+
+/// The data from which heads are computed.
+pub struct HeadSource<'a> {
+    /// The claimable tasks.
+    pub ready: &'a ReadyIndex,
+    /// Their number in each group.
+    pub counts: &'a GroupCounts,
+    /// The checkpoint below the index.
+    pub disk: &'a Checkpoint,
+    /// Tasks that expired at this steady time or earlier are skipped.
+    pub expired_upto_ns: i64,
 }
 
 /// The heads of the groups in one state.
@@ -93,14 +110,26 @@ impl GroupHeads {
         })
     }
 
+    /// A group whose head expired at this steady time or earlier.
+    pub fn expired(&self, upto_ns: i64) -> Option<GroupLane> {
+        let (due, lane) = self.expiring.first_key_value()?;
+        (due.at_ns <= upto_ns).then(|| lane.clone())
+    }
+
     fn put(&mut self, queue: &Name, state: &Name, group: &Name, head: Head) {
         let states = self.queues.entry(queue.clone()).or_default();
         let heads = states.entry(state.clone()).or_default();
-        heads.take(group);
+        if let Some(due) = heads.take(group).and_then(Head::expiry) {
+            self.expiring.remove(&due);
+        }
         heads
             .in_order
             .insert(head.place, (head.uuid, group.clone()));
         heads.groups.insert(group.clone(), head);
+        if let Some(due) = head.expiry() {
+            let lane = (queue.clone(), state.clone(), group.clone());
+            self.expiring.insert(due, lane);
+        }
     }
 
     fn take(&mut self, queue: &str, state: &str, group: &str) {
@@ -110,7 +139,9 @@ impl GroupHeads {
         let Some(heads) = states.get_mut(state) else {
             return;
         };
-        heads.take(group);
+        if let Some(due) = heads.take(group).and_then(Head::expiry) {
+            self.expiring.remove(&due);
+        }
         if heads.groups.is_empty() {
             states.remove(state);
         }
@@ -121,65 +152,61 @@ impl GroupHeads {
 }
 
 impl StateHeads {
-    fn take(&mut self, group: &str) {
-        if let Some(head) = self.groups.remove(group) {
-            self.in_order.remove(&head.place);
-        }
+    fn take(&mut self, group: &str) -> Option<Head> {
+        let head = self.groups.remove(group)?;
+        self.in_order.remove(&head.place);
+        Some(head)
+    }
+}
+
+impl Head {
+    fn expiry(self) -> Option<Deadline> {
+        let (at_ns, seq) = (self.place.expires_ns, self.place.seq);
+        (at_ns < i64::MAX).then_some(Deadline { at_ns, seq })
     }
 }
 
 impl GroupHeads {
     /// Finds the heads of all groups: reads one entry of the ready index for each.
-    pub fn find(
-        ready: &Index<ClaimOrder>,
-        counts: &GroupCounts,
-        disk: &Checkpoint,
-    ) -> Result<Self> {
+    pub fn find(source: &HeadSource<'_>) -> Result<Self> {
         let mut heads = Self::default();
-        for (queue, groups) in counts.queues() {
-            for (state, group, count) in groups.lanes() {
-                let next = |lane: &Name| ready.next(queue, lane, None, disk);
-                if let Some(head) = head(next, (state, group), count)? {
-                    heads.put(queue, state, group, head);
-                }
+        for (queue, groups) in source.counts.queues() {
+            for (state, group, _) in groups.lanes() {
+                heads.follow((queue, state, group), source)?;
             }
         }
         Ok(heads)
     }
 
-    /// Updates the head of a task's group in the task's state, after a change of the task.
+    /// Updates the head of a group, after one of its tasks has changed or expired.
     pub fn follow(
         &mut self,
-        task: &Task,
-        ready: &Index<ClaimOrder>,
-        counts: &GroupCounts,
-        disk: &Checkpoint,
+        (queue, state, group): (&Name, &Name, &Name),
+        source: &HeadSource<'_>,
     ) -> Result<()> {
-        let (queue, state, group) = (&task.queue, &task.current_state, &task.extras.group);
-        let count = counts.lane(queue, state, group);
-        let next = |lane: &Name| ready.next(queue, lane, None, disk);
-        match head(next, (state, group), count)? {
-            Some(head) => self.put(queue, state, group, head),
+        let claimable = source.counts.lane(queue, state, group).claimable();
+        let first = match claimable {
+            0 => None,
+            _ => {
+                let lane = lane_name(state, group);
+                source
+                    .ready
+                    .first_unexpired(queue, &lane, source.expired_upto_ns, source.disk)?
+            }
+        };
+        match first {
+            Some((place, uuid)) => self.put(
+                queue,
+                state,
+                group,
+                Head {
+                    place,
+                    uuid,
+                    claimable,
+                },
+            ),
             None => self.take(queue, state, group),
         }
         Ok(())
     }
-}
-
-/// The first task of a group in a state, if any can be claimed. `first` finds the first one of a lane.
-fn head(
-    first: impl FnOnce(&Name) -> Result<Option<(ClaimOrder, Uuid)>>,
-    (state, group): (&Name, &Name),
-    count: LaneCount,
-) -> Result<Option<Head>> {
-    let claimable = count.claimable();
-    if claimable == 0 {
-        return Ok(None);
-    }
-    let first = first(&lane_name(state, group))?;
-    Ok(first.map(|(place, uuid)| Head {
-        place,
-        uuid,
-        claimable,
-    }))
 }

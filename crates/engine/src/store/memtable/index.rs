@@ -10,9 +10,9 @@ use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::checkpoint::frozen::{FrozenIndex, FrozenTable};
 use crate::store::checkpoint::packed::{Packed, check_chunks};
 use crate::store::error::Result;
-use crate::store::layers::Base;
 use crate::store::layers::layered::Layered;
-use crate::store::rows::{IndexKey, Name};
+use crate::store::layers::{Base, KeyRange};
+use crate::store::rows::{Direction, IndexKey, Name};
 
 /// The lanes of a queue, by state.
 type Lanes<K> = HashMap<Name, Layered<K, Uuid>, RandomState>;
@@ -64,6 +64,29 @@ impl<K: IndexKey> Index<K> {
                 Ok(base.read(from, 1)?.pop())
             }
         }
+    }
+
+    /// About `limit` consecutive entries of a lane after a place. There may be fewer, or none, although the lane has more.
+    pub fn page(
+        &self,
+        queue: &str,
+        lane: &str,
+        after: &K,
+        limit: usize,
+        disk: &Checkpoint,
+    ) -> Result<Vec<(K, Uuid)>> {
+        let base = base(queue, lane, disk);
+        let Some(lane) = self.lane(queue, lane) else {
+            return base.read(Bound::Excluded(after), limit);
+        };
+        let range = KeyRange {
+            after: Some(after),
+            direction: Direction::Forward,
+            limit,
+            looks: limit,
+            bytes: usize::MAX,
+        };
+        Ok(lane.scan(&range, &base)?.rows)
     }
 
     /// Adds a task to a lane that lacks it; without a `uuid`, removes the task at that place.

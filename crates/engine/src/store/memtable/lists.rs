@@ -163,6 +163,22 @@ pub fn lists_of(task: &Task) -> (&Name, &Name, &Name) {
     (&task.queue, &task.current_state, &task.extras.run)
 }
 
+/// Passes the queue and name of each lane that lists a live task to `visit`.
+pub fn live_lanes((queue, state, run): (&Name, &Name, &Name), mut visit: impl FnMut(&Name, &Name)) {
+    if !run.is_empty() {
+        visit(&Name::default(), &run_lane(run));
+    }
+    visit(queue, state);
+    if **state == *DEAD {
+        visit(&Name::default(), &DEAD_LANE);
+    }
+}
+
+/// The queue and name of the lane that lists a queue's archived tasks.
+pub fn archived_lane(queue: &Name) -> (&Name, &Name) {
+    (queue, &ARCHIVED_LANE)
+}
+
 /// Changes of the lists in a checkpoint.
 #[derive(Debug, Default)]
 pub struct ListChanges {
@@ -184,19 +200,8 @@ struct LaneChanges {
 
 impl ListChanges {
     /// Adds a live task to the lists of its queue, state and run, or removes it.
-    pub fn set_live(
-        &mut self,
-        (queue, state, run): (&Name, &Name, &Name),
-        uuid: Uuid,
-        is_there: bool,
-    ) {
-        if !run.is_empty() {
-            self.set(&Name::default(), &run_lane(run), uuid, is_there);
-        }
-        self.set(queue, state, uuid, is_there);
-        if **state == *DEAD {
-            self.set(&Name::default(), &DEAD_LANE, uuid, is_there);
-        }
+    pub fn set_live(&mut self, lists: (&Name, &Name, &Name), uuid: Uuid, is_there: bool) {
+        live_lanes(lists, |queue, lane| self.set(queue, lane, uuid, is_there));
     }
 
     /// Adds an archived task to its list, or removes it.

@@ -18,9 +18,9 @@ use crate::store::room;
 use crate::store::rows::schema::{Live, Rows};
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, DEAD, Deadline, Direction, ExpiringRow, Expiry, Footprint,
-    IndexEntry, Link, LinkKey, Name, Ripening, StartDeadline, Task, TaskList,
+    IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer,
 };
-use crate::store::view::{Fitting, PAGE_BYTES, TaskPage, UuidPage, View};
+use crate::store::view::{Fitting, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View};
 
 /// From so many groups in a lane on, a quick look goes by the first task of each.
 const MANY_GROUPS: usize = 1000;
@@ -165,9 +165,14 @@ impl View for StoreState {
         let in_groups = self.counts().groups().claimable(queue, state);
         let mut first = None;
         if claimable > in_groups {
-            let plain = self.tables.ready.next(queue, state, None, self.disk()?)?;
-            let (place, uuid) = plain.ok_or_else(|| bad_lane(queue, state))?;
-            if self.may_fit(queue, uuid)? {
+            let (ready, upto_ns) = (&self.tables.ready, self.expired_upto_ns());
+            let plain = ready.first_unexpired(queue, state, upto_ns, self.disk()?)?;
+            if plain.is_none() && ready.next(queue, state, None, self.disk()?)?.is_none() {
+                return Err(bad_lane(queue, state));
+            }
+            if let Some((place, uuid)) = plain
+                && self.may_fit(queue, uuid)?
+            {
                 first = Some((Rank::of(self, queue, "", place)?, uuid));
             }
         }
@@ -225,27 +230,12 @@ impl View for StoreState {
         }
     }
 
-    fn next_deadline(&self, after: Option<Deadline>) -> Result<Option<(Deadline, Uuid)>> {
-        let deadlines = &self.tables.deadlines;
-        deadlines.next("", "", after.as_ref(), self.disk()?)
+    fn timers(&self, timer: Timer, range: TimerRange<'_>) -> Result<Vec<(Deadline, Uuid)>> {
+        self.tables.timers.range(timer, range, self.disk()?)
     }
 
-    fn next_delayed(&self, after: Option<Ripening>) -> Result<Option<(Ripening, Uuid)>> {
-        let delayed = &self.tables.delayed;
-        delayed.next("", "", after.as_ref(), self.disk()?)
-    }
-
-    fn first_start_deadline(&self) -> Option<StartDeadline> {
-        self.first_start_deadline
-    }
-
-    fn next_start_deadline(
-        &self,
-        after: Option<StartDeadline>,
-    ) -> Result<Option<(StartDeadline, Uuid)>> {
-        self.tables
-            .start_deadlines
-            .next("", "", after.as_ref(), self.disk()?)
+    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
+        self.tables.timers.due_queues(timer, until_ns, self.disk()?)
     }
 
     fn find(&self, entry: IndexEntry<'_>) -> Result<Option<Uuid>> {
@@ -257,7 +247,9 @@ impl View for StoreState {
     }
 
     fn expiring(&self, key: &str) -> Result<Option<ExpiringRow>> {
-        self.tables.expiring.get(&key.into(), self.disk()?)
+        let disk = self.disk()?;
+        self.limit_rows
+            .get(key, || self.tables.expiring.get(&key.into(), disk))
     }
 
     fn first_at(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>> {

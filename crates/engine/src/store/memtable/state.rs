@@ -8,13 +8,15 @@ use uuid::Uuid;
 
 use super::awaited::{Awaited, Wait};
 use super::frozen_counts::FrozenCounts;
-use super::group_heads::GroupHeads;
+use super::group_heads::{GroupHeads, HeadSource};
 use super::hashes::{HashAt, Hashes};
 use super::leases::{self, LeaseFeed, WatchedSessions};
+use super::limit_rows::LimitRows;
 use super::lists::Outdated;
 use super::news::{ClaimNews, Notes};
 use super::offers::{Look, Offers};
 use super::tables::Tables;
+use super::timers::Timers;
 use super::traced::Traced;
 use super::troubled::{TroubledChange, TroubledNotes};
 use crate::store::checkpoint::disk::Checkpoint;
@@ -23,9 +25,10 @@ use crate::store::error::{Result, StoreError, check_version};
 use crate::store::ledger::Ledger;
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
-use crate::store::rows::{Header, Name, StartDeadline, StoredHeader, Task, schema};
+use crate::store::ledger::history::HistorySize;
+use crate::store::rows::{Header, Name, StoredHeader, Task, Timer, schema};
 use crate::store::stats::Figures;
-use crate::store::view::View;
+use crate::store::view::{TimerRange, View};
 use crate::traces::EndedWait;
 
 /// About how much memory a changed key takes, in bytes, …
@@ -43,8 +46,7 @@ pub struct StoreState {
     pub(in crate::store) group_heads: GroupHeads,
     /// What claims may take of them.
     pub(in crate::store) offers: Offers,
-    /// The first entry of `start_deadlines`, so that most log entries needn't look.
-    pub(in crate::store) first_start_deadline: Option<StartDeadline>,
+    pub(in crate::store) limit_rows: LimitRows,
     /// Notes where waiting claims may find a task.
     pub(in crate::store) notes: Notes,
     pub(in crate::store) awaited: Awaited<Name>,
@@ -80,6 +82,7 @@ pub struct StoreState {
 impl StoreState {
     pub(in crate::store) fn new(
         disk: Arc<Checkpoint>,
+        history: HistorySize,
         epoch: u64,
         known_version: u32,
     ) -> Result<Self> {
@@ -94,14 +97,18 @@ impl StoreState {
             counts.clone(),
             Documents::new(documents.into_iter().collect()),
             Figures::new(figures.into_iter().collect(), header.now.wall_ns),
+            history,
         )?;
         let mut state = Self {
             ledger,
-            tables: Tables::default(),
+            tables: Tables {
+                timers: Timers::open(&disk)?,
+                ..Tables::default()
+            },
             outdated: Outdated::default(),
             group_heads: GroupHeads::default(),
             offers: Offers::default(),
-            first_start_deadline: None,
+            limit_rows: LimitRows::default(),
             notes: Notes::default(),
             awaited: Awaited::default(),
             ends: Awaited::default(),
@@ -122,14 +129,8 @@ impl StoreState {
             hashes: Hashes::default(),
             dirty_since: None,
         };
-        let disk = state.disk()?;
-        let groups = state.ledger.counts().groups();
-        let group_heads = GroupHeads::find(&state.tables.ready, groups, disk)?;
-        state.first_start_deadline = state
-            .next_start_deadline(None)?
-            .map(|(deadline, _)| deadline);
-        state.group_heads = group_heads;
-        state.offer(|offers, look| offers.build(look, |_| true))?;
+        state.group_heads = GroupHeads::find(&state.head_source()?)?;
+        state.offer(Offers::build)?;
         Ok(state)
     }
 
@@ -247,6 +248,7 @@ impl StoreState {
         self.frozen_header = self.header().clone();
         self.dirty_since = None;
         self.loose_bytes = 0;
+        self.forget_lookup_hints();
         let mut tables = self.tables.freeze();
         tables.push(self.outdated.freeze(&self.tables));
         let documents = self.ledger.freeze_documents();
@@ -267,6 +269,23 @@ impl StoreState {
         }
     }
 
+    /// Frees what the indexes remember about queues that no longer need it.
+    fn forget_lookup_hints(&mut self) {
+        let counts = self.ledger.counts();
+        let timers = &mut self.tables.timers;
+        timers.retain_queues(|queue| counts.queue(queue).is_some());
+        self.tables.ready.retain_skipped(|queue| {
+            let expired = TimerRange {
+                queue: Some(queue),
+                after: None,
+                until_ns: self.expired_upto_ns(),
+                limit: 1,
+            };
+            self.timers(Timer::Expiry, expired)
+                .is_ok_and(|expired| !expired.is_empty())
+        });
+    }
+
     /// Drops the frozen changes, which are in the checkpoint now.
     pub(in crate::store) fn finish(&mut self) {
         self.frozen = false;
@@ -279,18 +298,40 @@ impl StoreState {
         self.disk = None;
     }
 
-    pub(in crate::store) fn disk(&self) -> Result<&Checkpoint> {
-        open(self.disk.as_ref())
+    /// Fails if corruption was found in the checkpoint.
+    ///
+    /// # Errors
+    /// The corruption that was found first.
+    pub fn check_sound(&self) -> Result<()> {
+        self.disk.as_ref().map_or(Ok(()), |disk| disk.check_sound())
     }
 
-    /// Updates the head of a task's group in its state, after a change of the task. Costs nothing without a group.
-    pub(in crate::store) fn follow_group_head(&mut self, task: &Task) -> Result<()> {
-        if task.group().is_none() {
-            return Ok(());
-        }
-        let (ready, groups) = (&self.tables.ready, self.ledger.counts().groups());
-        let disk = open(self.disk.as_ref())?;
-        self.group_heads.follow(task, ready, groups, disk)
+    pub(in crate::store) fn disk(&self) -> Result<&Checkpoint> {
+        let closed = || StoreError::Checkpoint("it is being replaced".to_owned());
+        let disk = self.disk.as_deref().ok_or_else(closed)?;
+        disk.check_sound().map(|()| disk)
+    }
+
+    pub(in crate::store) fn head_source(&self) -> Result<HeadSource<'_>> {
+        Ok(HeadSource {
+            ready: &self.tables.ready,
+            counts: self.counts().groups(),
+            disk: self.disk()?,
+            expired_upto_ns: self.expired_upto_ns(),
+        })
+    }
+
+    /// Updates the head of a group in a queue and state.
+    pub(in crate::store) fn follow_group_head(
+        &mut self,
+        lane: (&Name, &Name, &Name),
+    ) -> Result<()> {
+        let mut heads = std::mem::take(&mut self.group_heads);
+        let followed = self
+            .head_source()
+            .and_then(|source| heads.follow(lane, &source));
+        self.group_heads = heads;
+        followed
     }
 
     /// Updates what claims may take.
@@ -308,9 +349,4 @@ impl StoreState {
         }
         updated
     }
-}
-
-fn open(disk: Option<&Arc<Checkpoint>>) -> Result<&Checkpoint> {
-    let closed = || StoreError::Checkpoint("it is being replaced".to_owned());
-    disk.map(Arc::as_ref).ok_or_else(closed)
 }

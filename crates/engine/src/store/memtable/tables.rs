@@ -2,17 +2,16 @@
 
 use uuid::Uuid;
 
-use super::index::Index;
+use super::ready::ReadyIndex;
 use super::stored::StoredTable;
+use super::timers::Timers;
 use crate::store::checkpoint::disk::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenTable;
 use crate::store::error::Result;
 use crate::store::ledger::groups::lane_name;
+use crate::store::rows::IndexEntry;
 use crate::store::rows::schema::{
     Archive, Buckets, Expiries, Expiring, Leases, Links, Live, Unique,
-};
-use crate::store::rows::{
-    ClaimOrder, Deadline, INDEXES, IndexEntry, Name, Ripening, StartDeadline,
 };
 
 /// Defines the tables once, with the methods that do something with each of them.
@@ -47,13 +46,9 @@ tables! {
     /// Live tasks by uuid.
     live: StoredTable<Live>;
     /// Tasks that can be claimed: a lane for each queue, state and group.
-    ready: Index<ClaimOrder>;
-    /// Delayed tasks: one lane.
-    delayed: Index<Ripening>;
-    /// Tasks with a running timeout: one lane.
-    deadlines: Index<Deadline>;
-    /// Tasks that nobody has started, and that end because of that: one lane.
-    start_deadlines: Index<StartDeadline>;
+    ready: ReadyIndex;
+    /// Running timers: a lane for each queue and kind.
+    timers: Timers;
     /// Live tasks by queue and unique key.
     unique: StoredTable<Unique>;
     /// Tasks that worker streams hold, by session.
@@ -73,7 +68,6 @@ tables! {
 impl Tables {
     /// Adds a new entry to its index; without a `uuid`, removes an existing one.
     pub fn set(&mut self, entry: IndexEntry<'_>, uuid: Option<Uuid>) {
-        let all = Name::default();
         match entry {
             IndexEntry::Ready {
                 queue,
@@ -81,11 +75,7 @@ impl Tables {
                 group,
                 place,
             } => self.ready.set(queue, &lane_name(state, group), place, uuid),
-            IndexEntry::Delayed(ripening) => self.delayed.set(&all, &all, ripening, uuid),
-            IndexEntry::Deadline(deadline) => self.deadlines.set(&all, &all, deadline, uuid),
-            IndexEntry::StartDeadline(deadline) => {
-                self.start_deadlines.set(&all, &all, deadline, uuid)
-            }
+            IndexEntry::Timer { queue, timer, due } => self.timers.set(queue, timer, due, uuid),
             IndexEntry::Unique { queue, key } => {
                 let key = (queue.clone(), key.clone());
                 match uuid {
@@ -114,11 +104,7 @@ impl Tables {
             } => self
                 .ready
                 .get(queue, &lane_name(state, group), &place, disk),
-            IndexEntry::Delayed(ripening) => self.delayed.get("", "", &ripening, disk),
-            IndexEntry::Deadline(deadline) => self.deadlines.get("", "", &deadline, disk),
-            IndexEntry::StartDeadline(deadline) => {
-                self.start_deadlines.get("", "", &deadline, disk)
-            }
+            IndexEntry::Timer { queue, timer, due } => self.timers.get(queue, timer, &due, disk),
             IndexEntry::Unique { queue, key } => {
                 self.unique.get(&(queue.clone(), key.clone()), disk)
             }
@@ -128,15 +114,9 @@ impl Tables {
         }
     }
 
-    /// Checks how the indexes are stored. Returns how many entries each one has, in the order of [`Task::entries`](crate::store::rows::Task::entries). Reads everything.
-    pub fn check_indexes(&self, disk: &Checkpoint) -> Result<[u64; INDEXES]> {
-        Ok([
-            self.ready.check(disk)?,
-            self.delayed.check(disk)?,
-            self.deadlines.check(disk)?,
-            self.unique.count(disk)?,
-            self.leases.count(disk)?,
-            self.start_deadlines.check(disk)?,
-        ])
+    /// Checks how the indexes are stored. Returns how many entries they have. Reads everything.
+    pub fn check_indexes(&self, disk: &Checkpoint) -> Result<u64> {
+        let packed = self.ready.check(disk)? + self.timers.check(disk)?;
+        Ok(packed + self.unique.count(disk)? + self.leases.count(disk)?)
     }
 }

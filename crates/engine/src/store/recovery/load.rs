@@ -1,4 +1,4 @@
-//! Builds a new checkpoint from a snapshot.
+//! Builds a new checkpoint from a snapshot, or from the rows of a checkpoint with an earlier layout.
 
 use std::path::Path;
 
@@ -9,13 +9,14 @@ use crate::store::checkpoint::redo::{PIECE_BYTES, PIECE_KEYS};
 use crate::store::error::Result;
 use crate::store::eta::{Eta, ReportProgress};
 use crate::store::ledger::counts::Counts;
+use crate::store::ledger::history::HistorySize;
 use crate::store::memtable::frozen_counts::FrozenCounts;
 use crate::store::memtable::lists::{ListChanges, lists_of};
 use crate::store::memtable::tables::Tables;
-use crate::store::rows::schema::{Expiries, HEADER, Header, ListedUpto};
-use crate::store::rows::{Record, StoredHeader, Table, Task};
+use crate::store::rows::schema::{Expiries, HEADER, Header};
+use crate::store::rows::{Record, StoredHeader, Table};
 use crate::store::snapshot::check::Sum;
-use crate::store::snapshot::file::{SnapshotRow, read_snapshot};
+use crate::store::snapshot::file::read_snapshot;
 
 /// How many index entries are collected in memory before they are written: sorted, they fill whole chunks.
 const GATHERED_KEYS: usize = 100_000;
@@ -24,18 +25,42 @@ const GATHERED_KEYS: usize = 100_000;
 ///
 /// # Errors
 /// If the snapshot is damaged, or something can't be read or written.
-pub fn load(disk: &Checkpoint, path: &Path, report: &ReportProgress) -> Result<()> {
+pub fn load(disk: &Checkpoint, path: &Path, report: &ReportProgress) -> Result<HistorySize> {
     let mut reader = read_snapshot(path)?;
     let all = reader.left();
     let mut eta = Eta::new("building the checkpoint", all, report.clone());
     let mut loader = Loader::new(disk);
     while let Some(row) = reader.next() {
         eta.at(all - reader.left());
-        loader.add(&row?)?;
+        let row = row?;
+        loader.add(&row.record, row.table, (&row.key, &row.value))?;
     }
     let header = reader.header().clone();
     let whole = loader.sum.check(header.state_hash);
     whole.map_err(|why| reader.damaged(why))?;
+    loader.finish(header)
+}
+
+/// The same with the rows of another checkpoint.
+///
+/// # Errors
+/// If those rows are incomplete, or something can't be read or written.
+pub fn migrate(
+    disk: &Checkpoint,
+    earlier: &Checkpoint,
+    report: &ReportProgress,
+) -> Result<HistorySize> {
+    let StoredHeader { header, held_bytes } = earlier.header()?;
+    let mut eta = Eta::new("migrating the checkpoint", held_bytes, report.clone());
+    let mut loader = Loader::new(disk);
+    for table in Table::IN_SNAPSHOT {
+        earlier.each_row(table, |key, value| {
+            eta.at(loader.held_bytes);
+            loader.add(&Record::read(table, key, value)?, table, (key, value))
+        })?;
+    }
+    let whole = loader.sum.check(header.state_hash);
+    whole.map_err(|why| earlier.damaged(why))?;
     loader.finish(header)
 }
 
@@ -45,6 +70,7 @@ struct Loader<'a> {
     indexes: Indexes<'a>,
     counts: Counts,
     sum: Sum,
+    history: HistorySize,
     held_bytes: u64,
 }
 
@@ -56,13 +82,15 @@ impl<'a> Loader<'a> {
             indexes: Indexes::new(disk),
             counts: Counts::default(),
             sum: Sum::default(),
+            history: HistorySize::default(),
             held_bytes: 0,
         }
     }
 
-    fn add(&mut self, row: &SnapshotRow) -> Result<()> {
-        self.sum.add(&row.record);
-        match &row.record {
+    fn add(&mut self, record: &Record, table: Table, (key, value): (&[u8], &[u8])) -> Result<()> {
+        self.sum.add(record);
+        self.history.add_row(record);
+        match record {
             Record::Live(task) => {
                 self.held_bytes += task.held_bytes();
                 self.counts.count(task);
@@ -73,7 +101,6 @@ impl<'a> Loader<'a> {
                 lists.set_live(lists_of(task), task.uuid, true);
             }
             Record::Archived(task) => {
-                self.held_bytes += Task::HELD_ARCHIVED_BYTES;
                 let lists = &mut self.indexes.lists;
                 lists.set_archived(&task.queue, task.uuid, true);
             }
@@ -83,13 +110,14 @@ impl<'a> Loader<'a> {
                 put::<Expiries>(&mut self.rows, &kept.expiry(key), &footprint)?;
             }
             Record::Link(_, link) => self.held_bytes += link.held_bytes(),
-            Record::Bucket(..) | Record::Document(..) | Record::Figure(..) => {}
+            Record::Bucket(_, bucket) => self.held_bytes += bucket.held_bytes(),
+            Record::Document(..) | Record::Figure(..) => {}
         }
         self.indexes.write_if_many()?;
-        self.rows.push(row.table, &row.key, Some(&row.value))
+        self.rows.push(table, key, Some(value))
     }
 
-    fn finish(mut self, header: crate::store::rows::Header) -> Result<()> {
+    fn finish(mut self, header: crate::store::rows::Header) -> Result<HistorySize> {
         self.indexes.write()?;
         let counts = FrozenCounts {
             before: Counts::default(),
@@ -97,28 +125,28 @@ impl<'a> Loader<'a> {
         };
         counts.write(&mut self.rows, self.disk)?;
         let held_bytes = self.held_bytes;
-        put::<ListedUpto>(&mut self.rows, &HEADER, &header.position)?;
         put::<Header>(
             &mut self.rows,
             &HEADER,
             &StoredHeader { header, held_bytes },
         )?;
-        self.rows.write()
+        self.rows.write()?;
+        Ok(self.history)
     }
 }
 
 /// Index entries for a checkpoint that nobody reads yet.
-pub struct Indexes<'a> {
+struct Indexes<'a> {
     disk: &'a Checkpoint,
     /// Holds only index entries.
-    pub gathered: Tables,
+    gathered: Tables,
     /// Entries of lists.
-    pub lists: ListChanges,
+    lists: ListChanges,
 }
 
 impl<'a> Indexes<'a> {
     /// None yet.
-    pub fn new(disk: &'a Checkpoint) -> Self {
+    fn new(disk: &'a Checkpoint) -> Self {
         Self {
             disk,
             gathered: Tables::default(),
@@ -127,7 +155,7 @@ impl<'a> Indexes<'a> {
     }
 
     /// Writes the gathered entries if they are many.
-    pub fn write_if_many(&mut self) -> Result<()> {
+    fn write_if_many(&mut self) -> Result<()> {
         match self.gathered.active_keys() + self.lists.len() >= GATHERED_KEYS {
             true => self.write(),
             false => Ok(()),
@@ -135,7 +163,7 @@ impl<'a> Indexes<'a> {
     }
 
     /// Writes the gathered entries.
-    pub fn write(&mut self) -> Result<()> {
+    fn write(&mut self) -> Result<()> {
         let mut sink = Direct::new(self.disk);
         for table in std::mem::take(&mut self.gathered).freeze() {
             table.write(&mut sink, self.disk)?;

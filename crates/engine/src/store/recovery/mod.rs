@@ -1,10 +1,10 @@
-//! Opens the checkpoint of a data directory: finishes an interrupted one, and rebuilds a damaged one.
+//! Opens the checkpoint of a data directory: finishes an interrupted one, verifies it, and rebuilds a damaged one.
 //!
 //! A marker file protects the swap to a rebuilt checkpoint: a start that finds `checkpoint.damaged`
 //! rebuilds the checkpoint from the newest snapshot, and so repeats an interrupted swap.
 
+mod completeness;
 mod load;
-mod relist;
 
 use std::path::{Path, PathBuf};
 
@@ -14,10 +14,11 @@ use crate::store::checkpoint::trees::damage_marker;
 use crate::store::error::{Result, StoreError};
 use crate::store::eta::ReportProgress;
 use crate::store::files;
-use crate::store::rows::schema::{Counts, HEADER, Header};
+use crate::store::ledger::history::HistorySize;
+use crate::store::rows::schema::{HEADER, Header};
 use crate::store::rows::{Rows, Table};
 use crate::store::snapshot::file::{SnapshotFile, list_snapshots, remove_unfinished};
-use load::load;
+use load::{load, migrate};
 
 /// A checkpoint is bloated if it is larger than this …
 const BLOATED_BYTES: u64 = 256 * 1024 * 1024;
@@ -66,11 +67,14 @@ impl Paths {
     }
 }
 
+/// A checkpoint that is known to be complete, and the size of its history.
+pub type Verified = (Checkpoint, HistorySize);
+
 /// Opens the checkpoint. Rebuilds it if it is missing, damaged or bloated.
 ///
 /// # Errors
 /// If the files can't be read or written, or the checkpoint and all snapshots are damaged.
-pub fn open_checkpoint(paths: &Paths, report: &ReportProgress) -> Result<Checkpoint> {
+pub fn open_checkpoint(paths: &Paths, report: &ReportProgress) -> Result<Verified> {
     files::create_dir(&paths.snapshots)?;
     remove_unfinished(&paths.snapshots)?;
     files::remove_file(&paths.redo_tmp)?;
@@ -83,7 +87,7 @@ pub fn open_checkpoint(paths: &Paths, report: &ReportProgress) -> Result<Checkpo
         StoreError::damaged("checkpoint", "it is missing")
     } else {
         match reopen(paths, report) {
-            Ok(disk) if !can_shrink(paths, &disk)? => return Ok(disk),
+            Ok(verified) if !can_shrink(paths, &verified.0)? => return Ok(verified),
             Ok(_) => StoreError::damaged("checkpoint", "far larger than what it holds"),
             Err(error @ (StoreError::Io { .. } | StoreError::Sled { .. })) => return Err(error),
             Err(error) => error,
@@ -94,15 +98,16 @@ pub fn open_checkpoint(paths: &Paths, report: &ReportProgress) -> Result<Checkpo
     } else {
         tracing::warn!(reason = %why, "the checkpoint is rebuilt");
     }
-    build_from_newest(paths, report)?;
-    swap(paths)
+    let history = build_from_newest(paths, report)?;
+    Ok((swap(paths)?, history))
 }
 
-/// Opens a checkpoint that is not marked as damaged, and finishes an interrupted one from its redo file.
+/// Opens a checkpoint that is not marked as damaged, finishes an interrupted one from its redo file, and verifies it. One with an
+/// earlier layout is migrated.
 ///
 /// # Errors
 /// If files can't be read or written, or the checkpoint or a redo file is damaged.
-pub fn reopen(paths: &Paths, report: &ReportProgress) -> Result<Checkpoint> {
+pub fn reopen(paths: &Paths, report: &ReportProgress) -> Result<Verified> {
     let has_redo = exists(&paths.redo)?;
     if has_redo {
         // Check the whole file before applying any of it. It was synced before it got its name, so damage
@@ -116,9 +121,14 @@ pub fn reopen(paths: &Paths, report: &ReportProgress) -> Result<Checkpoint> {
         files::publish(&paths.redo, &paths.redo_done)?;
     }
     check_last(paths, &disk)?;
-    disk.all::<Counts>()?;
-    relist::complete(&disk, report)?;
-    Ok(disk)
+    if disk.has_earlier_layout() {
+        tracing::info!("migrating the checkpoint of an earlier version");
+        let history = fill(paths, |new| migrate(new, &disk, report))?;
+        drop(disk);
+        return Ok((swap(paths)?, history));
+    }
+    let history = completeness::check(&disk, report)?;
+    Ok((disk, history))
 }
 
 /// Checks that the checkpoint has its newest data: if that is damaged, sled silently opens older data.
@@ -158,13 +168,13 @@ fn is_bloated(disk_bytes: u64, held_bytes: u64) -> bool {
 }
 
 /// Fills `checkpoint.new` from the newest sound snapshot, or leaves it empty if there is no snapshot.
-fn build_from_newest(paths: &Paths, report: &ReportProgress) -> Result<()> {
+fn build_from_newest(paths: &Paths, report: &ReportProgress) -> Result<HistorySize> {
     let mut first_error = None;
     for snapshot in list_snapshots(&paths.snapshots)? {
         match build(paths, Some(&snapshot), report) {
-            Ok(()) => {
+            Ok(history) => {
                 tracing::info!(snapshot = snapshot.index, "the checkpoint was built");
-                return Ok(());
+                return Ok(history);
             }
             Err(error) => {
                 tracing::error!(%error, "no checkpoint can be built from a snapshot");
@@ -183,14 +193,24 @@ pub fn build(
     paths: &Paths,
     snapshot: Option<&SnapshotFile>,
     report: &ReportProgress,
-) -> Result<()> {
+) -> Result<HistorySize> {
+    fill(paths, |disk| match snapshot {
+        Some(snapshot) => load(disk, &snapshot.path, report),
+        None => Ok(HistorySize::default()),
+    })
+}
+
+/// Creates `checkpoint.new`, lets `write` fill it, and syncs it.
+fn fill(
+    paths: &Paths,
+    write: impl FnOnce(&Checkpoint) -> Result<HistorySize>,
+) -> Result<HistorySize> {
     let path = paths.new_checkpoint();
     files::remove_dir(&path)?;
     let disk = Checkpoint::create(&path)?;
-    if let Some(snapshot) = snapshot {
-        load(&disk, &snapshot.path, report)?;
-    }
-    disk.sync()
+    let history = write(&disk)?;
+    disk.sync()?;
+    Ok(history)
 }
 
 /// Puts `checkpoint.new` in the checkpoint's place. Nobody may have the old one open.

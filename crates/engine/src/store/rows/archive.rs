@@ -6,8 +6,11 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::encoding::{decode, encode};
 use super::key::key_of_fields;
 use super::name::Name;
+use super::task::Task;
+use crate::store::error::Result;
 
 /// The key of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,4 +32,33 @@ pub struct Bucket {
     pub hash_sum: u64,
     /// Their uuids.
     pub uuids: Vec<Uuid>,
+    /// The bytes that its tasks take beyond [`Task::HELD_ARCHIVED_BYTES`] each. Recorded from cluster version 5 on.
+    #[serde(skip)]
+    pub extra_bytes: u64,
+}
+
+impl Bucket {
+    /// The approximate size of its tasks on disk.
+    pub fn held_bytes(&self) -> u64 {
+        Task::HELD_ARCHIVED_BYTES * self.uuids.len() as u64 + self.extra_bytes
+    }
+
+    /// Encodes its row. Without extra bytes, that is the encoding of all cluster versions.
+    pub(super) fn encode(&self) -> Result<Vec<u8>> {
+        match self.extra_bytes {
+            0 => encode(self),
+            extra_bytes => encode(&(self, extra_bytes)),
+        }
+    }
+
+    /// Decodes its row.
+    pub(super) fn decode(what: &str, bytes: &[u8]) -> Result<Self> {
+        decode(what, bytes).or_else(|error| match decode(what, bytes)? {
+            (bucket, extra_bytes @ 1..) => Ok(Self {
+                extra_bytes,
+                ..bucket
+            }),
+            _ => Err(error),
+        })
+    }
 }

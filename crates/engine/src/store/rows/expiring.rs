@@ -9,6 +9,7 @@ use super::encoding::hash;
 use super::key::key_of_fields;
 use super::name::Name;
 use super::table::Table;
+use crate::store::reserved::{LIMIT_KEY, RESULT, RUN, TURN};
 
 /// A row that expires. Immutable: it is added once and removed once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +50,37 @@ pub struct Expiry {
 }
 
 key_of_fields!(Expiry { expires_ns, key });
+
+/// The rows that expire and that grow with the number of finished calls or tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpiringKind {
+    /// The response to a call with an idempotency key.
+    Response,
+    /// The record of a run, or of its tasks in one queue.
+    Run,
+}
+
+impl ExpiringKind {
+    /// Both kinds.
+    pub const ALL: [Self; 2] = [Self::Response, Self::Run];
+
+    /// The name in metrics and logs.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Response => "idempotency_keys",
+            Self::Run => "runs",
+        }
+    }
+
+    /// The kind of the row with this key; none for results, which have their own limit, and for the state of limits.
+    pub fn of(key: &str) -> Option<Self> {
+        if key.starts_with(RUN) {
+            return Some(Self::Run);
+        }
+        let mut others = [RESULT, LIMIT_KEY, TURN].into_iter();
+        (!others.any(|prefix| key.starts_with(prefix))).then_some(Self::Response)
+    }
+}
 
 /// The hash and size of a row that expires. With them, a large one is removed without being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

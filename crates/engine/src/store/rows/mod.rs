@@ -33,7 +33,7 @@ pub use archive::{Bucket, BucketKey};
 pub use count::LaneCount;
 pub use document::DocumentKey;
 pub use encoding::HashedBytes;
-pub use expiring::{ExpiringRow, Expiry, Footprint};
+pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
 pub use extras::{Backoff, Behind, Costs, Extras, IfPartFails, Join, Progress, SharedExtras};
 pub use header::{Header, Position, StoredHeader, Totals};
 pub use history::{History, KEPT, Transition, TransitionKind};

@@ -4,11 +4,12 @@
 //! lease costs the ready index nothing.
 
 use std::fmt::Debug;
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::key::{RowKey, key_of_fields, key_of_kinds};
+use super::key::{RowKey, key_of_fields};
 use super::name::Name;
 use super::table::Table;
 use super::task::{DEAD, Task};
@@ -23,18 +24,22 @@ pub struct ClaimOrder {
     pub submit_time_ns: i64,
     /// The order of arrival.
     pub seq: u64,
+    /// When the task expires unless it is claimed, steady time; `i64::MAX` if never. It doesn't affect the order, since `seq` is unique,
+    /// but lets claims skip expired tasks without reading their rows.
+    pub expires_ns: i64,
 }
 
 key_of_fields!(ClaimOrder {
     inverted_priority,
     submit_time_ns,
-    seq
+    seq,
+    expires_ns
 });
 
-/// The order in which tasks time out. A timeout is due when `at_ns` is before the clean-up's time.
+/// When a [`Timer`] of a task is due, and the order of timers of one kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Deadline {
-    /// Steady time.
+    /// By the timer's clock.
     pub at_ns: i64,
     /// The order of arrival.
     pub seq: u64,
@@ -42,56 +47,40 @@ pub struct Deadline {
 
 key_of_fields!(Deadline { at_ns, seq });
 
-/// What a delayed task waits for.
+/// The kinds of timers. Each queue has an index lane for each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Delay {
-    /// A point in time: by the wall time.
-    Until = 0,
-    /// The end of a length of time: by the steady time.
-    For = 1,
+pub enum Timer {
+    /// The task becomes claimable at the timestamp that its submit specified.
+    NotBefore,
+    /// The task becomes claimable after a failed attempt.
+    Backoff,
+    /// The task's lease or other timeout ends.
+    Timeout,
+    /// The task expires because it was not claimed in time.
+    Expiry,
 }
 
-key_of_kinds!(Delay: Until, For);
+impl Timer {
+    /// All kinds.
+    pub const ALL: [Self; 4] = [Self::NotBefore, Self::Backoff, Self::Timeout, Self::Expiry];
+    /// The timers of delayed tasks.
+    pub const DELAYS: [Self; 2] = [Self::NotBefore, Self::Backoff];
 
-impl Delay {
-    /// Both, in their order.
-    pub const ALL: [Self; 2] = [Self::Until, Self::For];
-}
+    /// The current time by this timer's clock.
+    pub fn now_ns(self, now: Now) -> i64 {
+        match self {
+            Self::NotBefore => now.wall_ns,
+            Self::Backoff | Self::Timeout | Self::Expiry => now.steady_ns,
+        }
+    }
 
-/// The order in which delayed tasks become claimable, for each kind of delay by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ripening {
-    /// What it waits for, and so which time counts.
-    pub delay: Delay,
-    /// When it is due, by that time.
-    pub at_ns: i64,
-    /// The order of arrival.
-    pub seq: u64,
-}
-
-key_of_fields!(Ripening { delay, at_ns, seq });
-
-impl Ripening {
-    /// How long the task still has to wait, nanoseconds. It is due at 0 or less.
-    pub fn left_ns(&self, now: Now) -> i64 {
-        let now_ns = match self.delay {
-            Delay::Until => now.wall_ns,
-            Delay::For => now.steady_ns,
-        };
-        self.at_ns.saturating_sub(now_ns)
+    /// The name of its lane in the checkpoint.
+    pub fn lane(self) -> &'static Name {
+        static LANES: LazyLock<[Name; 4]> =
+            LazyLock::new(|| ["not_before", "backoff", "timeout", "expiry"].map(Name::from));
+        &LANES[self as usize]
     }
 }
-
-/// The order in which tasks end that nobody has started in time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StartDeadline {
-    /// Steady time.
-    pub at_ns: i64,
-    /// The order of arrival.
-    pub seq: u64,
-}
-
-key_of_fields!(StartDeadline { at_ns, seq });
 
 /// The key of entries in the lanes of an index, which sorts them.
 pub trait IndexKey: RowKey + Copy + Debug + Send + Sync + 'static {
@@ -105,14 +94,6 @@ impl IndexKey for ClaimOrder {
 
 impl IndexKey for Deadline {
     const TABLE: Table = Table::Deadlines;
-}
-
-impl IndexKey for Ripening {
-    const TABLE: Table = Table::Delayed;
-}
-
-impl IndexKey for StartDeadline {
-    const TABLE: Table = Table::StartDeadlines;
 }
 
 impl IndexKey for Uuid {
@@ -133,12 +114,15 @@ pub enum IndexEntry<'a> {
         /// Where in that lane.
         place: ClaimOrder,
     },
-    /// It can't be claimed yet.
-    Delayed(Ripening),
-    /// Its timeout runs.
-    Deadline(Deadline),
-    /// It ends unless somebody starts it.
-    StartDeadline(StartDeadline),
+    /// One of its timers is running.
+    Timer {
+        /// The queue.
+        queue: &'a Name,
+        /// The kind of timer.
+        timer: Timer,
+        /// When it is due.
+        due: Deadline,
+    },
     /// It has a unique key.
     Unique {
         /// The queue.
@@ -198,7 +182,7 @@ impl TaskList<'_> {
     }
 }
 
-/// How many indexes there are.
+/// The most index entries that a task has.
 pub const INDEXES: usize = 6;
 
 impl Task {
@@ -208,6 +192,7 @@ impl Task {
             inverted_priority: !self.priority,
             submit_time_ns: self.submit_time_ns,
             seq: self.seq,
+            expires_ns: self.start_deadline().map_or(i64::MAX, |due| due.at_ns),
         }
     }
 
@@ -225,23 +210,32 @@ impl Task {
     ///
     /// Before its first attempt it waits for the point in time that its submit named; after one that failed, for a length of
     /// time.
-    pub fn ripening(&self) -> Option<Ripening> {
-        let (delay, at_ns) = match self.attempt {
-            0 => (Delay::Until, self.not_before_ns),
-            _ => (Delay::For, self.timed_from.steady_ns),
+    pub fn delay_timer(&self) -> Option<(Timer, Deadline)> {
+        let (timer, at_ns) = match self.attempt {
+            0 => (Timer::NotBefore, self.not_before_ns),
+            _ => (Timer::Backoff, self.timed_from.steady_ns),
         };
         let seq = self.seq;
-        self.is_delayed.then_some(Ripening { delay, at_ns, seq })
+        self.is_delayed.then_some((timer, Deadline { at_ns, seq }))
     }
 
     /// When it ends by itself, as nobody has started it; none if somebody has, or if it may wait for ever.
-    pub fn start_deadline(&self) -> Option<StartDeadline> {
+    pub fn start_deadline(&self) -> Option<Deadline> {
         let may_start = self.attempt == 0 && self.held_back().is_none();
         let start_by = self.extras.start_by.filter(|_| may_start)?;
-        Some(StartDeadline {
+        Some(Deadline {
             at_ns: start_by.steady_ns,
             seq: self.seq,
         })
+    }
+
+    /// The task's running timers: its delay, its timeout and its expiry.
+    pub fn timers(&self) -> [Option<(Timer, Deadline)>; 3] {
+        [
+            self.delay_timer(),
+            self.deadline().map(|due| (Timer::Timeout, due)),
+            self.start_deadline().map(|due| (Timer::Expiry, due)),
+        ]
     }
 
     /// The task's entry in each index while it is live, in a fixed order. The indexes are updated, built and checked by this.
@@ -257,16 +251,13 @@ impl Task {
             queue: &self.queue,
             key,
         });
-        [
-            ready,
-            self.ripening().map(IndexEntry::Delayed),
-            self.deadline().map(IndexEntry::Deadline),
-            unique,
-            self.session().map(|session| IndexEntry::Leased {
-                session,
-                from_one: self.seq + 1,
-            }),
-            self.start_deadline().map(IndexEntry::StartDeadline),
-        ]
+        let leased = self.session().map(|session| IndexEntry::Leased {
+            session,
+            from_one: self.seq + 1,
+        });
+        let queue = &self.queue;
+        let entry = |(timer, due)| IndexEntry::Timer { queue, timer, due };
+        let [delay, timeout, expiry] = self.timers().map(|timer| timer.map(entry));
+        [ready, unique, leased, delay, timeout, expiry]
     }
 }

@@ -12,7 +12,7 @@ use super::key::RowKey;
 use super::table::Table;
 use super::{
     Bucket, BucketKey, DocumentKey, ExpiringRow, Expiry, Footprint, LaneCount, Link, LinkKey, Name,
-    Position, StoredHeader, Task,
+    StoredHeader, Task,
 };
 use crate::store::error::Result;
 
@@ -64,7 +64,6 @@ macro_rules! rows {
 }
 
 rows! {
-    Buckets: BucketKey => Bucket;
     Expiring: Name => ExpiringRow;
     Documents: DocumentKey => Bytes;
     Figures: FigureKey => Cell;
@@ -73,11 +72,28 @@ rows! {
     Unique: (Name, Name) => Uuid;
     Expiries: Expiry => Footprint;
     Leases: (Name, u64) => Uuid;
-    ListedUpto: u8 => Position;
     Links: LinkKey => Link;
 }
 
-/// The key of the only row of its table: the header, or where the lists end.
+/// The rows of [`Table::Buckets`].
+#[derive(Debug)]
+pub struct Buckets;
+
+impl Rows for Buckets {
+    const TABLE: Table = Table::Buckets;
+    type Key = BucketKey;
+    type Value = Bucket;
+
+    fn encode(bucket: &Bucket) -> Result<Vec<u8>> {
+        bucket.encode()
+    }
+
+    fn decode(_: &BucketKey, bytes: &[u8]) -> Result<Bucket> {
+        Bucket::decode(Self::TABLE.name(), bytes)
+    }
+}
+
+/// The key of the header, the only row of its table.
 pub const HEADER: u8 = 0;
 
 /// Tasks, whose payloads and histories are written apart from their fields.

@@ -42,9 +42,9 @@ tables! {
     Counts "counts"
     /// Tasks that can be claimed, in order, by queue and lane: uuids in chunks.
     Ready "ready"
-    /// Tasks by the time when their timeout passes: uuids in chunks.
+    /// Running timers by queue, kind and due time: uuids in chunks.
     Deadlines "deadlines"
-    /// Delayed tasks by the time when they can be claimed: uuids in chunks.
+    /// Empty, except in checkpoints of an earlier layout: their delay timers.
     Delayed "delayed"
     /// Live tasks by queue and unique key: uuids.
     Unique "unique"
@@ -54,9 +54,9 @@ tables! {
     Leases "leases"
     /// Tasks by uuid, in a lane for each list: uuids in chunks.
     Listed "listed"
-    /// Up to where the lists are complete: one row.
+    /// Empty, except in checkpoints of an earlier layout: up to where their lists were complete.
     ListedUpto "listed_upto"
-    /// Tasks that nobody has started, by the time when they end because of that: uuids in chunks.
+    /// Empty, except in checkpoints of an earlier layout: their expiry timers.
     StartDeadlines "lapses"
     /// Links between joins and their parts.
     Links "links"
@@ -81,14 +81,7 @@ impl Table {
 
     /// Whether its rows are chunks. Several chunks must be read as of one moment.
     pub fn is_packed(self) -> bool {
-        matches!(
-            self,
-            Table::Ready
-                | Table::Deadlines
-                | Table::Delayed
-                | Table::Listed
-                | Table::StartDeadlines
-        )
+        matches!(self, Table::Ready | Table::Deadlines | Table::Listed)
     }
 
     /// The number in files.

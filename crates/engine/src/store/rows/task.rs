@@ -284,6 +284,16 @@ impl Task {
     /// About what an archived task takes on disk.
     pub const HELD_ARCHIVED_BYTES: u64 = 250;
 
+    /// How much more than that this archived task takes, because of metadata, long names or a long history.
+    pub fn extra_archived_bytes(&self) -> u64 {
+        const FIXED_BYTES: usize = 150;
+        const TRANSITION_BYTES: usize = 16;
+        let names = self.queue.len() + self.worker.len() + self.extras.run.len();
+        let history = TRANSITION_BYTES * self.history.kept() as usize;
+        let bytes = FIXED_BYTES + names + history + self.loose_bytes();
+        (bytes as u64).saturating_sub(Self::HELD_ARCHIVED_BYTES)
+    }
+
     /// Whether a worker holds it. Until its lease ends, nobody else can claim it, whatever its state is called.
     pub fn is_in_flight(&self) -> bool {
         self.claimed_ns != 0

@@ -57,6 +57,7 @@ fn bucket() -> (BucketKey, Bucket) {
         archived_ns: 1_000_000_001,
         hash_sum: u64::MAX - 1,
         uuids: vec![Uuid::from_u128(1), Uuid::from_u128(u128::MAX)],
+        extra_bytes: 0,
     };
     (key, bucket)
 }
@@ -137,21 +138,19 @@ fn keys_have_their_order() {
     let numbers = [i64::MIN, -1, 0, 1, 256, i64::MAX];
     let mut places = Vec::new();
     let mut deadlines = Vec::new();
-    let mut ripenings = Vec::new();
     for at_ns in numbers {
         for seq in [0, 1, 256, u64::MAX] {
             deadlines.push(Deadline { at_ns, seq });
-            ripenings.extend(Delay::ALL.map(|delay| Ripening { delay, at_ns, seq }));
             places.extend(numbers.map(|inverted_priority| ClaimOrder {
                 inverted_priority,
                 submit_time_ns: at_ns,
                 seq,
+                expires_ns: inverted_priority,
             }));
         }
     }
     check_keys(&places);
     check_keys(&deadlines);
-    check_keys(&ripenings);
     let links = [Leads::ToParts, Leads::ToJoin]
         .into_iter()
         .flat_map(|leads| {

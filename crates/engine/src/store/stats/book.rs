@@ -70,6 +70,7 @@ pub(super) fn book(open: &mut OpenMinute, change: &Change, now_ns: i64) {
         Change::Replace { .. }
         | Change::Amend { .. }
         | Change::PurgeArchive { .. }
+        | Change::Rearchive(_)
         | Change::Remember { .. }
         | Change::Forget { .. }
         | Change::Link { .. }

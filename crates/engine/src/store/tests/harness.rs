@@ -18,9 +18,9 @@ use crate::store::reserved::SETTINGS;
 use crate::store::rows::DocumentKey;
 use crate::store::rows::{
     BucketKey, Costs, Direction, ExpiringRow, Extras, HashedBytes, Leads, Link, LinkKey, Name,
-    Position, SharedExtras, Task, TaskList, Transition, TransitionKind,
+    Position, SharedExtras, Task, TaskList, Timer, Transition, TransitionKind,
 };
-use crate::store::{Change, Changes, MemoryStore, Store, StoreOptions, View};
+use crate::store::{Change, Changes, MemoryStore, Store, StoreOptions, TimerRange, View};
 
 const QUEUES: [&str; 3] = ["a", "a b", "b"];
 const KEYS: [&str; 5] = ["", "a", "a b", "b", "c"];
@@ -111,7 +111,7 @@ impl Log {
                 Some(Change::Replace { before, after })
             }
             8 => {
-                let (_, uuid) = self.model.next_deadline(None).unwrap()?;
+                let (_, uuid) = self.model.next_timer(Timer::Timeout, None).unwrap()?;
                 let before = self.model.live(uuid).unwrap().unwrap();
                 let mut after = Task::clone(&swapped(&before, now_ns));
                 after.timeout_s = 0;
@@ -130,7 +130,7 @@ impl Log {
                 })
             }
             11 => {
-                let (_, uuid) = self.model.next_delayed(None).unwrap()?;
+                let (_, uuid) = *crate::testing::delay_timers(&self.model).first()?;
                 let before = self.model.live(uuid).unwrap().unwrap();
                 let mut after = Task::clone(&before);
                 after.is_delayed = false;
@@ -285,28 +285,12 @@ impl Log {
         compare_links(found, wanted);
         compare_scans(found, wanted);
         compare_lists(found, wanted);
-        let mut after = None;
-        loop {
-            let next = wanted.next_deadline(after).unwrap();
-            assert_eq!(found.next_deadline(after).unwrap(), next);
-            after = next.map(|(deadline, _)| deadline);
-            if after.is_none() {
-                break;
-            }
-        }
+        compare_timers(found, wanted);
+        assert_eq!(found.ledger().history(), wanted.ledger().history());
         for queue in QUEUES {
             for key in UNIQUE_KEYS {
                 let holder = |view: &dyn View| view.unique(queue, key).unwrap();
                 assert_eq!(holder(found), holder(wanted), "{queue}, {key}");
-            }
-        }
-        let mut after = None;
-        loop {
-            let next = wanted.next_delayed(after).unwrap();
-            assert_eq!(found.next_delayed(after).unwrap(), next);
-            after = next.map(|(ripening, _)| ripening);
-            if after.is_none() {
-                break;
             }
         }
         let mut after = None;
@@ -442,6 +426,32 @@ fn compare_lists(found: &impl View, wanted: &impl View) {
 }
 
 /// Compares the tasks in all lanes, and which of them can be claimed.
+fn compare_timers(found: &impl View, wanted: &impl View) {
+    for timer in Timer::ALL {
+        let all = wanted.timers(timer, TimerRange::ALL).unwrap();
+        let middle = all.get(all.len() / 2).map(|(due, _)| *due);
+        let now_ns = timer.now_ns(wanted.header().now);
+        for (after, until_ns, limit) in [
+            (None, now_ns, 3),
+            (middle, i64::MAX, 5),
+            (None, i64::MAX, usize::MAX),
+        ] {
+            for queue in QUEUES.map(Some).into_iter().chain([None]) {
+                let range = TimerRange {
+                    queue,
+                    after,
+                    until_ns,
+                    limit,
+                };
+                let timers = |view: &dyn View| view.timers(timer, range).unwrap();
+                assert_eq!(timers(found), timers(wanted), "{timer:?}, {range:?}");
+            }
+            let queues = |view: &dyn View| view.due_queues(timer, until_ns).unwrap();
+            assert_eq!(queues(found), queues(wanted), "{timer:?}");
+        }
+    }
+}
+
 fn compare_lanes(found: &impl View, wanted: &impl View) {
     for queue in QUEUES {
         for state in STATES {

@@ -8,8 +8,7 @@ use tokio::sync::watch;
 
 use super::harness::{Harness, copy_dir};
 use crate::now::Now;
-use crate::store::rows::schema::{HEADER, ListedUpto};
-use crate::store::rows::{Position, Table};
+use crate::store::rows::Table;
 use crate::store::{Changes, CheckpointHook, Store, StoreError, StoreOptions, View};
 
 /// Overwrites half of a file.
@@ -71,28 +70,6 @@ fn without_a_snapshot_it_starts_at_the_beginning() {
     harness.reopen();
     assert_eq!(harness.index(), 0);
     harness.log.check(harness.store());
-}
-
-/// A program without lists may have written the checkpoint, or changed it since.
-#[test]
-fn lists_that_lack_changes_are_made_anew() {
-    let mut harness = Harness::new();
-    harness.grow_much(1, 300);
-    harness.checkpoint();
-    let disk = harness.store().inner.writer.lock().disk().unwrap();
-    disk.clear(Table::Listed).unwrap();
-    let earlier = Position {
-        index: 299,
-        ..Position::default()
-    };
-    disk.set_listed_upto(Some(&earlier)).unwrap();
-    drop(disk);
-    assert!(harness.store().lock().check().is_err());
-    harness.reopen();
-    harness.log.check(harness.store());
-    let disk = harness.store().inner.writer.lock().disk().unwrap();
-    let upto = disk.get::<ListedUpto>(&HEADER).unwrap();
-    assert_eq!(upto, Some(disk.header().unwrap().header.position));
 }
 
 #[test]

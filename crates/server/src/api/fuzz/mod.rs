@@ -61,7 +61,7 @@ pub fn translator() -> Translator {
         max_payload_bytes: MAX_PAYLOAD,
         results: ResultLimits {
             kept: Duration::from_secs(60),
-            most_bytes: 10_000,
+            most_bytes: std::sync::Arc::new(|| 10_000),
         },
     }
 }
@@ -93,6 +93,7 @@ fn serve(bytes: &[u8], version: u32) {
             ..RaiseVersion::default()
         })),
         key: None,
+        audit_record: None,
     });
     while !input.is_empty() {
         let (method, seconds, request) = (input.byte(), input.byte(), input.chunk());
@@ -124,6 +125,7 @@ impl Server {
         let command = Command {
             kind: Some(kind),
             key: Some(key.clone()),
+            audit_record: None,
         };
         assert!(Command::decode(&command.encode_to_vec()[..]).unwrap() == command);
         let outcome = self.apply(command.clone());

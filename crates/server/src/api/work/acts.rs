@@ -101,6 +101,7 @@ impl Acts<'_> {
         Ok(Command {
             key,
             kind: Some(kind),
+            audit_record: None,
         })
     }
 
@@ -152,6 +153,7 @@ pub fn give_back(task: &Task) -> Command {
     Command {
         key: None,
         kind: Some(Kind::Update(update)),
+        audit_record: None,
     }
 }
 

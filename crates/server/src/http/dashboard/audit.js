@@ -111,7 +111,8 @@ function sentence({ caller, address, call: name, subject = "", changed = 0, outc
   if (isVisit({ call: name, ...record })) return [`${address} opened the dashboard without signing in`];
   const [verb, ...rest] = act(name, subject, Number(changed));
   const isVain = outcome === "OK" && !changed && !name.endsWith("Backup");
-  const did = isVain || outcome !== "OK" ? `tried to ${verb}` : { put: "put", run: "ran", set: "set", undo: "undid" }[verb] ?? verb.replace(/e?$/, "ed");
+  const isPartlyDone = ["ABORTED", "UNKNOWN"].includes(outcome) && number(changed) > 0;
+  const did = isVain || (outcome !== "OK" && !isPartlyDone) ? `tried to ${verb}` : { put: "put", run: "ran", set: "set", undo: "undid" }[verb] ?? verb.replace(/e?$/, "ed");
   return [`${caller || address} ${did} `, ...rest, often, fates({ ...record, changed }), isVain ? ", but that changed nothing" : ""];
 }
 

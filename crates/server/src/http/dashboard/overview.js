@@ -8,7 +8,13 @@ import { Incidents, useIncidents } from "./incidents.js";
 import { Sparkline, Table, Trouble, link } from "./parts.js";
 
 /** Whether each node does its part. */
-const isCalm = ({ leader, nodes = [] }) => number(leader) > 0 && nodes.every(node => node.role !== "unreachable" && !node.refusesWrites);
+const isCalm = ({ leader, nodes = [], isRestartSafe }) => number(leader) > 0 && nodes.every(node => node.role !== "unreachable" && !node.refusesWrites)
+  && (isRestartSafe || nodes.filter(node => node.role !== "learner").length < 3);
+
+/** The size of the archive, and how far back it reaches. */
+function Archive({ archive: { tasks, bytes, maxBytes, reachS, isTrimmed } = {} }) {
+  return number(tasks) > 0 && html`<p class="soft" data-archive>The archive reaches back ${span(Math.max(1, number(reachS)) * 1000)}${isTrimmed && ", limited by --max-archive"}: ${count(tasks)} finished ${number(tasks) === 1 ? "task" : "tasks"}, ${size(bytes)}${number(maxBytes) > 0 && ` of ${size(maxBytes)}`}.</p>`;
+}
 
 export function Nodes({ status }) {
   const nodes = status.nodes ?? [];
@@ -72,7 +78,7 @@ export function Overview({ may }) {
     <${Incidents} found=${incidents} ends=${ends} may=${may} done=${overview.again} />
     ${overview.data && html`
       <dl class="sums">${sums.map(([name, value, isHot]) => html`<div><dt>${name}</dt><dd class=${isHot ? "hot" : ""}>${value}</dd></div>`)}</dl>
-      ${isWell && nodes}
+      ${isWell && nodes}<${Archive} archive=${data.archive} />
       <details onToggle=${event => setHistory(event.target.open)}><summary>What happened over time</summary>${hasHistory && html`<${History} onPick=${show} /><p class="soft">Click on a time to see its queues and tasks.</p>`}</details>
       <h2>Queues</h2>
       <div class="row"><label>Name<input type="search" value=${search} onInput=${event => { setSearch(event.target.value); setAfter(null); }} placeholder="a part of it" /></label>

@@ -15,16 +15,26 @@ const changed = () => acts.dispatchEvent(new Event("change"));
 /** Also in a page that came without encryption, where browsers have no `randomUUID`. */
 const newId = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
 
+/** Each item, and whether it is the last one. The audit trail marks an operation as interrupted if an announced call never comes. */
+async function* withLast(items) {
+  let previous;
+  for await (const item of items) {
+    if (previous) yield [previous, false];
+    previous = item;
+  }
+  if (previous) yield [previous, true];
+}
+
 /** Changes the tasks of these filters, step by step, as one act. It goes on if somebody leaves the page. */
 export async function carryOut({ method, how, about, tasks, includeInFlight }, filters) {
   const act = { id: newId(), method, about, tasks, changed: 0, place: place() };
   show(act);
   try {
-    for await (const { how: own, ...filter } of filters) {
+    for await (const [{ how: own, ...filter }, isLast] of withLast(filters)) {
       let pageToken = "";
       do {
         if (act.isStopped) return;
-        const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : STEP, act: { id: act.id, about } };
+        const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : STEP, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
         const answer = await call(method, { target, ...how, ...own });
         act.changed += Number(answer.changed ?? 0);
         pageToken = answer.nextPageToken ?? "";

@@ -21,6 +21,17 @@ fn describe_connections() {
     );
 }
 
+fn describe_safeguards() {
+    describe_counter!(
+        "corndogs_replication_restarts_total",
+        "How often this node, as leader, restarted stalled replication to a member"
+    );
+    describe_counter!(
+        "corndogs_history_evicted_total",
+        "Archived tasks, idempotency keys and runs that this node, as leader, deleted early because of their size limit"
+    );
+}
+
 /// Describes all of them.
 pub fn describe() {
     describe_histogram!(
@@ -57,6 +68,7 @@ pub fn describe() {
         "Connections that ended before their TLS handshake, by who connects"
     );
     describe_connections();
+    describe_safeguards();
     describe_histogram!(
         "corndogs_log_fsync_seconds",
         "Time until a log entry is durable on this node's disk"

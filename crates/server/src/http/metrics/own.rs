@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 
 use crate::http::text::MetricsText;
-use crate::node::Node;
+use crate::node::{Node, Replication};
 use crate::raft::Member;
+use crate::store::rows::ExpiringKind;
 
 /// Writes them.
 pub fn write(text: &mut MetricsText, node: &Node) {
     group_figures(text, node);
     disk_figures(text, node);
     backup_figures(text, node);
+    replication(text, node);
+    history(text, node);
     let log = node.raft().log().figures();
     let store = node.store().metrics();
     text.gauge(
@@ -72,6 +75,63 @@ pub fn write(text: &mut MetricsText, node: &Node) {
         "corndogs_clock_wall_ahead_seconds",
         "How far the wall clock is ahead of the cluster's time; negative if it is behind",
         node.clock().wall_ahead_ns() as f64 / 1e9,
+    );
+}
+
+fn replication(text: &mut MetricsText, node: &Node) {
+    let me = node.raft().me().id();
+    let members = node.replication().into_iter().filter(|(id, _)| *id != me);
+    let members: Vec<_> = members.map(|(id, state)| (id.to_string(), state)).collect();
+    text.gauges(
+        "corndogs_peer_replication_stalled",
+        "1 if replication to a reachable member makes no progress; only on the leader",
+        members.iter().map(|(peer, state)| {
+            (
+                [("peer", peer.as_str())],
+                u8::from(*state == Replication::Stalled),
+            )
+        }),
+    );
+}
+
+/// The archive, idempotency keys and runs.
+fn history(text: &mut MetricsText, node: &Node) {
+    let sizes = node.local(|view| {
+        Ok(ExpiringKind::ALL.map(|kind| (kind, view.ledger().history().bytes_of(kind))))
+    });
+    let (Ok(sizes), Ok(archive)) = (sizes, node.archive_survey()) else {
+        return;
+    };
+    text.gauge(
+        "corndogs_archive_tasks",
+        "Finished tasks in the archive",
+        archive.tasks,
+    );
+    text.gauge(
+        "corndogs_archive_reach_seconds",
+        "How far back the archive is complete",
+        archive.reach().as_secs(),
+    );
+    text.gauge(
+        "corndogs_archive_retention_at_risk",
+        "1 if an explicit retention makes the archive outgrow its size limit",
+        u8::from(archive.retention_risk().is_some()),
+    );
+    let sizes = sizes.map(|(kind, bytes)| (kind.name(), bytes, node.max_bytes_of(kind)));
+    let all = || {
+        [("archive", archive.bytes, archive.max_bytes)]
+            .into_iter()
+            .chain(sizes)
+    };
+    text.gauges(
+        "corndogs_history_bytes",
+        "The approximate size of the archive, idempotency keys and runs",
+        all().map(|(kind, bytes, _)| ([("kind", kind)], bytes)),
+    );
+    text.gauges(
+        "corndogs_history_limit_bytes",
+        "The size limits of the archive, idempotency keys and runs",
+        all().filter_map(|(kind, _, limit)| Some(([("kind", kind)], limit?))),
     );
 }
 

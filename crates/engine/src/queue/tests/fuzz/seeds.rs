@@ -281,12 +281,14 @@ pub fn commands() -> Vec<Vec<u8>> {
                 let command = Command {
                     kind: Some(kind),
                     key: None,
+                    audit_record: None,
                 };
                 seed.byte(1).chunk(&command.encode_to_vec());
             }
             let keyed = Command {
                 kind: Some(Kind::Claim(claim())),
                 key: Some(request_key("key", 1, S)),
+                audit_record: None,
             };
             for _ in 0..2 {
                 seed.byte(0).chunk(&keyed.encode_to_vec());

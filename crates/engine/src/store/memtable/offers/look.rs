@@ -31,30 +31,12 @@ impl<'a> Look<'a> {
 }
 
 impl Offers {
-    /// Builds the trees of some queues anew.
-    pub fn build(&mut self, look: &mut Look<'_>, is_meant: impl Fn(&Name) -> bool) -> Result<()> {
-        let queues = self.queues.keys().filter(|queue| is_meant(queue));
-        for queue in queues.cloned().collect::<Vec<_>>() {
-            self.forget(&queue);
-        }
+    /// Builds the trees of all queues.
+    pub fn build(&mut self, look: &mut Look<'_>) -> Result<()> {
         for (queue, state, group) in look.state.group_heads.all() {
-            if is_meant(queue) {
-                self.look_at(look, &(queue.clone(), state.clone()), group)?;
-            }
+            self.look_at(look, &(queue.clone(), state.clone()), group)?;
         }
         Ok(())
-    }
-
-    fn forget(&mut self, queue: &Name) {
-        for (state, tree) in self.queues.remove(queue).into_iter().flatten() {
-            let lane = (queue.clone(), state);
-            for key in tree.nodes.keys() {
-                self.forget_key(&lane, key);
-            }
-            for (at_ns, key) in tree.timers {
-                self.timers.remove(&(at_ns, lane.clone(), key));
-            }
-        }
     }
 
     fn forget_key(&mut self, lane: &Lane, key: &Name) {
@@ -94,22 +76,6 @@ impl Offers {
         lanes
             .iter()
             .try_for_each(|lane| self.look_at(look, lane, &key.into()))
-    }
-
-    /// Looks at all keys that have so many values or more, in some queues.
-    pub fn look_at_all(
-        &mut self,
-        look: &mut Look<'_>,
-        least_depth: usize,
-        is_meant: impl Fn(&Name) -> bool,
-    ) -> Result<()> {
-        let keys = self
-            .keys
-            .keys()
-            .filter(|key| group::depth(key) >= least_depth);
-        let keys: Vec<Name> = keys.cloned().collect();
-        keys.iter()
-            .try_for_each(|key| self.look_at_key(look, key, &is_meant))
     }
 
     /// Looks where time has brought room.
@@ -165,7 +131,8 @@ impl Offers {
             return Ok(None);
         }
         let mut limits = state.controls().limits().of(queue);
-        let costs = match head.filter(|_| limits.any(|limit| !limit.kept.unit.is_empty())) {
+        let priced = head.filter(|_| limits.any(|limit| !limit.kept.unit.is_empty()));
+        let costs = match priced {
             None => None,
             Some(head) => {
                 let known = node.and_then(|node| node.costs.as_ref());
@@ -209,7 +176,7 @@ impl Offers {
                 soon: waiting.soon.min(room.soon),
             },
             timer_ns: room.changes_ns.filter(|_| waiting.now > room.tasks),
-            costs: head.map(|head| (head.uuid, costs)),
+            costs: priced.map(|head| (head.uuid, costs)),
         }))
     }
 

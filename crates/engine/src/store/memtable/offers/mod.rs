@@ -11,6 +11,7 @@
 //! Limits without keys are checked at the claim: one number decides for the whole queue.
 
 mod look;
+mod review;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -34,6 +35,8 @@ pub struct Offers {
     keys: HashMap<Name, BTreeSet<Lane>>,
     /// When time brings room to a node, steady time.
     timers: BTreeSet<(i64, Lane, Name)>,
+    /// The states and keys that the review of a queue has not re-evaluated yet.
+    unreviewed: HashMap<Name, Vec<(Name, Name)>>,
 }
 
 /// The groups of one queue and state.

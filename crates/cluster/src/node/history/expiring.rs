@@ -1,0 +1,126 @@
+//! Deletes the oldest idempotency responses and finished runs when they exceed their size limits.
+
+use std::time::Duration;
+
+use metrics::counter;
+
+use super::{as_ns, may_enforce_size};
+use crate::node::steps::{MOST, Steps};
+use crate::node::{Envelope, Node, NodeError};
+use crate::proto::durable::{ExpiringKey, ForgetEarly, command::Kind};
+use crate::queue::{Outcome, runs};
+use crate::store::rows::{ExpiringKind, Expiry};
+use crate::store::{StoreError, View};
+
+/// Younger rows stay, whatever they take: clients retry and read their runs within this time.
+const LEAST_AGE: Duration = Duration::from_secs(60);
+
+/// Runs until the node stops.
+pub(super) async fn enforce_size(node: Node) {
+    let window_ns = as_ns(node.history.options.idempotency_window);
+    let mut kinds = [
+        Evictor::new(ExpiringKind::Response, window_ns),
+        Evictor::new(ExpiringKind::Run, runs::KEPT_NS),
+    ];
+    loop {
+        if !may_enforce_size(&node).await {
+            continue;
+        }
+        for evictor in &mut kinds {
+            if let Err(error) = evictor.evict(&node).await {
+                evictor.after = None;
+                tracing::warn!(%error, "old {} were not deleted; will try again", evictor.kind.name());
+            }
+        }
+    }
+}
+
+/// Deletes rows of one kind.
+struct Evictor {
+    kind: ExpiringKind,
+    /// How long after its last change such a row expires.
+    lifetime_ns: i64,
+    /// How far the rows were examined, in the order of expiry. New rows of this kind come later, so other kinds are passed only once.
+    after: Option<Expiry>,
+    has_warned: bool,
+}
+
+impl Evictor {
+    fn new(kind: ExpiringKind, lifetime_ns: i64) -> Self {
+        // Registered at the start: alerts need to see a counter rise, not appear.
+        counter!("corndogs_history_evicted_total", "kind" => kind.name()).increment(0);
+        Self {
+            kind,
+            lifetime_ns,
+            after: None,
+            has_warned: false,
+        }
+    }
+
+    /// Deletes the present excess. Later rows wait for the next call, so that one kind doesn't starve the other.
+    async fn evict(&mut self, node: &Node) -> Result<(), NodeError> {
+        let Some(max_bytes) = node.max_bytes_of(self.kind) else {
+            return Ok(());
+        };
+        let now_ns = node.clock.now().steady_ns;
+        let until_ns = now_ns.saturating_add(self.lifetime_ns - as_ns(LEAST_AGE));
+        let mut steps = Steps::awaited(MOST);
+        while let Some(mut rows) = node.local(|view| self.oldest(view, max_bytes, until_ns))? {
+            while !rows.is_empty() {
+                let step = |limit| {
+                    let rows = rows.drain(..rows.len().min(limit as usize)).collect();
+                    Kind::ForgetEarly(ForgetEarly { rows })
+                };
+                if let Outcome::Forgotten { answers, .. } =
+                    steps.take(node, Envelope::default(), step).await?
+                {
+                    self.report(answers, max_bytes);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// The next rows to delete, which may be none although more follow; `None` if nothing more must or may be deleted.
+    fn oldest(
+        &mut self,
+        view: &dyn View,
+        max_bytes: u64,
+        until_ns: i64,
+    ) -> Result<Option<Vec<ExpiringKey>>, StoreError> {
+        let mut excess = view
+            .ledger()
+            .history()
+            .bytes_of(self.kind)
+            .saturating_sub(max_bytes);
+        let (mut rows, mut examined) = (Vec::new(), 0);
+        while excess > 0
+            && examined < MOST
+            && let Some((expiry, footprint)) = view.next_expiring(self.after.as_ref())?
+            && expiry.expires_ns <= until_ns
+        {
+            examined += 1;
+            if ExpiringKind::of(&expiry.key) == Some(self.kind) {
+                excess = excess.saturating_sub(footprint.held_bytes());
+                rows.push(ExpiringKey {
+                    key: expiry.key.to_string(),
+                    expires_ns: expiry.expires_ns,
+                });
+            }
+            self.after = Some(expiry);
+        }
+        Ok((examined > 0).then_some(rows))
+    }
+
+    fn report(&mut self, rows: u64, max_bytes: u64) {
+        let name = self.kind.name();
+        counter!("corndogs_history_evicted_total", "kind" => name).increment(rows);
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                max_bytes,
+                "{name} exceed their share of the volume, so the oldest are deleted before they expire; a larger volume keeps them longer"
+            );
+        }
+    }
+}

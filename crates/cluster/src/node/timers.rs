@@ -1,0 +1,73 @@
+//! Runs due timers in rounds. Every queue with a due timer takes part in each round, so a burst in one queue delays another queue's timers
+//! by one round at most.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::steps::{MOST, Steps};
+use super::{Envelope, Node, NodeError};
+use crate::proto::durable::{RunTimers, command::Kind};
+use crate::queue::Outcome;
+use crate::store::rows::{Name, Timer};
+
+/// The result of a round.
+#[derive(Default)]
+struct Round {
+    tasks: u64,
+    more: bool,
+}
+
+impl Node {
+    /// Ends all due delays, and expires all due tasks. Writes at least one log entry.
+    pub(super) async fn run_delays_by_queue(&self) -> Result<(), NodeError> {
+        let mut steps = Steps::awaited(MOST);
+        let timers = [Timer::NotBefore, Timer::Backoff, Timer::Expiry];
+        while self.round(&mut steps, &timers).await?.more {}
+        Ok(())
+    }
+
+    /// Times out due tasks. Returns false if some are left behind tasks that can't time out yet, which happens after the wall time was set.
+    pub(super) async fn run_timeouts_by_queue(&self) -> Result<bool, NodeError> {
+        let mut steps = Steps::awaited(MOST);
+        loop {
+            let round = self.round(&mut steps, &[Timer::Timeout]).await?;
+            if !round.more || round.tasks == 0 {
+                return Ok(!round.more);
+            }
+        }
+    }
+
+    async fn round(&self, steps: &mut Steps, timers: &[Timer]) -> Result<Round, NodeError> {
+        let mut queues = self.due_queues(timers)?;
+        let mut round = Round::default();
+        loop {
+            let step = |limit| {
+                let next = queues.drain(..queues.len().min(limit as usize));
+                Kind::RunTimers(RunTimers {
+                    queues: next.map(|queue| queue.to_string()).collect(),
+                    limit,
+                    timeouts: timers.contains(&Timer::Timeout),
+                    uses_up_timeout: self.as_original,
+                })
+            };
+            let Outcome::Ripened { tasks, more } =
+                steps.take(self, Envelope::default(), step).await?
+            else {
+                return Err(NodeError::unexpected());
+            };
+            round.tasks += tasks;
+            round.more |= more;
+            if queues.is_empty() {
+                return Ok(round);
+            }
+        }
+    }
+
+    fn due_queues(&self, timers: &[Timer]) -> Result<VecDeque<Name>, NodeError> {
+        let now = self.clock.now();
+        let mut queues = BTreeSet::new();
+        for timer in timers {
+            queues.extend(self.local(|view| view.due_queues(*timer, timer.now_ns(now)))?);
+        }
+        Ok(queues.into_iter().collect())
+    }
+}

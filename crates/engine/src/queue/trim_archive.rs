@@ -1,0 +1,120 @@
+//! Deletes the oldest archived tasks when the archive exceeds its size limit, except those that other features still need.
+
+use std::sync::Arc;
+
+use super::step::{Step, limit};
+use super::{Outcome, document, links, results};
+use crate::now::Now;
+use crate::proto::durable::{ArchiveTrimmed, TrimArchive};
+use crate::store::reserved::ARCHIVE_TRIMMED;
+use crate::store::rows::{Bucket, BucketKey, Task};
+use crate::store::{Change, StoreError, View};
+
+/// Parts and tasks with a client's uuid are kept for this long after they finished.
+const RECENT_NS: i64 = 24 * 3_600_000_000_000;
+
+pub(super) fn step(view: &impl View, now: Now, trim: TrimArchive) -> Result<Step, StoreError> {
+    let limit = limit(trim.limit) as u64;
+    let keeper = Keeper::new(view, now, &trim)?;
+    let (mut deleted, mut kept, mut more) = (0, 0, false);
+    let mut upto_ns = trimmed_upto_ns(view)?;
+    let mut changes = Vec::new();
+    let queues: std::collections::BTreeSet<&str> = trim.queues.iter().map(String::as_str).collect();
+    for queue in queues {
+        let mut after = BucketKey {
+            queue: queue.into(),
+            index: 0,
+        };
+        while let Some((key, bucket)) = view.next_bucket(Some(&after))?
+            && key.queue == after.queue
+            && bucket.archived_ns < trim.before_ns
+        {
+            more = deleted + kept >= limit;
+            if more {
+                break;
+            }
+            let needed = keeper.needed(view, &bucket)?;
+            kept += needed.len() as u64;
+            if needed.len() < bucket.uuids.len() {
+                deleted += (bucket.uuids.len() - needed.len()) as u64;
+                upto_ns = upto_ns.max(Some(bucket.archived_ns));
+            }
+            after = key.clone();
+            changes.push(Change::PurgeArchive { key, bucket });
+            changes.extend(needed.into_iter().map(Change::Rearchive));
+        }
+    }
+    if let Some(upto_ns) = upto_ns.filter(|_| deleted > 0) {
+        changes.push(document::write(
+            view,
+            ARCHIVE_TRIMMED,
+            "",
+            &ArchiveTrimmed { upto_ns },
+        ));
+    }
+    Ok((
+        Outcome::Trimmed {
+            deleted,
+            kept,
+            more,
+        },
+        changes,
+    ))
+}
+
+/// When the newest task that the size limit has deleted was archived, steady time; none if it has deleted none.
+///
+/// # Errors
+/// If the document is malformed.
+pub fn trimmed_upto_ns(view: &(impl View + ?Sized)) -> Result<Option<i64>, StoreError> {
+    let trimmed: Option<ArchiveTrimmed> = document::read(view, ARCHIVE_TRIMMED, "")?;
+    Ok(trimmed.map(|trimmed| trimmed.upto_ns))
+}
+
+/// Decides which tasks stay.
+struct Keeper {
+    has_results: bool,
+    keeps_results: bool,
+    keeps_parts: bool,
+    keeps_client_uuids: bool,
+    /// Wall time.
+    recent_since_ns: i64,
+}
+
+impl Keeper {
+    fn new(view: &impl View, now: Now, trim: &TrimArchive) -> Result<Self, StoreError> {
+        Ok(Self {
+            has_results: results::any(view)?,
+            keeps_results: trim.keeps_results,
+            keeps_parts: trim.keeps_results && links::any_join(view)?,
+            keeps_client_uuids: trim.keeps_client_uuids,
+            recent_since_ns: now.wall_ns.saturating_sub(RECENT_NS),
+        })
+    }
+
+    /// The tasks of a bucket that stay. Reads no row if none can be needed.
+    fn needed(&self, view: &impl View, bucket: &Bucket) -> Result<Vec<Arc<Task>>, StoreError> {
+        let mut needed = Vec::new();
+        if !(self.has_results || self.keeps_parts || self.keeps_client_uuids) {
+            return Ok(needed);
+        }
+        for uuid in &bucket.uuids {
+            let missing = || StoreError::damaged("archive", format!("task {uuid} is missing"));
+            let task = view.archived(*uuid)?.ok_or_else(missing)?;
+            if self.needs(view, &task)? {
+                needed.push(task);
+            }
+        }
+        Ok(needed)
+    }
+
+    fn needs(&self, view: &impl View, task: &Task) -> Result<bool, StoreError> {
+        let is_part = self.keeps_parts && task.extras.joins > 0;
+        let detects_duplicates = self.keeps_client_uuids && task.request_digest != 0;
+        if (is_part || detects_duplicates) && task.update_time_ns >= self.recent_since_ns {
+            return Ok(true);
+        }
+        let has_result = task.extras.keeps_result && results::is_kept(view, task.uuid)?;
+        Ok(has_result && (self.keeps_results || links::is_named(view, task.uuid)?))
+    }
+}

@@ -1,0 +1,98 @@
+//! The size of the data that grows with finished work: the archive, idempotency responses and runs.
+//!
+//! These sums are not stored. Opening a checkpoint reads all rows anyway, and each change updates them. The leader uses them to decide what
+//! to delete; no command depends on them.
+
+use super::shared_map::SharedMap;
+use crate::store::rows::{Bucket, ExpiringKind, Footprint, Name, Record};
+
+/// The archived tasks of one queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveSize {
+    /// The number of tasks.
+    pub tasks: u64,
+    /// Their approximate size.
+    pub bytes: u64,
+    /// When the oldest was archived, steady time.
+    pub oldest_ns: i64,
+}
+
+/// The size of the history. Copies are cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HistorySize {
+    archive: SharedMap<ArchiveSize>,
+    archive_bytes: u64,
+    response_bytes: u64,
+    run_bytes: u64,
+}
+
+impl HistorySize {
+    /// The queues that have archived tasks.
+    pub fn archive(&self) -> &SharedMap<ArchiveSize> {
+        &self.archive
+    }
+
+    /// The approximate size of all archived tasks.
+    pub fn archive_bytes(&self) -> u64 {
+        self.archive_bytes
+    }
+
+    /// The approximate size of all rows of one kind.
+    pub fn bytes_of(&self, kind: ExpiringKind) -> u64 {
+        match kind {
+            ExpiringKind::Response => self.response_bytes,
+            ExpiringKind::Run => self.run_bytes,
+        }
+    }
+
+    /// Counts a row of a checkpoint or snapshot. A queue's buckets must come oldest first.
+    pub fn add_row(&mut self, record: &Record) {
+        match record {
+            Record::Bucket(key, bucket) => self.add_bucket(&key.queue, bucket),
+            Record::Expiring(key, row) => self.remember(key, row.footprint(key)),
+            _ => {}
+        }
+    }
+
+    pub(super) fn add_bucket(&mut self, queue: &Name, bucket: &Bucket) {
+        let size = self.archive.get_or_default(queue);
+        if size.tasks == 0 {
+            size.oldest_ns = bucket.archived_ns;
+        }
+        size.tasks += bucket.uuids.len() as u64;
+        size.bytes += bucket.held_bytes();
+        self.archive_bytes += bucket.held_bytes();
+    }
+
+    /// Subtracts a purged bucket. `oldest` is the queue's oldest remaining one.
+    pub(super) fn remove_bucket(&mut self, queue: &str, bucket: &Bucket, oldest: Option<&Bucket>) {
+        self.archive_bytes = self.archive_bytes.saturating_sub(bucket.held_bytes());
+        let Some(oldest) = oldest else {
+            return self.archive.remove(queue);
+        };
+        if let Some(size) = self.archive.get_mut(queue) {
+            size.tasks = size.tasks.saturating_sub(bucket.uuids.len() as u64);
+            size.bytes = size.bytes.saturating_sub(bucket.held_bytes());
+            size.oldest_ns = oldest.archived_ns;
+        }
+    }
+
+    pub(super) fn remember(&mut self, key: &str, footprint: Footprint) {
+        if let Some(bytes) = self.bytes_mut(key) {
+            *bytes += footprint.held_bytes();
+        }
+    }
+
+    pub(super) fn forget(&mut self, key: &str, footprint: Footprint) {
+        if let Some(bytes) = self.bytes_mut(key) {
+            *bytes = bytes.saturating_sub(footprint.held_bytes());
+        }
+    }
+
+    fn bytes_mut(&mut self, key: &str) -> Option<&mut u64> {
+        Some(match ExpiringKind::of(key)? {
+            ExpiringKind::Response => &mut self.response_bytes,
+            ExpiringKind::Run => &mut self.run_bytes,
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! The index of running timers: a lane for each queue and kind of timer, so that one queue's timers never wait behind another's.
+//!
+//! To find due timers without visiting every queue, memory holds a lower bound for the first timer of each lane. Removing a timer leaves the
+//! bound unchanged, which keeps completions cheap; a search corrects the bounds that it meets. Results are exact whatever the bounds are.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
+
+use foldhash::fast::RandomState;
+use uuid::Uuid;
+
+use super::index::Index;
+use crate::store::checkpoint::disk::Checkpoint;
+use crate::store::checkpoint::frozen::FrozenTable;
+use crate::store::error::Result;
+use crate::store::rows::{Deadline, Name, Table, Timer};
+use crate::store::view::TimerRange;
+
+/// The running timers of all tasks.
+#[derive(Debug, Default)]
+pub struct Timers {
+    index: Index<Deadline>,
+    /// By kind of timer.
+    bounds: [RefCell<LowerBounds>; Timer::ALL.len()],
+}
+
+/// No timer of a queue is due before its bound. A queue without a bound has no timer.
+#[derive(Debug, Default)]
+struct LowerBounds {
+    by_queue: HashMap<Name, Deadline, RandomState>,
+    in_order: BTreeMap<Deadline, Name>,
+}
+
+impl LowerBounds {
+    fn set(&mut self, queue: &Name, bound: Option<Deadline>) {
+        let before = match bound {
+            Some(bound) => self.by_queue.insert(queue.clone(), bound),
+            None => self.by_queue.remove(queue),
+        };
+        if let Some(before) = before {
+            self.in_order.remove(&before);
+        }
+        self.in_order
+            .extend(bound.map(|bound| (bound, queue.clone())));
+    }
+}
+
+impl Timers {
+    /// Finds the first timer of each lane of a checkpoint.
+    pub fn open(disk: &Checkpoint) -> Result<Self> {
+        let mut timers = Self::default();
+        for (queue, lane) in disk.prefixes::<(Name, Name)>(Table::Deadlines)? {
+            if let Some(timer) = Timer::ALL.into_iter().find(|timer| *timer.lane() == lane) {
+                let first = timers.index.next(&queue, &lane, None, disk)?;
+                let bounds = timers.bounds[timer as usize].get_mut();
+                bounds.set(&queue, first.map(|(due, _)| due));
+            }
+        }
+        Ok(timers)
+    }
+
+    /// Adds a task's timer; without a `uuid`, removes it.
+    pub fn set(&mut self, queue: &Name, timer: Timer, due: Deadline, uuid: Option<Uuid>) {
+        self.index.set(queue, timer.lane(), due, uuid);
+        let bounds = self.bounds[timer as usize].get_mut();
+        if uuid.is_some() && bounds.by_queue.get(queue).is_none_or(|bound| due < *bound) {
+            bounds.set(queue, Some(due));
+        }
+    }
+
+    /// The task that has exactly this timer.
+    pub fn get(
+        &self,
+        queue: &str,
+        timer: Timer,
+        due: &Deadline,
+        disk: &Checkpoint,
+    ) -> Result<Option<Uuid>> {
+        self.index.get(queue, timer.lane(), due, disk)
+    }
+
+    /// The timers in a range. For all queues, this merges their lanes.
+    pub fn range(
+        &self,
+        timer: Timer,
+        range: TimerRange<'_>,
+        disk: &Checkpoint,
+    ) -> Result<Vec<(Deadline, Uuid)>> {
+        let next = |queue: &str, after: Option<Deadline>| -> Result<_> {
+            let next = self.index.next(queue, timer.lane(), after.as_ref(), disk)?;
+            Ok(next.filter(|(due, _)| due.at_ns <= range.until_ns))
+        };
+        let mut found: Vec<(Deadline, Uuid)> = Vec::new();
+        if let Some(queue) = range.queue {
+            while found.len() < range.limit
+                && let Some(timer) = next(queue, found.last().map(|last| last.0).or(range.after))?
+            {
+                found.push(timer);
+            }
+            return Ok(found);
+        }
+        // The next timer of each lane that takes part so far.
+        let mut merged: BTreeMap<Deadline, (Uuid, Name)> = BTreeMap::new();
+        let mut lane = self.next_lane(timer, None, range.until_ns, disk)?;
+        while found.len() < range.limit {
+            let is_earlier = |(first, ..): &mut LaneHead| {
+                merged.keys().next().is_none_or(|least| *first < *least)
+            };
+            if let Some((first, uuid, queue)) = lane.take_if(is_earlier) {
+                let next = match Some(first) > range.after {
+                    true => Some((first, uuid)),
+                    false => next(&queue, range.after)?,
+                };
+                merged.extend(next.map(|(due, uuid)| (due, (uuid, queue))));
+                lane = self.next_lane(timer, Some(first), range.until_ns, disk)?;
+                continue;
+            }
+            let Some((due, (uuid, queue))) = merged.pop_first() else {
+                break;
+            };
+            found.push((due, uuid));
+            if found.len() < range.limit {
+                let next = next(&queue, Some(due))?;
+                merged.extend(next.map(|(due, uuid)| (due, (uuid, queue))));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The queues whose first timer is due at `until_ns` or earlier.
+    pub fn due_queues(&self, timer: Timer, until_ns: i64, disk: &Checkpoint) -> Result<Vec<Name>> {
+        let (mut queues, mut after) = (Vec::new(), None);
+        while let Some((first, _, queue)) = self.next_lane(timer, after, until_ns, disk)? {
+            queues.push(queue);
+            after = Some(first);
+        }
+        Ok(queues)
+    }
+
+    /// The lane whose first timer comes next after that of another lane, if it is due by `until_ns`.
+    fn next_lane(
+        &self,
+        timer: Timer,
+        after: Option<Deadline>,
+        until_ns: i64,
+        disk: &Checkpoint,
+    ) -> Result<Option<LaneHead>> {
+        let mut bounds = self.bounds[timer as usize].borrow_mut();
+        let later = (
+            after.map_or(Bound::Unbounded, Bound::Excluded),
+            Bound::Unbounded,
+        );
+        while let Some((&bound, queue)) = bounds.in_order.range(later).next()
+            && bound.at_ns <= until_ns
+        {
+            let queue = queue.clone();
+            match self.index.next(&queue, timer.lane(), None, disk)? {
+                Some((first, uuid)) if first == bound => return Ok(Some((first, uuid, queue))),
+                first => bounds.set(&queue, first.map(|(due, _)| due)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Drops the bounds of queues that no longer exist.
+    pub fn retain_queues(&mut self, exists: impl Fn(&str) -> bool) {
+        for bounds in &mut self.bounds {
+            let LowerBounds { by_queue, in_order } = bounds.get_mut();
+            by_queue.retain(|queue, _| exists(queue));
+            in_order.retain(|_, queue| by_queue.contains_key(queue));
+        }
+    }
+
+    /// As [`Index::check`].
+    pub fn check(&self, disk: &Checkpoint) -> Result<u64> {
+        self.index.check(disk)
+    }
+
+    /// As [`Index::active_keys`].
+    pub fn active_keys(&self) -> usize {
+        self.index.active_keys()
+    }
+
+    /// As [`Index::freeze`].
+    pub fn freeze(&mut self) -> Box<dyn FrozenTable> {
+        self.index.freeze()
+    }
+
+    /// As [`Index::finish`].
+    pub fn finish(&mut self) {
+        self.index.finish();
+    }
+}
+
+/// The first timer of a lane, its task, and its queue.
+type LaneHead = (Deadline, Uuid, Name);

@@ -1,0 +1,230 @@
+//! Proves that a checkpoint is complete before the node uses it.
+//!
+//! After corruption in the middle of its file, sled can open without an error and lack, or revert, arbitrary pages of any tree. So each start
+//! reads every table once. The rows must add up to the state hash. Each index is compared with the entries that the rows imply, by an
+//! order-independent checksum, which needs no lookups and constant memory.
+
+use std::sync::mpsc;
+use std::thread;
+
+use uuid::Uuid;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::simulation;
+use crate::store::checkpoint::chunk;
+use crate::store::checkpoint::disk::{Checkpoint, read_row};
+use crate::store::error::{Result, StoreError};
+use crate::store::eta::{Eta, ReportProgress};
+use crate::store::ledger::counts::Counts;
+use crate::store::ledger::groups::lane_name;
+use crate::store::ledger::history::HistorySize;
+use crate::store::memtable::lists::{archived_lane, live_lanes};
+use crate::store::row_block;
+use crate::store::rows::key::RowKey;
+use crate::store::rows::schema::{self, Expiries, Leases, Unique};
+use crate::store::rows::{ClaimOrder, Deadline, IndexEntry, IndexKey, Name, Record, Table, Task};
+use crate::store::snapshot::check::Sum;
+
+/// The tables that follow from the rows, besides the counts.
+const INDEX_TABLES: [Table; 6] = [
+    Table::Ready,
+    Table::Deadlines,
+    Table::Listed,
+    Table::Unique,
+    Table::Leases,
+    Table::Expiries,
+];
+/// Rows pass from the reading thread to the checking one in blocks of this size.
+const BLOCK_BYTES: usize = 256 << 10;
+const BLOCKS_AHEAD: usize = 8;
+
+/// Reads the whole checkpoint. Returns the size of its history.
+///
+/// # Errors
+/// If rows or index entries are missing, outdated or corrupt, or can't be read.
+pub fn check(disk: &Checkpoint, report: &ReportProgress) -> Result<HistorySize> {
+    let stored = disk.header()?;
+    let mut eta = Eta::new(
+        "verifying the checkpoint",
+        stored.held_bytes,
+        report.clone(),
+    );
+    let (mut check, mut bytes) = (Check::default(), 0);
+    each_block(disk, |block| {
+        bytes += block.len() as u64;
+        eta.at(bytes);
+        let malformed = || disk.damaged("malformed rows");
+        let (table, rows) = row_block::parse(block).ok_or_else(malformed)?;
+        rows.into_iter()
+            .try_for_each(|(key, value)| check.add(table, key, value.unwrap_or_default()))
+    })?;
+    let whole = check.rows.check(stored.header.state_hash);
+    whole.map_err(|why| disk.damaged(why))?;
+    if disk
+        .all::<schema::Counts>()?
+        .into_iter()
+        .collect::<Counts>()
+        != check.counts
+    {
+        return Err(disk.damaged("its counts do not match its rows"));
+    }
+    match INDEX_TABLES
+        .iter()
+        .find(|table| check.found.of(**table) != check.implied.of(**table))
+    {
+        Some(table) => Err(disk.damaged(&format!(
+            "its index {:?} does not match its rows",
+            table.name()
+        ))),
+        None => Ok(check.history),
+    }
+}
+
+/// Passes all rows to `visit`. Reading and checking take about equally long, so another thread reads.
+fn each_block(disk: &Checkpoint, mut visit: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    if simulation::is_on() {
+        return read_blocks(disk, |block| visit(&block));
+    }
+    thread::scope(|scope| {
+        let (blocks, received) = mpsc::sync_channel(BLOCKS_AHEAD);
+        let failed = |why: &str| StoreError::Checkpoint(format!("it can't be verified: {why}"));
+        let send = move |block| {
+            blocks
+                .send(block)
+                .map_err(|_| failed("the check has ended"))
+        };
+        let reader = thread::Builder::new().name("verify".to_owned());
+        let reader = reader.spawn_scoped(scope, || read_blocks(disk, send));
+        let reader = reader.map_err(|error| failed(&error.to_string()))?;
+        received.into_iter().try_for_each(|block| visit(&block))?;
+        reader.join().map_err(|_| failed("its thread panicked"))?
+    })
+}
+
+fn read_blocks(disk: &Checkpoint, mut pass_on: impl FnMut(Vec<u8>) -> Result<()>) -> Result<()> {
+    for table in Table::IN_SNAPSHOT.into_iter().chain(INDEX_TABLES) {
+        let mut block = vec![table.number()];
+        disk.each_row(table, |key, value| {
+            row_block::append(&mut block, key, Some(value));
+            match block.len() < BLOCK_BYTES {
+                true => Ok(()),
+                false => pass_on(std::mem::replace(&mut block, vec![table.number()])),
+            }
+        })?;
+        pass_on(block)?;
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+struct Check {
+    rows: Sum,
+    counts: Counts,
+    history: HistorySize,
+    /// The index entries that the rows imply.
+    implied: IndexSums,
+    /// The index entries that the checkpoint holds.
+    found: IndexSums,
+}
+
+impl Check {
+    fn add(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<()> {
+        match table {
+            Table::Ready => return self.found.add_chunk::<ClaimOrder>(key, value),
+            Table::Deadlines => return self.found.add_chunk::<Deadline>(key, value),
+            Table::Listed => return self.found.add_chunk::<Uuid>(key, value),
+            Table::Unique => self.found.add(table, &read_row::<Unique>(key, value)?),
+            Table::Leases => self.found.add(table, &read_row::<Leases>(key, value)?),
+            Table::Expiries => {
+                let (expiry, footprint) = read_row::<Expiries>(key, value)?;
+                self.found.add(table, &(expiry, footprint.hash));
+            }
+            _ => self.add_row(&Record::read(table, key, value)?),
+        }
+        Ok(())
+    }
+
+    fn add_row(&mut self, record: &Record) {
+        self.rows.add(record);
+        self.history.add_row(record);
+        match record {
+            Record::Live(task) => self.add_live(task),
+            Record::Archived(task) => {
+                let (queue, lane) = archived_lane(&task.queue);
+                self.implied.add_entry((queue, lane), task.uuid, task.uuid);
+            }
+            Record::Expiring(key, row) => {
+                let entry = (row.expiry(key), row.footprint(key).hash);
+                self.implied.add(Table::Expiries, &entry);
+            }
+            Record::Bucket(..) | Record::Document(..) | Record::Figure(..) | Record::Link(..) => {}
+        }
+    }
+
+    fn add_live(&mut self, task: &Task) {
+        let (sums, uuid) = (&mut self.implied, task.uuid);
+        self.counts.count(task);
+        live_lanes(
+            (&task.queue, &task.current_state, &task.extras.run),
+            |queue, lane| {
+                sums.add_entry((queue, lane), uuid, uuid);
+            },
+        );
+        for entry in task.entries().into_iter().flatten() {
+            match entry {
+                IndexEntry::Ready {
+                    queue,
+                    state,
+                    group,
+                    place,
+                } => {
+                    sums.add_entry((queue, &lane_name(state, group)), place, uuid);
+                }
+                IndexEntry::Timer { queue, timer, due } => {
+                    sums.add_entry((queue, timer.lane()), due, uuid)
+                }
+                IndexEntry::Unique { queue, key } => {
+                    sums.add(Table::Unique, &((queue.clone(), key.clone()), uuid))
+                }
+                IndexEntry::Leased { session, from_one } => {
+                    sums.add(Table::Leases, &((session.clone(), from_one), uuid))
+                }
+            }
+        }
+    }
+}
+
+/// For each table, the wrapping sum of the hashes of its entries.
+#[derive(Default)]
+struct IndexSums {
+    sums: [u64; Table::ALL.len()],
+    buffer: Vec<u8>,
+}
+
+impl IndexSums {
+    fn of(&self, table: Table) -> u64 {
+        self.sums[usize::from(table.number())]
+    }
+
+    fn add(&mut self, table: Table, entry: &impl RowKey) {
+        entry.write(&mut self.buffer);
+        let sum = &mut self.sums[usize::from(table.number())];
+        *sum = sum.wrapping_add(xxh3_64(&self.buffer));
+        self.buffer.clear();
+    }
+
+    fn add_entry<K: IndexKey>(&mut self, (queue, lane): (&Name, &Name), key: K, uuid: Uuid) {
+        queue.write(&mut self.buffer);
+        lane.write(&mut self.buffer);
+        self.add(K::TABLE, &(key, uuid));
+    }
+
+    fn add_chunk<K: IndexKey>(&mut self, mut key: &[u8], value: &[u8]) -> Result<()> {
+        let malformed = || StoreError::damaged(K::TABLE.name(), "a malformed key");
+        let (queue, lane) = <(Name, Name)>::read(&mut key).ok_or_else(malformed)?;
+        for (key, uuid) in chunk::decode::<K>(key, value)?.entries {
+            self.add_entry((&queue, &lane), key, uuid);
+        }
+        Ok(())
+    }
+}
