@@ -62,6 +62,21 @@ tests:
         eval_time: 7m
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsStatesDiffer",alertstate="firing",job="c",severity="critical"}', value: 1}]
 
+  - name: replication stalls for one scrape, and an explicit retention outgrows the archive
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_peer_replication_stalled{job="c",instance="1",peer="2"}', values: '0x30'}
+      - {series: 'corndogs_peer_replication_stalled{job="c",instance="1",peer="3"}', values: '0x5 1 0x23'}
+      - {series: 'corndogs_archive_retention_at_risk{job="c",instance="1"}', values: '0 1x2 0x10 1x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsReplicationStalled",alertstate="firing",job="c",peer="3",severity="warning"}', value: 1}]
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsRetentionAtRisk",alertstate="firing",job="c",severity="warning"}', value: 1}]
+
   - name: a disk fills up, and another one is slow
     interval: 1m
     input_series:

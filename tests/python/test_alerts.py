@@ -1,7 +1,6 @@
 """The alert rules and the Grafana dashboard: each alert fires by its fault and is silent without, and all metrics exist.
 
-A real Prometheus scrapes a real cluster. Two faults can't be made from here, a state that differs from the other nodes' and a wrong clock:
-promtool plays their metrics, and tests/cluster/scrub.rs and tests/e2e/clocks.rs show that the faults set them.
+A real Prometheus scrapes a real cluster. promtool plays the metrics of the faults in `SIMULATED_ALERTS`, which can't be caused from here.
 """
 
 import datetime
@@ -34,6 +33,7 @@ needs_prometheus = pytest.mark.skipif(None in (PROMETHEUS, PROMTOOL), reason="ne
 # Small disks and slow syncs need root, and strace.
 CAN_HARM_DISKS = os.geteuid() == 0 and shutil.which("strace") is not None
 DISK_BYTES = 512 << 20
+SIMULATED_ALERTS = {"CorndogsStatesDiffer", "CorndogsClockIsWrong", "CorndogsReplicationStalled", "CorndogsRetentionAtRisk"}
 RELAY_ALERTS = {"CorndogsRelayLags", "CorndogsRelayRefusedRows", "CorndogsNoRelay"}
 
 
@@ -232,7 +232,7 @@ def test_each_alert_fires_by_its_fault_and_is_silent_without(watched):
     prometheus.until(lambda: "CorndogsNoQuorum" in prometheus.firing())
     assert "CorndogsNodeNotReady" not in prometheus.firing()
     rest = set(alerts()) - expected - RELAY_ALERTS - {"CorndogsNodeNotReady", "CorndogsNoQuorum"}
-    assert rest <= {"CorndogsStatesDiffer", "CorndogsClockIsWrong", *(() if CAN_HARM_DISKS else ("CorndogsDiskFillsUp", "CorndogsSlowSyncs"))}
+    assert rest <= {*SIMULATED_ALERTS, *(() if CAN_HARM_DISKS else ("CorndogsDiskFillsUp", "CorndogsSlowSyncs"))}
 
 
 @needs_prometheus

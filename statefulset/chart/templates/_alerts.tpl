@@ -40,6 +40,15 @@ groups:
           runbook: >-
             The others serve, but may not stand the loss of one more. `corndogs cluster status` names the node; its log and `/readyz` say what it needs:
             a restart, space on its disk, or `corndogs cluster replace-node`.
+      - alert: CorndogsReplicationStalled
+        expr: max by (namespace, job, peer) (max_over_time(corndogs_peer_replication_stalled[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Replication to node [[ $labels.peer ]] of [[ $labels.job ]] has stalled.
+          runbook: >-
+            The leader restarts replication automatically. Do not restart another node until `corndogs cluster status` reports that all voters are caught up.
+            If the alert persists, check the log and the disk of the lagging node.
       - alert: CorndogsStatesDiffer
         expr: max by (namespace, job) (corndogs_state_differs) > 0
         labels:
@@ -59,8 +68,18 @@ groups:
         annotations:
           summary: The disk of [[ $labels.instance ]] will be full within [[ {{ int64 .diskFullSeconds }} | humanizeDuration ]].
           runbook: >-
-            A node with a full disk refuses writes. Grow the volume; or let workers catch up, purge dead tasks, and keep archived tasks for a shorter time
-            (`--archive-retention`).
+            A node with a full disk refuses writes. Grow the volume; or let workers catch up, purge dead tasks, and reduce `--max-archive` or an explicit
+            retention.
+      - alert: CorndogsRetentionAtRisk
+        expr: max by (namespace, job) (corndogs_archive_retention_at_risk) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: An explicit retention makes the archive of [[ $labels.job ]] outgrow its size limit.
+          runbook: >-
+            Tasks with an explicit retention are never deleted early, so they can fill the disk. `corndogs overview` names the largest queue and the
+            projected size. Shorten the retention, or grow the volume and raise `--max-archive`.
       - alert: CorndogsSlowSyncs
         expr: instance:corndogs_log_fsync_seconds:p99 > {{ .syncSeconds }}
         for: 10m
