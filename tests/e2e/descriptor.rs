@@ -326,7 +326,7 @@ fn every_field_has_its_number_and_type() {
         .map(|m| (m.name().to_owned(), fields(m)))
         .collect();
     let mut expected = expected(MESSAGES);
-    assert_eq!(expected.len(), 24 + 25 + 18 + 14 + 7 + 10);
+    assert_eq!(expected.len(), 24 + 25 + 18 + 14 + 7 + 11);
     expected.extend(self::expected(QUEUE_MESSAGES));
     expected.extend(self::expected(LIMIT_MESSAGES));
     expected.extend(self::expected(INCIDENT_MESSAGES));

@@ -248,10 +248,8 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
         }
         Outcome::Trimmed { .. } => format!("{outcome:?}"),
         Outcome::Ripened { tasks, more } => {
-            format!(
-                "{tasks} became claimable{}",
-                only_if(*more, ", more are due")
-            )
+            let more = only_if(*more, ", more are due");
+            format!("{tasks} became claimable{more}")
         }
         Outcome::Forgotten { answers, more } => {
             format!(

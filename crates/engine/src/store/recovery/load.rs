@@ -52,10 +52,11 @@ pub fn migrate(
 ) -> Result<HistorySize> {
     let StoredHeader { header, held_bytes } = earlier.header()?;
     let mut eta = Eta::new("migrating the checkpoint", held_bytes, report.clone());
-    let mut loader = Loader::new(disk);
+    let (mut loader, mut bytes) = (Loader::new(disk), 0);
     for table in Table::IN_SNAPSHOT {
         earlier.each_row(table, |key, value| {
-            eta.at(loader.held_bytes);
+            bytes += (key.len() + value.len()) as u64;
+            eta.at(bytes);
             loader.add(&Record::read(table, key, value)?, table, (key, value))
         })?;
     }
