@@ -294,13 +294,14 @@ fn settle(session: &mut Session, queue: &str, task: &Seen) -> Request {
     };
     let deed = match session.random.below(100) {
         0..10 => Deed::Fail,
-        10..16 => {
+        // Often enough that a ten-second run on a slow machine has a pause to check.
+        10..25 => {
             let provider = PLANS.iter().filter(|plan| plan.amount == 0);
             report.pause_limits = provider.map(|plan| plan.name(queue)).collect();
             report.retry_after_s = 1;
             Deed::Fail
         }
-        16..20 => Deed::Cancel,
+        25..29 => Deed::Cancel,
         _ => Deed::Complete { next: None },
     };
     let report = (deed != Deed::Cancel && session.chance(80)).then_some(report);
