@@ -16,13 +16,17 @@ use crate::workload::{WAITING, act};
 const PATIENCE: Duration = Duration::from_secs(60);
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Claims and completes all live tasks. Gives up after a while: then the totals show that some are left.
+/// Claims and completes all live tasks. Gives up after a while without progress: then the totals show that some are left.
 pub async fn drain(sessions: &mut [Session], queues: &[String]) -> Result<(), Failed> {
-    let began = Instant::now();
+    let mut progressed = Instant::now();
     loop {
         let took = join_all(sessions.iter_mut().map(|session| empty(session, queues))).await;
         let is_idle = took.iter().all(|took| *took == 0);
-        if is_idle && live(sessions, When::Meanwhile).await? == 0 || began.elapsed() > PATIENCE {
+        if !is_idle {
+            progressed = Instant::now();
+        }
+        if is_idle && live(sessions, When::Meanwhile).await? == 0 || progressed.elapsed() > PATIENCE
+        {
             break;
         }
         tokio::time::sleep(AGAIN).await;
