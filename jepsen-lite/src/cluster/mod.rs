@@ -209,7 +209,7 @@ impl Cluster {
         pairs.collect()
     }
 
-    /// Returns an error if a node has ended by itself.
+    /// Returns an error if a node has exited unexpectedly.
     pub async fn all_run(&mut self) -> Result<(), Failed> {
         for node in &mut self.nodes {
             node.runs().await?;

@@ -52,7 +52,7 @@ pub struct Node {
 pub enum Started {
     /// The node is ready.
     Ready,
-    /// It ended by itself.
+    /// It exited without being stopped.
     Ended(ExitStatus),
     /// It runs but isn't ready; with the text of `/readyz`.
     Waits(String),
@@ -141,7 +141,7 @@ impl Node {
         }
         match exit {
             None => Ok(()),
-            Some(status) => Err(self.failed(&format!("ended by itself: {status}"))),
+            Some(status) => Err(self.failed(&format!("exited unexpectedly: {status}"))),
         }
     }
 
@@ -214,7 +214,7 @@ impl Node {
         };
         match ended {
             Some(status) if self.has_failed(status) => self.ready().await,
-            Some(status) => Err(self.failed(&format!("ended by itself: {status}"))),
+            Some(status) => Err(self.failed(&format!("exited unexpectedly: {status}"))),
             None => Ok(()),
         }
     }
