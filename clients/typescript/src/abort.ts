@@ -35,3 +35,41 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
     const stopListening = onAbort(signal, end);
   });
 }
+
+/** Limits how many functions run concurrently. The others wait in order. */
+export class Semaphore {
+  #free: number;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(permits: number) {
+    this.#free = permits;
+  }
+
+  async run<Value>(work: () => Promise<Value>, signal?: AbortSignal): Promise<Value> {
+    if (this.#free > 0) this.#free--;
+    else await this.#wait(signal);
+    try {
+      signal?.throwIfAborted();
+      return await work();
+    } finally {
+      const [next] = this.#waiting;
+      if (next) next();
+      else this.#free++;
+    }
+  }
+
+  #wait(signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const leave = () => {
+        this.#waiting.delete(leave);
+        stopListening();
+        resolve();
+      };
+      const stopListening = onAbort(signal, () => {
+        reject(signal?.reason);
+        leave();
+      });
+      this.#waiting.add(leave);
+    });
+  }
+}

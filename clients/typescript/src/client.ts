@@ -1,8 +1,10 @@
 /** The client, which submits tasks and fetches their results. */
 
 import { Connection } from "./connection.js";
+import { TaskFailed } from "./errors.js";
 import { Limits } from "./limits.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
+import { toBase64 } from "./platform.js";
 import { Queues } from "./queues.js";
 import { checkNames, gatherRequests, inherited, requestOf, uuidOf } from "./requests.js";
 import {
@@ -18,8 +20,11 @@ import {
   taskOf,
 } from "./responses.js";
 import { Schedules } from "./schedules.js";
+import { check, type Schema } from "./schema.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
+import { deadFiltersOf, filtersOf, type ListedTask, type TaskFilter } from "./task-filter.js";
 import type { AnyDefinition, InputAnd, Submission, SubmissionData, SubmitOptions, TaskDefinition, TaskRef } from "./types.js";
+import { encode } from "./values.js";
 import * as wire from "./wire.js";
 
 /** Options that specify the definition with which results are decoded. */
@@ -35,7 +40,7 @@ export type TasksOf<Many extends readonly Submission[]> = {
 /** The property in which a submitted task stores its definition, for `result`. */
 const DEFINITION = Symbol.for("corndogs.definition");
 
-function defined<Result>(task: wire.Task, { definition }: SubmissionData): Task<Result> {
+function defined<Result>(task: wire.Task, { definition }: Partial<SubmissionData>): Task<Result> {
   return Object.defineProperty(taskOf<Result>(task), DEFINITION, { value: definition });
 }
 
@@ -89,8 +94,8 @@ export class Client {
     if (typeof definition?.with !== "function")
       throw new TypeError("submit: the first argument must be a definition returned by defineTask");
     const { signal, idempotencyKey, ...options } = given[1] ?? {};
-    const submission = { definition, input: given[0], options };
-    const request = await requestOf(submission, inherited(this.connection.trace));
+    const submission = definition.with(...([given[0], options] as InputAnd<Input, SubmitOptions>));
+    const request = await requestOf(submission, inherited(this));
     const answer = await this.connection.call<{ task: wire.Task; existing?: boolean }>("SubmitTask", request, {
       signal,
       idempotencyKey,
@@ -103,7 +108,7 @@ export class Client {
     submissions: Many,
     options: ChangeOptions = {},
   ): Promise<TasksOf<Many>> {
-    const from = inherited(this.connection.trace);
+    const from = inherited(this);
     const tasks = await this.#submitAll(await Promise.all(submissions.map((each) => requestOf(each, from))), options);
     return tasks.map((task, index) => defined(task, submissions[index] as Submission)) as TasksOf<Many>;
   }
@@ -119,18 +124,19 @@ export class Client {
     parts: Iterable<Submission>,
     join: Submission<Result>,
     options: ChangeOptions = {},
-  ): Promise<Task<Result>> {
-    const requests = await gatherRequests(parts, join, inherited(this.connection.trace));
+  ): Promise<SubmittedTask<Result>> {
+    const requests = await gatherRequests(parts, join, inherited(this));
     const last = requests.at(-1) as wire.Submit;
     // A different uuid in the response then identifies an existing task with the same key.
     if (last.uniqueKey) last.uuid ??= crypto.randomUUID();
     const task = (await this.#submitAll(requests, options)).at(-1) as wire.Task;
-    if (last.uniqueKey && task.uuid !== last.uuid) {
+    const existing = Boolean(last.uniqueKey) && task.uuid !== last.uuid;
+    if (existing) {
       this.connection.log.warn(
         `task ${task.uuid} already has the join's unique key; it will not aggregate these ${requests.length - 1} parts`,
       );
     }
-    return defined(task, join);
+    return Object.assign(defined<Result>(task, join), { existing });
   }
 
   async #submitAll(requests: wire.Submit[], { signal, idempotencyKey: key }: ChangeOptions): Promise<wire.Task[]> {
@@ -154,6 +160,7 @@ export class Client {
       const found = await this.connection.call<wire.Found>("GetTask", request, {
         signal: options.signal,
         waitMs: request.waitMs,
+        isRepeated: true,
       });
       if (isOver(found)) return (await resultOf(found, of)) as Result;
     }
@@ -169,6 +176,68 @@ export class Client {
   async cancel(task: TaskRef, options?: ChangeOptions): Promise<boolean> {
     const found = await this.connection.call<wire.Found>("CancelTask", { uuid: uuidOf(task) }, options);
     return found.task?.currentState === "canceled";
+  }
+
+  /** Iterates over the matching tasks, fetching pages as needed: `list({ of: sendMail, state: "dead" })`. */
+  async *list<Args = unknown, Result = unknown>(
+    wanted: TaskFilter<Args, Result> = {},
+    options?: CallOptions,
+  ): AsyncGenerator<ListedTask<Args, Result>, void> {
+    for (const filter of filtersOf(wanted)) {
+      let page: { tasks?: { task: wire.Task }[]; nextPageToken?: string } = {};
+      do {
+        page = await this.connection.call("ListTasks", { filter, withPayload: true, pageToken: page.nextPageToken }, options);
+        for (const listed of page.tasks ?? []) {
+          const task = defined<Result>(listed.task, { definition: wanted.of });
+          const args = await check(wanted.of?.options.input, task.input, task.name).catch(() => undefined);
+          yield Object.assign(task, { args: args as Args | undefined });
+        }
+      } while (page.nextPageToken);
+    }
+  }
+
+  /**
+   * Retries one dead task, or all that match a filter, with a new set of attempts. Returns their number. Saved steps
+   * are kept, except for `fromStep` and later ones.
+   */
+  async requeue(tasks: TaskRef | Omit<TaskFilter, "state">, options: CallOptions & { fromStep?: string } = {}): Promise<number> {
+    checkNames(options, ["fromStep", "signal"]);
+    const isOne = typeof tasks === "string" || "uuid" in Object(tasks);
+    let count = 0;
+    for (const filter of isOne
+      ? [{ uuids: [uuidOf(tasks as TaskRef)], currentState: "dead" }]
+      : deadFiltersOf(tasks as TaskFilter)) {
+      let page: { changed?: wire.Int64; nextPageToken?: string } = {};
+      do {
+        const target = { filter, maxTasks: wire.MAX_BATCH, pageToken: page.nextPageToken };
+        page = await this.connection.call("RequeueTasks", { target, fromStep: options.fromStep }, options);
+        count += Number(page.changed ?? 0);
+      } while (page.nextPageToken);
+    }
+    return count;
+  }
+
+  /**
+   * Sends a value to a task's `wait`, even before it waits. A submission such as `refund.with({ order: 7 })` selects the
+   * task with its unique key. Returns false if the name already has a value or has timed out, and throws
+   * {@link TaskFailed} if no such task is live.
+   */
+  async signal<Value = unknown>(
+    task: TaskRef | Submission | { queue: string; unique: string },
+    name: string,
+    value?: TakenAs<Value>,
+    options: ChangeOptions & { schema?: Schema<Value, unknown> } = {},
+  ): Promise<boolean> {
+    checkNames(options, ["schema", "signal", "idempotencyKey"]);
+    const { json } = await encode(options.schema, value ?? null, name);
+    const request = { ...(await signalTarget(task)), name, value: toBase64(json) };
+    const { step, accepted } = await this.connection.call<{ step?: wire.Step; accepted?: boolean }>(
+      "SignalTask",
+      request,
+      options,
+    );
+    if (!step) throw new TaskFailed(`cannot send the signal ${name}: the task has finished or does not exist`, "");
+    return accepted ?? false;
   }
 
   /** Returns the outcomes of a live join's parts (its dependencies), in the order in which they were listed. */
@@ -191,7 +260,7 @@ export class Client {
   async getRun(run: string, { wait, signal }: CallOptions & { wait?: boolean } = {}): Promise<Run | undefined> {
     const waitMs = wait ? wire.MAX_WAIT_MS : 0;
     for (;;) {
-      const answer = await this.connection.call<RunResponse>("GetRun", { run, waitMs }, { signal, waitMs });
+      const answer = await this.connection.call<RunResponse>("GetRun", { run, waitMs }, { signal, waitMs, isRepeated: wait });
       if (!answer.isKnown) return undefined;
       if (answer.isOver || !wait) return runOf(answer);
     }
@@ -212,13 +281,20 @@ export class Client {
   }
 
   /**
-   * Makes any other API call, in the protocol's JSON format and with the same retries: `call("RequeueTasks", { filter:
-   * { queue: "mail" } })`.
+   * Makes any other API call, in the protocol's JSON format and with the same retries: `call("GetTaskHistory",
+   * { uuid })`.
    */
   call<Response = Record<string, unknown>>(method: string, request: object = {}, options: ChangeOptions = {}): Promise<Response> {
     const waitMs = Number((request as { waitMs?: wire.Int64 }).waitMs ?? 0);
     return this.connection.call(method, request, { ...options, waitMs });
   }
+}
+
+async function signalTarget(task: Parameters<Client["signal"]>[0]): Promise<object> {
+  if (typeof task !== "object" || "uuid" in task) return { uuid: uuidOf(task) };
+  const { queue, uniqueKey } = "definition" in task ? await requestOf(task, {}) : { queue: task.queue, uniqueKey: task.unique };
+  if (!uniqueKey) throw new TypeError("signal: the task must have a uuid or a unique key");
+  return { queue, uniqueKey };
 }
 
 /** Keeps the compiler from widening the definition's type to whatever is given. */

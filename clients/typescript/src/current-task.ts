@@ -8,6 +8,16 @@ import type * as wire from "./wire.js";
  */
 export const CURRENT = Symbol.for("corndogs.current");
 
-export function currentTask(): wire.Task | undefined {
-  return (globalThis as { [CURRENT]?: { getStore(): { task: wire.Task } | undefined } })[CURRENT]?.getStore()?.task;
+/** The part of a running attempt that submits use. */
+export interface CurrentAttempt {
+  readonly task: wire.Task;
+  /** The submissions that the handler has built, but not passed to anything yet. */
+  readonly unused: Set<object>;
+  readonly hasReturned: boolean;
+}
+
+/** Timers and connections that a handler created keep its context, but no longer belong to it once it has returned. */
+export function currentAttempt(): CurrentAttempt | undefined {
+  const attempt = (globalThis as { [CURRENT]?: { getStore(): CurrentAttempt | undefined } })[CURRENT]?.getStore();
+  return attempt?.hasReturned ? undefined : attempt;
 }

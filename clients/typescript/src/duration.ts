@@ -14,8 +14,8 @@ const UNITS = { days: 86_400_000, hours: 3_600_000, minutes: 60_000, seconds: 10
 /** Timers with a longer delay fire immediately. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/** Converts a duration to milliseconds. Throws for a plain number, which has no unit. */
-export function milliseconds(name: string, span: Span): number {
+/** Converts a duration to milliseconds. Throws for a plain number, which has no unit, and below `least`. */
+export function milliseconds(name: string, span: Span, least = 0): number {
   const units = Object.keys(UNITS) as (keyof Span)[];
   const isSpan = typeof span === "object" && span !== null && units.some((unit) => unit in span);
   if (!isSpan || Object.keys(span).some((key) => !(key in UNITS))) {
@@ -24,7 +24,7 @@ export function milliseconds(name: string, span: Span): number {
     );
   }
   const sum = units.reduce((sum, unit) => sum + (span[unit] ?? 0) * UNITS[unit], 0);
-  if (!(sum >= 0 && sum < Infinity)) throw new RangeError(`${name}: must be finite and not negative, got ${sum} ms`);
+  if (!(sum >= least && sum < Infinity)) throw new RangeError(`${name}: must be finite and not negative, got ${sum} ms`);
   return sum;
 }
 
@@ -34,4 +34,9 @@ export function seconds(name: string, span: Span | undefined): number | undefine
 export function seconds(name: string, span: Span | undefined): number | undefined {
   // 1.1 hours are 3960000.0000000005 ms.
   return span === undefined ? undefined : Math.ceil(Math.round(milliseconds(name, span) * 1000) / 1e6);
+}
+
+/** Replaces a negative duration, such as the time until a date that has passed, with zero. */
+export function nonNegative(name: string, span: Span): Span {
+  return { milliseconds: Math.max(milliseconds(name, span, -Infinity), 0) };
 }

@@ -1,6 +1,6 @@
 /** The errors that calls throw, and those that a handler throws to control retries. */
 
-import { milliseconds, type Span } from "./duration.js";
+import { nonNegative, type Span } from "./duration.js";
 
 const KINDS = Symbol.for("corndogs.kinds");
 
@@ -91,7 +91,7 @@ export class Unavailable extends CorndogsError {
   static override readonly kind = "Unavailable";
 }
 
-/** The awaited task ended without completing. The message is its last error. */
+/** The awaited task ended without completing. The message contains its last error. */
 export class TaskFailed extends CorndogsError {
   /** @internal */
   static override readonly kind = "TaskFailed";
@@ -120,7 +120,34 @@ export class ResultMissing extends CorndogsError {
  */
 export class Dead extends BrandedError {
   /** @internal */
-  static override readonly kind = "Dead";
+  static override readonly kind: string = "Dead";
+}
+
+/** A `wait` without a default timed out. Uncaught, it makes the task dead, since a retry would get the same timeout. */
+export class WaitTimeout extends Dead {
+  /** @internal */
+  static override readonly kind = "WaitTimeout";
+}
+
+/** A child task ended without a result. Uncaught, it makes the parent dead. */
+export class ChildFailed extends Dead {
+  /** @internal */
+  static override readonly kind = "ChildFailed";
+  readonly uuid: string;
+  /** `dead`, `canceled` or `expired`; `completed` if the result could not be stored. */
+  readonly state: string;
+
+  constructor(message: string, uuid: string, state: string) {
+    super(message);
+    this.uuid = uuid;
+    this.state = state;
+  }
+}
+
+/** Unwinds the handler of a suspended task. It is not a failure: rethrow it. The task stays suspended in any case. */
+export class Suspended extends BrandedError {
+  /** @internal */
+  static override readonly kind = "Suspended";
 }
 
 /** Additional options of a {@link RetryAfter}. */
@@ -142,10 +169,20 @@ export class RetryAfter extends BrandedError {
 
   constructor(delay: Span, message = "the handler requested a retry", options: RetryOptions = {}) {
     super(message, options);
-    this.delay = { milliseconds: milliseconds("RetryAfter", delay) };
+    this.delay = nonNegative("RetryAfter", delay);
     this.pause = [options.pause ?? []].flat();
     this.counts = options.counts ?? true;
   }
+}
+
+/** Error code names, indexed by their gRPC numbers. */
+export const CODES =
+  `ok canceled unknown invalid_argument deadline_exceeded not_found already_exists permission_denied resource_exhausted
+  failed_precondition aborted out_of_range unimplemented internal unavailable data_loss unauthenticated`.split(/\s+/);
+
+/** Whether a request was rejected because the server is too old to know one of its fields. */
+export function isUnknownField(error: unknown, field: string): boolean {
+  return error instanceof InvalidArgument && error.message.includes(`unrecognized field name '${field}'`);
 }
 
 const BY_CODE = new Map<string, typeof CorndogsError>([

@@ -59,9 +59,7 @@ export function stringify(value: unknown, name: string, hasSchema: boolean): str
   }
 
   function writeFields(value: object, path: string): string {
-    // Don't compare prototypes by identity: test runners have a different `Object` for each file.
-    const isPlain = Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
-    if (!isPlain) {
+    if (!isPlain(value)) {
       const what = `a ${value.constructor?.name}`;
       const toJSON = (value as { toJSON?: unknown }).toJSON;
       const tag = Object.prototype.toString.call(value);
@@ -75,4 +73,21 @@ export function stringify(value: unknown, name: string, hasSchema: boolean): str
   }
 
   return write(value, name);
+}
+
+/** Whether a value is an object without a class. */
+export function isPlain(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  // Don't compare prototypes by identity: test runners have a different `Object` for each file.
+  return Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null;
+}
+
+/** Copies arrays, plain objects and dates. Instances of other classes and circular references are shared. */
+export function snapshot<Value>(value: Value, parents: unknown[] = []): Value {
+  if (typeof value !== "object" || parents.includes(value)) return value;
+  if (value instanceof Date) return new Date(value) as Value;
+  const path = [...parents, value];
+  if (Array.isArray(value)) return value.map((each) => snapshot(each, path)) as Value;
+  if (!isPlain(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, snapshot(each, path)])) as Value;
 }

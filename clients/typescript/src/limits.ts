@@ -1,14 +1,16 @@
 /** Concurrency limits, rate limits and quotas, which apply across all workers. */
 
-import { type Span, seconds } from "./duration.js";
-import type { Caller, CallOptions, ChangeOptions } from "./nodes.js";
+import type { Connection } from "./connection.js";
+import { milliseconds, type Span, seconds } from "./duration.js";
+import { isUnknownField } from "./errors.js";
+import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { checkNames, int64 } from "./requests.js";
 import * as wire from "./wire.js";
 
 /** A key of a limit: the values of its labels, such as `["acme", "ann"]`, or the server's format, `"acme/ann"`. */
-export type LimitKey = string | readonly string[];
+export type LimitKey = string | number | bigint | readonly (string | number | bigint)[];
 
-/** The definition of a limit. Only `amount` and `amounts` can be changed later. */
+/** The definition of a limit. `per`, `by` and `unit` can't be changed later. */
 export interface LimitOptions {
   /** The capacity. Without it, the limit only has an effect when paused. */
   amount?: number;
@@ -25,6 +27,12 @@ export interface LimitOptions {
   queues?: string | readonly string[];
   /** Per-key overrides of `amount`, such as `{ "acme/ann": 500 }`. 0 means unlimited, and -1 removes the override. */
   amounts?: Readonly<Record<string, number>>;
+  /** Like `amounts`, for patterns in which an asterisk matches any value, such as `{ "paid/*": 300 }`. */
+  tiers?: Readonly<Record<string, number>>;
+  /** Spreads claims evenly over `per`, instead of allowing a burst. */
+  smooth?: boolean;
+  /** Starts `per` when an attempt ends, so that an external API never sees more than `amount` calls in it. */
+  countFromEnd?: boolean;
 }
 
 /** One key's usage of a limit. */
@@ -37,7 +45,12 @@ export interface LimitUse {
   readonly spent: number;
   /** The number of tasks that are waiting for capacity. */
   readonly waiting: number;
+  /** In the year 2262 for an indefinite pause. */
   readonly pausedUntil: Date | undefined;
+  /** The uuid of the first task that this limit is blocking. */
+  readonly blocking: string | undefined;
+  /** A waiting task that costs more than the whole amount. */
+  readonly oversized: { readonly uuid: string; readonly needs: number } | undefined;
 }
 
 /** A limit and its current usage. */
@@ -49,11 +62,19 @@ export interface Limit {
   readonly unit: string | undefined;
   readonly queues: readonly string[];
   readonly amounts: Readonly<Record<string, number>>;
+  readonly tiers: Readonly<Record<string, number>>;
+  readonly smooth: boolean;
+  readonly countFromEnd: boolean;
+  /** Recent claims that lacked a label in `by` or a cost in `unit`, which often indicates a misspelling. */
+  readonly uncounted: { readonly missingKey: number; readonly missingCost: number };
   /** The usage of up to 100 keys: paused keys first, then by highest usage. */
   readonly uses: readonly LimitUse[];
 }
 
-type WireUsage = Partial<Record<"amount" | "reserved" | "spent" | "waiting" | "pausedUntil", wire.Int64>>;
+type WireUsage = Partial<Record<"amount" | "reserved" | "spent" | "waiting" | "pausedUntil" | "oversizedNeeds", wire.Int64>> & {
+  firstUuid?: string;
+  oversizedUuid?: string;
+};
 
 interface Response {
   limits?: {
@@ -64,7 +85,11 @@ interface Response {
     unit?: string;
     queues?: string[];
     amounts?: wire.Amounts;
+    tiers?: wire.Amounts;
+    smooth?: boolean;
+    countFromEnd?: boolean;
   }[];
+  uncounted?: { limit: string; missingKey?: wire.Int64; missingCost?: wire.Int64 }[];
   uses?: (WireUsage & { limit: string; key?: string; queue?: string })[];
 }
 
@@ -78,38 +103,57 @@ function useOf(use: WireUsage & { key?: string }): LimitUse {
     spent: Number(use.spent ?? 0),
     waiting: Number(use.waiting ?? 0),
     pausedUntil: wire.dateOf(use.pausedUntil),
+    blocking: use.firstUuid,
+    oversized: use.oversizedUuid ? { uuid: use.oversizedUuid, needs: Number(use.oversizedNeeds) } : undefined,
   };
 }
 
-function limitsIn({ limits = [], uses = [] }: Response): Limit[] {
-  return limits.map(({ name, amount, per, by = [], unit, queues = [], amounts }) => ({
-    name,
-    amount: Number(amount ?? 0),
-    per: per ? { seconds: Number(per) } : undefined,
-    by,
-    unit,
-    queues,
-    amounts: wire.numbers(amounts),
-    uses: uses.filter((use) => use.limit === name && !use.queue).map(useOf),
-  }));
+function limitsIn({ limits = [], uses = [], uncounted = [] }: Response): Limit[] {
+  const uncountedOf = (name: string) => {
+    const { missingKey = 0, missingCost = 0 } = uncounted.find(({ limit }) => limit === name) ?? {};
+    return { missingKey: Number(missingKey), missingCost: Number(missingCost) };
+  };
+  return limits.map(
+    ({ name, amount, per, by = [], unit, queues = [], amounts, tiers, smooth = false, countFromEnd = false }) => ({
+      name,
+      amount: Number(amount ?? 0),
+      per: per ? { seconds: Number(per) } : undefined,
+      by,
+      unit,
+      queues,
+      amounts: wire.numbers(amounts),
+      tiers: wire.numbers(tiers),
+      smooth,
+      countFromEnd,
+      uncounted: uncountedOf(name),
+      uses: uses.filter((use) => use.limit === name && !use.queue).map(useOf),
+    }),
+  );
 }
 
-function keyOf(key: LimitKey = ""): string {
-  return typeof key === "string" ? key : key.map((value) => value.replaceAll("%", "%25").replaceAll("/", "%2F")).join("/");
+function keyOf(key: LimitKey | undefined): string | undefined {
+  if (key === undefined) return undefined;
+  const escaped = (value: unknown) =>
+    String(value ?? "")
+      .replaceAll("%", "%25")
+      .replaceAll("/", "%2F");
+  const text = typeof key === "string" ? key : [key].flat().map(escaped).join("/");
+  if (!text) throw new TypeError("key: must not be empty; omit it to select all keys");
+  return text;
 }
 
 /** Manages limits. Available as `client.limits`. */
 export class Limits {
-  readonly #caller: Caller;
+  readonly #caller: Connection;
 
   /** @internal */
-  constructor(caller: Caller) {
+  constructor(caller: Connection) {
     this.#caller = caller;
   }
 
-  /** Creates a limit, or changes the amounts of the limit with this name. */
+  /** Creates a limit, or changes the given fields of the limit with this name. */
   async set(name: string, wanted: LimitOptions, options?: ChangeOptions): Promise<void> {
-    checkNames(wanted, ["amount", "per", "by", "unit", "queues", "amounts"]);
+    checkNames(wanted, ["amount", "per", "by", "unit", "queues", "amounts", "tiers", "smooth", "countFromEnd"]);
     const { amount, per, by = [], queues = [], ...same } = wanted;
     const limit = {
       name,
@@ -119,16 +163,23 @@ export class Limits {
       by: [by].flat(),
       queues: [queues].flat(),
     };
+    if (per && Math.round(milliseconds("per", per)) % 1000 !== 0) {
+      this.#caller.warn(
+        `limit ${name}: per is rounded up to ${limit.per} s; use whole seconds, and \`smooth\` to spread the claims`,
+      );
+    }
     await this.#caller.call("SetLimit", { limit }, options);
   }
 
   /**
    * Returns a limit and its usage per key, or `undefined` if it doesn't exist. With `find`, includes only keys that
-   * contain this text.
+   * contain this text; with `key`, exactly that key.
    */
-  async get(name: string, options: CallOptions & { find?: string } = {}): Promise<Limit | undefined> {
-    const answer = await this.#caller.call<Response>("GetLimits", { name, maxKeys: KEYS_SHOWN, find: options.find }, options);
-    return limitsIn(answer).find((limit) => limit.name === name);
+  async get(name: string, options: CallOptions & { find?: string; key?: LimitKey } = {}): Promise<Limit | undefined> {
+    const key = keyOf(options.key);
+    const request = { name, key, maxKeys: key ? wire.MAX_BATCH : KEYS_SHOWN, find: key ?? options.find };
+    const limit = (await this.#call("GetLimits", request, "key", options)).find((limit) => limit.name === name);
+    return limit && { ...limit, uses: limit.uses.filter((use) => !key || use.key === key) };
   }
 
   /** Returns all limits. */
@@ -142,19 +193,32 @@ export class Limits {
   }
 
   /** Pauses a limit, or one `key` of it, so that its tasks can't start. Returns whether the limit exists. */
-  pause(name: string, options: ChangeOptions & { for: Span; key?: LimitKey; reason?: string }): Promise<boolean> {
-    return this.#pause(
-      { name, key: keyOf(options.key), pauseFor: seconds("for", options.for) || 1, reason: options.reason },
-      options,
-    );
-  }
-
-  /** Ends the pause of one key, or all pauses of a limit. Returns whether the limit exists. */
-  resume(name: string, options: ChangeOptions & { key?: LimitKey } = {}): Promise<boolean> {
-    return this.#pause({ name, key: keyOf(options.key) }, options);
-  }
-
-  async #pause(request: object, options: ChangeOptions): Promise<boolean> {
+  async pause(
+    name: string,
+    options: ChangeOptions & { for: Span | "indefinitely"; key?: LimitKey; reason?: string },
+  ): Promise<boolean> {
+    checkNames(options, ["for", "key", "reason", "signal", "idempotencyKey"]);
+    const pauseFor = options.for === "indefinitely" ? -1 : seconds("for", options.for) || 1;
+    const request = { name, key: keyOf(options.key), pauseFor, reason: options.reason };
     return limitsIn(await this.#caller.call("PauseLimit", request, options)).length > 0;
+  }
+
+  /**
+   * Ends the pause of one `key`, or that of the whole limit; `allKeys` also ends the pauses of individual keys. Returns
+   * whether the limit exists.
+   */
+  async resume(name: string, options: ChangeOptions & { key?: LimitKey; allKeys?: boolean } = {}): Promise<boolean> {
+    const request = { name, key: keyOf(options.key), allKeys: options.allKeys || undefined };
+    return (await this.#call("PauseLimit", request, "allKeys", options)).length > 0;
+  }
+
+  /** Repeats the call without the field `optional` if the server is too old for it. */
+  async #call(method: string, request: object, optional: string, options: ChangeOptions): Promise<Limit[]> {
+    try {
+      return limitsIn(await this.#caller.call(method, request, options));
+    } catch (error) {
+      if (!isUnknownField(error, optional)) throw error;
+      return limitsIn(await this.#caller.call(method, { ...request, [optional]: undefined }, options));
+    }
   }
 }

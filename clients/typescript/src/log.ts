@@ -19,3 +19,16 @@ export function loggerOf(given: Logger | undefined): Logger {
   };
   return { info: at("info"), warn: at("warn"), error: at("error") };
 }
+
+const MAX_WARNINGS = 1000;
+
+/** Returns a function that logs each distinct warning once. */
+export function warnOnce(log: Logger): (message: string) => void {
+  const logged = new Set<string>();
+  return (message) => {
+    if (logged.has(message)) return;
+    if (logged.size >= MAX_WARNINGS) logged.clear();
+    logged.add(message);
+    log.warn(message);
+  };
+}

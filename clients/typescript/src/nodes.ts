@@ -1,9 +1,10 @@
 /** Retries and failover: tries a call on each node in turn until one responds. */
 
-import { onAbort, sleep } from "./abort.js";
+import { onAbort, Semaphore, sleep } from "./abort.js";
 import { CorndogsError, describe, errorOf } from "./errors.js";
-import { errorOfResponse, type HttpResponse, objectIn, type Post } from "./http.js";
+import { errorOfResponse, type HttpResponse, objectIn, type Post, retryDelayOf } from "./http.js";
 import type { Logger } from "./log.js";
+import { hasSockets } from "./platform.js";
 import type { Settings } from "./settings.js";
 import { Token } from "./token.js";
 
@@ -25,6 +26,8 @@ export interface ChangeOptions extends CallOptions {
 export interface Policy extends ChangeOptions {
   /** How long the server may wait before it responds (long polling). */
   waitMs?: number;
+  /** The caller repeats this long poll until its condition holds, so it may return early. */
+  isRepeated?: boolean;
   /** Called before each retry. */
   onRetry?: () => void;
 }
@@ -34,6 +37,10 @@ export interface Caller {
   call<Response>(method: string, request: object, policy?: Policy): Promise<Response>;
 }
 
+/** Long polls and other calls each get this many sockets, so that waiting for results never delays a submit. */
+const MAX_SOCKETS = 64;
+const POLL_MS = 1000;
+const MULTIPLEX_AGAIN_MS = 30_000;
 const FIRST_PAUSE_MS = 20;
 const MAX_PAUSE_MS = 1000;
 /** How long an outage must last before it is logged: longer than an election takes. */
@@ -50,6 +57,11 @@ export function isRejection(code: string): boolean {
   return ["invalid_argument", "permission_denied", "unauthenticated"].includes(code);
 }
 
+/** Whether a rejection ends a worker that is starting. An unknown token doesn't: the server may learn it later. */
+export function isFatalAtStart(code: string): boolean {
+  return isRejection(code) && code !== "unauthenticated";
+}
+
 export function pathOf(method: string): string {
   return `/corndogs.v1alpha1.${/Schedules?$/.test(method) ? "ScheduleService" : "CorndogsService"}/${method}`;
 }
@@ -58,13 +70,27 @@ export function pathOf(method: string): string {
 export class Nodes implements Caller {
   readonly settings: Settings;
   readonly token: Token;
+  /** Sent with every request. */
+  readonly headers: Record<string, string>;
+  readonly #multiplexed: Post | undefined;
+  readonly #maxSockets = hasSockets() ? MAX_SOCKETS : Infinity;
+  readonly #sockets = new Semaphore(this.#maxSockets);
   readonly #post: Post;
   readonly #log: Logger;
+  #longPolls = 0;
+  #multiplexFrom = 0;
   #preferred: number;
   #silentSince: number | undefined;
   #saidAt: number | undefined;
 
-  constructor(settings: Settings, post: Post, log: Logger) {
+  constructor(
+    settings: Settings,
+    post: Post,
+    log: Logger,
+    extras: { headers?: Record<string, string>; multiplexed?: Post } = {},
+  ) {
+    this.headers = extras.headers ?? {};
+    this.#multiplexed = extras.multiplexed;
     this.settings = settings;
     this.token = new Token(settings, log);
     this.#post = post;
@@ -82,6 +108,38 @@ export class Nodes implements Caller {
   }
 
   async call<Response>(method: string, request: object, policy: Policy = {}): Promise<Response> {
+    if (!policy.isRepeated) return this.#retry(method, request, policy);
+    if (this.#longPolls >= this.#maxSockets) return this.#pollWithoutSocket(method, request, policy);
+    this.#longPolls++;
+    try {
+      return await this.#retry(method, request, policy);
+    } finally {
+      this.#longPolls--;
+    }
+  }
+
+  /** Waits over HTTP/2. If that fails, as behind an HTTP/1.1 proxy, sleeps and then asks without waiting. */
+  async #pollWithoutSocket<Response>(method: string, request: object, { signal, waitMs = 0 }: Policy): Promise<Response> {
+    signal?.throwIfAborted();
+    let pauseMs = POLL_MS;
+    if (this.#multiplexed && performance.now() >= this.#multiplexFrom) {
+      const options = {
+        post: this.#multiplexed,
+        shown: this.token.header(),
+        limitMs: this.settings.tryTimeoutMs + waitMs,
+        signal,
+      };
+      const answer = await this.tryOnce(this.#preferred, method, JSON.stringify(request), options);
+      if (!(answer instanceof CorndogsError)) return answer as Response;
+      signal?.throwIfAborted();
+      if (!isRejection(answer.code)) this.#multiplexFrom = performance.now() + MULTIPLEX_AGAIN_MS;
+      pauseMs = retryDelayOf(answer) ?? pauseMs;
+    }
+    await sleep(pauseMs + Math.random() * POLL_MS, signal);
+    return this.#retry(method, { ...request, waitMs: 0 }, { signal });
+  }
+
+  async #retry<Response>(method: string, request: object, policy: Policy): Promise<Response> {
     const { signal, waitMs = 0 } = policy;
     const body = JSON.stringify(request);
     const key = /^(Get(?!Next)|List)/.test(method) ? undefined : (policy.idempotencyKey ?? crypto.randomUUID());
@@ -90,10 +148,12 @@ export class Nodes implements Caller {
     const end = began + this.settings.retryForMs + waitMs;
     for (let tries = 1; ; tries++) {
       signal?.throwIfAborted();
-      const node = this.#preferred;
-      const shown = this.token.header();
-      const limitMs = Math.min(this.settings.tryTimeoutMs + waitMs, Math.max(end - performance.now(), 1));
-      const answer = await this.tryOnce(node, method, body, { key, shown, limitMs, signal });
+      const send = async () => {
+        const [node, shown] = [this.#preferred, this.token.header()];
+        const limitMs = Math.min(this.settings.tryTimeoutMs + waitMs, Math.max(end - performance.now(), 1));
+        return { node, shown, answer: await this.tryOnce(node, method, body, { key, shown, limitMs, signal }) };
+      };
+      const { node, shown, answer } = await (waitMs ? send() : this.#sockets.run(send, signal));
       const isError = answer instanceof CorndogsError;
       if (!isError || !(isRetryable(answer.code) || (answer.code === "unauthenticated" && this.token.isNewerThan(shown)))) {
         this.answered(node);
@@ -113,8 +173,14 @@ export class Nodes implements Caller {
   }
 
   /** Makes one try on one node. Returns its response, or the error. */
-  async tryOnce(node: number, method: string, body: string, { key, shown, limitMs, signal }: Try): Promise<object> {
+  async tryOnce(
+    node: number,
+    method: string,
+    body: string,
+    { key, shown, limitMs, signal, post = this.#post }: Try,
+  ): Promise<object> {
     const headers: Record<string, string> = {
+      ...this.headers,
       "content-type": "application/json",
       "connect-timeout-ms": String(Math.ceil(limitMs)),
       ...(key && { "idempotency-key": key }),
@@ -126,7 +192,7 @@ export class Nodes implements Caller {
     const stopListening = onAbort(signal, abort);
     let answer: HttpResponse;
     try {
-      answer = await this.#post(this.origin(node) + pathOf(method), headers, body, ending.signal);
+      answer = await post(this.origin(node) + pathOf(method), headers, body, ending.signal);
     } catch (cause) {
       if (ending.signal.aborted) return errorOf("deadline_exceeded", "the node did not respond in time");
       return errorOf("unavailable", describe((cause as Error | undefined)?.cause ?? cause), { cause });
@@ -152,16 +218,17 @@ export class Nodes implements Caller {
     if (now - this.#silentSince >= NEWS_MS && now - (this.#saidAt ?? -Infinity) >= REMIND_MS) {
       this.#saidAt = now;
       const at = addresses.join(", ");
-      const what = isRejection(why.code)
-        ? `the server at ${at} rejected this client`
-        : `cannot reach a server at ${at} (start one with \`corndogs run\`)`;
+      let what = `cannot reach a server at ${at} (start one with \`corndogs run\`)`;
+      if (isRejection(why.code)) what = `the server at ${at} rejected this client`;
+      else if (retryDelayOf(why)) what = `the gateway at ${at} is throttling requests`;
       this.#log.warn(`${what}; retrying: ${why.message}`);
     }
-    return Math.random() * Math.min(FIRST_PAUSE_MS * 2 ** (tries - 1), MAX_PAUSE_MS);
+    return (retryDelayOf(why) ?? 0) + Math.random() * Math.min(FIRST_PAUSE_MS * 2 ** (tries - 1), MAX_PAUSE_MS);
   }
 }
 
 interface Try {
+  post?: Post;
   key?: string;
   /** The value of `authorization`. */
   shown?: string;

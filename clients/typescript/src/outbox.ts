@@ -11,7 +11,7 @@ const UUID = /^(?:urn:uuid:)?\{?([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-
 
 /** Builds a row. Throws for values that PostgreSQL would reject, which would abort the whole transaction. */
 export async function rowOf(submission: SubmissionData, client?: ClientRef): Promise<Row> {
-  const { uuid, payload = "", retryBackoff, ...rest } = await requestOf(submission, inherited(client?.connection.trace));
+  const { uuid, payload = "", retryBackoff, ...rest } = await requestOf(submission, inherited(client));
   const fields = protoFields({ ...rest, retryBackoff: retryBackoff && protoFields(retryBackoff) });
   for (const [name, value] of Object.entries(fields)) check(name, value);
   const text = fromBase64(payload);

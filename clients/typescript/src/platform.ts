@@ -5,10 +5,22 @@
 
 interface Builtins {
   "node:fs": typeof import("node:fs");
+  "node:http": typeof import("node:http");
+  "node:http2": typeof import("node:http2");
   "node:https": typeof import("node:https");
 }
 
-const host = globalThis as { process?: Partial<NodeJS.Process>; Buffer?: typeof Buffer };
+const host = globalThis as { process?: Partial<NodeJS.Process>; Buffer?: typeof Buffer; navigator?: { userAgent?: string } };
+
+/** Whether the process owns its sockets. Cloudflare emulates Node.js, but its requests can't share connections. */
+export function hasSockets(): boolean {
+  return host.process?.versions?.node !== undefined && host.navigator?.userAgent !== "Cloudflare-Workers";
+}
+
+/** Whether {@link builtin} provides the HTTP modules. */
+export function hasNodeHttp(): boolean {
+  return hasSockets() && host.process?.getBuiltinModule !== undefined;
+}
 
 /** Returns an environment variable, if it is set and not empty. */
 export function environmentVariable(name: string): string | undefined {

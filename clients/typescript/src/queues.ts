@@ -17,6 +17,8 @@ export interface QueueSettings {
   /** The label whose value is a task's group. */
   groupBy: string;
   maxInFlightPerGroup: number;
+  /** Like `maxWaiting`, for each group. */
+  maxWaitingPerGroup: number;
   /** Whether claims are scheduled fairly between groups. */
   fair: boolean;
   /** The weights of groups in fair scheduling; the default is 1. An update keeps unlisted groups, and 0 removes one. */
@@ -51,7 +53,7 @@ export interface PauseOptions extends ChangeOptions {
   reason?: string;
 }
 
-const COUNTS = ["maxInFlight", "maxWaiting", "maxInFlightPerGroup", "defaultMaxAttempts"] as const;
+const COUNTS = ["maxInFlight", "maxWaiting", "maxInFlightPerGroup", "maxWaitingPerGroup", "defaultMaxAttempts"] as const;
 const OTHERS = ["maxClaimsPerSecond", "groupBy", "fair", "weights", "orderBy", "deadStopsOrder", "retention", "defaultBackoff"];
 
 type WireSettings = Partial<Record<(typeof COUNTS)[number] | "maxClaimsPerS" | "retention" | "pausedUntil", wire.Int64>> &
@@ -78,6 +80,7 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     maxWaiting: Number(said.maxWaiting ?? 0),
     groupBy: said.groupBy ?? "",
     maxInFlightPerGroup: Number(said.maxInFlightPerGroup ?? 0),
+    maxWaitingPerGroup: Number(said.maxWaitingPerGroup ?? 0),
     fair: said.fair ?? false,
     weights: wire.numbers(said.weights),
     orderBy: said.orderBy ?? [],

@@ -1,13 +1,22 @@
 /** Builds the requests that submit tasks. */
 
-import { currentTask } from "./current-task.js";
+import { currentAttempt } from "./current-task.js";
 import { milliseconds, seconds } from "./duration.js";
 import { InvalidValue } from "./errors.js";
-import { parse, stringify } from "./json.js";
+import { snapshot, stringify } from "./json.js";
+import { Payload } from "./payload.js";
 import { toBase64 } from "./platform.js";
-import { check } from "./schema.js";
-import type { ClientOptions } from "./settings.js";
-import type { Backoff, Submission, SubmissionData, SubmitOptions, TaskOptions, TaskRef } from "./types.js";
+import type {
+  AnyDefinition,
+  Backoff,
+  ClientRef,
+  Submission,
+  SubmissionData,
+  SubmitOptions,
+  TaskOptions,
+  TaskRef,
+} from "./types.js";
+import { encode, jsonOf } from "./values.js";
 import * as wire from "./wire.js";
 
 const DEFAULT_ATTEMPTS = 25;
@@ -21,15 +30,18 @@ const OF_SUBMITS = `${COMMON} delay notBefore uuid run after before ifPartFails`
 export interface Inherited {
   trace?: Record<string, string>;
   run?: string;
+  warn?: (message: string) => void;
+  /** Set for a schedule, whose ticks must not share generated defaults. */
+  isTemplate?: boolean;
 }
 
 /** Returns the application's trace context, or else that of the current task, together with the current task's run. */
-export function inherited(trace: ClientOptions["trace"]): Inherited {
-  const task = currentTask();
+export function inherited(client: ClientRef | undefined, task = currentAttempt()?.task): Inherited {
+  const { trace, warn } = client?.connection ?? {};
   const carrier: Record<string, string> = {};
   trace?.(carrier);
   const { traceparent, tracestate } = carrier.traceparent ? carrier : (task?.metadata ?? {});
-  return { trace: traceparent ? { traceparent, ...(tracestate && { tracestate }) } : undefined, run: task?.run };
+  return { trace: traceparent ? { traceparent, ...(tracestate && { tracestate }) } : undefined, run: task?.run, warn };
 }
 
 /** Rejects unknown options. In untyped code, an option from another library would otherwise be silently ignored. */
@@ -68,20 +80,31 @@ function dueAt({ delay, notBefore }: SubmitOptions): string | undefined {
   return String(BigInt(ms) * 1_000_000n);
 }
 
+/** The JSON of inputs at the time of `with`. It covers class instances, which a snapshot can't copy. */
+const captured = new WeakMap<object, string | undefined>();
+
+/** Builds a submission that later changes to its input and options don't affect. */
+export function capture(definition: AnyDefinition, input: unknown, options: SubmitOptions): SubmissionData {
+  const submission = { definition, input: snapshot(input), options: snapshot(options) };
+  if (definition.options.input && input) captured.set(submission, jsonOf(input, true));
+  const unused = currentAttempt()?.unused;
+  if (unused && unused.size < wire.MAX_BATCH) unused.add(submission);
+  return submission;
+}
+
 /** Returns the payload, and the arguments that a worker will decode from it. */
-async function encode({ definition, input = {} }: SubmissionData): Promise<{ json: string; args: Record<string, unknown> }> {
-  const { name, options } = definition;
-  const json = stringify(input, name, options.input !== undefined);
+async function payloadOf(submission: SubmissionData, from: Inherited): Promise<{ json: string; args: Record<string, unknown> }> {
+  const { definition, input = {} } = submission;
+  const [name, schema] = [definition.name, definition.options.input];
+  const json = captured.get(submission) ?? stringify(input, name, schema !== undefined);
   if (!json.startsWith("{"))
     throw new InvalidValue(`${name}: the input must be an object of named arguments, got ${json.slice(0, 40)}`);
-  try {
-    return { json, args: (await check(options.input, options.input ? parse(json) : input, name)) as Record<string, unknown> };
-  } catch (error) {
-    // If the original value doesn't match the schema either, report that error instead.
-    await check(options.input, input, name);
-    const hint = "The value is valid, but its JSON form is not; the schema must convert from JSON, as z.coerce.date() does";
-    throw new InvalidValue(`${(error as Error).message}. ${hint}`);
-  }
+  const args = (await encode(schema, input, name, json)).decoded as Record<string, unknown>;
+  if (!schema) return { json, args };
+  const payload = new Payload(schema, json, args);
+  const varying = await payload.normalize(!from.isTemplate);
+  if (varying) from.warn?.(`${name}: the schema generates a different ${varying} in each attempt; pass the value explicitly`);
+  return { json: payload.json, args };
 }
 
 function labelsOf(
@@ -89,21 +112,24 @@ function labelsOf(
   args: Record<string, unknown>,
 ): Record<string, string> {
   const pairs = typeof labels === "function" ? Object.entries(labels(args)) : labels.map((name) => [name, args[name]] as const);
-  const shown = pairs.map(([name, value = null]) => {
-    if (typeof value !== "object" || value === null) return [name, String(value)];
+  const shown = pairs.flatMap(([name, value = null]) => {
+    if (value === null) return [];
+    if (typeof value !== "object") return [[name, String(value)]];
     throw new InvalidValue(`labels: ${name} is an object; pass a function as \`labels\` to select a part of it`);
   });
   return Object.fromEntries(shown);
 }
 
 /** Builds the submit request for one task. */
-export async function requestOf(submission: SubmissionData, { trace, run }: Inherited): Promise<wire.Submit> {
+export async function requestOf(submission: SubmissionData, from: Inherited): Promise<wire.Submit> {
   if (!submission?.definition) throw new TypeError("expected a task to submit, such as `sendMail.with({ order: 7 })`");
+  currentAttempt()?.unused.delete(submission);
+  const { trace, run, warn } = from;
   const { definition, options: own } = submission;
   const usual = definition.options as TaskOptions<Record<string, unknown>>;
   checkNames(usual, OF_DEFINITIONS);
   checkNames(own, OF_SUBMITS);
-  const { json, args } = await encode(submission);
+  const { json, args } = await payloadOf(submission, from);
   const maxAttempts = own.maxAttempts ?? usual.maxAttempts;
   if (maxAttempts !== undefined && maxAttempts < 1) throw new RangeError(`maxAttempts: must be at least 1, got ${maxAttempts}`);
   const backoff = own.backoff ?? usual.backoff;
@@ -130,7 +156,7 @@ export async function requestOf(submission: SubmissionData, { trace, run }: Inhe
     before: own.before?.map(uuidOf),
     ifPartFails: own.ifPartFails && `IF_PART_FAILS_${own.ifPartFails.toUpperCase()}`,
     run: own.run ?? run,
-    costs: costs && wire.wholeUnits("costs", costs),
+    costs: costs && wire.wholeUnits("costs", costs, warn),
   };
 }
 

@@ -19,6 +19,8 @@ export interface Task<Result = unknown> {
   readonly input: unknown;
   /** The number of times it was delivered to a worker. */
   readonly attempt: number;
+  /** The number of failures that count toward `maxAttempts`. */
+  readonly failedAttempts: number;
   readonly maxAttempts: number;
   readonly priority: number | bigint;
   readonly submittedAt: Date;
@@ -90,6 +92,7 @@ export function taskOf<Result>(task: wire.Task): Task<Result> {
     state: task.currentState ?? "",
     input: jsonOrText(task.payload),
     attempt: Number(task.attempt ?? 0),
+    failedAttempts: Number(task.failedAttempts ?? 0),
     maxAttempts: Number(task.maxAttempts ?? 0) || Infinity,
     priority: wire.exact(task.priority),
     submittedAt: wire.dateOf(task.submitTime) ?? new Date(0),
@@ -114,11 +117,17 @@ export function isOver({ task, isArchived, isInFlight }: wire.Found): boolean {
   return !task || isArchived === true || (task.currentState === "dead" && !isInFlight);
 }
 
+/** Only a dead task ended because of its last error. */
+function failureText(state: string, lastError: string | undefined): string {
+  if (!lastError) return `the task is ${state}`;
+  return state === "dead" ? lastError : `the task is ${state}; an earlier attempt failed: ${lastError}`;
+}
+
 /** Returns the result of a finished task. */
 export function resultOf({ task, result, resultMissing }: wire.Found, of: AnyDefinition | undefined): Promise<unknown> {
   if (!task) throw new TaskFailed("task not found: the uuid is unknown, or the task is no longer retained", "");
   const state = task.currentState ?? "";
-  if (state !== "completed") throw new TaskFailed(task.lastError ?? `the task is ${state}`, state);
+  if (state !== "completed") throw new TaskFailed(failureText(state, task.lastError), state);
   if (resultMissing) throw new ResultMissing(resultMissing);
   if (!task.keepResult)
     throw new ResultMissing("the task completed, but no result was stored; give it an `output` schema or `keepResult: true`");
@@ -127,7 +136,7 @@ export function resultOf({ task, result, resultMissing }: wire.Found, of: AnyDef
 
 export async function partOf(part: wire.Part, of: AnyDefinition | undefined): Promise<Part> {
   const { uuid, state = "" } = part;
-  if (state !== "completed") return { uuid, state, ok: false, error: part.lastError ?? `the task is ${state || "gone"}` };
+  if (state !== "completed") return { uuid, state, ok: false, error: failureText(state || "gone", part.lastError) };
   if (part.resultMissing) return { uuid, state, ok: false, error: part.resultMissing };
   return { uuid, state, ok: true, result: await decode(part.result, of) };
 }

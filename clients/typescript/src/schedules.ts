@@ -1,6 +1,8 @@
 /** Cron schedules. */
 
-import type { Caller, CallOptions, ChangeOptions } from "./nodes.js";
+import type { Connection } from "./connection.js";
+import { errorOf } from "./errors.js";
+import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { checkNames, requestOf } from "./requests.js";
 import { jsonOrText, type Task, taskOf } from "./responses.js";
 import type { Submission } from "./types.js";
@@ -15,6 +17,23 @@ export interface ScheduleOptions extends ChangeOptions {
   /** Default: unchanged, so that a deployment doesn't resume a schedule that an operator has paused. */
   paused?: boolean;
 }
+
+/** A schedule that is declared in code. */
+export interface DeclaredSchedule extends Pick<ScheduleOptions, "timeZone" | "missed"> {
+  cron: string;
+  task: Submission;
+}
+
+/** The options of `schedules.sync`. */
+export interface SyncOptions extends CallOptions {
+  /** Returns the changes without applying them. */
+  dryRun?: boolean;
+  /** Replaces schedules of the same names that the application did not create. */
+  takeOver?: boolean;
+}
+
+/** The metadata key that identifies the application to which a schedule belongs. */
+const OWNER = "app";
 
 /** A schedule and its current state. */
 export interface Schedule {
@@ -58,10 +77,10 @@ function scheduleOf({ name, cron, task, ...said }: WireSchedule): Schedule {
  * regardless of the number of workers.
  */
 export class Schedules {
-  readonly #caller: Caller;
+  readonly #caller: Connection;
 
   /** @internal */
-  constructor(caller: Caller) {
+  constructor(caller: Connection) {
     this.#caller = caller;
   }
 
@@ -75,12 +94,48 @@ export class Schedules {
       name,
       cron,
       // Ticks don't belong to the trace or run that created their schedule.
-      task: await requestOf(task, {}),
+      task: await requestOf(task, { isTemplate: true, warn: this.#caller.warn }),
       timeZone: options.timeZone,
       missed: options.missed && `MISSED_TICKS_${options.missed.toUpperCase()}`,
       paused: options.paused ?? (await this.get(name, options))?.paused,
     };
     return scheduleOf((await this.#caller.call<{ schedule: WireSchedule }>("PutSchedule", request, options)).schedule);
+  }
+
+  /**
+   * Puts an application's schedules, named `APP.NAME`, and then deletes those that it no longer declares. Paused
+   * schedules stay paused. Returns the names of both.
+   */
+  async sync(
+    app: string,
+    declared: Readonly<Record<string, DeclaredSchedule>>,
+    options: SyncOptions = {},
+  ): Promise<{ put: string[]; deleted: string[] }> {
+    checkNames(options, ["dryRun", "takeOver", "signal"]);
+    if (typeof app !== "string" || !app) throw new TypeError("sync: the first argument must be the application's name");
+    const { dryRun, takeOver, signal } = options;
+    const wanted = new Map(Object.entries(declared).map(([name, schedule]) => [`${app}.${name}`, schedule]));
+    for (const [name, schedule] of wanted) {
+      checkNames(schedule, ["cron", "task", "timeZone", "missed"]);
+      const { metadata } = await requestOf(schedule.task, { isTemplate: true });
+      if ((metadata?.[OWNER] ?? app) !== app) throw new TypeError(`${name}: the metadata key ${OWNER} is reserved for its owner`);
+    }
+    const deleted: string[] = [];
+    for (const { name, task } of await this.#list({ signal })) {
+      const isOwn = name.startsWith(`${app}.`) && task.metadata?.[OWNER] === app;
+      if (isOwn && !wanted.has(name)) deleted.push(name);
+      if (!isOwn && wanted.has(name) && !takeOver) {
+        throw errorOf("already_exists", `the schedule ${name} does not belong to ${app}; pass takeOver to replace it`);
+      }
+    }
+    if (!dryRun) {
+      for (const [name, { cron, task, ...rest }] of wanted) {
+        const metadata = { ...task.options.metadata, [OWNER]: app };
+        await this.put(name, cron, { ...task, options: { ...task.options, metadata } }, { ...rest, signal });
+      }
+      for (const name of deleted) await this.delete(name, { signal });
+    }
+    return { put: [...wanted.keys()], deleted };
   }
 
   /** Returns a schedule, or `undefined` if it doesn't exist. */
@@ -91,11 +146,15 @@ export class Schedules {
 
   /** Returns all schedules, ordered by name. */
   async list(options?: CallOptions): Promise<Schedule[]> {
-    const all: Schedule[] = [];
+    return (await this.#list(options)).map(scheduleOf);
+  }
+
+  async #list(options?: CallOptions): Promise<WireSchedule[]> {
+    const all: WireSchedule[] = [];
     for (;;) {
       const request = { after: all.at(-1)?.name, limit: wire.MAX_BATCH };
       const page = await this.#caller.call<{ schedules?: WireSchedule[]; more?: boolean }>("ListSchedules", request, options);
-      all.push(...(page.schedules ?? []).map(scheduleOf));
+      all.push(...(page.schedules ?? []));
       if (!page.more) return all;
     }
   }

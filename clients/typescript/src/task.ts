@@ -1,8 +1,9 @@
 /** Task definitions, which both submitters and workers import. */
 
 import { rowOf } from "./outbox.js";
+import { capture } from "./requests.js";
 import type { InputOf, OutputOf, Schema } from "./schema.js";
-import type { AnyDefinition, Submission, SubmissionData, SubmitOptions, TaskDefinition, TaskOptions } from "./types.js";
+import type { AnyDefinition, ClientRef, Submission, SubmitOptions, TaskDefinition, TaskOptions } from "./types.js";
 
 /**
  * Defines a task type with schemas. `input` is validated on submit and before the handler runs; `output` is validated
@@ -34,8 +35,8 @@ export function defineTask(name: string, options: AnyDefinition["options"] = {})
     queue: options.queue || "default",
     options,
     with: (input?: unknown, options: SubmitOptions = {}): Submission => {
-      const unsent: SubmissionData = { definition, input, options };
-      return { ...unsent, row: (client) => rowOf(unsent, client) };
+      const unsent = capture(definition, input, options);
+      return Object.assign(unsent, { row: (client?: ClientRef) => rowOf(unsent, client) });
     },
   };
   return definition;

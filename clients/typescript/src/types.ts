@@ -77,7 +77,9 @@ export interface TaskOptions<Args> extends CommonOptions {
   /** A key that only one live task of the queue may have. */
   unique?: string | ((args: Args) => string | undefined);
   /** Arguments that are copied to the metadata, where limits, fair scheduling and ordering use them. */
-  labels?: readonly (keyof Args & string)[] | ((args: Args) => Readonly<Record<string, string | number | bigint>>);
+  labels?:
+    | readonly (keyof Args & string)[]
+    | ((args: Args) => Readonly<Record<string, string | number | bigint | null | undefined>>);
   /** The maximum cost of an attempt, in the units that quotas count. */
   costs?: Readonly<Record<string, number>> | ((args: Args) => Readonly<Record<string, number>>);
   /** An attempt that takes longer fails, and its `signal` is aborted. */
@@ -128,7 +130,7 @@ export interface ClientRef {
   /** Exists only for type checking, which then rejects other objects, such as a database client. */
   readonly "~client": true;
   /** @internal */
-  readonly connection: { readonly trace: ClientOptions["trace"] };
+  readonly connection: { readonly trace: ClientOptions["trace"]; readonly warn: (message: string) => void };
 }
 
 /** The fields from which a submit request is built. */

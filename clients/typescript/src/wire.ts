@@ -10,6 +10,8 @@ export type Amounts = Record<string, Int64>;
 export const FUNCTION = "function";
 /** The maximum number of tasks in one request or response. */
 export const MAX_BATCH = 1000;
+/** The JSON size of the tasks in one worker operation. A larger one is rejected with the same code as for a full queue. */
+export const MAX_SUBMIT_BYTES = 4 << 20;
 /** The duration of one long poll. Together with the timeout of a try, it detects a dead connection within 15 s. */
 export const MAX_WAIT_MS = 8000;
 
@@ -48,6 +50,8 @@ export interface Task extends Common {
   submitTime?: Int64;
   updateTime?: Int64;
   attempt?: Int64;
+  failedAttempts?: Int64;
+  stepCount?: Int64;
   worker?: string;
   lastError?: string;
   progress?: Progress;
@@ -94,6 +98,35 @@ export interface Fail {
   retryAfter?: number;
   notTried?: boolean;
   pauseLimits?: readonly string[];
+  errorDetails?: { errorType: string; location: string; stackTrace: string };
+}
+
+export interface Step {
+  name: string;
+  value?: string;
+  source: "worker" | "signal" | "child" | "timeout";
+  childUuid?: string;
+  childOutcome?: string;
+  childError?: string;
+}
+
+export interface Wait {
+  name: string;
+  timeout?: number;
+  child?: Submit;
+  isSleep?: boolean;
+}
+
+/** The fields of the response to a successful worker operation. */
+export interface Answer {
+  warnings?: string[];
+  steps?: Step[];
+  suspended?: boolean;
+}
+
+/** Whether a failure of the running attempt makes the task dead. */
+export function isLastAttempt({ maxAttempts = 0, failedAttempts = 0 }: Task): boolean {
+  return Number(maxAttempts) > 0 && Number(failedAttempts) + 1 >= Number(maxAttempts);
 }
 
 /** Converts nanoseconds since 1970 to a `Date`; 0 becomes `undefined`. */
@@ -111,8 +144,14 @@ export function numbers(amounts: Amounts = {}): Record<string, number> {
 }
 
 /** Validates costs and rounds them up to integers. */
-export function wholeUnits(name: string, units: Readonly<Record<string, number>>): Record<string, number> {
+export function wholeUnits(
+  name: string,
+  units: Readonly<Record<string, number>>,
+  warn?: (message: string) => void,
+): Record<string, number> {
   const whole = Object.entries(units).map(([unit, amount]) => {
+    if (Number(amount) % 1 > 0)
+      warn?.(`${name}.${unit}: fractions are rounded up; use a smaller unit, or round the amount yourself`);
     if (typeof amount === "number" && amount >= 0 && amount < Infinity) return [unit, Math.ceil(amount)];
     throw new RangeError(`${name}.${unit}: must be a non-negative number, got ${amount}`);
   });

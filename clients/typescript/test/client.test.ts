@@ -53,6 +53,7 @@ describe("a client", { concurrency: true }, () => {
       metadata: { function: "rich", org: "acme", from: "submit", kept: "yes" },
       unique: "order-7",
       attempt: 0,
+      failedAttempts: 0,
       maxAttempts: 5,
       costs: { tokens: 8 },
       used: {},
@@ -87,6 +88,7 @@ describe("a client", { concurrency: true }, () => {
     assert.deepEqual([kept.uuid, kept.existing, kept.input], [first.uuid, true, { order: 1 }]);
     await client.submit(mail, { order: 3 }, { ...options, uniqueMode: "debounce", delay: { hours: 1 } });
     assert.deepEqual((await client.get(first))?.input, { order: 3 });
+    assert.equal((await client.gather([], mail.with({ order: 4 }, options))).existing, true);
     const again = () => client.submit(mail, { order: 1 }, { queue: "unique", idempotencyKey: "order-1" });
     assert.equal((await again()).uuid, (await again()).uuid);
   });
@@ -123,7 +125,15 @@ describe("a client", { concurrency: true }, () => {
 
   test("sets, pauses and reads queues", async () => {
     const defaultBackoff = { initial: { seconds: 7 }, cap: { seconds: 9 }, factor: 3, jitter: 0 };
-    const wanted = { maxWaiting: 1, maxClaimsPerSecond: 9, groupBy: "org", fair: true, weights: { acme: 3 }, defaultBackoff };
+    const wanted = {
+      maxWaiting: 1,
+      maxWaitingPerGroup: 2,
+      maxClaimsPerSecond: 9,
+      groupBy: "org",
+      fair: true,
+      weights: { acme: 3 },
+      defaultBackoff,
+    };
     const settings = await client.queues.set("set", { ...wanted, retention: { days: 1 } });
     assert.deepEqual(settings, { ...settings, ...wanted, retention: { seconds: 86_400 } });
     assert.equal((await client.queues.set("set", { defaultBackoff: null })).defaultBackoff, null);
@@ -154,6 +164,20 @@ describe("a client", { concurrency: true }, () => {
     assert.equal((await client.schedules.run("often"))?.metadata["corndogs.schedule"], "often");
     await assert.rejects(client.schedules.put("wrong", "never", tick), InvalidArgument);
     assert.deepEqual([await client.schedules.delete("often"), await client.schedules.delete("often")], [true, false]);
+
+    const generated = defineTask("generated", { input: z.object({ id: z.string().default(() => crypto.randomUUID()) }) });
+    const daily = { cron: "@daily", task: generated.with({}) };
+    await client.schedules.put("shop.manual", "@daily", tick);
+    await client.schedules.sync("shop", { old: daily, kept: daily });
+    for (const dryRun of [true, false]) {
+      assert.deepEqual(await client.schedules.sync("shop", { kept: daily }, { dryRun }), {
+        put: ["shop.kept"],
+        deleted: ["shop.old"],
+      });
+    }
+    await assert.rejects(client.schedules.sync("shop", { manual: daily }), /takeOver/);
+    const left = (await client.schedules.list()).map(({ name, task }) => [name, task.input]);
+    assert.deepEqual(Object.fromEntries(left), { "shop.kept": {}, "shop.manual": { order: 1 } });
   });
 
   test("sets, pauses and deletes limits", async () => {
@@ -162,12 +186,44 @@ describe("a client", { concurrency: true }, () => {
     assert.equal(await client.limits.pause("calls", { for: { hours: 1 }, key: ["a/b"] }), true);
     const { uses = [], ...limit } = (await client.limits.get("calls")) ?? {};
     const wanted = { name: "calls", amount: 40, per: { seconds: 60 }, by: ["org"], queues: ["limited"], amounts: { acme: 5 } };
-    assert.deepEqual(limit, { ...wanted, unit: undefined });
+    assert.deepEqual(limit, {
+      ...wanted,
+      unit: undefined,
+      tiers: {},
+      smooth: false,
+      countFromEnd: false,
+      uncounted: { missingKey: 0, missingCost: 0 },
+    });
     assert.equal(uses.find((use) => use.pausedUntil)?.key, "a%2Fb");
     await client.limits.resume("calls");
+    await client.limits.pause("calls", { for: "indefinitely", key: 42 });
+    await assert.rejects(client.limits.pause("calls", { for: "indefinitely", key: "" }), /key: must not be empty/);
+    assert.equal((await client.limits.get("calls"))?.uses.filter((use) => use.pausedUntil).length, 2);
+    await client.limits.set("calls", { smooth: true, countFromEnd: true, tiers: { "*": 7 } });
+    const one = await client.limits.get("calls", { key: 4 });
+    assert.deepEqual(
+      [one?.smooth, one?.countFromEnd, one?.uses.map(({ key, amount }) => [key, amount])],
+      [true, true, [["4", 7]]],
+    );
+    await client.limits.resume("calls", { allKeys: true });
     assert.ok((await client.limits.get("calls"))?.uses.every((use) => !use.pausedUntil));
     await client.limits.delete("calls");
     assert.deepEqual(await client.limits.list(), []);
+  });
+
+  test("disables the cache of fetch, and fails early if Retry-After exceeds retryFor", async () => {
+    const caches: unknown[] = [];
+    const throttled = new Client(server.address, {
+      fetch: async (_, init) => {
+        caches.push((init as { cache?: string }).cache);
+        return new Response('{"code": "slow_down"}', {
+          status: 429,
+          headers: { "retry-after": "Fri, 01 Jan 2100 00:00:00 GMT" },
+        });
+      },
+    });
+    await assert.rejects(throttled.get("x"), Unavailable);
+    assert.deepEqual(caches, ["no-store"]);
   });
 
   test("passes on the program's trace", async () => {

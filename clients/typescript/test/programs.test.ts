@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, describe, type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { runInNewContext } from "node:vm";
 import * as imported from "corndogs-client";
 import { startServer } from "corndogs-client/testing";
@@ -60,10 +61,37 @@ describe("a program", { concurrency: true }, () => {
     await until(() => program.said.includes("staying"));
     program.child.kill("SIGINT");
     await until(() => program.said.includes("stopping"));
+    // An earlier signal would be a duplicate of the first.
+    await sleep(1200);
     program.child.kill("SIGINT");
     assert.deepEqual(await program.ended, [0, null]);
     assert.match(program.said, /cleaned up/);
     assert.equal((await client.get(task))?.state, "submitted");
+  });
+
+  test("with an open resource logs why it stays after a signal", async (t) => {
+    const program = await start(
+      t,
+      `setInterval(() => {}, 1000); await new Worker(new Client()).handle(defineTask("pool", { queue: "pool" }), () => {}).run();`,
+    );
+    await until(() => program.said.includes("started"));
+    program.child.kill("SIGTERM");
+    await until(() => /keep the process alive .*Timeout/.test(program.said));
+  });
+
+  test("survives the suspension of a branch that it doesn't await yet", async (t) => {
+    const program = await start(
+      t,
+      `const [client, branches] = [new Client(), defineTask("branches", { queue: "branches", keepResult: true })];
+      const worker = new Worker(client).handle(branches, async (_, { sleep }) => {
+        for (const branch of ["a", "b"].map(async (name) => await sleep(name, { seconds: 1 }))) await branch;
+      });
+      worker.run();
+      await client.result(await client.submit(branches));
+      Promise.reject(new Error("another" + " rejection"));`,
+    );
+    assert.deepEqual(await program.ended, [1, null]);
+    assert.match(program.said, /Error: another rejection/);
   });
 
   test("with many slots, and many waits on one signal, gets no warning", async (t) => {

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client, defineTask } from "corndogs-client";
 import { inPlace, withServer } from "corndogs-client/testing";
-import { Dead, Worker } from "corndogs-client/worker";
+import { currentJob, Dead, Worker } from "corndogs-client/worker";
 import * as z from "zod";
 import { recorder } from "./helpers.js";
 
@@ -50,12 +51,37 @@ test("in place, the submit throws what went wrong", async () => {
   await assert.rejects(client.queues.list(), /cannot reach a server/);
 });
 
+test("overlapping inPlace calls have their own tasks", async () => {
+  const ran = await Promise.all([1, 2].map((n) => inPlace(worker, () => sleep(10 * n).then(() => client.submit(square, { n })))));
+  assert.deepEqual(
+    ran.map((tasks) => tasks.map(({ input }) => input)),
+    [[{ n: 1 }], [{ n: 2 }]],
+  );
+  await assert.rejects(client.queues.list(), /cannot reach a server/);
+});
+
+test("middleware keeps the result, and timers outlive their job", async () => {
+  let later: Promise<unknown> | undefined;
+  const wrapped = new Worker(client, { around: async (_, work) => void (await work()) }).handle(square, () => {
+    later ??= sleep(1).then(async () => [currentJob(), (await client.submit(square, {})).run]);
+    return 7;
+  });
+  await inPlace(wrapped, async () => {
+    assert.equal(await client.result(await client.submit(square, {}, { run: "first" })), 7);
+    assert.deepEqual(await later, [undefined, undefined]);
+  });
+});
+
 test("with a server, the program's client speaks to it for the time of the test", async () => {
   const own = new Client({ logger: recorder(), fetch: () => assert.fail("the program's own server was called") });
   const before = own.addresses;
   const squarer = new Worker(own).handle(square, ({ n }) => n * n);
   const result = await withServer(squarer, async ({ address }) => {
     assert.deepEqual(own.addresses, [address]);
+    await assert.rejects(
+      withServer(squarer, () => {}),
+      /another test is using/,
+    );
     return own.result(await own.submit(square, { n: 4 }));
   });
   assert.deepEqual([result, own.addresses], [16, before]);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect, createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { Client, defineTask, PermissionDenied, Unauthenticated, Unavailable } from "corndogs-client";
@@ -71,7 +71,8 @@ describe("the way to a server", { concurrency: true }, () => {
     await doesATask(new Client(address, { tokenFile, logger }));
     await assert.rejects(new Client(address, { token }).submit(double, { n: 1 }, { queue: "other" }), PermissionDenied);
     await assert.rejects(new Client(address).submit(double, { n: 1 }), Unauthenticated);
-    await assert.rejects(doubler(new Client(address, { token: "wrong", logger })).run(forEver), Unauthenticated);
+    working(t, doubler(new Client(address, { token: "wrong", logger })));
+    await until(() => logger.lines.some((line) => line.includes("rejected this client")));
     await assert.rejects(doubler(new Client(address, { tokenFile: join(home, "none"), logger })).run(forEver), /ENOENT/);
   });
 
@@ -89,6 +90,58 @@ describe("the way to a server", { concurrency: true }, () => {
     const log = recorder();
     await doesATask(new Client(`127.0.0.1:${(proxy.address() as AddressInfo).port}`, { logger: log }));
     assert.match(log.lines.join("\n"), /falling back to polling/);
+  });
+
+  for (const hasHttp2 of [true, false]) {
+    test(`needs few sockets for many calls, ${hasHttp2 ? "with" : "without"} HTTP/2`, async (t) => {
+      const port = Number((await serverWith(t)).split(":")[1]);
+      let [open, most] = [0, 0];
+      const proxy = createTcpServer((socket) => {
+        most = Math.max(most, ++open);
+        socket
+          .unref()
+          .on("error", () => {})
+          .on("close", () => open--)
+          .once("data", (head) => {
+            if (!hasHttp2 && String(head).startsWith("PRI")) return socket.destroy();
+            const upstream = connect(port, "127.0.0.1").on("error", () => socket.destroy());
+            upstream.write(head);
+            return socket.pipe(upstream).pipe(socket);
+          });
+      });
+      await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
+      t.after(() => proxy.close());
+      const client = new Client(`127.0.0.1:${(proxy.address() as AddressInfo).port}`);
+      const tasks = await Promise.all(Array.from({ length: 200 }, (_, n) => client.submit(double, { n })));
+      const results = tasks.map((task) => client.result(task).catch((error) => error.state));
+      await client.cancel(tasks.at(-1) ?? "");
+      assert.equal(await results.at(-1), "canceled");
+      await client.call("CancelTasks", { target: { filter: { queue: "mail" } } });
+      assert.deepEqual(new Set(await Promise.all(results)), new Set(["canceled"]));
+      assert.ok(most < 150, `${most} connections`);
+    });
+  }
+
+  test("may lead to a server that is too old for error details", async (t) => {
+    const address = await serverWith(t);
+    const old = createServer(async (asked, answer) => {
+      const body = Buffer.concat(await asked.toArray());
+      const rejection = { code: "invalid_argument", message: "JSON: unrecognized field name 'errorDetails' at line 1" };
+      if (body.includes("errorDetails")) return answer.writeHead(400).end(JSON.stringify(rejection));
+      const passed = request(`http://${address}${asked.url}`, { method: "POST", headers: asked.headers }, (response) =>
+        response.pipe(answer.writeHead(response.statusCode ?? 502)),
+      );
+      return passed.on("error", () => answer.destroy()).end(body);
+    });
+    await new Promise<void>((resolve) => old.listen(0, "127.0.0.1", resolve));
+    t.after(() => old.close().closeAllConnections());
+    const client = new Client(`127.0.0.1:${(old.address() as AddressInfo).port}`, { logger: recorder() });
+    const worker = working(
+      t,
+      new Worker(client).handle(double, () => assert.fail("no mail")),
+    );
+    await assert.rejects(client.result(await client.submit(double, { n: 1 }, { maxAttempts: 1 })), /no mail/);
+    await worker.stop();
   });
 
   test("may be cut, and the worker stops all the same", async (t) => {

@@ -149,7 +149,7 @@ describe("a worker", { concurrency: 4 }, () => {
       [() => currentJob()?.next(large.with({ text: "" }, { priority: 2n ** 64n })), /priority/],
       [() => large.with({ text: "" }), /pass it to `next`/],
     ];
-    const first = defineTask<{ index: number }>("first", { queue: "never", maxAttempts: 1 });
+    const first = defineTask<{ index: number }>("first", { queue: "never" });
     working(
       t,
       new Worker(client).handle(first, ({ index }) => nexts[index]?.[0]()),
@@ -206,6 +206,73 @@ describe("a worker", { concurrency: 4 }, () => {
       await worker.stop();
       assert.equal(await client.result(task), "in time");
     }
+  });
+
+  test("reports final failures, whose tasks can be listed and requeued", async (t) => {
+    const flaky = defineTask("flaky", {
+      queue: "requeue",
+      maxAttempts: 2,
+      keepResult: true,
+      input: z.object({ at: z.coerce.date() }),
+    });
+    const dead: unknown[] = [];
+    const worker = new Worker(client, { onDead: (task) => dead.push([task.failedAttempts, task.lastError]) });
+    working(
+      t,
+      worker.handle(flaky, () => {
+        if (dead.length < 2) throw new Error("down");
+      }),
+    );
+    const [first, second] = await client.submitMany([flaky.with({ at: new Date(1) }), flaky.with({ at: new Date(2) })]);
+    await until(() => dead.length === 2);
+    assert.deepEqual(dead, Array(2).fill([2, "Error: down"]));
+    const times: unknown[] = [];
+    for await (const { args } of client.list({ of: flaky, state: "dead" })) times.push(args?.at.getTime());
+    assert.deepEqual(times.sort(), [1, 2]);
+    for (const unset of [undefined, {}, { queue: "" }, { of: flaky, run: undefined }, { metadata: {} }])
+      await assert.rejects(client.requeue(unset as object), /requeue: /);
+    await assert.rejects(client.requeue(""), /uuid/);
+    await client.cancel(first);
+    await assert.rejects(client.result(first), /is canceled; an earlier attempt failed: Error: down/);
+    assert.deepEqual([await client.requeue(first), await client.requeue({ of: flaky })], [0, 1]);
+    await client.result(second);
+  });
+
+  test("mixes batches with single tasks, and isolates bad input", async (t) => {
+    const root = defineTask("root", { queue: "batch", input: z.object({ n: z.number() }), output: z.number() });
+    const single = defineTask("single", { queue: "batch", keepResult: true });
+    const [four, plain, negative, invalid, nine] = await client.submitMany([
+      root.with({ n: 4 }),
+      single.with(),
+      root.with({ n: -1 }),
+      defineTask("root", { queue: "batch" }).with(),
+      root.with({ n: 9 }),
+    ]);
+    const sizes: number[] = [];
+    const worker = new Worker(client, { concurrency: 1 })
+      .handle(single, () => {})
+      .handleBatch(root, { size: 4, linger: { hours: 1 } }, (items) => {
+        sizes.push(items.length);
+        if (items.some(({ args }) => args.n < 0)) throw new Dead("negative");
+        return items.map(async ({ args }) => Math.sqrt(args.n));
+      });
+    working(t, worker);
+    assert.deepEqual([await client.result(four), await client.result(plain), await client.result(nine)], [2, undefined, 3]);
+    await assert.rejects(client.result(negative), { message: "negative" });
+    assert.deepEqual([sizes, (await client.get(invalid))?.failedAttempts], [[3, 1, 1, 1], 0]);
+  });
+
+  test("rejects a signal in place of a step, until a requeue discards it", async (t) => {
+    const pay = defineTask<void, number>("pay", { queue: "forged", unique: "pay", keepResult: true });
+    const task = await client.submit(pay);
+    await client.signal(pay.with(), "price", 0);
+    working(
+      t,
+      new Worker(client).handle(pay, (_, { step }) => step("price", () => 7)),
+    );
+    await assert.rejects(client.result(task), /--from-step price/);
+    assert.equal(await client.requeue(task, { fromStep: "price" }), 1);
+    assert.equal(await client.result(task), 7);
   });
 
   test("is refused for what the server doesn't take", async () => {

@@ -25,8 +25,10 @@ function buildPackage() {
   compile("dist/esm");
   compile("dist/cjs", "--module", "commonjs", "--moduleResolution", "node10");
   writeFileSync("dist/cjs/package.json", '{ "type": "commonjs", "sideEffects": false }\n');
+  writeFileSync("dist/esm/package.json", '{ "type": "module", "sideEffects": false }\n');
+  const define = { VERSION: JSON.stringify(JSON.parse(readFileSync("package.json", "utf8")).version) };
   // The thread's program is a text in the package: a file of its own would be left behind by bundlers.
-  const [link] = buildSync({ ...FOR_NODE, entryPoints: ["src/link/main.ts"], format: "cjs", write: false }).outputFiles;
+  const [link] = buildSync({ ...FOR_NODE, define, entryPoints: ["src/link/main.ts"], format: "cjs", write: false }).outputFiles;
   writeFileSync("dist/esm/worker/link-source.js", `export const source = ${JSON.stringify(link.text)};\n`);
   writeFileSync("dist/cjs/worker/link-source.js", `exports.source = ${JSON.stringify(link.text)};\n`);
 }

@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread, parentPort, Worker as Thread, workerData } from "node:worker_threads";
 import * as corndogs from "corndogs-client";
-import { type Job, RetryAfter, Worker } from "corndogs-client/worker";
+import { type Batch, type BatchItem, type Job, RetryAfter, Worker } from "corndogs-client/worker";
 import * as z from "zod/mini";
 import { parse, stringify } from "../src/json.js";
 
@@ -25,6 +25,7 @@ const KINDS = [
 ] as const;
 
 const act = corndogs.defineTask("act", { input: z.strictObject({ steps: z.array(z.any()) }), keepResult: true });
+const bulk = corndogs.defineTask<{ n: number; mode: string }, number>("bulk");
 const values = corndogs.defineTask("values", {
   keepResult: true,
   input: z.strictObject({
@@ -56,6 +57,8 @@ async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 
+const child = (steps: Loose[], queue: string) => act.with({ steps }, { queue, maxAttempts: 1 });
+
 const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
   block: () => void Atomics.wait(go, 0, 0),
   spin: ({ s }) => {
@@ -82,6 +85,26 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
   refuse: ({ limit, s, times }, { task }) => {
     if (task.attempt <= times) throw new RetryAfter({ seconds: s }, "too many requests", { pause: limit, counts: false });
   },
+  step: ({ name, value, s = 0 }, job) =>
+    job.step(name, (key) => {
+      say({ event: "step", task: job.task.uuid, name, key });
+      return sleep(s * 1000, value);
+    }),
+  wait_signal: async ({ name, timeout_s, after_s, swallow }, job) => {
+    if (after_s) await sleep(after_s * 1000);
+    const waiting = job.wait(name, { schema: z.int(), timeout: timeout_s && { seconds: timeout_s }, default: "timeout" });
+    return swallow ? waiting.catch(() => {}) : waiting;
+  },
+  sleep: ({ name, s }, job) => job.sleep(name, { seconds: s }),
+  call: ({ name, queue, steps }, job) => job.call(name, child(steps, queue)),
+  call_all: ({ name, queue, children }, job) =>
+    job.callAll(
+      name,
+      children.map((steps: Loose[]) => child(steps, queue)),
+    ),
+  first: ({ name, signals }, job) =>
+    job.first(name, Object.fromEntries(signals.map((each: string) => [each, { signal: z.int() }]))),
+  together: ({ steps }, job) => Promise.all(steps.map((step: Loose) => STEPS[step.do]?.(step, job))),
   return: ({ value }) => value,
   return_long: ({ bytes }) => "x".repeat(bytes),
   fail: ({ text, cause }) => {
@@ -90,7 +113,7 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
 };
 
 async function doSteps({ steps }: { steps: Loose[] }, job: Job): Promise<unknown> {
-  say({ event: "begun", task: job.task.uuid, attempt: job.task.attempt });
+  say({ event: "begun", task: job.task.uuid, attempt: job.task.attempt, last: job.isLastAttempt });
   let result: unknown;
   for (const step of steps) {
     result = STEPS[step.do]?.(step, job);
@@ -98,6 +121,17 @@ async function doSteps({ steps }: { steps: Loose[] }, job: Job): Promise<unknown
   }
   say({ event: "ended", task: job.task.uuid });
   return result;
+}
+
+async function doBatch(items: readonly BatchItem<{ n: number; mode: string }>[], { signal }: Batch): Promise<(number | Error)[]> {
+  say({ event: "batch", items: items.map(({ args }) => args.n) });
+  while (items.some(({ args }) => args.mode === "wait") && !Atomics.load(go, 0)) await sleep(20, undefined, { signal });
+  return items.map(({ args: { n, mode }, job }) => {
+    job.used({ tokens: n });
+    if (mode === "raise") throw new Error("bad batch");
+    if (mode === "retry") return new RetryAfter({ seconds: 100 });
+    return mode === "error" ? new Error(`bad item ${n}`) : 2 * n;
+  });
 }
 
 const REQUESTS: Record<string, (request: Loose) => unknown> = {
@@ -112,9 +146,21 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
   },
   result: ({ uuid, timeout_s }) => client.result(uuid, { signal: AbortSignal.timeout(timeout_s * 1000) }),
-  work: ({ queue, concurrency, lease_s, grace_s, functions = ["act", "values"] }) => {
+  signal: ({ uuid, queue, unique_key, name, value }) => client.signal(uuid ?? { queue, unique: unique_key }, name, value),
+  work: ({
+    queue,
+    concurrency,
+    lease_s,
+    grace_s,
+    time_limit_s,
+    batch_size,
+    linger_s,
+    functions = batch_size ? [] : ["act", "values"],
+  }) => {
     const worker = new Worker(client, { queues: [queue], concurrency, lease: { seconds: lease_s }, grace: { seconds: grace_s } });
-    if (functions.includes("act")) worker.handle(act, doSteps);
+    if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
+    const options = { ...act.options, timeLimit: time_limit_s && { seconds: time_limit_s } };
+    if (functions.includes("act")) worker.handle({ ...act, options }, doSteps);
     if (functions.includes("values")) {
       worker.handle(values, ({ integer, number, text, truth, moment, ...same }) => {
         const utc = moment.toISOString().replace(".000", "");

@@ -79,7 +79,9 @@ def pages(package, tmp_path_factory):
     install(package, home)
     for name in ("zod", "@types"):
         (home / "node_modules" / name).symlink_to(TOOLS / name)
-    files = {**files_of(PAGES / "README.md"), **files_of(PAGES / "bullmq.md"), "model.ts": MODEL, "asks.ts": ASKS}
+    files = {"model.ts": MODEL, "asks.ts": ASKS}
+    for page in PAGES.glob("*.md"):
+        files.update(files_of(page))
     for name, code in files.items():
         (home / name).write_text(code, encoding="utf-8")
     tsc(home, "--module", "node16", "--skipLibCheck", *(name for name in files if name.endswith(".ts")))
@@ -144,9 +146,49 @@ def test_the_manual(pages, address, start_worker):
     assert run("node", "submit.js", cwd=pages, **address) == "dog.jpg with 100 pixels\n"
     assert {worker.stdout.readline() for _ in range(2)} == {"mailing order 8\n", "mailing order 9\n"}
     assert run("node", "album.js", cwd=pages, **address) == "cat.jpg with 200 pixels, dog.jpg with 200 pixels\n"
-    assert run("node", "deploy.js", cwd=pages, **address) == "[ 'nightly' ]\n"
+    assert run("node", "deploy.js", cwd=pages, **address) == "[ 'shop.nightly' ]\n"
+    assert run("node", "requeue.js", cwd=pages, **address) == "requeued 0\n"
     assert run("node", "asks.js", cwd=pages, **address) == "hi!\n7\n"
     assert "# pass 2\n" in run("node", "--test-reporter=tap", "shop.test.js", cwd=pages)
+
+
+def test_steps_and_batches(pages, address):
+    assert run("node", "approve.js", cwd=pages, **address) == "paid 700\n"
+    assert "# pass 1\n" in run("node", "--test-reporter=tap", "refund.test.js", cwd=pages)
+    assert run("node", "batch.js", cwd=pages, **address) == "5\n"
+
+
+@pytest.mark.parametrize("way", ["pack", "git"])
+def test_installs_from_an_unbuilt_checkout_and_runs_the_readme(way, address, tmp_path):
+    checkout, home = tmp_path / "checkout", tmp_path / "application"
+    client = checkout / CLIENT.relative_to(ROOT)
+    shutil.copytree(CLIENT, client, ignore=shutil.ignore_patterns("node_modules", "dist", "build"))
+    for name in ("package.json", ".gitignore"):
+        shutil.copy(ROOT / name, checkout)
+    if way == "pack":
+        source = client / run("npm", "pack", "--prefer-offline", cwd=client).splitlines()[-1]
+    else:
+        for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "Test"]):
+            run("git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *command, cwd=checkout)
+        source = f"git+{checkout.as_uri()}"
+    home.mkdir()
+    (home / "package.json").write_text("{}", encoding="utf-8")
+    run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", source, cwd=home, NODE_ENV="production")
+    shutil.rmtree(checkout)
+    example = re.search(r"```js\n(.*?)```", (CLIENT / "README.md").read_text(encoding="utf-8"), re.DOTALL)[1]
+    (home / "hello.mjs").write_text(example, encoding="utf-8")
+    with subprocess.Popen(["node", "hello.mjs"], cwd=home, env=environment(**address), stdout=subprocess.PIPE) as program:
+        try:
+            assert program.stdout.readline() == b"got hello\n"
+        finally:
+            program.kill()
+
+
+def test_the_root_package_matches_the_client():
+    root = json.loads((ROOT / "package.json").read_text(encoding="utf-8").replace("clients/typescript/", ""))
+    client = json.loads((CLIENT / "package.json").read_text(encoding="utf-8"))
+    for key in root.keys() - {"description", "private", "scripts"}:
+        assert root[key] == client[key], key
 
 
 def test_coming_from_bullmq(pages, address):

@@ -15,7 +15,7 @@ export interface Lease {
 
 export interface WorkResponse {
   tasks?: wire.Task[];
-  answers?: { id: string; code?: number; message?: string }[];
+  answers?: (wire.Answer & { id: string; code?: number; message?: string })[];
   lost?: Lease[];
   isDrained?: boolean;
   isLeaving?: boolean;
@@ -55,12 +55,12 @@ export class Channel {
     const options = { ...withoutUndefined(nodes.settings.tls), settings: { initialWindowSize: WINDOW } };
     this.#session = connect(nodes.origin(node), options).on("error", broken);
     this.#session.once("connect", () => this.#session.destroyed || this.#session.setLocalWindowSize(WINDOW));
-    const headers = { ":method": "POST", ":path": pathOf("Work"), "content-type": CONTENT_TYPE };
+    const headers = { ...nodes.headers, ":method": "POST", ":path": pathOf("Work"), "content-type": CONTENT_TYPE };
     this.#stream = this.#session.request({ ...headers, ...(token && { authorization: token }) }).on("error", broken);
     this.#stream.on("close", () => broken("the node closed the worker stream"));
-    this.#stream.on("response", ({ ":status": status = 0, "content-type": type }) => {
+    this.#stream.on("response", ({ ":status": status = 0, "content-type": type, "retry-after": retryAfter }) => {
       if (status === 200 && type?.startsWith(CONTENT_TYPE)) this.#listen(hear);
-      else this.#readError(status);
+      else this.#readError(status, retryAfter);
     });
     this.#timer = setInterval(() => this.#checkLiveness(nodes.settings.tryTimeoutMs), LOOK_MS);
   }
@@ -101,12 +101,12 @@ export class Channel {
     });
   }
 
-  #readError(status: number): void {
+  #readError(status: number, retryAfter: string | undefined): void {
     let body = "";
     this.#stream.setEncoding("utf8").on("data", (chunk) => {
       body = (body + chunk).slice(0, 65_536);
     });
-    this.#stream.on("end", () => this.end(errorOfResponse({ status, body })));
+    this.#stream.on("end", () => this.end(errorOfResponse({ status, body, retryAfter })));
   }
 
   #checkLiveness(openingMs: number): void {

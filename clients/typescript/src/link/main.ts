@@ -12,7 +12,10 @@ import { postByNode } from "../http.js";
 import type { Logger } from "../log.js";
 import { Nodes } from "../nodes.js";
 import { Link } from "./link.js";
-import { type Setup, SIGNALS, type ToLink, type ToProgram } from "./messages.js";
+import { DUPLICATE_SIGNAL_MS, now, type Setup, SIGNALS, type ToLink, type ToProgram } from "./messages.js";
+
+/** The package's version, which tools/build.js defines. */
+declare const VERSION: string;
 
 /** How long the application has to notice that the worker has stopped. */
 const NOTICE_MS = 5000;
@@ -22,13 +25,20 @@ const tell = (message: ToProgram) => parentPort?.postMessage(message);
 const logAt = (level: keyof Logger) => (message: string) => tell({ kind: "log", level, message });
 const log = { info: logAt("info"), warn: logAt("warn"), error: logAt("error") };
 const { settings } = setup;
-const link = new Link(setup, new Nodes(settings, postByNode(settings.tls ? https : http, settings.tls), log), log, tell);
+const headers = {
+  "corndogs-client": `typescript/${VERSION}`,
+  "corndogs-slots": String(setup.concurrency),
+  "corndogs-instance": setup.instance,
+};
+const nodes = new Nodes(settings, postByNode(settings.tls ? https : http, settings.tls), log, { headers });
+const link = new Link(setup, nodes, log, tell);
 
-/** Signals are counted per thread, because both threads may receive the same one. */
-const signals = { here: 0, there: 0 };
+/** The time of the first signal in each thread. Both may receive the same one, at different times. */
+const signals: { here?: number; there?: number } = {};
 
 function onSignal(where: keyof typeof signals): void {
-  link.stop(++signals[where] > 1);
+  signals[where] ??= now();
+  link.stop(now() - signals[where] > DUPLICATE_SIGNAL_MS);
 }
 
 /**
@@ -52,7 +62,7 @@ function listenForSignals(): void {
  * handler is blocking it, and only this thread can end the process.
  */
 function end(refusal?: CorndogsError): void {
-  const bySignal = signals.here + signals.there > 0;
+  const bySignal = Object.keys(signals).length > 0;
   tell({ kind: "ended", bySignal, refusal: refusal && { code: refusal.code, message: refusal.message } });
   if (!bySignal) return;
   setTimeout(() => {
@@ -67,7 +77,7 @@ function end(refusal?: CorndogsError): void {
 parentPort?.on("message", (message: ToLink) => {
   if (message.kind === "stop") link.stop(message.hurry);
   else if (message.kind === "signal") onSignal("there");
-  else link.hear(message);
+  else link.slots.hear(message);
 });
 if (setup.handlesSignals) listenForSignals();
 log.info(`started: claiming tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);

@@ -14,13 +14,39 @@ export interface Setup {
   concurrency: number;
   leaseS: number;
   graceMs: number;
+  /** Identifies the worker object in the list of connected workers. */
+  instance: string;
+  batches: BatchRule[];
+  /** Whether the worker has no handlers for single tasks. */
+  hasOnlyBatches: boolean;
   /** Whether SIGTERM and Ctrl-C stop the worker. */
   handlesSignals: boolean;
   /**
-   * One cell per slot, shared by both threads, which holds the id of the offered task. The first thread to reset it to
+   * One cell per slot, shared by both threads, which holds the id of the offer. The first thread to reset it to
    * 0 wins: either the application starts the task, or the link withdraws it.
    */
   offers: Int32Array;
+}
+
+/** Which tasks a batch handler receives together. */
+export interface BatchRule {
+  names: string[];
+  /** The queue whose tasks it receives even if they name no function. */
+  queue: string | undefined;
+  size: number;
+  lingerMs: number;
+}
+
+/** An operation on a task's durable values. */
+export type StepOperation =
+  | { kind: "load" }
+  | { kind: "saveStep"; name: string; value: string }
+  | { kind: "suspend"; waits: wire.Wait[]; waitForAll: boolean };
+
+/** A `CorndogsError` in a form that can be passed between threads. */
+export interface Refusal {
+  code: string;
+  message: string;
 }
 
 /** The outcome that a handler requests for its task. */
@@ -32,25 +58,33 @@ export interface Offer {
   slot: number;
   /** The deadline for starting the task, on the clock of {@link now}. */
   beginBy: number;
-  task: wire.Task;
+  /** More than one only for a batch handler. Other messages identify a task by its index here. */
+  tasks: wire.Task[];
 }
 
 export type ToProgram =
   | Offer
-  | { kind: "abort"; id: number; why: string }
+  | { kind: "abort"; id: number; index: number; why: string; name?: string }
+  | { kind: "answer"; call: number; answer: wire.Answer | Refusal }
+  | { kind: "dead"; task: wire.Task }
   | { kind: "log"; level: "info" | "warn" | "error"; message: string }
   | { kind: "stopping" }
-  | { kind: "ended"; bySignal: boolean; refusal?: { code: string; message: string } };
+  | { kind: "ended"; bySignal: boolean; refusal?: Refusal };
 
 export type ToLink =
-  /** Without an `ending`, the task is released. The slot is freed unless the handler `isStillRunning`. */
-  | { kind: "end"; id: number; ending?: HandlerOutcome; isStillRunning?: boolean }
-  | { kind: "progress"; id: number; progress: wire.Progress }
-  | { kind: "used"; id: number; used: Record<string, number> }
+  /** Frees the slot. A task without an outcome is released. */
+  | { kind: "end"; id: number; endings: (HandlerOutcome | undefined)[] }
+  | { kind: "limit"; id: number; limitMs: number }
+  | { kind: "progress"; id: number; index: number; progress: wire.Progress }
+  | { kind: "used"; id: number; index: number; used: Record<string, number> }
+  | { kind: "step"; id: number; call: number; task: wire.Task; operation: StepOperation }
   | { kind: "stop"; hurry: boolean }
   | { kind: "signal" };
 
 export const SIGNALS = ["SIGTERM", "SIGINT"] as const;
+
+/** A terminal signals the whole process group, and wrappers such as tsx forward that signal again. */
+export const DUPLICATE_SIGNAL_MS = 1000;
 
 /** How long a handler may clean up after its signal was aborted. */
 export const CLEAN_UP_MS = 5000;

@@ -2,13 +2,21 @@
 
 import { sleep } from "../abort.js";
 import { CorndogsError, errorOf } from "../errors.js";
+import { retryDelayOf } from "../http.js";
 import type { Logger } from "../log.js";
-import { isRejection, type Nodes } from "../nodes.js";
+import { isFatalAtStart, type Nodes } from "../nodes.js";
 import * as wire from "../wire.js";
 import { now } from "./messages.js";
 import { type Holder, Latch, type Operation, type Rejection } from "./transport.js";
 
-const METHODS = { complete: "CompleteTask", fail: "FailTask", extend: "ExtendTask", update: "UpdateTask" };
+const METHODS = {
+  complete: "CompleteTask",
+  fail: "FailTask",
+  extend: "ExtendTask",
+  update: "UpdateTask",
+  saveStep: "SaveStep",
+  suspend: "SuspendTask",
+};
 const MAX_PAUSE_MS = 2000;
 /** After this time, an idle worker tries a stream again. */
 const STREAM_AGAIN_MS = 300_000;
@@ -44,11 +52,11 @@ export class Poller {
       } catch (error) {
         if (this.#ending.signal.aborted) continue;
         if (!(error instanceof CorndogsError)) throw error;
-        if (!served.isSet && (isRejection(error.code) || error.code === "unimplemented")) throw error;
+        if (!served.isSet && (isFatalAtStart(error.code) || error.code === "unimplemented")) throw error;
         // The client already logs that no node responds.
         if (error.code !== "unavailable" && error.message !== said) this.#log.warn(`claim failed; retrying: ${error.message}`);
         said = error.message;
-        await sleep(Math.random() * MAX_PAUSE_MS);
+        await sleep((retryDelayOf(error) ?? 0) + Math.random() * MAX_PAUSE_MS);
       }
     }
   }
@@ -77,11 +85,14 @@ export class Poller {
   }
 
   /** Sends an operation, and waits for its response until the deadline `until`. */
-  async act({ kind, request, key }: Operation, until: number): Promise<Rejection> {
+  async act({ kind, request, key, onAnswer }: Operation, until: number): Promise<Rejection> {
     const signal = AbortSignal.timeout(Math.ceil(Math.min(Math.max(until - now(), 1), this.#nodes.settings.retryForMs)));
     try {
-      const { task } = await this.#nodes.call<wire.Found>(METHODS[kind], request, { signal, idempotencyKey: key });
-      return task ? undefined : errorOf("not_found", "the task is no longer held");
+      type Response = wire.Found & wire.Answer & { step?: wire.Step };
+      const { task, step, ...fields } = await this.#nodes.call<Response>(METHODS[kind], request, { signal, idempotencyKey: key });
+      if (!task && !step) return errorOf("not_found", "the task is no longer held");
+      onAnswer(step ? { steps: [step] } : fields);
+      return undefined;
     } catch (error) {
       return error instanceof CorndogsError ? error : errorOf("unavailable", "timed out waiting for a response");
     }

@@ -8,16 +8,13 @@
 
 import { randomUUID } from "node:crypto";
 import { sleep } from "../abort.js";
-import { CorndogsError, errorOf } from "../errors.js";
-import { isRejection, isRetryable, type Nodes } from "../nodes.js";
+import { CODES, CorndogsError, errorOf } from "../errors.js";
+import { retryDelayOf } from "../http.js";
+import { isFatalAtStart, isRejection, isRetryable, type Nodes } from "../nodes.js";
 import { Channel, type WorkResponse } from "./channel.js";
 import { now } from "./messages.js";
 import { type Holder, Latch, type Operation, type Rejection } from "./transport.js";
 
-/** Error code names, indexed by their gRPC numbers. */
-const CODES =
-  `ok canceled unknown invalid_argument deadline_exceeded not_found already_exists permission_denied resource_exhausted
-  failed_precondition aborted out_of_range unimplemented internal unavailable data_loss unauthenticated`.split(/\s+/);
 /** An oversized message would end the stream and be resent indefinitely, so larger operations use unary calls. */
 const MAX_OPERATIONS_LENGTH = 1 << 19;
 const MAX_OPERATIONS = 1000;
@@ -26,7 +23,7 @@ const PROBE_MS = 2000;
 /** Returned instead of a response if the operation must be sent as a unary call. */
 export const BY_CALL = Symbol();
 
-interface Pending {
+interface Pending extends Pick<Operation, "onAnswer"> {
   json: string;
   until: number;
   answer(refusal: Rejection | typeof BY_CALL): void;
@@ -76,20 +73,16 @@ export class Stream {
   }
 
   async #reconnectLoop(served: Latch): Promise<CorndogsError> {
-    let [tries, callsOnly, wasUnknown] = [0, 0, false];
+    let [tries, callsOnly] = [0, 0];
     for (;;) {
       const [node, shown] = [this.#nodes.preferred, this.#nodes.token.header()];
       const channel = this.#open(node, shown, served);
       const why = await channel.ended;
       if (why.code === "unimplemented") return why;
-      if (isRejection(why.code) && !served.isSet) {
-        // During token rotation, the worker may have sent the old token, so it tries once more.
-        if (why.code !== "unauthenticated" || (!this.#nodes.token.isNewerThan(shown) && wasUnknown)) throw why;
-        wasUnknown = true;
-      }
+      if (isFatalAtStart(why.code) && !served.isSet) throw why;
       // An operation that the server can't accept would end every stream, whereas a unary call fails in isolation.
       if (["invalid_argument", "resource_exhausted", "out_of_range"].includes(why.code)) this.#fallBackToCalls();
-      const mayBeTheWay = !channel.isUnderstood && !isRejection(why.code);
+      const mayBeTheWay = !channel.isUnderstood && !isRejection(why.code) && !retryDelayOf(why);
       callsOnly = mayBeTheWay && (await this.#respondsToCalls(node, shown)) ? callsOnly + 1 : 0;
       // A single occurrence may be a node that started between the stream and the probe.
       if (callsOnly > this.#nodes.settings.addresses.length) return why;
@@ -121,10 +114,11 @@ export class Stream {
 
   #onMessage({ answers = [], lost = [], tasks = [], isDrained, isLeaving }: WorkResponse, channel: Channel): void {
     let leave = isLeaving ? "the node is shutting down" : undefined;
-    for (const { id, code = 0, message = "" } of answers) {
+    for (const { id, code = 0, message = "", ...fields } of answers) {
       const name = CODES[code] ?? "internal";
       if (name === "unavailable" || name === "unknown") leave = message || name;
       else {
+        if (!code) this.#unanswered.get(Number(id))?.onAnswer(fields);
         this.#unanswered.get(Number(id))?.answer(code ? errorOf(name, message) : undefined);
         this.#unanswered.delete(Number(id));
       }
@@ -137,10 +131,10 @@ export class Stream {
   }
 
   /** Sends an operation, and waits for its response until the deadline `until`. */
-  act({ kind, request, key }: Operation, until: number): Promise<Rejection | typeof BY_CALL> {
+  act({ kind, request, key, onAnswer }: Operation, until: number): Promise<Rejection | typeof BY_CALL> {
     return new Promise((answer) => {
       const id = ++this.#lastId;
-      const pending = { json: JSON.stringify({ id, key, [kind]: request }), until, answer };
+      const pending = { json: JSON.stringify({ id, key, [kind]: request }), until, answer, onAnswer };
       if (!this.#isRunning || pending.json.length > MAX_OPERATIONS_LENGTH) return answer(BY_CALL);
       this.#unanswered.set(id, pending);
       this.#unsent.push(pending);

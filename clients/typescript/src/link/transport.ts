@@ -6,10 +6,12 @@ import type { Lease } from "./channel.js";
 
 /** A worker's operation on a task. */
 export interface Operation {
-  kind: "complete" | "fail" | "extend" | "update";
+  kind: "complete" | "fail" | "extend" | "update" | "saveStep" | "suspend";
   request: object;
   /** The idempotency key: a resent operation gets its original response. */
   key?: string;
+  /** Receives the response if the operation succeeds. */
+  onAnswer(answer: wire.Answer): void;
 }
 
 /** Why an operation failed, or `undefined` if it succeeded. The code `unavailable` means that it timed out. */

@@ -1,24 +1,31 @@
 /** Runs tasks inline when they are submitted, without a server. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import { describe } from "../errors.js";
+import { describe, Suspended } from "../errors.js";
 import type { Caller } from "../nodes.js";
+import { checkNames } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
-import type * as wire from "../wire.js";
+import * as wire from "../wire.js";
+import { argumentsOf, type Returned } from "../worker/handlers.js";
 import { Attempt } from "../worker/job.js";
 import type { Worker } from "../worker/worker.js";
+import { InlineSteps, type InPlaceOptions } from "./inline-steps.js";
 
 interface Ran extends wire.Outcome {
   task: wire.Task;
   parts: string[];
+  next?: string;
 }
 
 /** Implements the calls that submit tasks and fetch their results. */
 class InPlace implements Caller {
   readonly ran = new Map<string, Ran>();
   readonly #worker: Worker;
+  readonly #options: InPlaceOptions;
 
-  constructor(worker: Worker) {
+  constructor(worker: Worker, options: InPlaceOptions) {
+    this.#options = options;
     this.#worker = worker;
   }
 
@@ -54,7 +61,7 @@ class InPlace implements Caller {
     return tasks;
   }
 
-  async #run(submit: wire.Submit): Promise<wire.Task> {
+  async #run(submit: wire.Submit, isChild = false): Promise<wire.Task> {
     const time = String(BigInt(Date.now()) * 1_000_000n);
     const uuid = submit.uuid ?? randomUUID();
     const task: wire.Task = {
@@ -67,23 +74,78 @@ class InPlace implements Caller {
     };
     const ran: Ran = { task, parts: submit.after ?? [] };
     this.ran.set(uuid, ran);
-    const attempt = new Attempt(task, this.#worker.client, new AbortController().signal, {
-      progress: (progress) => Object.assign(task, { progress }),
-      used: (used) => Object.assign(task, { used }),
-    });
-    let completion: wire.Complete;
+    let completion: wire.Complete | undefined;
+    const steps = new InlineSteps(this.#options, (child) => this.#runChild(task, child));
     try {
-      const { definition, call } = await this.#worker.handlers.prepare(task);
-      completion = await attempt.completion(definition, await attempt.within(() => call(attempt.job)));
+      while (!completion) completion = await this.#attempt(task, steps);
     } catch (error) {
       Object.assign(task, { currentState: "dead", lastError: describe(error) });
+      await this.#worker.handlers.notifyDead(task, this.#worker.client.connection.log);
       throw error;
     }
     const { nextTask, furtherTasks = [], ...outcome } = completion;
     Object.assign(ran, outcome);
     task.currentState = "completed";
-    if (nextTask) await this.#runAll([...furtherTasks, nextTask]);
+    if (nextTask) {
+      ran.next = nextTask.uuid ??= randomUUID();
+      await this.#runAll(furtherTasks);
+      // A child's next task takes its place.
+      await this.#run({ ...nextTask, keepResult: isChild || nextTask.keepResult }, isChild);
+    }
     return task;
+  }
+
+  /** Runs the handler once. Returns `undefined` if it must be replayed. */
+  async #attempt(task: wire.Task, steps: InlineSteps): Promise<wire.Complete | undefined> {
+    const { client, handlers } = this.#worker;
+    const registration = handlers.find(task);
+    task.stepCount = steps.saved.length;
+    const attempt = new Attempt(task, client, new AbortController().signal, {
+      progress: (progress) => Object.assign(task, { progress }),
+      used: (used) => Object.assign(task, { used }),
+      step: registration.batch ? undefined : (operation) => steps.perform(operation),
+    });
+    try {
+      const args = await argumentsOf(task, registration.definition);
+      const [returned] = (await handlers.call(registration, [{ args, attempt }], attempt.job)) as [Returned];
+      if ("error" in returned) throw returned.error;
+      return await attempt.completion(registration.definition, returned.value);
+    } catch (error) {
+      if (!(error instanceof Suspended)) throw error;
+      if (steps.saved.length > wire.MAX_BATCH) throw new Error("too many steps; check that their names are the same in each run");
+      return undefined;
+    } finally {
+      attempt.hasReturned = true;
+    }
+  }
+
+  async #runChild(parent: wire.Task, { uuid = randomUUID(), ...child }: wire.Submit): Promise<Omit<wire.Step, "name">> {
+    // The parent receives the error as a `ChildFailed`.
+    await this.#run({ ...child, uuid, metadata: { ...parent.metadata, ...child.metadata } }, true).catch(() => {});
+    let last = this.ran.get(uuid) as Ran;
+    while (last.next && this.ran.has(last.next)) last = this.ran.get(last.next) as Ran;
+    const { task, result, resultMissing } = last;
+    return {
+      source: "child",
+      value: result,
+      childUuid: task.uuid,
+      childOutcome: task.currentState,
+      childError: task.lastError ?? resultMissing,
+    };
+  }
+}
+
+/** Routes a client's calls to the `inPlace` call that made them. */
+class Scopes implements Caller {
+  readonly current = new AsyncLocalStorage<InPlace>();
+  readonly open = new Set<InPlace>();
+
+  async call<Response>(method: string, request: object): Promise<Response> {
+    // A web server that was started before the test submits from outside of its context.
+    const scope = this.current.getStore() ?? (this.open.size === 1 ? [...this.open][0] : undefined);
+    if (!scope)
+      throw new Error(`${method} was called outside of several overlapping \`inPlace\` calls; run these tests sequentially`);
+    return scope.call(method, request);
   }
 }
 
@@ -96,14 +158,20 @@ class InPlace implements Caller {
  * const ran = await inPlace(worker, () => corndogs.submit(sendMail, { order: 7 }));
  * ```
  */
-export async function inPlace(worker: Worker, test: () => unknown): Promise<Task[]> {
+export async function inPlace(worker: Worker, test: () => unknown, options: InPlaceOptions = {}): Promise<Task[]> {
+  checkNames(options, ["signals", "replay"]);
   const { connection } = worker.client;
-  const [before, standIn] = [connection.caller, new InPlace(worker)];
-  connection.caller = standIn;
+  connection.inline ??= new Scopes();
+  const [{ current, open }, standIn] = [connection.inline as Scopes, new InPlace(worker, options)];
+  open.add(standIn);
   try {
-    await test();
+    await current.run(standIn, test);
   } finally {
-    connection.caller = before;
+    open.delete(standIn);
+    if (open.size === 0) {
+      connection.inline = undefined;
+      current.disable();
+    }
   }
   return [...standIn.ran.values()].map(({ task }) => taskOf(task));
 }

@@ -12,6 +12,9 @@ import type { Worker } from "../worker/worker.js";
 
 const PATIENCE_MS = 30_000;
 
+/** The clients that `withServer` has redirected. */
+const redirected = new WeakSet<Connection>();
+
 /** A local server that listens on free ports. */
 export interface TestServer {
   /** `HOST:PORT` for clients. */
@@ -95,6 +98,11 @@ export async function withServer<Value>(
 ): Promise<Awaited<Value>> {
   const server = await startServer(options);
   const { connection } = worker.client;
+  if (redirected.has(connection)) {
+    await server.stop();
+    throw new Error("withServer: another test is using this client; run them sequentially, or give each its own client");
+  }
+  redirected.add(connection);
   const { settings, caller } = connection;
   const { retryForMs, tryTimeoutMs } = settings;
   const ours = new Connection({ addresses: [server.address], retryForMs, tryTimeoutMs }, { logger: connection.log });
@@ -106,6 +114,7 @@ export async function withServer<Value>(
   } finally {
     await worker.stop({ now: true });
     Object.assign(connection, { settings, caller });
+    redirected.delete(connection);
     await server.stop();
   }
 }

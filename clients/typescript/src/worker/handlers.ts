@@ -1,45 +1,70 @@
 /** A worker's handlers, and the lookup of the handler for a task. */
 
+import { types } from "node:util";
 import { MAX_TIMER_MS, milliseconds } from "../duration.js";
 import { describe, InvalidValue } from "../errors.js";
 import { parse } from "../json.js";
+import type { BatchRule, Setup } from "../link/messages.js";
+import type { Logger } from "../log.js";
 import { fromBase64 } from "../platform.js";
+import { type Task, taskOf } from "../responses.js";
 import { check } from "../schema.js";
 import type { AnyDefinition } from "../types.js";
 import * as wire from "../wire.js";
-import type { Job } from "./job.js";
+import type { Attempt, Job } from "./job.js";
+import type { DurableSteps } from "./step-types.js";
 
-/** Middleware around each handler call, for tracing, metrics or a logging context. It returns the result of `work`. */
+/** Middleware around each handler call, for tracing, metrics or a logging context. A returned value replaces the result. */
 export type Around = (job: Job, work: () => Promise<unknown>) => unknown;
 
-interface Registration {
-  definition: AnyDefinition;
-  handler: (args: unknown, job: Job) => unknown;
-  timeLimitMs: number | undefined;
+/** Receives a task that this worker has made dead. Its `lastError` gives the reason. */
+export type DeadHook = (task: Task) => unknown;
+
+/** One task of a batch. */
+export interface BatchItem<Args> {
+  readonly args: Args;
+  readonly job: Omit<Job, keyof DurableSteps | "stepKey">;
 }
 
-/** A handler bound to the arguments of one task. */
-export interface Prepared extends Omit<Registration, "handler"> {
-  call(job: Job): unknown;
+/** The context of a whole batch. Its `signal` is aborted once those of all its tasks are. */
+export type Batch = Pick<Job, "signal" | "stopping">;
+
+export interface Registration {
+  definition: AnyDefinition;
+  handler: (args: never, context: never) => unknown;
+  timeLimitMs: number | undefined;
+  batch: Pick<BatchRule, "size" | "lingerMs"> | undefined;
 }
+
+/** An attempt with its validated arguments. */
+export interface Item {
+  args: unknown;
+  attempt: Attempt;
+}
+
+/** What a handler returned for one task. */
+export type Returned = { value: unknown } | { error: unknown };
 
 export class Handlers {
   readonly #byName = new Map<string, Registration>();
   readonly #around: Around | undefined;
+  readonly #onDead: DeadHook | undefined;
 
-  constructor(around: Around | undefined) {
+  constructor(around: Around | undefined, onDead: DeadHook | undefined) {
+    this.#onDead = onDead;
     this.#around = around;
   }
 
-  add(definition: AnyDefinition, handler: Registration["handler"]): void {
+  add(definition: AnyDefinition, handler: Registration["handler"], batch?: Registration["batch"]): void {
     if (!definition?.options || typeof handler !== "function")
       throw new TypeError("handle: expected a definition returned by defineTask, and a function");
     const { aliases = [], timeLimit } = definition.options;
     const timeLimitMs = timeLimit === undefined ? undefined : Math.min(milliseconds("timeLimit", timeLimit), MAX_TIMER_MS);
     if (timeLimitMs === 0) throw new RangeError("timeLimit: must be greater than zero");
+    const registration = { definition, handler, timeLimitMs, batch };
     for (const name of [definition.name, ...aliases]) {
       if (this.#byName.has(name)) throw new TypeError(`handle: ${name} already has a handler`);
-      this.#byName.set(name, { definition, handler, timeLimitMs });
+      this.#byName.set(name, registration);
     }
   }
 
@@ -48,17 +73,58 @@ export class Handlers {
     return [...new Set([...this.#byName.values()].map(({ definition }) => definition.queue))];
   }
 
-  /** Binds a task to its handler. Throws if there is no handler, or if the arguments are invalid. */
-  async prepare(task: wire.Task): Promise<Prepared> {
-    const { definition, handler, timeLimitMs } = this.#find(task);
-    const args = await check(definition.options.input, argumentsOf(task, definition.name), definition.name);
-    const around = this.#around;
-    const call = (job: Job) => (around ? around(job, async () => handler(args, job)) : handler(args, job));
-    return { definition, timeLimitMs, call };
+  /** Describes the batch handlers to the link thread. */
+  batching(): Pick<Setup, "batches" | "hasOnlyBatches"> {
+    const all = [...new Set(this.#byName.values())];
+    const batches = all.flatMap(({ definition: { name, queue, options }, batch }) => {
+      const isAlone = all.filter(({ definition }) => definition.queue === queue).length === 1;
+      return batch ? [{ ...batch, names: [name, ...(options.aliases ?? [])], queue: isAlone ? queue : undefined }] : [];
+    });
+    return { batches, hasOnlyBatches: batches.length === all.length };
+  }
+
+  /** Calls a handler for one task, or a batch handler for one or more. Throws what the handler throws. */
+  async call({ handler, batch }: Registration, items: Item[], context: Batch): Promise<Returned[]> {
+    const { args, attempt } = items[0] as Item;
+    const { job } = attempt;
+    if (!batch) return [{ value: await attempt.run(() => this.#wrap(job, () => handler(args as never, job as never))) }];
+    const given = items.map(({ args, attempt }) => ({ args, job: attempt.job }));
+    // Results are matched by position, so sorting the list in place would give them to the wrong tasks.
+    const results =
+      (await this.#wrap(job, () => handler(Object.freeze(given) as never, context as never))) ?? items.map(() => undefined);
+    if (!Array.isArray(results) || results.length !== items.length) {
+      throw new TypeError("a batch handler must return nothing, or an array with one result or error for each task");
+    }
+    return (await Promise.allSettled(results)).map((each) => {
+      if (each.status === "rejected") return { error: each.reason };
+      return each.value instanceof Error || types.isNativeError(each.value) ? { error: each.value } : { value: each.value };
+    });
+  }
+
+  async #wrap(job: Job, handler: () => unknown): Promise<unknown> {
+    if (!this.#around) return handler();
+    let result: Promise<unknown> | undefined;
+    const replaced = await this.#around(job, () => {
+      result = (async () => handler())();
+      // Middleware that catches an error has handled it.
+      result.catch(() => {
+        result = undefined;
+      });
+      return result;
+    });
+    return replaced === undefined ? result : replaced;
+  }
+
+  async notifyDead(task: wire.Task, log: Logger): Promise<void> {
+    try {
+      await this.#onDead?.(taskOf(task));
+    } catch (error) {
+      log.error(`task ${task.uuid}: onDead failed: ${describe(error)}`);
+    }
   }
 
   /** A task without a name, such as one from the command line, gets the only handler of its queue. */
-  #find(task: wire.Task): Registration {
+  find(task: wire.Task): Registration {
     const name = task.metadata?.[wire.FUNCTION];
     const named = name === undefined ? undefined : this.#byName.get(name);
     if (named) return named;
@@ -74,13 +140,14 @@ export class Handlers {
   }
 }
 
-function argumentsOf({ payload }: wire.Task, name: string): unknown {
+/** Decodes and validates a task's input. */
+export async function argumentsOf({ payload }: wire.Task, { name, options }: AnyDefinition): Promise<unknown> {
   let args: unknown;
   try {
     args = payload ? parse(fromBase64(payload)) : {};
   } catch (error) {
     throw new InvalidValue(`${name}: the payload is not valid JSON: ${describe(error)}`);
   }
-  if (typeof args === "object" && args !== null && !Array.isArray(args)) return args;
+  if (typeof args === "object" && args !== null && !Array.isArray(args)) return check(options.input, args, name);
   throw new InvalidValue(`${name}: the payload must be a JSON object of named arguments`);
 }

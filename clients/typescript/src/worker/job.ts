@@ -2,22 +2,31 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client, ResultOptions } from "../client.js";
-import { CURRENT } from "../current-task.js";
-import { describe } from "../errors.js";
+import { CURRENT, type CurrentAttempt, currentAttempt } from "../current-task.js";
+import { Dead, describe } from "../errors.js";
 import { stringify } from "../json.js";
+import type { StepOperation } from "../link/messages.js";
 import { toBase64, truncate } from "../platform.js";
 import { gatherRequests, type Inherited, inherited, requestOf } from "../requests.js";
 import { type Part, type Task, taskOf } from "../responses.js";
 import type { AnyDefinition, Submission } from "../types.js";
+import { checkRestored } from "../values.js";
 import * as wire from "../wire.js";
+import { Journal } from "./journal.js";
+import type { DurableSteps } from "./step-types.js";
+import { Steps } from "./steps.js";
 
 /** One attempt at a task. Its members can be destructured: `async (args, { signal, report }) => …`. */
-export interface Job {
+export interface Job extends DurableSteps {
   /** The task, with its `uuid`, `attempt` and `metadata`. */
   readonly task: Task;
+  /** Whether a failure makes the task dead. Unlike `task.attempt`, it ignores deliveries that didn't count as failures. */
+  readonly isLastAttempt: boolean;
+  /** Inside a step, its idempotency key. */
+  readonly stepKey: string | undefined;
   /**
    * Aborted when the task is canceled, its lease is lost, or its time limit or the worker's grace period expires. The
-   * handler's result is then discarded.
+   * result of a handler that has read this property is then discarded, since it may be incomplete.
    */
   readonly signal: AbortSignal;
   /** Aborted when a graceful shutdown begins, so that long-running work can stop at a convenient point. */
@@ -40,17 +49,17 @@ export interface Job {
   parts<Result = unknown>(of?: ResultOptions<Result>["of"]): Promise<Part<Result>[]>;
 }
 
-/** Receives a handler's progress and usage reports. */
+/** Receives a handler's progress and usage reports, and its steps. */
 export interface Listener {
   progress(progress: wire.Progress): void;
   used(sums: Record<string, number>): void;
+  /** Absent in a batch, whose tasks can't suspend individually. */
+  step?: (operation: StepOperation) => Promise<wire.Answer>;
 }
 
 const MAX_RESULT_BYTES = 65_536;
 const MAX_UNITS = 8;
 const MAX_UNIT_AMOUNT = 2 ** 40;
-/** Measured as JSON. The server would reject a larger completion with the same code as for a full queue. */
-const MAX_NEXT_BYTES = 4 << 20;
 
 const shared = globalThis as { [CURRENT]?: AsyncLocalStorage<Attempt> };
 
@@ -64,7 +73,7 @@ function attempts(): AsyncLocalStorage<Attempt> {
  * helpers that report progress.
  */
 export function currentJob(): Job | undefined {
-  return shared[CURRENT]?.getStore()?.job;
+  return (currentAttempt() as Attempt | undefined)?.job;
 }
 
 function count(value: number): number {
@@ -72,20 +81,27 @@ function count(value: number): number {
 }
 
 /** A job, with the next tasks and the usage that its handler has recorded. */
-export class Attempt {
+export class Attempt implements CurrentAttempt {
   readonly task: wire.Task;
   readonly job: Job;
   readonly #client: Client;
   readonly #aborter = new AbortController();
   readonly #next: Promise<wire.Submit[]>[] = [];
   readonly #used: Record<string, number> = {};
-  #hasReturned = false;
+  readonly #listener: Listener;
+  #steps: Steps | undefined;
+  readonly unused = new Set<Submission>();
+  hasReturned = false;
+  /** Whether the handler could have noticed an abort. */
+  hasReadSignal = false;
   isAborted = false;
 
   constructor(task: wire.Task, client: Client, stopping: AbortSignal, listener: Listener) {
     this.task = task;
     this.#client = client;
     const aborter = this.#aborter;
+    this.#listener = listener;
+    const attempt = this;
     let shown: Task | undefined;
     this.job = {
       // Lazy, because most handlers use neither and both are costly to create.
@@ -94,8 +110,21 @@ export class Attempt {
         return shown;
       },
       get signal() {
+        attempt.hasReadSignal = true;
         return aborter.signal;
       },
+      get isLastAttempt() {
+        return wire.isLastAttempt(task);
+      },
+      get stepKey() {
+        return attempt.#steps?.key;
+      },
+      step: (...given: Parameters<Steps["step"]>) => this.#durably((steps) => steps.step(...given)),
+      wait: (...given) => this.#durably((steps) => steps.wait(...given)),
+      sleep: (...given) => this.#durably((steps) => steps.sleep(...given)),
+      call: (...given) => this.#durably((steps) => steps.call(...given)),
+      callAll: (...given) => this.#durably((steps) => steps.callAll(...given)),
+      first: (...given) => this.#durably((steps) => steps.first(...given)),
       stopping,
       report: (done, total = 0, text = "") => listener.progress({ done: count(done), total: count(total), text }),
       used: (units) => listener.used(this.#add(units)),
@@ -110,13 +139,35 @@ export class Attempt {
     this.#aborter.abort(new DOMException(why, name));
   }
 
+  /** Calls the handler in the context of this attempt. A suspension or a misused step overrides its outcome. */
+  async run(handler: () => unknown): Promise<unknown> {
+    try {
+      return await this.within(handler);
+    } finally {
+      await this.#steps?.journal.close();
+    }
+  }
+
   /** Calls a function in the context of this attempt. */
   within<Value>(work: () => Value): Value {
     return attempts().run(this, work);
   }
 
+  /** The result type is `never` so that it fits each signature of {@link DurableSteps}. */
+  #durably(use: (steps: Steps) => Promise<unknown>): Promise<never> {
+    const { step } = this.#listener;
+    if (!step) return Promise.reject(new Dead("a batch handler cannot use durable steps"));
+    if (this.hasReturned && !this.#steps) return Promise.reject(new Error("step: the handler has already returned"));
+    this.#steps ??= new Steps(new Journal(this.task, step), this.task.uuid, () => inherited(this.#client, this.task));
+    if (this.isAborted) this.#steps.journal.stop(this.#aborter.signal.reason);
+    const result = use(this.#steps);
+    // The handler may await another step first.
+    result.catch(() => {});
+    return result as Promise<never>;
+  }
+
   #add(units: Readonly<Record<string, number>>): Record<string, number> {
-    wire.wholeUnits("used", units);
+    wire.wholeUnits("used", units, this.#client.connection.warn);
     // The server would reject more units, and with them the task's outcome.
     if (Object.keys({ ...this.#used, ...units }).length > MAX_UNITS)
       throw new RangeError(`used: a task can report at most ${MAX_UNITS} units`);
@@ -126,8 +177,8 @@ export class Attempt {
   }
 
   #follow(make: (from: Inherited) => Promise<wire.Submit[]>): void {
-    if (this.#hasReturned) throw new Error("next: the handler has already returned; check for a missing `await`");
-    const requests = make(this.within(() => inherited(this.#client.connection.trace)));
+    if (this.hasReturned) throw new Error("next: the handler has already returned; check for a missing `await`");
+    const requests = this.within(() => make(inherited(this.#client, this.task)));
     // `completion` throws any error in these requests.
     requests.catch(() => {});
     this.#next.push(requests);
@@ -135,25 +186,33 @@ export class Attempt {
 
   /** Builds the completion after the handler has returned. Throws if the next tasks are invalid. */
   async completion(definition: AnyDefinition, returned: unknown): Promise<wire.Complete> {
-    this.#hasReturned = true;
+    this.hasReturned = true;
     if ([returned].flat().some((each) => typeof (each as Submission | undefined)?.definition?.queue === "string")) {
       throw new TypeError("the handler returned a task, which does not submit it; pass it to `next`");
     }
-    const outcome = this.task.keepResult && returned !== undefined ? outcomeOf(definition, returned) : {};
+    const [unused] = this.unused;
+    // A replay builds the tasks of saved steps without submitting them.
+    if (unused && !this.#steps) {
+      this.#client.connection.warn(
+        `${definition.name}: built a ${unused.definition.name} task, but did not submit it; pass it to \`next\``,
+      );
+    }
+    const outcome = this.task.keepResult && returned !== undefined ? await outcomeOf(definition, returned) : {};
     if (this.#next.length === 0) return outcome;
     const all = (await Promise.all(this.#next)).flat();
     if (all.length > wire.MAX_BATCH) throw new RangeError(`next: at most ${wire.MAX_BATCH} tasks are allowed, got ${all.length}`);
     const bytes = Buffer.byteLength(JSON.stringify(all));
-    if (bytes > MAX_NEXT_BYTES)
-      throw new RangeError(`next: the next tasks must total at most ${MAX_NEXT_BYTES} bytes, got ${bytes}`);
+    if (bytes > wire.MAX_SUBMIT_BYTES)
+      throw new RangeError(`next: the next tasks must total at most ${wire.MAX_SUBMIT_BYTES} bytes, got ${bytes}`);
     return { ...outcome, nextTask: all.pop(), furtherTasks: all };
   }
 }
 
 /** Encodes the result. If it can't be stored, the task is still completed. */
-function outcomeOf({ options }: AnyDefinition, returned: unknown): wire.Outcome {
+async function outcomeOf({ options }: AnyDefinition, returned: unknown): Promise<wire.Outcome> {
   try {
     const json = stringify(returned, "result", options.output !== undefined);
+    await checkRestored(options.output, returned, json, "result");
     const bytes = Buffer.byteLength(json);
     if (bytes <= MAX_RESULT_BYTES) return { result: toBase64(json) };
     return { resultMissing: `the result is too large to store: ${bytes} bytes, maximum ${MAX_RESULT_BYTES}` };

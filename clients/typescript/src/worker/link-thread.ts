@@ -1,14 +1,53 @@
 /** One run of a worker: starts the link thread and handles its messages. */
 
 import { setMaxListeners } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread, Worker as Thread } from "node:worker_threads";
 import type { Client } from "../client.js";
 import { errorOf } from "../errors.js";
-import { CLEAN_UP_MS, type Offer, type Setup, SIGNALS, type ToLink, type ToProgram } from "../link/messages.js";
+import {
+  CLEAN_UP_MS,
+  DUPLICATE_SIGNAL_MS,
+  type Offer,
+  type Refusal,
+  type Setup,
+  SIGNALS,
+  type StepOperation,
+  type ToLink,
+  type ToProgram,
+} from "../link/messages.js";
 import type { Logger } from "../log.js";
+import type * as wire from "../wire.js";
 import type { Handlers } from "./handlers.js";
 import { source } from "./link-source.js";
-import { TaskRunner, type WorkerContext } from "./task-runner.js";
+import { OfferRunner, type WorkerContext } from "./task-runner.js";
+
+const STOPPED = "the worker has stopped";
+
+/** The workers of this process that a signal stops, and their running handler calls. */
+const active = { workers: 0, calls: 0 };
+
+function startThread(workerData: Setup): Thread {
+  // The application's loaders and agents must not run in the thread.
+  const options = { eval: true, workerData, env: { ...process.env, NODE_OPTIONS: "" } };
+  try {
+    // link/main.ts explains the flag.
+    if (workerData.handlesSignals) return new Thread(source, { ...options, execArgv: ["--expose-internals"] });
+  } catch {
+    // Deno rejects it.
+  }
+  return new Thread(source, { ...options, execArgv: [] });
+}
+
+/** Runs if the process is still alive some time after a signal has stopped a worker. */
+function exitOrExplain(log: Logger): void {
+  // The tasks of the remaining handlers belong to other workers by now.
+  if (active.calls > 0) process.exit();
+  const resources = [...new Set(process.getActiveResourcesInfo?.())].join(", ");
+  log.warn(
+    `the worker has stopped, but open resources keep the process alive (${resources}); close them after \`run\`, or call process.exit()`,
+  );
+}
 
 export class LinkThread implements WorkerContext {
   readonly client: Client;
@@ -20,7 +59,11 @@ export class LinkThread implements WorkerContext {
   readonly ended: Promise<void>;
   readonly #thread: Thread;
   readonly #stopper = new AbortController();
-  readonly #runners = new Map<number, TaskRunner>();
+  readonly #runners = new Map<number, OfferRunner>();
+  readonly #stepCalls = new Map<number, (answer: wire.Answer | Refusal) => void>();
+  readonly #hooks = new Set<Promise<void>>();
+  readonly #handlesSignals: boolean;
+  #lastCall = 0;
   #outcome: { bySignal: boolean; error?: unknown } | undefined;
 
   constructor(client: Client, handlers: Handlers, setup: Setup) {
@@ -31,10 +74,8 @@ export class LinkThread implements WorkerContext {
     this.stopping = this.#stopper.signal;
     setMaxListeners(0, this.stopping);
     const handlesSignals = setup.handlesSignals && isMainThread;
-    // The application's loaders and agents must not run in the thread. link/main.ts explains the option.
-    const execArgv = handlesSignals ? ["--expose-internals"] : [];
-    const env = { ...process.env, NODE_OPTIONS: "" };
-    this.#thread = new Thread(source, { eval: true, workerData: { ...setup, handlesSignals }, execArgv, env });
+    this.#handlesSignals = handlesSignals;
+    this.#thread = startThread({ ...setup, handlesSignals });
     this.#thread.on("message", (message: ToProgram) => this.#onMessage(message));
     this.#thread.on("error", (error) => {
       this.#outcome ??= { bySignal: false, error };
@@ -46,9 +87,26 @@ export class LinkThread implements WorkerContext {
     this.#thread.postMessage(message);
   }
 
+  async step(id: number, { uuid, queue, attempt }: wire.Task, operation: StepOperation): Promise<wire.Answer> {
+    if (this.#outcome) throw new Error(STOPPED);
+    const call = ++this.#lastCall;
+    this.send({ kind: "step", id, call, task: { uuid, queue, attempt }, operation });
+    const answer = await new Promise<wire.Answer | Refusal>((resolve) => this.#stepCalls.set(call, resolve));
+    this.#stepCalls.delete(call);
+    if ("code" in answer) throw errorOf(answer.code, answer.message);
+    return answer;
+  }
+
+  #notifyDead(task: wire.Task): void {
+    const hook: Promise<void> = this.handlers.notifyDead(task, this.log).then(() => void this.#hooks.delete(hook));
+    this.#hooks.add(hook);
+  }
+
   #onMessage(message: ToProgram): void {
     if (message.kind === "offer") void this.#run(message);
-    else if (message.kind === "abort") this.#runners.get(message.id)?.attempt.abort(message.why);
+    else if (message.kind === "abort") this.#runners.get(message.id)?.abort(message.why, message.index, message.name);
+    else if (message.kind === "answer") this.#stepCalls.get(message.call)?.(message.answer);
+    else if (message.kind === "dead") this.#notifyDead(message.task);
     else if (message.kind === "log") this.log[message.level](message.message);
     else if (message.kind === "stopping") this.#stopper.abort(new DOMException("the worker is shutting down", "AbortError"));
     else {
@@ -59,21 +117,30 @@ export class LinkThread implements WorkerContext {
   }
 
   async #run(offer: Offer): Promise<void> {
-    const runner = new TaskRunner(this, offer);
+    const runner = new OfferRunner(this, offer);
     this.#runners.set(offer.id, runner);
+    if (this.#handlesSignals) active.calls++;
     await runner.run();
+    if (this.#handlesSignals) active.calls--;
     this.#runners.delete(offer.id);
   }
 
   async #untilEnd(signals: readonly string[]): Promise<void> {
     const passOn = () => this.send({ kind: "signal" });
     for (const signal of signals) process.on(signal, passOn);
+    if (this.#handlesSignals) active.workers++;
     await new Promise((resolve) => this.#thread.once("exit", resolve));
-    for (const signal of signals) process.off(signal, passOn);
-    for (const { attempt } of this.#runners.values()) attempt.abort("the worker has stopped");
     const { bySignal, error } = this.#outcome ?? { error: new Error("the worker thread exited unexpectedly") };
+    for (const signal of signals) {
+      // A duplicate signal must not kill the process while the application cleans up.
+      if (bySignal) setTimeout(() => process.off(signal, passOn), DUPLICATE_SIGNAL_MS).unref();
+      else process.off(signal, passOn);
+    }
+    for (const runner of this.#runners.values()) runner.abort(STOPPED);
+    for (const resolve of this.#stepCalls.values()) resolve({ code: "unavailable", message: STOPPED });
+    await Promise.race([Promise.all(this.#hooks), sleep(CLEAN_UP_MS, undefined, { ref: false })]);
+    if (this.#handlesSignals) active.workers--;
     if (error) throw error;
-    // Remaining handlers' tasks belong to other workers by now. Give the application time to clean up, then exit.
-    if (bySignal) setTimeout(() => this.#runners.size > 0 && process.exit(), CLEAN_UP_MS).unref();
+    if (bySignal && active.workers === 0) setTimeout(() => exitOrExplain(this.log), CLEAN_UP_MS).unref();
   }
 }

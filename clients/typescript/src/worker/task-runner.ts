@@ -1,17 +1,20 @@
-/** Runs one task in the application's thread, from the link's offer until its handler ends. */
+/** Runs one task or batch in the application's thread, from the link's offer until its handler ends. */
 
 import type { Client } from "../client.js";
 import { seconds } from "../duration.js";
-import { Dead, describe, RetryAfter } from "../errors.js";
-import { CLEAN_UP_MS, type HandlerOutcome, now, type Offer, type ToLink, take } from "../link/messages.js";
+import { Dead, describe, InvalidValue, RetryAfter, Suspended } from "../errors.js";
+import { type HandlerOutcome, now, type Offer, type StepOperation, type ToLink, take } from "../link/messages.js";
 import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
 import * as wire from "../wire.js";
-import type { Handlers, Prepared } from "./handlers.js";
+import { detailsOf, framesOf } from "./error-details.js";
+import { argumentsOf, type Batch, type Handlers, type Item, type Registration, type Returned } from "./handlers.js";
 import { Attempt, type Listener } from "./job.js";
 
 const MAX_MESSAGE_BYTES = 1024;
 const MAX_DELAY_S = 365 * 86_400;
+/** About a day, at one delivery per minute. */
+const MAX_INVALID_DELIVERIES = 1500;
 /** The link reports to the server once per second, so more frequent updates would only flood it. */
 const REPORT_EVERY_MS = 100;
 
@@ -23,67 +26,114 @@ export interface WorkerContext {
   readonly offers: Int32Array;
   readonly stopping: AbortSignal;
   send(message: ToLink): void;
+  step(id: number, task: wire.Task, operation: StepOperation): Promise<wire.Answer>;
 }
 
-export class TaskRunner implements Listener {
-  readonly attempt: Attempt;
+/** One handler call. */
+export class OfferRunner {
   readonly #context: WorkerContext;
   readonly #offer: Offer;
-  #reportedAt = -Infinity;
-  #unreported: wire.Progress | undefined;
-  #reportTimer: NodeJS.Timeout | undefined;
-  #limitTimer: NodeJS.Timeout | undefined;
-  #overdue: HandlerOutcome | undefined;
+  readonly #tasks: TaskRunner[];
+  readonly #aborter = new AbortController();
+  #hasReadSignal = false;
 
   constructor(context: WorkerContext, offer: Offer) {
     this.#context = context;
     this.#offer = offer;
-    this.attempt = new Attempt(offer.task, context.client, context.stopping, this);
+    this.#tasks = offer.tasks.map((task, index) => new TaskRunner(context, task, { id: offer.id, index }));
   }
 
-  /** Processes the task, unless the link has withdrawn it, and reports the outcome to the link. */
+  /** Aborts the signal of the task at `index`, or of all tasks. */
+  abort(why: string, index?: number, name = "AbortError"): void {
+    for (const task of index === undefined ? this.#tasks : [this.#tasks[index]]) task?.attempt.abort(why, name);
+    if (!this.#tasks.every(({ attempt, registration }) => attempt.isAborted || !registration)) return;
+    this.#aborter.abort(new DOMException(why, name));
+  }
+
+  /** Processes the tasks, unless the link has withdrawn them, and reports their outcomes in one message. */
   async run(): Promise<void> {
-    const ending = await this.attempt.within(() => this.#work());
-    clearTimeout(this.#reportTimer);
-    clearTimeout(this.#limitTimer);
-    this.#context.send({ kind: "end", id: this.#offer.id, ending });
-  }
-
-  async #work(): Promise<HandlerOutcome | undefined> {
-    let prepared: Prepared;
-    try {
-      prepared = await this.#context.handlers.prepare(this.#offer.task);
-    } catch (error) {
-      return this.#begin() ? this.#notTried(error as Error) : undefined;
-    }
+    await Promise.all(this.#tasks.map((task) => task.prepare()));
     // Nothing may run between this check and the handler call.
-    if (!this.#begin()) return undefined;
-    if (prepared.timeLimitMs) this.#limitTo(prepared.timeLimitMs);
+    if (now() < this.#offer.beginBy && take(this.#context.offers, this.#offer)) await this.#call();
+    this.#context.send({ kind: "end", id: this.#offer.id, endings: this.#tasks.map(({ ending }) => ending) });
+  }
+
+  async #call(): Promise<void> {
+    const valid = this.#tasks.filter(({ registration }) => registration);
+    const registration = valid[0]?.registration;
+    if (!registration) return;
+    // The link thread enforces the limit, since the handler may block this one.
+    if (registration.timeLimitMs) this.#context.send({ kind: "limit", id: this.#offer.id, limitMs: registration.timeLimitMs });
+    const results = await this.#context.handlers.call(registration, valid, this.#batch()).catch((thrown) => {
+      // The retries, in which each task runs alone, show which of them is to blame.
+      const error = valid.length > 1 && thrown instanceof Dead ? new Error("the batch failed", { cause: thrown }) : thrown;
+      return valid.map(() => ({ error }));
+    });
+    if (this.#hasReadSignal && this.#aborter.signal.aborted) return;
+    await Promise.all(valid.map((task, index) => task.finish(registration, results[index] as Returned)));
+  }
+
+  #batch(): Batch {
+    const runner = this;
+    return {
+      stopping: this.#context.stopping,
+      get signal() {
+        runner.#hasReadSignal = true;
+        return runner.#aborter.signal;
+      },
+    };
+  }
+}
+
+/** One task of a handler call. */
+class TaskRunner implements Listener, Item {
+  readonly attempt: Attempt;
+  /** Set if the task has a handler and valid arguments. */
+  registration: Registration | undefined;
+  args: unknown;
+  ending: HandlerOutcome | undefined;
+  step: Listener["step"];
+  readonly #context: WorkerContext;
+  readonly #position: { id: number; index: number };
+  #reportedAt = -Infinity;
+  #unreported: wire.Progress | undefined;
+  #reportTimer: NodeJS.Timeout | undefined;
+
+  constructor(context: WorkerContext, task: wire.Task, position: { id: number; index: number }) {
+    this.#context = context;
+    this.#position = position;
+    this.attempt = new Attempt(task, context.client, context.stopping, this);
+  }
+
+  async prepare(): Promise<void> {
+    const { task } = this.attempt;
     try {
-      const returned = await prepared.call(this.attempt.job);
-      return this.attempt.isAborted ? this.#overdue : { complete: await this.attempt.completion(prepared.definition, returned) };
+      const registration = this.#context.handlers.find(task);
+      this.args = await this.attempt.within(() => argumentsOf(task, registration.definition));
+      this.registration = registration;
+      if (!registration.batch) this.step = (operation) => this.#context.step(this.#position.id, task, operation);
     } catch (error) {
-      return this.attempt.isAborted ? this.#overdue : this.#failed(error);
+      const isHopeless = error instanceof InvalidValue && Number(task.attempt) >= MAX_INVALID_DELIVERIES;
+      this.ending = isHopeless
+        ? this.#failed(new Dead(`no worker accepted the input: ${error.message}`))
+        : this.#notTried(error as Error);
     }
   }
 
-  #begin(): boolean {
-    return now() < this.#offer.beginBy && take(this.#context.offers, this.#offer);
-  }
-
-  #limitTo(limitMs: number): void {
-    this.#limitTimer = setTimeout(() => {
-      if (this.attempt.isAborted) return;
-      const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
-      this.#context.log.error(`${this.#name()}: failed: ${message}`);
-      const ending = { fail: { message } };
-      this.#overdue = ending;
-      this.attempt.abort(message, "TimeoutError");
-      this.#limitTimer = setTimeout(
-        () => this.#context.send({ kind: "end", id: this.#offer.id, ending, isStillRunning: true }),
-        CLEAN_UP_MS,
-      ).unref();
-    }, limitMs).unref();
+  async finish({ definition }: Registration, returned: Returned): Promise<void> {
+    const { attempt } = this;
+    clearTimeout(this.#reportTimer);
+    if ("error" in returned) {
+      if (!attempt.isAborted && !(returned.error instanceof Suspended))
+        this.ending = attempt.within(() => this.#failed(returned.error));
+    } else if (!(attempt.isAborted && attempt.hasReadSignal)) {
+      // A retry would repeat the finished work, and build the same invalid tasks.
+      this.ending = await attempt.completion(definition, returned.value).then(
+        (complete) => ({ complete }),
+        (error) => ({ fail: { ...this.#failed(error).fail, retryAfter: -1 } }),
+      );
+    }
+    attempt.hasReturned = true;
   }
 
   /**
@@ -92,27 +142,28 @@ export class TaskRunner implements Listener {
    */
   #notTried({ message }: Error): HandlerOutcome {
     this.#context.log.warn(`${this.#name()}: released for another worker: ${message}`);
-    const doublings = Math.max(Number(this.#offer.task.attempt) - 5, 0);
+    const doublings = Math.max(Number(this.attempt.task.attempt) - 5, 0);
     return { fail: { message: truncate(message, MAX_MESSAGE_BYTES), notTried: true, retryAfter: Math.min(2 ** doublings, 60) } };
   }
 
-  #failed(error: unknown): HandlerOutcome {
+  #failed(error: unknown): { fail: wire.Fail } {
     const { log } = this.#context;
     if (!(error instanceof Dead || error instanceof RetryAfter)) {
       const said = describe(error);
       log.error(`${this.#name()}: failed: ${said}${framesOf(error)}`);
-      return { fail: { message: truncate(said, MAX_MESSAGE_BYTES) } };
+      return { fail: { message: truncate(said, MAX_MESSAGE_BYTES), errorDetails: detailsOf(error) } };
     }
     const said = error.cause === undefined ? error.message : `${error.message}, caused by ${describe(error.cause)}`;
     const message = truncate(said, MAX_MESSAGE_BYTES);
     log.info(`${this.#name()}: ${error instanceof RetryAfter ? "retry requested" : "marked as dead"}: ${said}`);
-    if (!(error instanceof RetryAfter)) return { fail: { message, retryAfter: -1 } };
+    const errorDetails = detailsOf(error.cause) ?? detailsOf(error);
+    if (!(error instanceof RetryAfter)) return { fail: { message, errorDetails, retryAfter: -1 } };
     const retryAfter = Math.min(seconds("delay", error.delay) || 1, MAX_DELAY_S);
-    return { fail: { message, retryAfter, notTried: !error.counts, pauseLimits: error.pause.map(String) } };
+    return { fail: { message, errorDetails, retryAfter, notTried: !error.counts, pauseLimits: error.pause.map(String) } };
   }
 
   #name(): string {
-    const { metadata, uuid, attempt } = this.#offer.task;
+    const { metadata, uuid, attempt } = this.attempt.task;
     return `${metadata?.[wire.FUNCTION] ?? "task"} ${uuid}, attempt ${attempt}`;
   }
 
@@ -128,19 +179,10 @@ export class TaskRunner implements Listener {
     this.#reportTimer = undefined;
     this.#reportedAt = now();
     const text = truncate(String(this.#unreported?.text).replace(/\p{Cc}/gu, " "), 255);
-    this.#context.send({ kind: "progress", id: this.#offer.id, progress: { ...this.#unreported, text } });
+    this.#context.send({ kind: "progress", ...this.#position, progress: { ...this.#unreported, text } });
   }
 
   used(used: Record<string, number>): void {
-    this.#context.send({ kind: "used", id: this.#offer.id, used });
-  }
-}
-
-/** Returns the frame lines of an error's stack trace. */
-function framesOf(error: unknown): string {
-  try {
-    return /\n\s+at .*/s.exec((error as Error).stack ?? "")?.[0] ?? "";
-  } catch {
-    return "";
+    this.#context.send({ kind: "used", ...this.#position, used });
   }
 }

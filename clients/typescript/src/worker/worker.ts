@@ -6,7 +6,7 @@ import { MAX_TIMER_MS, milliseconds, type Span, seconds } from "../duration.js";
 import type { Setup } from "../link/messages.js";
 import { checkNames } from "../requests.js";
 import type { TaskDefinition } from "../types.js";
-import { type Around, Handlers } from "./handlers.js";
+import { type Around, type Batch, type BatchItem, type DeadHook, Handlers } from "./handlers.js";
 import type { Job } from "./job.js";
 import { LinkThread } from "./link-thread.js";
 
@@ -16,9 +16,28 @@ export type Handler<Args, Returned = void> = (
   job: Job,
 ) => [Returned] extends [void] ? unknown : Returned | PromiseLike<Returned>;
 
+/**
+ * Processes several tasks. It returns one entry for each, in order: a result, an `Error`, or a promise of either. If it
+ * returns nothing, all tasks complete; if it throws, all fail.
+ */
+export type BatchHandler<Args, Returned = void> = (
+  items: readonly BatchItem<Args>[],
+  batch: Batch,
+) => Awaitable<[Returned] extends [void] ? readonly unknown[] | void : readonly Awaitable<Returned | Error>[]>;
+
+type Awaitable<Value> = Value | PromiseLike<Value>;
+
+/** When a batch starts. */
+export interface BatchOptions {
+  /** The maximum number of tasks, from 1 to 1,000. */
+  size: number;
+  /** How long a batch that is not full waits for more tasks after its first. Default: 500 milliseconds. */
+  linger?: Span;
+}
+
 /** The options of a worker. */
 export interface WorkerOptions {
-  /** The number of tasks that it processes concurrently, from 1 to 1,000. Default: 8. */
+  /** The number of tasks or batches that it processes concurrently, from 1 to 1,000. Default: 8. */
   concurrency?: number;
   /** Default: the queues of the definitions that it handles. */
   queues?: readonly string[];
@@ -32,24 +51,26 @@ export interface WorkerOptions {
   /** The name shown in the dashboard. Default: the hostname and the process id. */
   name?: string;
   around?: Around;
+  /** Called after a task's final failure, once the server has confirmed it. It is not called if the worker crashes. */
+  onDead?: DeadHook;
 }
 
 /**
  * Runs handlers in the application's event loop. A separate thread maintains the connection and the leases, so a
- * handler may block that loop. The worker never holds more tasks than it has slots, and does not poll.
+ * handler may block that loop. The worker claims tasks only for free slots, and does not poll.
  */
 export class Worker {
   /** The client from which it receives tasks. */
   readonly client: Client;
   /** @internal */
   readonly handlers: Handlers;
-  readonly #setup: Pick<Setup, "name" | "concurrency" | "leaseS" | "graceMs">;
+  readonly #setup: Pick<Setup, "name" | "concurrency" | "leaseS" | "graceMs" | "instance">;
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
 
   constructor(client: Client, options: WorkerOptions = {}) {
     if (!client?.connection) throw new TypeError("Worker: the first argument must be a Client");
-    checkNames(options, ["concurrency", "queues", "lease", "grace", "name", "around"]);
+    checkNames(options, ["concurrency", "queues", "lease", "grace", "name", "around", "onDead"]);
     const { concurrency = 8, lease = { seconds: 30 }, grace = { seconds: 20 }, name = `${hostname()}-${process.pid}` } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1000) {
       throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${JSON.stringify(concurrency)}`);
@@ -57,8 +78,8 @@ export class Worker {
     const [leaseS, graceMs] = [seconds("lease", lease), Math.min(milliseconds("grace", grace), MAX_TIMER_MS)];
     if (leaseS === 0) throw new RangeError("lease: must be greater than zero");
     this.client = client;
-    this.handlers = new Handlers(options.around);
-    this.#setup = { name, concurrency, leaseS, graceMs };
+    this.handlers = new Handlers(options.around, options.onDead);
+    this.#setup = { name, concurrency, leaseS, graceMs, instance: crypto.randomUUID() };
     this.#queues = options.queues && [options.queues].flat();
   }
 
@@ -68,7 +89,23 @@ export class Worker {
     handler: Handler<Args, Returned>,
   ): this {
     if (this.#thread) throw new TypeError("handle: the worker is already running");
-    this.handlers.add(definition, handler as Handler<unknown>);
+    this.handlers.add(definition, handler);
+    return this;
+  }
+
+  /** Registers a handler that receives tasks in batches. A batch occupies one slot. A task that has failed runs alone. */
+  handleBatch<Input, Result, Args, Returned>(
+    definition: TaskDefinition<Input, Result, Args, Returned>,
+    options: BatchOptions,
+    handler: BatchHandler<Args, Returned>,
+  ): this {
+    if (this.#thread) throw new TypeError("handleBatch: the worker is already running");
+    checkNames(options, ["size", "linger"]);
+    const { size, linger = { milliseconds: 500 } } = options;
+    if (!Number.isInteger(size) || size < 1 || size > 1000) {
+      throw new RangeError(`size: must be an integer from 1 to 1,000, got ${JSON.stringify(size)}`);
+    }
+    this.handlers.add(definition, handler, { size, lingerMs: Math.min(milliseconds("linger", linger), MAX_TIMER_MS) });
     return this;
   }
 
@@ -77,7 +114,8 @@ export class Worker {
    * process signals. It then shuts down gracefully: it stops claiming, waits for the grace period, and releases
    * unfinished tasks. A second Ctrl-C ends the wait.
    *
-   * It keeps retrying while the server is unreachable, and throws only if the server rejects it at startup.
+   * It keeps retrying while the server is unreachable or doesn't know its token. It throws if the server rejects its
+   * options or denies access to its queues at startup.
    */
   async run({ signal }: { signal?: AbortSignal } = {}): Promise<void> {
     if (this.#thread) throw new TypeError("run: the worker is already running");
@@ -86,6 +124,7 @@ export class Worker {
     if (signal?.aborted) return;
     const thread = new LinkThread(this.client, this.handlers, {
       ...this.#setup,
+      ...this.handlers.batching(),
       settings: this.client.connection.settings,
       queues: [...(this.#queues ?? this.handlers.queues())],
       handlesSignals: !signal,
