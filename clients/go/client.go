@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -21,8 +22,8 @@ const Version = wire.Version
 
 // Config holds the server's addresses and the connection settings. All fields are optional.
 type Config struct {
-	// Addresses lists the nodes as HOST:PORT, or HOST for port 5080. The default is the environment variable
-	// CORNDOGS_ADDRESS, which may be a comma-separated list, or else localhost.
+	// Addresses lists the nodes as HOST:PORT, HOST for port 5080, or URLs; https enables TLS. The default is the
+	// environment variable CORNDOGS_ADDRESS, which may be a comma-separated list, or else localhost.
 	Addresses []string
 
 	// TokenFile is a file that contains the token for servers that require authentication. It is reloaded when it
@@ -75,8 +76,9 @@ func Open(addresses ...string) (*Client, error) {
 // OpenWith is [Open] with more settings.
 func OpenWith(config Config) (*Client, error) {
 	var err error
+	var isSecure bool
 	addresses := cmp.Or(strings.Join(config.Addresses, ","), config.variable("CORNDOGS_ADDRESS"), "127.0.0.1")
-	if config.Addresses, err = nodes.Addresses(addresses); err != nil {
+	if config.Addresses, isSecure, err = nodes.Addresses(addresses); err != nil {
 		return nil, errorf(ErrInvalid, "%w", err)
 	}
 	if config.RetryFor < 0 || config.TryTimeout < 0 {
@@ -93,7 +95,7 @@ func OpenWith(config Config) (*Client, error) {
 	if config.Token == "" {
 		options.TokenFile = cmp.Or(config.TokenFile, config.variable("CORNDOGS_TOKEN_FILE"))
 	}
-	if options.TLS, err = config.secure(); err != nil {
+	if options.TLS, err = config.secure(isSecure); err != nil {
 		return nil, callError("TLS", err)
 	}
 	if client.nodes, err = nodes.New(options); err != nil {
@@ -110,12 +112,12 @@ func (c Config) variable(name string) string {
 }
 
 // secure builds the TLS configuration, which is nil if TLS is disabled.
-func (c Config) secure() (*tls.Config, error) {
+func (c Config) secure(isRequired bool) (*tls.Config, error) {
 	if c.TLS == nil {
 		c.CAFile = cmp.Or(c.CAFile, c.variable("CORNDOGS_TLS_CA"))
 	}
 	hasCertificate := c.CertFile != "" || c.KeyFile != ""
-	if c.TLS == nil && c.CAFile == "" && !hasCertificate {
+	if c.TLS == nil && c.CAFile == "" && !hasCertificate && !isRequired {
 		return nil, nil
 	}
 	secure := cmp.Or(c.TLS.Clone(), &tls.Config{})
@@ -162,6 +164,11 @@ func (c *Client) log() *slog.Logger {
 type fields map[string]any
 
 func (c *Client) do(ctx context.Context, call nodes.Call) error {
+	if request, ok := call.Request.(fields); ok {
+		if path, why := findLoss(reflect.ValueOf(request)); why != "" {
+			return errorf(ErrInvalid, "%s%s %s", call.Method, path, why)
+		}
+	}
 	if c.inPlace != nil {
 		return callError(call.Method, c.inPlace.do(ctx, call))
 	}

@@ -45,6 +45,10 @@ func (d *definition) Name() string {
 	return d.name
 }
 
+func (d *definition) names() []string {
+	return append([]string{d.name}, d.settings.aliases...)
+}
+
 // Submission is a task that is ready to be submitted: in a batch, as a next task, by a schedule, or as a [Row].
 // [Task.With] and [Func.With] create one. If its arguments are invalid, any call that receives it fails with
 // [ErrArguments].
@@ -110,7 +114,7 @@ func (f *Func[A, R]) Result(ctx context.Context, client *Client, uuid string) (R
 func (f *Func[A, R]) Handle(worker *Worker, handler func(context.Context, A) (R, error)) {
 	handle(worker, &f.definition, func(ctx context.Context, job *Job, arguments A) error {
 		result, err := handler(ctx, arguments)
-		if err == nil && job.keepsResult {
+		if err == nil && job.task.KeepResult {
 			job.setResult(encode(&result))
 		}
 		return err

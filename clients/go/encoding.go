@@ -2,13 +2,11 @@ package corndogs
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"reflect"
-	"unicode/utf8"
 )
 
 // None is the argument type of a task without arguments.
@@ -70,9 +68,17 @@ func decodeArguments[A any](payload []byte) (arguments A, err error) {
 	return arguments, err
 }
 
-// decodeResult returns the zero value if there is no result. If R is string, the data need not be JSON, because it may
+func decodeResult[R any](data []byte) (R, error) {
+	result, err := decodeValue[R](data)
+	if err != nil {
+		err = errorf(ErrResultMissing, "%w", err)
+	}
+	return result, err
+}
+
+// decodeValue returns the zero value if there is no result. If R is string, the data need not be JSON, because it may
 // be a person's answer.
-func decodeResult[R any](data []byte) (result R, err error) {
+func decodeValue[R any](data []byte) (result R, err error) {
 	if raw, isRaw := any(&result).(*Raw); isRaw {
 		*raw = data
 		return result, nil
@@ -85,7 +91,7 @@ func decodeResult[R any](data []byte) (result R, err error) {
 		return result, nil
 	}
 	if err := decode(data, &result, false); err != nil {
-		return result, errorf(ErrResultMissing, "cannot decode it as %v: %w", reflect.TypeFor[R](), err)
+		return result, fmt.Errorf("cannot decode it as %v: %w", reflect.TypeFor[R](), err)
 	}
 	return result, nil
 }
@@ -122,62 +128,4 @@ func encode[T any](value *T) ([]byte, error) {
 		return nil, fmt.Errorf("%v%s %s", reflect.TypeFor[T](), path, why)
 	}
 	return bytes.TrimSuffix(encoded.Bytes(), []byte("\n")), nil
-}
-
-var (
-	jsonMarshaler = reflect.TypeFor[json.Marshaler]()
-	textMarshaler = reflect.TypeFor[encoding.TextMarshaler]()
-)
-
-// findLoss finds a part of a value that JSON encoding would lose.
-func findLoss(value reflect.Value) (path, why string) {
-	if !value.IsValid() {
-		return "", ""
-	}
-	if kind := reflect.PointerTo(value.Type()); kind.Implements(jsonMarshaler) || kind.Implements(textMarshaler) {
-		return "", ""
-	}
-	switch value.Kind() {
-	case reflect.String:
-		if !utf8.ValidString(value.String()) {
-			return "", "is not valid UTF-8; use []byte for binary data"
-		}
-	case reflect.Pointer, reflect.Interface:
-		return findLoss(value.Elem())
-	case reflect.Struct:
-		return findLossInFields(value)
-	case reflect.Slice, reflect.Array:
-		for at := 0; at < value.Len() && value.Type().Elem().Kind() != reflect.Uint8; at++ {
-			if path, why := findLoss(value.Index(at)); why != "" {
-				return fmt.Sprintf("[%d]%s", at, path), why
-			}
-		}
-	case reflect.Map:
-		for key, entry := range value.Seq2() {
-			if path, why = findLoss(key); why == "" {
-				path, why = findLoss(entry)
-			}
-			if why != "" {
-				return fmt.Sprintf("[%#v]%s", key, path), why
-			}
-		}
-	}
-	return "", ""
-}
-
-func findLossInFields(value reflect.Value) (path, why string) {
-	// Generated protobuf messages keep caches in unexported fields.
-	_, isGenerated := reflect.PointerTo(value.Type()).MethodByName("ProtoReflect")
-	for at := range value.NumField() {
-		switch field := value.Type().Field(at); {
-		case field.Tag.Get("json") == "-":
-		case field.IsExported() || field.Anonymous:
-			if path, why := findLoss(value.Field(at)); why != "" {
-				return "." + field.Name + path, why
-			}
-		case !isGenerated && !value.Field(at).IsZero():
-			return "." + field.Name, "is not exported and would be lost; export it, or tag it with `json:\"-\"`"
-		}
-	}
-	return "", ""
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -33,6 +34,10 @@ var (
 	ErrTaskFailed = errors.New("the task failed")
 	// ErrResultMissing means that a task completed, but its result was not stored or has a different type.
 	ErrResultMissing = errors.New("the result is missing")
+	// ErrSuspended means that the task now waits for a signal, a child task or a timer. Its handler should return.
+	ErrSuspended = steps.ErrSuspended
+	// ErrWaitTimeout means that a signal did not arrive in time. If the handler returns it, the task becomes dead.
+	ErrWaitTimeout = errors.New("the wait timed out")
 	// ErrClosed means that the client was closed.
 	ErrClosed = nodes.ErrClosed
 )
@@ -40,10 +45,10 @@ var (
 // The reasons why a handler's context ends, as returned by [context.Cause].
 var (
 	// ErrLeaseLost means that the task was canceled, or may now belong to another worker. The handler's result is
-	// discarded.
+	// discarded, unless it never checked its context and the server still accepts the result.
 	ErrLeaseLost = link.ErrLost
 	// ErrStopped means that the worker is shutting down and its grace period has expired. The task is released,
-	// whatever the handler returns.
+	// unless the handler succeeds without having checked its context.
 	ErrStopped = errors.New("the worker is shutting down")
 	// ErrTimeLimit means that the attempt exceeded its [TimeLimit] and has failed.
 	ErrTimeLimit = errors.New("the attempt exceeded its time limit")

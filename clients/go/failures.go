@@ -11,7 +11,9 @@ import (
 )
 
 const (
-	maxErrorBytes = 1024
+	maxErrorBytes  = 1024
+	maxDetailBytes = 255
+	maxStackBytes  = 8 << 10
 	// A chain of causes may contain a cycle.
 	maxCauses = 10
 	maxWait   = 365 * 24 * time.Hour
@@ -66,7 +68,7 @@ func (v *retryDirective) Unwrap() error {
 
 // failure converts an error to the request that fails the task, without the attempt's usage.
 func failure(task *wire.Task, err error) *wire.Fail {
-	fail := &wire.Fail{Target: task.Target(), Message: wire.Truncate(describe(err), maxErrorBytes)}
+	fail := &wire.Fail{Target: task.Target(), Message: wire.Truncate(describe(err), maxErrorBytes), ErrorDetails: detailsOf(err)}
 	var said *retryDirective
 	switch {
 	case !errors.As(err, &said):
@@ -104,6 +106,22 @@ func describe(err error) string {
 		}
 	}
 	return text
+}
+
+// detailsOf names the outermost type that is not a plain wrapper. Errors that record a stack print it with %+v.
+func detailsOf(err error) *wire.ErrorDetails {
+	for range maxCauses {
+		_, isDirective := err.(*retryDirective)
+		if !isDirective && fmt.Sprintf("%T", err) != "*fmt.wrapError" || errors.Unwrap(err) == nil {
+			break
+		}
+		err = errors.Unwrap(err)
+	}
+	details := &wire.ErrorDetails{ErrorType: wire.Truncate(fmt.Sprintf("%T", err), maxDetailBytes)}
+	if verbose := fmt.Sprintf("%+v", err); verbose != fmt.Sprint(err) {
+		details.StackTrace = wire.Truncate(verbose, maxStackBytes)
+	}
+	return details
 }
 
 // retryElsewhere releases a task that another worker may be able to run. If none can, as after a rollback, many such

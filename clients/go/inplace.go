@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -20,6 +21,9 @@ import (
 // Each task gets one attempt, and the submit returns its error. Delays, unique keys and limits don't apply. Besides
 // submits, the client supports [Client.Get], [Client.Tasks], [Client.Wait], results and parts; other calls return
 // [errors.ErrUnsupported].
+//
+// Child tasks run in place too, sleeps are skipped, and a wait without an [InPlaceSignal] times out immediately. A batch
+// has one task.
 func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
 	client := &Client{inPlace: &inPlace{byUUID: map[string]*recordedTask{}}}
 	if register != nil {
@@ -111,16 +115,14 @@ func (p *inPlace) run(ctx context.Context, waiting *wire.Task) error {
 		return err
 	}
 	uuid := waiting.UUID
-	task := p.change(uuid, func(found *wire.TaskDetails) { found.Task.CurrentState, found.Task.Attempt = StateWorking, 1 })
-	job := newJob(p.worker.client, task, func(progress wire.Progress) {
-		p.change(uuid, func(found *wire.TaskDetails) { found.Task.Progress = &progress })
-	})
-	limited, stop := known.withTimeLimit(ctx)
-	defer stop()
-	done := make(chan outcome, 1)
-	go p.worker.attempt(limited, known, task, job, done)
-	ended := known.enforceTimeLimit(task, <-done)
-	p.change(uuid, func(found *wire.TaskDetails) {
+	// The submitter may be a step of another task.
+	ctx = context.WithValue(ctx, stepKey{}, "")
+	store := &memoryStore{client: p, ctx: ctx, parent: waiting}
+	job, ended := p.attempt(ctx, known, store)
+	for ended.cause == ErrSuspended {
+		job, ended = p.attempt(ctx, known, store)
+	}
+	task := p.change(uuid, func(found *wire.TaskDetails) {
 		if found.Task.Used = job.usedSoFar(); ended.complete == nil {
 			found.Task.CurrentState, found.Task.LastError = StateDead, ended.fail.Message
 			return
@@ -129,12 +131,32 @@ func (p *inPlace) run(ctx context.Context, waiting *wire.Task) error {
 		found.Result, found.ResultMissing = ended.complete.Result, ended.complete.ResultMissing
 	})
 	if ended.complete == nil {
+		if p.worker.onDead != nil {
+			p.worker.onDead(ctx, infoOf(task), ended.err)
+		}
 		return fmt.Errorf("%s: %w", known.name, ended.err)
 	}
 	if next := ended.complete.NextTask; next != nil {
+		if next.UUID = cmp.Or(next.UUID, wire.NewUUID()); p.find(next.UUID).Task == nil {
+			p.change(uuid, func(found *wire.TaskDetails) { found.NextUUID = next.UUID })
+		}
 		_, err = p.submit(ctx, append(ended.complete.FurtherTasks, next)...)
 	}
 	return err
+}
+
+func (p *inPlace) attempt(ctx context.Context, known *handler, store *memoryStore) (*Job, outcome) {
+	task := p.change(store.parent.UUID, func(found *wire.TaskDetails) {
+		found.Task.CurrentState, found.Task.Attempt = StateWorking, found.Task.Attempt+1
+	})
+	job := newJob(p.worker, task, steps.New(store, true), func(progress wire.Progress) {
+		p.change(task.UUID, func(found *wire.TaskDetails) { found.Task.Progress = &progress })
+	})
+	limited, stop := known.withTimeLimit(ctx)
+	defer stop()
+	done := make(chan []outcome, 1)
+	go p.worker.attempt(limited, known, []*Job{job}, done)
+	return job, known.overrule(job, (<-done)[0])
 }
 
 func (p *inPlace) change(uuid string, change func(*wire.TaskDetails)) *wire.Task {
@@ -170,11 +192,12 @@ func (p *inPlace) list(filter wire.Filter) (listed []wire.TaskDetails) {
 	defer p.mu.Unlock()
 	for _, known := range p.all {
 		task := known.Task
-		pairs := [][2]string{{filter.Queue, task.Queue}, {filter.CurrentState, task.CurrentState}, {filter.Run, task.Run}}
+		pairs := [][2]string{{filter.Queue, task.Queue}, {filter.CurrentState, task.CurrentState}, {filter.Run, task.Run}, {cmp.Or(filter.UUIDs...), task.UUID}}
 		for key, value := range filter.Metadata {
 			pairs = append(pairs, [2]string{value, task.Metadata[key]})
 		}
-		if !slices.ContainsFunc(pairs, func(pair [2]string) bool { return pair[0] != "" && pair[0] != pair[1] }) {
+		differs := slices.ContainsFunc(pairs, func(pair [2]string) bool { return pair[0] != "" && pair[0] != pair[1] })
+		if !differs && (filter.OrArchived || !known.IsArchived) {
 			listed = append(listed, known.TaskDetails)
 		}
 	}

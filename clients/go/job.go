@@ -9,8 +9,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"unicode"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -26,11 +29,18 @@ type Job struct {
 	// Task is the task as it was claimed.
 	Task TaskInfo
 
-	client      *Client
-	report      func(wire.Progress)
-	run         string
-	trace       map[string]string
-	keepsResult bool
+	client   *Client
+	report   func(wire.Progress)
+	worker   *Worker
+	task     *wire.Task
+	trace    map[string]string
+	journal  *steps.Journal
+	hasEnded atomic.Bool
+	// Nil for a task that runs in place.
+	held *link.HeldTask
+	// Used only by the goroutine that runs the handler.
+	arguments any
+	itemErr   error
 
 	mu sync.Mutex
 	// The handler's context, from which next tasks take their trace.
@@ -53,8 +63,8 @@ func JobFrom(ctx context.Context) *Job {
 	return &Job{}
 }
 
-func newJob(client *Client, task *wire.Task, report func(wire.Progress)) *Job {
-	job := &Job{Task: infoOf(task), client: client, report: report, run: task.Run, keepsResult: task.KeepResult}
+func newJob(worker *Worker, task *wire.Task, journal *steps.Journal, report func(wire.Progress)) *Job {
+	job := &Job{Task: infoOf(task), client: worker.client, report: report, worker: worker, task: task, journal: journal}
 	if parent, ok := task.Metadata[traceParent]; ok {
 		job.trace = map[string]string{traceParent: parent}
 		if state, ok := task.Metadata[traceState]; ok {
@@ -64,7 +74,27 @@ func newJob(client *Client, task *wire.Task, report func(wire.Progress)) *Job {
 	return job
 }
 
-// Client returns the worker's client. Tasks submitted with the handler's context belong to this task's trace and run.
+// IsLastAttempt reports whether a failure now would make the task dead. Unlike [TaskInfo.Attempt], it counts only
+// failures.
+func (j *Job) IsLastAttempt() bool {
+	failures := j.Task.FailedAttempts
+	if j.journal != nil && j.journal.HasSaved() {
+		failures = 0
+	}
+	return j.Task.MaxAttempts > 0 && failures+1 >= j.Task.MaxAttempts
+}
+
+// isRunning reports whether a method can still affect the attempt, and logs an error if it can't.
+func (j *Job) isRunning(method string) bool {
+	if j.hasEnded.Load() {
+		j.Logger().Error(method + " has no effect: call it before the handler returns, and in a batch, on an item's Job")
+		return false
+	}
+	return j.client != nil
+}
+
+// Client returns the worker's client. Until the handler returns, tasks submitted with its context belong to this
+// task's trace and run.
 func (j *Job) Client() *Client {
 	return j.client
 }
@@ -95,6 +125,9 @@ func (j *Job) Report(done, total int64, text string) {
 // Used reports the actual cost of the work, which limits then count instead of the task's [Cost], even if the attempt
 // fails. Calls accumulate.
 func (j *Job) Used(unit string, amount int64) {
+	if !j.isRunning("Used") {
+		return
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.used == nil {
@@ -107,14 +140,14 @@ func (j *Job) Used(unit string, amount int64) {
 // its worker crashes. Calls accumulate, up to 1,000 tasks. While one of their queues is full, the worker holds the
 // finished task and waits.
 func (j *Job) Next(tasks ...Submission) {
-	if j.client != nil {
+	if j.isRunning("Next") {
 		j.add(j.client.requests(j.context(), tasks...))
 	}
 }
 
 // Gather is like [Client.Gather], but submits the tasks atomically with the completion, as [Job.Next] does.
 func (j *Job) Gather(join Submission, parts ...Submission) {
-	if j.client != nil {
+	if j.isRunning("Gather") {
 		j.add(j.client.gatherRequests(j.context(), join, parts))
 	}
 }
@@ -122,13 +155,15 @@ func (j *Job) Gather(join Submission, parts ...Submission) {
 func (j *Job) add(requests []*wire.Submit, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.next, j.nextErr = append(j.next, requests...), cmp.Or(j.nextErr, err)
+	if j.isRunning("Next") {
+		j.next, j.nextErr = append(j.next, requests...), cmp.Or(j.nextErr, err)
+	}
 }
 
 func (j *Job) context() context.Context {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.ctx
+	return context.WithValue(j.ctx, jobKey{}, j)
 }
 
 func (j *Job) setContext(ctx context.Context) {
@@ -157,8 +192,22 @@ func (j *Job) usedSoFar() map[string]wire.Int {
 	return maps.Clone(j.used)
 }
 
+// outcome ends the job with the error that its handler returned.
+func (j *Job) outcome(err error) outcome {
+	j.hasEnded.Store(true)
+	if err != nil {
+		return failed(j.task, err)
+	}
+	complete, err := j.completion()
+	if err != nil {
+		// A retry would repeat the work, and fail in the same way.
+		return failed(j.task, Dead(err))
+	}
+	return outcome{complete: complete}
+}
+
 // completion builds the request for a handler that returned nil. It returns an error if the next tasks are invalid.
-func (j *Job) completion(task *wire.Task) (*wire.Complete, error) {
+func (j *Job) completion() (*wire.Complete, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.nextErr != nil {
@@ -167,7 +216,7 @@ func (j *Job) completion(task *wire.Task) (*wire.Complete, error) {
 	if len(j.next) > maxBatch {
 		return nil, errorf(ErrInvalid, "at most %d next tasks are allowed, got %d", maxBatch, len(j.next))
 	}
-	complete := &wire.Complete{Target: task.Target(), Result: j.result, ResultMissing: j.resultMissing, Used: maps.Clone(j.used)}
+	complete := &wire.Complete{Target: j.task.Target(), Result: j.result, ResultMissing: j.resultMissing, Used: maps.Clone(j.used)}
 	if last := len(j.next) - 1; last >= 0 {
 		complete.FurtherTasks, complete.NextTask = slices.Clone(j.next[:last]), j.next[last]
 	}

@@ -1,6 +1,7 @@
 package corndogs
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -26,6 +27,35 @@ type Limit struct {
 	Unit string
 	// Amounts overrides Amount per [LimitKey]. 0 means unlimited, and -1 removes the override.
 	Amounts map[string]int64
+	// Tiers is like Amounts, for patterns in which an asterisk replaces whole values, such as "paid/*".
+	Tiers map[string]int64
+	// Smooth spreads claims evenly over Per, instead of allowing the whole amount in one burst.
+	Smooth Switch
+	// CountFromEnd starts each claim's window when its attempt ends, so that an external API never sees more than Amount.
+	CountFromEnd Switch
+}
+
+// Switch turns a setting [On] or [Off]. The zero value keeps the current setting, and is reported for one that is off.
+type Switch int8
+
+// The values of a [Switch].
+const (
+	On  Switch = 1
+	Off Switch = -1
+)
+
+func (s Switch) message() *bool {
+	if isOn := s == On; s != 0 {
+		return &isOn
+	}
+	return nil
+}
+
+func switchOf(isOn *bool) Switch {
+	if isOn != nil && *isOn {
+		return On
+	}
+	return 0
 }
 
 // LimitInfo is a limit and its current usage.
@@ -37,6 +67,9 @@ type LimitInfo struct {
 	// Uses is the usage of up to 100 keys: paused keys first, then by highest usage. Without By, it is the total,
 	// followed by the usage of each queue.
 	Uses []LimitUse
+	// MissingLabel and MissingCost count the recent claims that the limit ignored, because their tasks lacked one of
+	// its labels or a [Cost] in its unit. That often indicates a misspelling.
+	MissingLabel, MissingCost int64
 }
 
 // LimitUse is one key's usage of a limit.
@@ -50,6 +83,11 @@ type LimitUse struct {
 	PauseReason string
 	// NextBack is when the next units will be released, if known.
 	NextBack time.Time
+	// BlockedUUID is the first task that this limit is blocking, if any.
+	BlockedUUID string
+	// OversizedUUID is a waiting task that can never run, because its cost, OversizedCost, exceeds Amount.
+	OversizedUUID string
+	OversizedCost int64
 }
 
 var keyEscapes = strings.NewReplacer("%", "%25", "/", "%2F")
@@ -64,29 +102,42 @@ func LimitKey(values ...string) string {
 }
 
 type limitMessage struct {
-	Name    string              `json:"name"`
-	Amount  *wire.Int           `json:"amount,omitempty"`
-	Per     wire.Int            `json:"per,omitempty"`
-	By      []string            `json:"by,omitempty"`
-	Queues  []string            `json:"queues,omitempty"`
-	Unit    string              `json:"unit,omitempty"`
-	Amounts map[string]wire.Int `json:"amounts,omitempty"`
+	Name         string              `json:"name"`
+	Amount       *wire.Int           `json:"amount,omitempty"`
+	Per          wire.Int            `json:"per,omitempty"`
+	By           []string            `json:"by,omitempty"`
+	Queues       []string            `json:"queues,omitempty"`
+	Unit         string              `json:"unit,omitempty"`
+	Amounts      map[string]wire.Int `json:"amounts,omitempty"`
+	Tiers        map[string]wire.Int `json:"tiers,omitempty"`
+	Smooth       *bool               `json:"smooth,omitempty"`
+	CountFromEnd *bool               `json:"countFromEnd,omitempty"`
 }
 
 type limitsResponse struct {
 	Limits    []limitMessage
 	Preparing []string
 	Uses      []struct {
-		Limit, Key, Queue, PauseReason                          string
-		Amount, Reserved, Spent, Waiting, PausedUntil, NextBack wire.Int
+		Limit, Key, Queue, PauseReason, FirstUUID, OversizedUUID                string
+		Amount, Reserved, Spent, Waiting, PausedUntil, NextBack, OversizedNeeds wire.Int
+	}
+	Uncounted []struct {
+		Limit                   string
+		MissingKey, MissingCost wire.Int
 	}
 }
 
 func (a *limitsResponse) info(limit limitMessage) LimitInfo {
 	info := LimitInfo{IsPreparing: slices.Contains(a.Preparing, limit.Name), Limit: Limit{
 		Name: limit.Name, Per: limit.Per.Duration(), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
-		Amounts: wire.Convert[int64](limit.Amounts),
+		Amounts: wire.Convert[int64](limit.Amounts), Tiers: wire.Convert[int64](limit.Tiers),
+		Smooth: switchOf(limit.Smooth), CountFromEnd: switchOf(limit.CountFromEnd),
 	}}
+	for _, claims := range a.Uncounted {
+		if claims.Limit == limit.Name {
+			info.MissingLabel, info.MissingCost = int64(claims.MissingKey), int64(claims.MissingCost)
+		}
+	}
 	if limit.Amount != nil {
 		info.Amount = int64(*limit.Amount)
 	}
@@ -95,21 +146,26 @@ func (a *limitsResponse) info(limit limitMessage) LimitInfo {
 			info.Uses = append(info.Uses, LimitUse{
 				Key: use.Key, Queue: use.Queue, Amount: int64(use.Amount), Reserved: int64(use.Reserved), Spent: int64(use.Spent),
 				Waiting: int64(use.Waiting), PausedUntil: use.PausedUntil.Time(), PauseReason: use.PauseReason, NextBack: use.NextBack.Time(),
+				BlockedUUID: use.FirstUUID, OversizedUUID: use.OversizedUUID, OversizedCost: int64(use.OversizedNeeds),
 			})
 		}
 	}
 	return info
 }
 
-// SetLimit creates a limit, or changes the amounts of the limit with this name. The other fields of an existing limit
-// can't be changed, and may be omitted.
+// SetLimit creates a limit, or changes the specified fields of the limit with this name. By, Unit and Per can't be
+// changed, and may be omitted.
 func (c *Client) SetLimit(ctx context.Context, limit Limit) error {
 	if limit.Per > 0 && limit.Per < time.Millisecond {
 		return errorf(ErrInvalid, "Per is %v; specify a unit, as in 60*time.Second", limit.Per)
 	}
 	message := limitMessage{
 		Name: limit.Name, Per: wire.Seconds(limit.Per), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
-		Amounts: wire.Convert[wire.Int](limit.Amounts),
+		Amounts: wire.Convert[wire.Int](limit.Amounts), Tiers: wire.Convert[wire.Int](limit.Tiers),
+		Smooth: limit.Smooth.message(), CountFromEnd: limit.CountFromEnd.message(),
+	}
+	if limit.Per%time.Second > 0 {
+		c.log().Warn("the limit's period is rounded up to whole seconds", "limit", limit.Name, "from", limit.Per, "to", message.Per.Duration())
 	}
 	// The server rejects other negative amounts.
 	if amount := wire.Int(limit.Amount); amount == -1 {
@@ -125,18 +181,31 @@ func (c *Client) RemoveLimit(ctx context.Context, name string) error {
 	return c.changeLimit(ctx, "SetLimit", name, fields{"limit": limitMessage{Name: name}, "remove": true})
 }
 
-// PauseLimit prevents the tasks of one [LimitKey] from being claimed for the given duration. An empty key pauses the
-// whole limit. A longer existing pause is kept. Handlers can do the same by returning [Throttled].
+// PauseLimit prevents the tasks of one [LimitKey] from being claimed for the given duration, or [Forever]. An empty key
+// pauses the whole limit. A longer existing pause is kept. Handlers can do the same by returning [Throttled].
 func (c *Client) PauseLimit(ctx context.Context, name, key string, span time.Duration, reason string) error {
 	if span <= 0 {
 		return errorf(ErrInvalid, "the pause duration of a limit must be greater than zero, got %v", span)
 	}
+	if span == Forever {
+		span = -time.Second
+	}
 	return c.changeLimit(ctx, "PauseLimit", name, fields{"name": name, "key": key, "pauseFor": wire.Seconds(span), "reason": reason})
 }
 
-// ResumeLimit ends the pause of one key; with an empty key, all pauses of the limit.
+// ResumeLimit ends the pause of one key; with an empty key, the pause of the whole limit, which leaves keys paused.
 func (c *Client) ResumeLimit(ctx context.Context, name, key string) error {
 	return c.changeLimit(ctx, "PauseLimit", name, fields{"name": name, "key": key})
+}
+
+// ResumeAllLimitKeys ends the pause of the whole limit, and the pauses of all its keys.
+func (c *Client) ResumeAllLimitKeys(ctx context.Context, name string) error {
+	err := c.changeLimit(ctx, "PauseLimit", name, fields{"name": name, "allKeys": true})
+	if wire.CodeOf(err) == wire.InvalidArgument {
+		// An older server doesn't know the field, and always resumes all keys.
+		return c.ResumeLimit(ctx, name, "")
+	}
+	return err
 }
 
 func (c *Client) changeLimit(ctx context.Context, method, name string, request fields) error {
@@ -162,6 +231,28 @@ func (c *Client) GetLimit(ctx context.Context, name string) (LimitInfo, error) {
 		return LimitInfo{}, noLimit(name)
 	}
 	return found[0], nil
+}
+
+// GetLimitUse returns the usage of exactly one [LimitKey], even if it has used nothing, or [ErrNotFound] if there is no
+// such limit.
+func (c *Client) GetLimitUse(ctx context.Context, name, key string) (LimitUse, error) {
+	var response limitsResponse
+	err := c.query(ctx, "GetLimits", fields{"name": name, "key": key, "maxKeys": 1}, &response)
+	if wire.CodeOf(err) == wire.InvalidArgument && strings.Contains(err.Error(), "field") {
+		// An older server can only search the keys that are in use.
+		err = c.query(ctx, "GetLimits", fields{"name": name, "find": key, "maxKeys": 1000}, &response)
+	}
+	if err != nil || len(response.Limits) == 0 || name == "" {
+		return LimitUse{}, cmp.Or(err, noLimit(name))
+	}
+	limit := response.info(response.Limits[0])
+	if at := slices.IndexFunc(limit.Uses, func(use LimitUse) bool { return use.Key == key }); at >= 0 {
+		return limit.Uses[at], nil
+	}
+	if amount, isOverridden := limit.Amounts[key]; isOverridden {
+		limit.Amount = amount
+	}
+	return LimitUse{Key: key, Amount: limit.Amount}, nil
 }
 
 // Limits returns all limits.

@@ -37,6 +37,11 @@ func MaxInFlightPerGroup(tasks int) QueueSetting {
 	return QueueSetting{fields{"maxInFlightPerGroup": wire.Int(tasks)}}
 }
 
+// MaxWaitingPerGroup is like [MaxWaiting], for each group.
+func MaxWaitingPerGroup(tasks int) QueueSetting {
+	return QueueSetting{fields{"maxWaitingPerGroup": wire.Int(tasks)}}
+}
+
 // Fair enables fair scheduling between groups, regardless of how many tasks each has.
 func Fair(is bool) QueueSetting {
 	return QueueSetting{fields{"fair": is}}
@@ -112,7 +117,7 @@ type QueueInfo struct {
 	PausedUntil time.Time
 	PauseReason string
 
-	MaxInFlight, MaxWaiting, MaxClaimsPerSecond, MaxInFlightPerGroup int
+	MaxInFlight, MaxWaiting, MaxClaimsPerSecond, MaxInFlightPerGroup, MaxWaitingPerGroup int
 
 	GroupBy            string
 	Fair               bool
@@ -129,13 +134,13 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 	var answer struct {
 		Figures  struct{ Waiting, Delayed, InFlight wire.Int }
 		Settings struct {
-			Paused, Fair, DeadStopsOrder                                bool
-			PauseReason, GroupBy                                        string
-			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup wire.Int
-			PausedUntil, Retention, DefaultMaxAttempts                  wire.Int
-			Weights                                                     map[string]wire.Int
-			OrderBy                                                     []string
-			DefaultRetryBackoff                                         *wire.Backoff
+			Paused, Fair, DeadStopsOrder                                   bool
+			PauseReason, GroupBy                                           string
+			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup    wire.Int
+			PausedUntil, Retention, DefaultMaxAttempts, MaxWaitingPerGroup wire.Int
+			Weights                                                        map[string]wire.Int
+			OrderBy                                                        []string
+			DefaultRetryBackoff                                            *wire.Backoff
 		}
 	}
 	err := c.query(ctx, "GetQueue", fields{"queue": queue}, &answer)
@@ -143,7 +148,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 	return QueueInfo{
 		Waiting: int64(now.Waiting), Delayed: int64(now.Delayed), InFlight: int64(now.InFlight),
 		Paused: set.Paused, PausedUntil: set.PausedUntil.Time(), PauseReason: set.PauseReason,
-		MaxInFlight: int(set.MaxInFlight), MaxWaiting: int(set.MaxWaiting),
+		MaxInFlight: int(set.MaxInFlight), MaxWaiting: int(set.MaxWaiting), MaxWaitingPerGroup: int(set.MaxWaitingPerGroup),
 		MaxClaimsPerSecond: int(set.MaxClaimsPerS), MaxInFlightPerGroup: int(set.MaxInFlightPerGroup),
 		GroupBy: set.GroupBy, Fair: set.Fair, Weights: wire.Convert[int64](set.Weights),
 		OrderBy: set.OrderBy, DeadStopsOrder: set.DeadStopsOrder, Retention: set.Retention.Duration(),

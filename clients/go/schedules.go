@@ -3,6 +3,9 @@ package corndogs
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
@@ -41,6 +44,8 @@ type ScheduleInfo struct {
 	LastUUID   string
 	// Skipped ticks submitted nothing: they were missed, a live task had the unique key, or the queue was full.
 	Submitted, Skipped int64
+	// Owner is the application that declared the schedule with [Client.SyncSchedules], if any.
+	Owner string
 }
 
 // scheduleRequest keeps its task as raw JSON, so that updating a schedule preserves fields that this client doesn't
@@ -69,7 +74,7 @@ func (m *scheduleMessage) info() ScheduleInfo {
 	_ = json.Unmarshal(m.Task, &task)
 	return ScheduleInfo{
 		Schedule: Schedule{m.Name, m.Cron, m.TimeZone, m.Missed}, Paused: m.Paused,
-		Queue: task.Queue, Function: task.Metadata[functionKey],
+		Queue: task.Queue, Function: task.Metadata[functionKey], Owner: task.Metadata[ownerKey],
 		Next: m.NextTick.Time(), Last: m.LastTick.Time(), LastUUID: m.LastTaskUUID,
 		Submitted: int64(m.Submitted), Skipped: int64(m.Skipped),
 	}
@@ -180,4 +185,51 @@ func (c *Client) DeleteSchedule(ctx context.Context, name string) error {
 		return orNoSchedule(err, name)
 	}
 	return nil
+}
+
+// ownerKey is the metadata key that names the application which declared a task's schedule.
+const ownerKey = "app"
+
+// Periodic is a schedule and its task, for [Client.SyncSchedules].
+type Periodic struct {
+	Schedule Schedule
+	Task     Submission
+}
+
+// SyncSchedules makes these the only schedules of an application, whose name must be unique in the cluster. It stores
+// each as APP.NAME, as [Client.PutSchedule] does. If all are accepted, it deletes the schedules that the application
+// declared earlier and no longer does, and returns their names.
+func (c *Client) SyncSchedules(ctx context.Context, app string, declared ...Periodic) (deleted []string, err error) {
+	if app == "" {
+		return nil, errorf(ErrInvalid, "SyncSchedules requires the application's name")
+	}
+	names := map[string]bool{}
+	for _, each := range declared {
+		name := each.Schedule.Name
+		if name == "" || names[name] {
+			return nil, errorf(ErrInvalid, "each schedule requires its own name, got %q", name)
+		}
+		if _, err := each.Task.request(); err != nil {
+			return nil, fmt.Errorf("schedule %s: %w", name, err)
+		}
+		names[name] = true
+	}
+	for _, each := range declared {
+		each.Schedule.Name = app + "." + each.Schedule.Name
+		each.Task.settings = each.Task.settings.with([]Option{Label(ownerKey, app)})
+		if _, err := c.PutSchedule(ctx, each.Schedule, each.Task); err != nil {
+			return nil, fmt.Errorf("schedule %s: %w", each.Schedule.Name, err)
+		}
+	}
+	stored, err := c.Schedules(ctx)
+	for _, schedule := range stored {
+		if name, hasPrefix := strings.CutPrefix(schedule.Name, app+"."); hasPrefix && schedule.Owner == app && !names[name] {
+			// Another instance of the application may have deleted it.
+			if err := c.DeleteSchedule(ctx, schedule.Name); err != nil && !errors.Is(err, ErrNotFound) {
+				return deleted, err
+			}
+			deleted = append(deleted, schedule.Name)
+		}
+	}
+	return deleted, err
 }

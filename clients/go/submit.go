@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
@@ -94,6 +95,9 @@ func (c *Client) Gather(ctx context.Context, join Submission, parts ...Submissio
 		}
 		last = tasks[len(tasks)-1]
 	}
+	if last.Existing {
+		c.log().Warn("another task has the join's unique key; it will not wait for these parts", "task", last.UUID, "parts", len(parts))
+	}
 	return last, nil
 }
 
@@ -119,8 +123,8 @@ func (c *Client) requests(ctx context.Context, tasks ...Submission) ([]*wire.Sub
 		c.config.Inject(ctx, carried)
 	}
 	var run string
-	if job, ok := ctx.Value(jobKey{}).(*Job); ok {
-		run = job.run
+	if job, ok := ctx.Value(jobKey{}).(*Job); ok && !job.hasEnded.Load() {
+		run = job.task.Run
 		inherit(carried, job.trace)
 	}
 	requests := make([]*wire.Submit, len(tasks))
@@ -154,6 +158,14 @@ func (s Submission) request() (*wire.Submit, error) {
 	request := s.settings.request
 	if request.Queue == "" {
 		return nil, errorf(ErrInvalid, "a Submission is empty; create one with the With method of a definition")
+	}
+	texts := slices.AppendSeq([]string{request.Queue, request.UniqueKey, request.Run}, maps.Keys(request.Costs))
+	for key, value := range request.Metadata {
+		texts = append(texts, key, value)
+	}
+	// JSON would replace the invalid bytes, so that different keys become equal.
+	if at := slices.IndexFunc(texts, func(text string) bool { return !utf8.ValidString(text) }); at >= 0 {
+		return nil, errorf(ErrInvalid, "the option value %.100q is not valid UTF-8", texts[at])
 	}
 	request.Metadata = maps.Clone(request.Metadata)
 	if s.settings.delay > 0 {

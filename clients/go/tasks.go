@@ -1,6 +1,7 @@
 package corndogs
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -42,7 +43,9 @@ type TaskInfo struct {
 	// Attempt is the number of times the task was claimed. It may exceed MaxAttempts, which counts only failures.
 	Attempt     int
 	MaxAttempts int
-	Backoff     Backoff
+	// FailedAttempts is the number of attempts that count towards MaxAttempts; 0 if the server is too old to report it.
+	FailedAttempts int
+	Backoff        Backoff
 	// Worker is the worker that claimed the task last.
 	Worker    string
 	LastError string
@@ -69,7 +72,7 @@ func infoOf(task *wire.Task) TaskInfo {
 		Submitted: task.SubmitTime.Time(), Updated: task.UpdateTime.Time(),
 		NotBefore: task.NotBefore.Time(), StartBy: task.StartBy.Time(),
 		Attempt: int(task.Attempt), MaxAttempts: int(task.MaxAttempts), Backoff: backoffOf(task.RetryBackoff),
-		Worker: task.Worker, LastError: task.LastError,
+		Worker: task.Worker, LastError: task.LastError, FailedAttempts: int(task.FailedAttempts),
 		Costs: wire.Convert[int64](task.Costs), Used: wire.Convert[int64](task.Used),
 	}
 	if said := task.Progress; said != nil {
@@ -109,15 +112,29 @@ func (c *Client) Cancel(ctx context.Context, uuid string) error {
 type Filter struct {
 	Queue, Function, State, Run string
 	Labels                      map[string]string
+	UUID                        string
+}
+
+func (f Filter) message() wire.Filter {
+	wanted := wire.Filter{Queue: f.Queue, CurrentState: f.State, Run: f.Run, Metadata: map[string]string{}}
+	maps.Copy(wanted.Metadata, f.Labels)
+	if f.Function != "" {
+		wanted.Metadata[functionKey] = f.Function
+	}
+	if f.UUID != "" {
+		wanted.UUIDs = []string{f.UUID}
+	}
+	return wanted
 }
 
 // Tasks lists live and archived tasks in uuid order, which is oldest first. An error ends the iteration.
 func (c *Client) Tasks(ctx context.Context, filter Filter) iter.Seq2[TaskInfo, error] {
-	wanted := wire.Filter{Queue: filter.Queue, CurrentState: filter.State, Run: filter.Run, OrArchived: true, Metadata: map[string]string{}}
-	maps.Copy(wanted.Metadata, filter.Labels)
-	if filter.Function != "" {
-		wanted.Metadata[functionKey] = filter.Function
-	}
+	wanted := filter.message()
+	wanted.OrArchived = true
+	return c.list(ctx, wanted)
+}
+
+func (c *Client) list(ctx context.Context, wanted wire.Filter) iter.Seq2[TaskInfo, error] {
 	return func(yield func(TaskInfo, error) bool) {
 		for request := (wire.List{Filter: wanted, WithPayload: true}); ; {
 			var page wire.ListResponse
@@ -134,5 +151,82 @@ func (c *Client) Tasks(ctx context.Context, filter Filter) iter.Seq2[TaskInfo, e
 				return
 			}
 		}
+	}
+}
+
+// Listed is a live task with its decoded arguments.
+type Listed[A any] struct {
+	TaskInfo
+	Args A
+	// ArgsErr is set if the arguments can't be decoded, or fail their validation.
+	ArgsErr error
+}
+
+// List is like [Client.Tasks], for the live tasks of this definition, including dead ones and those under its [Aliases].
+func (t *Task[A]) List(ctx context.Context, client *Client, filter Filter) iter.Seq2[Listed[A], error] {
+	return listTyped[A](ctx, client, &t.definition, filter)
+}
+
+// List is like [Task.List].
+func (f *Func[A, R]) List(ctx context.Context, client *Client, filter Filter) iter.Seq2[Listed[A], error] {
+	return listTyped[A](ctx, client, &f.definition, filter)
+}
+
+func listTyped[A any](ctx context.Context, client *Client, defined *definition, filter Filter) iter.Seq2[Listed[A], error] {
+	return func(yield func(Listed[A], error) bool) {
+		filter := filter
+		for _, filter.Function = range defined.names() {
+			for task, err := range client.list(ctx, filter.message()) {
+				listed := Listed[A]{TaskInfo: task}
+				if err == nil {
+					listed.Args, listed.ArgsErr = decodeArguments[A](task.Payload)
+				}
+				if !yield(listed, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Requeue is like [Client.Requeue], for the tasks of this definition. An empty filter selects all of them.
+func (d *definition) Requeue(ctx context.Context, client *Client, filter Filter) (total int, err error) {
+	for _, filter.Function = range d.names() {
+		count, err := client.Requeue(ctx, filter)
+		if total += count; err != nil {
+			return total, err
+		}
+	}
+	return total, nil
+}
+
+// Requeue retries the dead tasks that match the filter, and returns their number. They keep their saved steps. The
+// filter must not be empty; to requeue all dead tasks, set its State to [StateDead].
+func (c *Client) Requeue(ctx context.Context, filter Filter) (int, error) {
+	return c.RequeueFromStep(ctx, filter, "")
+}
+
+// RequeueFromStep is like [Client.Requeue], and discards the named step and all later ones, so that they run again.
+// Tasks without that step are not changed.
+func (c *Client) RequeueFromStep(ctx context.Context, filter Filter, step string) (count int, err error) {
+	if cmp.Or(filter.Queue, filter.Function, filter.State, filter.Run, filter.UUID) == "" && len(filter.Labels) == 0 {
+		return 0, errorf(ErrInvalid, "the filter is empty; to requeue all dead tasks, set its State to StateDead")
+	}
+	filter.State = cmp.Or(filter.State, StateDead)
+	target := fields{"filter": filter.message(), "maxTasks": maxBatch}
+	request := fields{"target": target}
+	if step != "" {
+		request["fromStep"] = step
+	}
+	for {
+		var page struct {
+			Changed       wire.Int
+			NextPageToken string
+		}
+		err := c.change(ctx, "RequeueTasks", request, &page)
+		if count += int(page.Changed); err != nil || page.NextPageToken == "" {
+			return count, err
+		}
+		target["pageToken"] = page.NextPageToken
 	}
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
+// A terminal signals the whole process group, and wrappers forward that signal, so one Ctrl-C can arrive twice.
+const duplicateSignalWindow = time.Second
+
 // Worker claims tasks and runs the handler of each in a goroutine. [Task.Handle] and [Func.Handle] register handlers.
 //
 // It never claims more tasks than it has free slots, and extends their leases while they run. A task with an unknown
@@ -27,6 +30,11 @@ type Worker struct {
 	around       []func(context.Context, func(context.Context) error) error
 	halted       context.Context
 	halt         context.CancelFunc
+	aroundStep   func(context.Context, string, func(context.Context) error) error
+	onDead       func(context.Context, TaskInfo, error)
+	// Only for tasks that run in place.
+	signals []wire.Step
+	replays bool
 
 	mu       sync.Mutex
 	hasRun   bool
@@ -70,6 +78,22 @@ func Around(around func(ctx context.Context, next func(context.Context) error) e
 	return func(w *Worker) { w.around = append(w.around, around) }
 }
 
+// AroundStep is like [Around], for each [Step] that has no saved value yet. It must return the error of next.
+func AroundStep(around func(ctx context.Context, name string, next func(context.Context) error) error) WorkerOption {
+	return func(w *Worker) {
+		outer := w.aroundStep
+		w.aroundStep = func(ctx context.Context, name string, next func(context.Context) error) error {
+			return outer(ctx, name, func(ctx context.Context) error { return around(ctx, name, next) })
+		}
+	}
+}
+
+// OnDead sets a hook that runs, in the task's slot, after the server has confirmed that a failure on this worker made
+// the task dead. It doesn't run if the worker crashes, or if the task dies of an expired lease.
+func OnDead(hook func(ctx context.Context, task TaskInfo, err error)) WorkerOption {
+	return func(w *Worker) { w.onDead = hook }
+}
+
 // NewWorker creates a worker without handlers.
 func NewWorker(client *Client, options ...WorkerOption) *Worker {
 	// If the hostname is unavailable, the process id is enough.
@@ -77,6 +101,7 @@ func NewWorker(client *Client, options ...WorkerOption) *Worker {
 	w := &Worker{
 		client: client, concurrency: 8, lease: 30 * time.Second, grace: 20 * time.Second,
 		name: fmt.Sprintf("%s-%d", host, os.Getpid()), byName: map[string]*handler{},
+		aroundStep: func(ctx context.Context, _ string, next func(context.Context) error) error { return next(ctx) },
 	}
 	w.halted, w.halt = context.WithCancel(context.Background())
 	for _, option := range options {
@@ -104,7 +129,7 @@ func (w *Worker) Run(ctx context.Context) error {
 }
 
 // RunUntilSignal is like [Worker.Run], for a program's main function: SIGTERM and Ctrl-C also stop the worker, and a
-// second signal calls [Worker.Halt].
+// second signal calls [Worker.Halt], unless it follows within a second.
 func (w *Worker) RunUntilSignal(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -115,10 +140,19 @@ func (w *Worker) RunUntilSignal(ctx context.Context) error {
 	go func() {
 		// Restore the default behaviour, so that a third signal ends the process.
 		defer signal.Stop(signals)
-		for _, answer := range []func(){stop, w.Halt} {
+		var first time.Time
+		for {
 			select {
 			case <-signals:
-				answer()
+				if first.IsZero() {
+					first = time.Now()
+					stop()
+				} else if time.Since(first) > duplicateSignalWindow {
+					w.Halt()
+					// The duplicate of this signal must not end the process.
+					time.Sleep(duplicateSignalWindow)
+					return
+				}
 			case <-ended:
 				return
 			}

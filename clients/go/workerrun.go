@@ -2,12 +2,15 @@ package corndogs
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -16,6 +19,8 @@ const (
 	cleanUpFor = 5 * time.Second
 	// How long releasing the tasks may take after that.
 	releaseFor = 10 * time.Second
+	// How long a handler may take after its time limit to return its own error, before the attempt fails without it.
+	timeLimitSlack = 500 * time.Millisecond
 )
 
 // workerRun is the state of a worker from startup to shutdown.
@@ -27,6 +32,11 @@ type workerRun struct {
 	// The shutdown phases, in order: no handler starts; handlers are canceled; they are abandoned; nothing more is
 	// sent.
 	stopping, graceOver, abandoned, over phase
+	// Limits the running handlers of a worker with batch handlers, whose link holds more tasks than it has slots.
+	slots chan struct{}
+
+	batchesMu sync.Mutex
+	batches   map[*handler]*openBatch
 }
 
 // phase is a context that is done once the phase has begun.
@@ -36,7 +46,10 @@ type phase struct {
 }
 
 func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim) *workerRun {
-	r := &workerRun{Worker: worker, claim: claim}
+	r := &workerRun{Worker: worker, claim: claim, batches: map[*handler]*openBatch{}}
+	if slices.ContainsFunc(worker.handlers, func(known *handler) bool { return known.batch.Size > 1 }) {
+		r.slots = make(chan struct{}, worker.concurrency)
+	}
 	for _, each := range []*phase{&r.stopping, &r.graceOver, &r.abandoned, &r.over} {
 		each.Context, each.begin = context.WithCancel(context.WithoutCancel(ctx))
 	}
@@ -91,126 +104,97 @@ func (r *workerRun) waitForTasks(timeout <-chan time.Time, hurry <-chan struct{}
 // work processes a task, and reports its outcome to the server.
 func (r *workerRun) work(held *link.HeldTask) {
 	task := held.Task
-	job := newJob(r.client, task, held.Report)
-	known, err := r.handlerOf(task)
-	switch {
-	case held.Context.Err() != nil:
-		job.Logger().Warn("lease lost before the handler started")
-	case r.stopping.Err() != nil:
-		r.sendFailureOrRelease(held, job, release(task, nil, false))
+	job := newJob(r.Worker, task, steps.New(link.StepStore{Held: held, Context: r.over}, task.StepCount > 0), held.Report)
+	job.held = held
+	switch known, err := r.handlerOf(task); {
 	case err != nil:
-		r.fail(held, job, failed(task, retryElsewhere(job.Task.Attempt, err)))
+		r.fail(job, failed(task, retryElsewhere(job.Task.Attempt, err)))
+	case known.batch.Size > 1 && !r.hasFailed(job.Task):
+		r.joinBatch(known, job)
 	default:
-		r.reportOutcome(held, job, known.enforceTimeLimit(task, r.runHandler(held, job, known)))
+		r.process(known, []*Job{job})
+	}
+}
+
+// process runs the handler of a task or a batch in a slot, unless the worker begins to shut down first.
+func (r *workerRun) process(known *handler, all []*Job) {
+	if r.slots != nil {
+		select {
+		case r.slots <- struct{}{}:
+			defer func() { <-r.slots }()
+		case <-r.stopping.Done():
+		}
+	}
+	var jobs []*Job
+	for _, job := range all {
+		if job.held.Context.Err() == nil {
+			jobs = append(jobs, job)
+		} else {
+			job.Logger().Warn("lease lost before the handler started")
+		}
+	}
+	switch {
+	case len(jobs) == 0:
+	case r.stopping.Err() != nil:
+		concurrently(jobs, func(job *Job) { r.sendFailureOrRelease(job, release(job.task, nil, false)) })
+	default:
+		r.runHandler(known, jobs)
 	}
 }
 
 // runHandler runs the handler until it returns or is abandoned. A handler whose lease is lost keeps its slot.
-func (r *workerRun) runHandler(held *link.HeldTask, job *Job, known *handler) outcome {
-	ctx, cancel := context.WithCancelCause(held.Context)
+func (r *workerRun) runHandler(known *handler, jobs []*Job) {
+	ctx, cancel := whileAnyIsHeld(jobs)
 	defer cancel(nil)
 	ctx, stop := known.withTimeLimit(ctx)
 	defer stop()
-	done := make(chan outcome, 1)
-	go r.attempt(ctx, known, held.Task, job, done)
-	var overdue <-chan time.Time
+	done := make(chan []outcome, 1)
+	go r.attempt(ctx, known, jobs, done)
+	var late, overdue <-chan time.Time
 	if limit := known.settings.timeLimit; limit > 0 {
-		overdue = time.After(max(limit, limit+cleanUpFor))
+		late, overdue = time.After(max(limit, limit+timeLimitSlack)), time.After(max(limit, limit+cleanUpFor))
 	}
 	for graceOver := r.graceOver.Done(); ; graceOver = nil {
 		select {
 		case ended := <-done:
-			return ended
+			cancel(nil)
+			r.reportOutcomes(known, jobs, ended)
+			return
 		case <-graceOver:
 			cancel(ErrStopped)
 			continue
 		case <-r.abandoned.Done():
 			cancel(ErrStopped)
-		case <-overdue:
+		case <-late:
+			<-ctx.Done()
 		}
-		if r.halted.Err() == nil {
-			job.Logger().Warn("handler is still running after its context ended; abandoning it")
-		}
-		return outcome{cause: context.Cause(ctx)}
+		break
+	}
+	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: context.Cause(ctx)}}, len(jobs)))
+	select {
+	case <-done:
+		return
+	case <-overdue:
+	case <-r.abandoned.Done():
+	}
+	if r.halted.Err() == nil {
+		jobs[0].Logger().Warn("handler is still running after its context ended; abandoning it")
 	}
 }
 
-func (r *workerRun) reportOutcome(held *link.HeldTask, job *Job, ended outcome) {
-	switch {
-	case held.Context.Err() != nil:
-		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
-	case ended.cause == ErrStopped:
-		// This applies even if the handler returned nil: it may have stopped in the middle of its work.
-		job.Logger().Info("task released unfinished because the worker is shutting down")
-		r.sendFailureOrRelease(held, job, release(held.Task, job.usedSoFar(), true))
-	case ended.complete != nil:
-		r.complete(held, job, ended.complete)
-	default:
-		r.fail(held, job, ended)
+// whileAnyIsHeld returns a context that ends when the leases of all jobs have ended.
+func whileAnyIsHeld(jobs []*Job) (context.Context, context.CancelCauseFunc) {
+	if len(jobs) == 1 {
+		return context.WithCancelCause(jobs[0].held.Context)
 	}
-}
-
-func (r *workerRun) fail(held *link.HeldTask, job *Job, ended outcome) {
-	switch log := job.Logger().With("error", ended.fail.Message); {
-	case ended.stack != nil:
-		log.Error("handler panicked", "stack", string(ended.stack))
-	case ended.fail.NotTried:
-		log.Warn("task released without consuming an attempt")
-	case ended.isDirective && ended.fail.RetryAfter > 0:
-		log.Info("task released for a retry")
-	default:
-		log.Error("attempt failed")
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(jobs[0].held.Context))
+	var lost atomic.Int32
+	for _, job := range jobs {
+		context.AfterFunc(job.held.Context, func() {
+			if int(lost.Add(1)) == len(jobs) {
+				cancel(ErrLeaseLost)
+			}
+		})
 	}
-	ended.fail.Used = job.usedSoFar()
-	r.sendFailureOrRelease(held, job, ended.fail)
-}
-
-func (r *workerRun) sendFailureOrRelease(held *link.HeldTask, job *Job, act wire.Operation) {
-	err := held.Apply(r.over, act)
-	if fail, ok := act.(*wire.Fail); ok && wire.CodeOf(err) == wire.InvalidArgument {
-		// The handler specified an invalid unit or limit. Its failure must still be recorded.
-		fail.Used, fail.PauseLimits = nil, nil
-		job.Logger().Warn("the server rejected the attempt's reported usage or limit pauses", "error", err)
-		err = held.Apply(r.over, fail)
-	}
-	if err != nil {
-		job.Logger().Warn("release failed; this worker no longer holds the task, or its lease will expire instead", "error", err)
-	}
-}
-
-// complete completes the task, and holds it while the queue of a next task is full. That is not a failure, because the
-// work is done.
-func (r *workerRun) complete(held *link.HeldTask, job *Job, complete *wire.Complete) {
-	err := held.Apply(r.over, complete)
-	for tries := 2; complete.NextTask != nil && isQueueFull(err); tries++ {
-		if r.full.IsDue("") {
-			job.Logger().Warn("task finished, but held until the queue has capacity for its next tasks", "error", err)
-		}
-		select {
-		case <-time.After(nodes.Backoff(tries)):
-			err = held.Apply(r.over, complete)
-		case <-held.Context.Done():
-			r.reportOutcome(held, job, outcome{})
-			return
-		case <-r.graceOver.Done():
-			r.reportOutcome(held, job, outcome{cause: ErrStopped})
-			return
-		}
-	}
-	switch code := wire.CodeOf(err); {
-	case err == nil:
-	// A next task can be rejected with the same code as a lost lease. If the lease really is lost, the failure is
-	// rejected too.
-	case code == wire.NotFound, link.IsLeaseLost(err) && complete.NextTask == nil:
-		job.Logger().Warn("task not completed; abandoning the attempt", "error", err)
-	case code == "" || code.IsRetryable():
-		job.Logger().Error("completion not confirmed", "error", err)
-	default:
-		r.fail(held, job, failed(held.Task, errors.New("the server rejected the completion: "+err.Error())))
-	}
-}
-
-// isQueueFull distinguishes a full queue from an oversized message, which has the same code but can never succeed.
-func isQueueFull(err error) bool {
-	return wire.CodeOf(err) == wire.ResourceExhausted && !wire.IsTooLong(err)
+	return ctx, cancel
 }

@@ -87,7 +87,7 @@ def test_what_the_pages_show_works(shop):
     assert runs == ["go run ./cmd/worker", "go run ./cmd/submit"]
     others = {page.name: shop.write(page)[1] for page in PAGES.glob("*.md") if page.name != "README.md"}
     # Only the rivals' code isn't compiled.
-    assert (nameless, others) == (0, {"limits.md": 0, "production.md": 0, "river-and-asynq.md": 2})
+    assert (nameless, others) == (0, {"limits.md": 0, "production.md": 0, "river-and-asynq.md": 2, "steps-and-batches.md": 0})
     shutil.copytree(Path(__file__).with_name("go_pages"), shop.home, dirs_exist_ok=True)
     assert shop.run(f"{shop.run('go env GOROOT').strip()}/bin/gofmt -d .") == ""
     shop.run("go build -o bin/ ./cmd/...")
@@ -99,27 +99,46 @@ def test_what_the_pages_show_works(shop):
         shop.run(f"{BINARY} submit-task -q mail --payload '{json.dumps({'order': 9})}'")
 
     shop.work("bin/worker", "mailing order 7", "mailing order 8", "mailing order 9", meanwhile=submit)
-    shop.run(f"go test -vet=off -timeout {3 * PATIENCE}s . ./work")
+    shop.run(f"go test -vet=off -timeout {3 * PATIENCE}s . ./work ./refunds")
 
 
-def publish(proxy):
-    """Lays the module out as a module proxy serves the folder of a tag."""
+def module_files():
+    return subprocess.check_output(["git", "ls-files", "-co", "--exclude-standard"], cwd=CLIENT, text=True).splitlines()
+
+
+def publish_to_git(repository):
+    """Creates a repository with a release tag. Returns the environment in which Go fetches the module from it."""
+    folder = CLIENT.relative_to(ROOT)
+    for name in module_files():
+        (repository / folder / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(CLIENT / name, repository / folder / name)
+    config = repository.with_name("gitconfig")
+    rewrite = f'[url "{repository.as_uri()}"]\ninsteadOf = https://{MODULE.removesuffix(f"/{folder}")}\n'
+    config.write_text(f"[user]\nname = Test\nemail = test@example.com\n{rewrite}", encoding="utf-8")
+    variables = {"GOPROXY": "direct", "GIT_CONFIG_GLOBAL": str(config), "GIT_ALLOW_PROTOCOL": "file"}
+    for command in ("init", "add .", "commit -m Release", f"tag {folder}/v{VERSION}"):
+        Project(repository, **variables).run(f"git {command}")
+    return variables
+
+
+def publish_to_proxy(proxy):
+    """Lays the module out as a module proxy serves the folder of a tag. Returns the environment that selects it."""
     versions = proxy / MODULE / "@v"
     versions.mkdir(parents=True)
     (versions / "list").write_text(f"v{VERSION}\n", encoding="utf-8")
     (versions / f"v{VERSION}.info").write_text(json.dumps({"Version": f"v{VERSION}"}), encoding="utf-8")
     shutil.copy(CLIENT / "go.mod", versions / f"v{VERSION}.mod")
-    files = subprocess.check_output(["git", "ls-files", "-co", "--exclude-standard"], cwd=CLIENT, text=True)
     with zipfile.ZipFile(versions / f"v{VERSION}.zip", "w") as archive:
-        for name in files.splitlines():
+        for name in module_files():
             # A proxy leaves links out.
             assert not (CLIENT / name).is_symlink()
             archive.write(CLIENT / name, f"{MODULE}@v{VERSION}/{name}")
+    return {"GOPROXY": proxy.as_uri()}
 
 
-def test_a_release_can_be_fetched_and_runs_the_first_example(tmp_path, server):
-    publish(tmp_path / "proxy")
-    places = {"GOPROXY": (tmp_path / "proxy").as_uri(), "GOMODCACHE": str(tmp_path / "modules")}
+@pytest.mark.parametrize("publish", [publish_to_proxy, publish_to_git])
+def test_a_release_can_be_fetched_and_runs_the_first_example(tmp_path, server, publish):
+    places = {**publish(tmp_path / "source"), "GOMODCACHE": str(tmp_path / "modules")}
     project = Project(tmp_path / "hello", **places, CORNDOGS_ADDRESS=f"127.0.0.1:{server.port}")
     (tag, get), _ = Project(tmp_path / "page").write(PAGES / "production.md")
     assert tag == f"git tag {CLIENT.relative_to(ROOT)}/v{VERSION}"

@@ -49,11 +49,6 @@ func (h *HeldTask) lease() wire.Lease {
 	return wire.Lease{UUID: h.Task.UUID, Attempt: h.Task.Attempt}
 }
 
-// Apply sends an operation on the task.
-func (h *HeldTask) Apply(ctx context.Context, operation wire.Operation) error {
-	return h.link.apply(ctx, h, operation)
-}
-
 // IsLeaseLost reports whether an operation was rejected because this worker no longer holds the task.
 func IsLeaseLost(err error) bool {
 	code := wire.CodeOf(err)

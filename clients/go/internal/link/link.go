@@ -4,9 +4,8 @@ package link
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
+	"net/http"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,9 +30,6 @@ const (
 	drainFor       = 500 * time.Millisecond
 )
 
-// errNoStream is the response to pending operations when no stream is available for them.
-var errNoStream = errors.New("no stream is open")
-
 // Link is a worker's connection to the server: a stream, or unary calls if streams are unavailable.
 type Link struct {
 	nodes   *nodes.Nodes
@@ -41,6 +37,8 @@ type Link struct {
 	slots   int
 	work    func(*HeldTask)
 	session string
+	// Describes the worker to the server.
+	header http.Header
 	// Wakes the goroutine that requests tasks or sends operations.
 	wake       chan struct{}
 	draining   context.Context
@@ -52,6 +50,13 @@ type Link struct {
 	// Used only by the goroutine that calls Run.
 	wasServed  bool
 	rejections nodes.LogThrottle
+	// Held to keep the next message from being built.
+	corked sync.Mutex
+	probe  struct {
+		sync.Mutex
+		at    time.Time
+		isOld bool
+	}
 
 	mu   sync.Mutex
 	held map[wire.Lease]*HeldTask
@@ -59,6 +64,8 @@ type Link struct {
 	completing int
 	// Closed and replaced when the last task is freed.
 	emptied              chan struct{}
+	extraSlots           int
+	warned               map[string]bool
 	hasNoStream          bool
 	lastID               wire.Int
 	pending              map[wire.Int]*pendingOperation
@@ -66,18 +73,15 @@ type Link struct {
 	checkedAt, stalledAt time.Time
 }
 
-// pendingOperation is an operation that is waiting for its response.
-type pendingOperation struct {
-	message json.RawMessage
-	answer  chan error
-}
-
 // New creates a link that calls work in a goroutine for each task. The task's slot is freed when work returns.
 func New(to *nodes.Nodes, claim wire.Claim, slots int, work func(*HeldTask)) *Link {
 	l := &Link{
 		nodes: to, claim: claim, slots: slots, work: work, session: nodes.NewKey(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(),
-		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{},
+		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
+	}
+	l.header = http.Header{
+		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(slots)}, "Corndogs-Instance": {nodes.NewKey()},
 	}
 	l.draining, l.drain = context.WithCancel(context.Background())
 	l.drained, l.setDrained = context.WithCancel(context.Background())
@@ -157,7 +161,7 @@ func (l *Link) useStream(is bool) {
 // fallBackToCalls makes each pending operation use a unary call. The caller must hold the lock.
 func (l *Link) fallBackToCalls() {
 	for _, operation := range l.pending {
-		operation.answer <- errNoStream
+		close(operation.answer)
 	}
 	clear(l.pending)
 }
@@ -201,7 +205,7 @@ func (l *Link) hasStalled() bool {
 // A task that is being completed no longer needs its slot, so the next claim is sent with the completion and both share
 // one log entry on the server. This applies to at most as many tasks as there are slots.
 func (l *Link) free() int {
-	return max(l.slots+min(l.completing, l.slots)-len(l.held), 0)
+	return max(l.slots+l.extraSlots+min(l.completing, l.slots)-len(l.held), 0)
 }
 
 // take starts processing the tasks. The caller must hold the lock.
@@ -236,48 +240,10 @@ func (l *Link) release(held *HeldTask) {
 	l.notify()
 }
 
-// apply sends an operation on a task. If no task matched, the error has the code NotFound.
-func (l *Link) apply(ctx context.Context, held *HeldTask, operation wire.Operation) error {
-	message, err := json.Marshal(operation)
-	if err != nil {
-		return err
-	}
-	field, method := operation.Names()
-	l.mu.Lock()
-	// A completion with a next task may have to wait for queue capacity.
-	if complete, ok := operation.(*wire.Complete); ok && complete.NextTask == nil && !held.isCompleting {
-		held.isCompleting = true
-		l.completing++
-	}
-	var waiting *pendingOperation
-	if !l.hasNoStream && len(message) <= maxOperationBytes {
-		l.lastID++
-		waiting = &pendingOperation{fmt.Appendf(nil, `{"id":"%d","%s":%s}`, l.lastID, field, message), make(chan error, 1)}
-		l.pending[l.lastID] = waiting
-		l.unsent = append(l.unsent, l.lastID)
-	}
-	id := l.lastID
-	l.mu.Unlock()
-	l.notify()
-	if waiting != nil {
-		if err := l.await(ctx, id, waiting); err != errNoStream {
-			return err
-		}
-	}
-	return l.applyByCall(ctx, method, message)
-}
-
-func (l *Link) await(ctx context.Context, id wire.Int, waiting *pendingOperation) error {
-	timer := time.NewTimer(max(retryFor, l.nodes.RetryFor))
-	defer timer.Stop()
-	select {
-	case err := <-waiting.answer:
-		return err
-	case <-ctx.Done():
-	case <-timer.C:
-	}
+// Resize changes the number of tasks that the link may hold. Tasks that it has already requested still arrive.
+func (l *Link) Resize(by int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.pending, id)
-	return wire.Errorf(wire.Unavailable, "timed out waiting for a response on the worker stream")
+	l.extraSlots += by
+	l.notify()
 }

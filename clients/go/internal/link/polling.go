@@ -2,7 +2,6 @@ package link
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -40,7 +39,8 @@ func (l *Link) poll(ctx context.Context) error {
 			}
 			continue
 		}
-		switch err := l.claimByCall(ctx, min(free, maxClaimed)); {
+		err := l.claimByCall(ctx, min(free, maxClaimed))
+		switch {
 		case err == nil:
 			l.wasServed, failures = true, 0
 			continue
@@ -54,7 +54,7 @@ func (l *Link) poll(ctx context.Context) error {
 			}
 		}
 		failures++
-		l.nodes.Sleep(l.draining, nodes.Backoff(failures))
+		l.nodes.Sleep(l.draining, nodes.Backoff(failures)+wire.RetryAfter(err))
 	}
 	return nil
 }
@@ -65,6 +65,7 @@ func (l *Link) claimByCall(ctx context.Context, most int) error {
 	var answer wire.TasksResponse
 	call := nodes.Call{
 		Method: "GetNextTasks", Request: request, Answer: &answer, Key: nodes.NewKey(), Wait: nodes.LongestWait, RetryFor: retryFor,
+		Header: l.header,
 	}
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -82,15 +83,6 @@ func (l *Link) claimByCall(ctx context.Context, most int) error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.take(ctx, answer.Tasks, tries > 1 || time.Since(began) > lateAfter)
-	}
-	return err
-}
-
-func (l *Link) applyByCall(ctx context.Context, method string, request json.RawMessage) error {
-	var answer wire.TaskResponse
-	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: request, Answer: &answer, Key: nodes.NewKey(), RetryFor: retryFor})
-	if err == nil && answer.Task == nil {
-		return wire.Errorf(wire.NotFound, "the task no longer exists")
 	}
 	return err
 }

@@ -13,6 +13,8 @@ import (
 // The size limit for the operations of one message, unless a single operation is larger.
 const maxMessageBytes = 512 << 10
 
+const maxMessageOperations = 1000
+
 var errLeaving = errors.New("the node is shutting down")
 
 // streamState records what one stream has sent and received. It is guarded by the link's lock.
@@ -30,7 +32,7 @@ type streamState struct {
 // Unacknowledged operations are resent too; each specifies its attempt, so it is applied only once.
 func (l *Link) runStreams(ctx context.Context) error {
 	for tries, isFirst := 0, true; ctx.Err() == nil; tries, isFirst = tries+1, false {
-		stream := l.nodes.Open(ctx)
+		stream := l.nodes.Open(ctx, l.header)
 		hasSpoken, err := l.serve(ctx, stream, &streamState{followsAnother: !isFirst})
 		if hasSpoken {
 			tries = 0
@@ -62,7 +64,7 @@ func (l *Link) runStreams(ctx context.Context) error {
 			stream.Failed(err)
 		}
 		stream.Leave()
-		l.nodes.Sleep(ctx, nodes.Backoff(tries))
+		l.nodes.Sleep(ctx, nodes.Backoff(tries)+wire.RetryAfter(err))
 	}
 	return nil
 }
@@ -110,16 +112,18 @@ func (l *Link) write(stream *nodes.Stream, streamState *streamState, request *wi
 			return
 		case <-l.wake:
 		}
+		l.corked.Lock()
 		l.mu.Lock()
 		request = l.nextRequest(streamState)
 		l.mu.Unlock()
+		l.corked.Unlock()
 	}
 }
 
 // nextRequest builds a message with everything that has not been sent yet. The caller must hold the lock.
 func (l *Link) nextRequest(streamState *streamState) *wire.WorkRequest {
 	request := &wire.WorkRequest{}
-	for size := 0; len(l.unsent) > 0 && size < maxMessageBytes; l.unsent = l.unsent[1:] {
+	for size := 0; len(l.unsent) > 0 && size < maxMessageBytes && len(request.Acts) < maxMessageOperations; l.unsent = l.unsent[1:] {
 		if operation := l.pending[l.unsent[0]]; operation != nil {
 			request.Acts = append(request.Acts, operation.message)
 			size += len(operation.message)
@@ -146,7 +150,7 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 			leave = err
 		} else if operation := l.pending[answer.ID]; operation != nil {
 			delete(l.pending, answer.ID)
-			operation.answer <- err
+			operation.answer <- answer
 		}
 	}
 	l.take(ctx, response.Tasks, streamState.followsAnother && streamState.received == 0)

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -11,20 +12,29 @@ import (
 
 const defaultPort = "5080"
 
-// Addresses parses a comma-separated list of nodes, and returns each as HOST:PORT.
-func Addresses(all string) ([]string, error) {
-	var addresses []string
+var schemePorts = map[string]string{"http": "80", "https": "443"}
+
+// Addresses parses a comma-separated list of nodes. It returns each as HOST:PORT, and whether they require TLS.
+func Addresses(all string) (addresses []string, isSecure bool, err error) {
+	schemes := map[string]bool{}
 	for address := range strings.SplitSeq(all, ",") {
-		whole, ok := withPort(strings.TrimSpace(address))
-		if !ok {
-			return nil, fmt.Errorf("an address must be HOST or HOST:PORT, such as 127.0.0.1:5080, got %q", address)
+		scheme, host := "", strings.TrimSpace(address)
+		if before, after, isURL := strings.Cut(host, "://"); isURL && schemePorts[strings.ToLower(before)] != "" {
+			scheme, host = strings.ToLower(before), strings.TrimSuffix(after, "/")
 		}
-		addresses = append(addresses, whole)
+		whole, ok := withPort(host, cmp.Or(schemePorts[scheme], defaultPort))
+		if !ok {
+			return nil, false, fmt.Errorf("an address must be HOST, HOST:PORT, or an http or https URL without a path, got %q", address)
+		}
+		addresses, schemes[scheme] = append(addresses, whole), true
 	}
-	return addresses, nil
+	if schemes["http"] && schemes["https"] {
+		return nil, false, fmt.Errorf("the addresses must not mix http and https, got %q", all)
+	}
+	return addresses, schemes["https"], nil
 }
 
-func withPort(address string) (string, bool) {
+func withPort(address, defaultPort string) (string, bool) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		host, port = strings.TrimSuffix(strings.TrimPrefix(address, "["), "]"), defaultPort

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -30,6 +31,8 @@ const (
 	lastPause  = time.Second
 	// The maximum size that is read of an error response's body.
 	maxErrorBodyBytes = 64 << 10
+	// The longest Retry-After that is honored, so that a wrong header can't stop a worker for days.
+	maxRetryAfter = 5 * time.Minute
 )
 
 // ErrClosed is returned by all calls after Close.
@@ -94,6 +97,8 @@ type Call struct {
 	Wait time.Duration
 	// RetryFor overrides Options.RetryFor if it is longer.
 	RetryFor time.Duration
+	// Header holds additional request headers.
+	Header http.Header
 }
 
 // NewKey generates an idempotency key.
@@ -135,10 +140,11 @@ func (n *Nodes) Count(ctx context.Context, call Call) (int, error) {
 			n.failOverIfHung(ctx, at, call)
 			return tries, n.ended(ctx, last)
 		}
-		last = wire.Errorf(wire.Unavailable, "no response to try %d, at %s: %v", tries, n.all[at].address, err)
+		message := fmt.Sprintf("no response to try %d, at %s: %v", tries, n.all[at].address, err)
+		last = &wire.Error{Code: wire.Unavailable, Message: message, RetryAfter: wire.RetryAfter(err)}
 		n.failOver(at)
 		n.outage.recordFailure(err)
-		pause := Backoff(tries - 1)
+		pause := Backoff(tries-1) + wire.RetryAfter(err)
 		if time.Until(end) <= pause {
 			return tries, last
 		}
@@ -174,6 +180,7 @@ func (n *Nodes) try(ctx context.Context, to *node, call Call, body []byte, token
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Connect-Timeout-Ms", strconv.FormatInt(max(within.Milliseconds(), 1), 10))
+	maps.Copy(request.Header, call.Header)
 	if call.Key != "" {
 		request.Header.Set("Idempotency-Key", call.Key)
 	}
@@ -214,7 +221,19 @@ func newRequest(ctx context.Context, to *node, method string, body io.Reader, to
 func responseError(response *http.Response) error {
 	// The status is sufficient if the body is truncated.
 	body, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBodyBytes))
-	return wire.ResponseError(response.StatusCode, body)
+	err := wire.ResponseError(response.StatusCode, body)
+	err.RetryAfter = parseRetryAfter(response.Header.Get("Retry-After"))
+	return err
+}
+
+// parseRetryAfter reads seconds or a date. It returns 0 for anything else.
+func parseRetryAfter(header string) (delay time.Duration) {
+	if seconds, err := strconv.ParseUint(header, 10, 63); err == nil {
+		delay = wire.Int(seconds).Duration()
+	} else if date, err := http.ParseTime(header); err == nil {
+		delay = time.Until(date)
+	}
+	return min(max(delay, 0), maxRetryAfter)
 }
 
 // failOver switches to the next node, unless another call already has.

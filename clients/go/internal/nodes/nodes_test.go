@@ -54,3 +54,14 @@ func TestAnOutageIsLoggedOnceItLastsAndThenRarely(t *testing.T) {
 	o.recordRecovery("a")
 	want(2, 1)
 }
+
+func TestRetryAfterIsSecondsOrADateAndIsBounded(t *testing.T) {
+	for header, want := range map[string]time.Duration{
+		"5": 5 * time.Second, "-1": 0, "soon": 0, "99999999999999": maxRetryAfter,
+		"Sun, 06 Nov 1994 08:49:37 GMT": 0, "Fri, 31 Dec 9999 23:59:59 GMT": maxRetryAfter,
+	} {
+		if got := parseRetryAfter(header); got != want {
+			t.Errorf("%q: got %v, want %v", header, got, want)
+		}
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
 const (
@@ -53,7 +55,9 @@ func (o *outage) recordFailure(why error) {
 		o.loggedAt = now
 	}
 	o.mu.Unlock()
-	if isDue {
+	if delay := wire.RetryAfter(why); isDue && delay > 0 {
+		o.log().Warn("a gateway is throttling this client; retrying", "addresses", o.addresses, "delay", delay, "error", why)
+	} else if isDue {
 		o.log().Warn("cannot reach a server (start one with `corndogs run`); retrying", "addresses", o.addresses, "error", why)
 	}
 }

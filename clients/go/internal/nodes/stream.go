@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ type Stream struct {
 	nodes    *Nodes
 	at       int32
 	token    string
+	header   http.Header
 	caller   context.Context
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
@@ -36,8 +38,8 @@ type Stream struct {
 }
 
 // Open prepares a stream to the node that responded last. The first Receive connects, and Send blocks until then.
-func (n *Nodes) Open(ctx context.Context) *Stream {
-	s := &Stream{nodes: n, at: n.at.Load(), token: n.token.get(), caller: ctx}
+func (n *Nodes) Open(ctx context.Context, header http.Header) *Stream {
+	s := &Stream{nodes: n, at: n.at.Load(), token: n.token.get(), header: header, caller: ctx}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.from, s.to = io.Pipe()
 	s.watchdog = time.AfterFunc(silence/2, func() { s.cancel(errSilent) })
@@ -105,6 +107,7 @@ func (s *Stream) connect() error {
 	if err != nil {
 		return err
 	}
+	maps.Copy(request.Header, s.header)
 	request.Header.Set("Content-Type", streamType)
 	response, err := to.send(request, false)
 	if err != nil {

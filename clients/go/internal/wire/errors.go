@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Code is an error code, as Connect names the gRPC codes.
@@ -43,6 +44,8 @@ func (c Code) IsRetryable() bool {
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
+	// RetryAfter is the delay that a gateway requested.
+	RetryAfter time.Duration `json:"-"`
 }
 
 func (e *Error) Error() string {
@@ -54,7 +57,7 @@ func (e *Error) Error() string {
 
 // Errorf creates an Error.
 func Errorf(code Code, format string, values ...any) *Error {
-	return &Error{code, fmt.Sprintf(format, values...)}
+	return &Error{Code: code, Message: fmt.Sprintf(format, values...)}
 }
 
 // CodeOf returns the code in an error's chain, or the empty code if there is none.
@@ -98,4 +101,29 @@ func IsTooLong(err error) bool {
 	var refusal *Error
 	return errors.As(err, &refusal) && refusal.Code == ResourceExhausted &&
 		(strings.HasPrefix(refusal.Message, "the request: at most") || strings.HasPrefix(refusal.Message, "HTTP status"))
+}
+
+// IsQueueFull distinguishes a full queue from an oversized message, which has the same code but can never succeed.
+func IsQueueFull(err error) bool {
+	return CodeOf(err) == ResourceExhausted && !IsTooLong(err)
+}
+
+// IsPermanent reports whether every attempt that makes the same request would be rejected.
+func IsPermanent(err error) bool {
+	switch CodeOf(err) {
+	case InvalidArgument, AlreadyExists, PermissionDenied, Unimplemented:
+		return true
+	case FailedPrecondition:
+		return !strings.Contains(err.Error(), "lease is no longer valid")
+	}
+	return IsTooLong(err)
+}
+
+// RetryAfter returns the delay that a gateway requested with an error, or 0.
+func RetryAfter(err error) time.Duration {
+	var rejection *Error
+	if errors.As(err, &rejection) {
+		return rejection.RetryAfter
+	}
+	return 0
 }

@@ -28,6 +28,8 @@ type Task struct {
 	Run             string            `json:"run"`
 	Costs           map[string]Int    `json:"costs"`
 	Used            map[string]Int    `json:"used"`
+	FailedAttempts  Int               `json:"failedAttempts"`
+	StepCount       Int               `json:"stepCount"`
 }
 
 // Target identifies the task in a request that changes it.
@@ -127,6 +129,7 @@ type Filter struct {
 	Run          string            `json:"run,omitempty"`
 	Metadata     map[string]string `json:"metadata,omitempty"`
 	OrArchived   bool              `json:"orArchived"`
+	UUIDs        []string          `json:"uuids,omitempty"`
 }
 
 // ListResponse is ListTasksResponse.
@@ -193,11 +196,19 @@ func (*Complete) Names() (field, method string) { return "complete", "CompleteTa
 // Fail is FailTaskRequest.
 type Fail struct {
 	Target
-	RetryAfter  Int            `json:"retryAfter,omitempty"`
-	Message     string         `json:"message,omitempty"`
-	NotTried    bool           `json:"notTried,omitempty"`
-	Used        map[string]Int `json:"used,omitempty"`
-	PauseLimits []string       `json:"pauseLimits,omitempty"`
+	RetryAfter   Int            `json:"retryAfter,omitempty"`
+	Message      string         `json:"message,omitempty"`
+	NotTried     bool           `json:"notTried,omitempty"`
+	Used         map[string]Int `json:"used,omitempty"`
+	PauseLimits  []string       `json:"pauseLimits,omitempty"`
+	ErrorDetails *ErrorDetails  `json:"errorDetails,omitempty"`
+}
+
+// ErrorDetails describes the error behind a failed attempt.
+type ErrorDetails struct {
+	ErrorType  string `json:"errorType"`
+	Location   string `json:"location,omitempty"`
+	StackTrace string `json:"stackTrace,omitempty"`
 }
 
 // Names implements Operation.
@@ -258,9 +269,14 @@ type WorkResponse struct {
 
 // OperationResult is WorkAnswer.
 type OperationResult struct {
-	ID      Int    `json:"id"`
-	Code    int    `json:"code"`
-	Message string `json:"message"`
+	ID        Int      `json:"id"`
+	Code      int      `json:"code"`
+	Message   string   `json:"message"`
+	Warnings  []string `json:"warnings"`
+	Steps     []Step   `json:"steps"`
+	Suspended bool     `json:"suspended"`
+	// Only in the response to a unary call.
+	Task *Task `json:"task"`
 }
 
 // Err returns nil if the operation succeeded.
@@ -269,7 +285,7 @@ func (a OperationResult) Err() error {
 	case a.Code == 0:
 		return nil
 	case a.Code < 0 || a.Code >= len(byNumber):
-		return &Error{Internal, a.Message}
+		return &Error{Code: Internal, Message: a.Message}
 	}
-	return &Error{byNumber[a.Code], a.Message}
+	return &Error{Code: byNumber[a.Code], Message: a.Message}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 var (
 	actTask    = corndogs.NewFunc[steps, any]("act")
 	valuesTask = corndogs.NewFunc[values, object]("values")
+	bulkTask   = corndogs.NewFunc[item, int64]("bulk")
 
 	// Closed when waiting handlers may continue.
 	gone  = make(chan struct{})
@@ -61,17 +63,29 @@ type step struct {
 	Bytes  int             `json:"bytes,omitempty"`
 	Text   string          `json:"text,omitempty"`
 	Cause  string          `json:"cause,omitempty"`
+
+	Name     string   `json:"name,omitempty"`
+	Timeout  seconds  `json:"timeout_s,omitempty"`
+	After    seconds  `json:"after_s,omitempty"`
+	Swallow  bool     `json:"swallow,omitempty"`
+	Steps    []step   `json:"steps,omitempty"`
+	Children [][]step `json:"children,omitempty"`
+	Signals  []string `json:"signals,omitempty"`
 }
 
 func act(ctx context.Context, wanted steps) (result any, err error) {
 	task := corndogs.JobFrom(ctx).Task
-	say(object{"event": "begun", "task": task.UUID, "attempt": task.Attempt})
+	say(object{"event": "begun", "task": task.UUID, "attempt": task.Attempt, "last": corndogs.JobFrom(ctx).IsLastAttempt()})
 	for _, step := range wanted.Steps {
 		switch step.Do {
 		case "return":
 			result = step.Value
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
+		case "step", "wait_signal", "sleep", "call", "call_all", "first", "together":
+			if result, err = step.runDurable(ctx); err != nil {
+				return nil, err
+			}
 		default:
 			if err := step.run(ctx); err != nil {
 				return nil, err
@@ -140,5 +154,88 @@ func wait(ctx context.Context, stays bool) error {
 		return ctx.Err()
 	}
 	<-gone
+	return nil
+}
+
+func (s step) runDurable(ctx context.Context) (any, error) {
+	options := []corndogs.Option{corndogs.Queue(s.Queue), corndogs.MaxAttempts(1)}
+	switch s.Do {
+	case "step":
+		return corndogs.Step(ctx, s.Name, func(ctx context.Context) (json.RawMessage, error) {
+			say(object{"event": "step", "task": corndogs.JobFrom(ctx).Task.UUID, "name": s.Name, "key": corndogs.StepKey(ctx)})
+			time.Sleep(s.S.span())
+			return s.Value, nil
+		})
+	case "wait_signal":
+		time.Sleep(s.After.span())
+		value, err := corndogs.Wait[int64](ctx, s.Name, cmp.Or(s.Timeout.span(), corndogs.Forever))
+		if errors.Is(err, corndogs.ErrWaitTimeout) {
+			return "timeout", nil
+		} else if s.Swallow {
+			return value, nil
+		}
+		return value, err
+	case "sleep":
+		return nil, corndogs.Sleep(ctx, s.Name, s.S.span())
+	case "call":
+		return actTask.Call(ctx, s.Name, steps{s.Steps}, options...)
+	case "call_all":
+		var children []corndogs.Submission
+		for _, child := range s.Children {
+			children = append(children, actTask.With(steps{child}, options...))
+		}
+		return corndogs.CallAll[any](ctx, s.Name, children...)
+	case "first":
+		var value int64
+		var signals []corndogs.Awaited
+		for _, name := range s.Signals {
+			signals = append(signals, corndogs.OnSignal(name, &value))
+		}
+		winner, err := corndogs.First(ctx, s.Name, signals...)
+		return object{"name": winner, "value": value}, err
+	}
+	return together(ctx, s.Steps)
+}
+
+func together(ctx context.Context, all []step) (any, error) {
+	results, errs := make([]any, len(all)), make([]error, len(all))
+	var running sync.WaitGroup
+	for at, step := range all {
+		running.Add(1)
+		go func() {
+			defer running.Done()
+			results[at], errs[at] = step.runDurable(ctx)
+		}()
+	}
+	running.Wait()
+	return results, errors.Join(errs...)
+}
+
+type item struct {
+	N    int64  `json:"n"`
+	Mode string `json:"mode"`
+}
+
+func bulk(ctx context.Context, items []*corndogs.Item[item, int64]) error {
+	var numbers []int64
+	for _, item := range items {
+		numbers = append(numbers, item.Args.N)
+	}
+	say(object{"event": "batch", "items": numbers})
+	for _, item := range items {
+		item.Job.Used("tokens", item.Args.N)
+		switch item.Result = 2 * item.Args.N; item.Args.Mode {
+		case "wait":
+			if err := wait(ctx, false); err != nil {
+				return err
+			}
+		case "error":
+			item.Err = fmt.Errorf("bad item %d", item.Args.N)
+		case "retry":
+			item.Err = corndogs.RetryAfter(100*time.Second, nil)
+		case "raise":
+			return errors.New("bad batch")
+		}
+	}
 	return nil
 }

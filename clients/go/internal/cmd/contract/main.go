@@ -33,6 +33,12 @@ type request struct {
 	Timeout     seconds `json:"timeout_s"`
 	Lease       seconds `json:"lease_s"`
 	Grace       seconds `json:"grace_s"`
+	TimeLimit   seconds `json:"time_limit_s"`
+	Linger      seconds `json:"linger_s"`
+	BatchSize   int     `json:"batch_size"`
+	UniqueKey   string  `json:"unique_key"`
+	Name        string
+	Value       int64
 }
 
 type seconds float64
@@ -68,7 +74,8 @@ func main() {
 		switch asked.Do {
 		case "open":
 			if client, err = corndogs.Open(asked.Addresses...); err != nil {
-				log.Fatal(err)
+				answer(asked, nil, err)
+				continue
 			}
 			answer(asked, client.Addresses(), nil)
 		case "go":
@@ -110,6 +117,10 @@ func call(client *corndogs.Client, asked request) {
 		ctx, cancel := context.WithTimeout(context.Background(), asked.Timeout.span())
 		defer cancel()
 		value, err = corndogs.Result[any](ctx, client, asked.UUID)
+	case asked.Do == "signal" && asked.UUID != "":
+		value, err = client.Signal(context.Background(), asked.UUID, asked.Name, asked.Value)
+	case asked.Do == "signal":
+		value, err = client.SignalByKey(context.Background(), asked.Queue, asked.UniqueKey, asked.Name, asked.Value)
 	case asked.Function == "values":
 		value, err = submit(client, valuesTask, asked)
 	default:
@@ -140,8 +151,12 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 func work(client *corndogs.Client, asked request) {
 	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
 		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
+	if asked.BatchSize > 0 {
+		asked.Functions = []string{"bulk"}
+		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
+	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
-		actTask.Handle(worker, act)
+		corndogs.NewFunc[steps, any]("act", corndogs.TimeLimit(asked.TimeLimit.span())).Handle(worker, act)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "values") {
 		valuesTask.Handle(worker, tell)

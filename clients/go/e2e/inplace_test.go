@@ -1,4 +1,4 @@
-package corndogs_test
+package e2e
 
 import (
 	"context"
@@ -116,4 +116,47 @@ func TestValuesThatWouldNotArriveAreRefused(t *testing.T) {
 		is(t, err, corndogs.ErrArguments)
 		contains(t, err.Error(), says)
 	}
+}
+
+func TestHiddenFieldsAreRefused(t *testing.T) {
+	type (
+		User   struct{ ID int }
+		Team   struct{ ID int }
+		invite struct {
+			User
+			*Team
+		}
+		shadowed struct {
+			User
+			ID int
+		}
+		event struct {
+			time.Time
+			Name string
+		}
+		tagged struct {
+			ID    int
+			Other int `json:"ID"`
+		}
+	)
+	for says, err := range map[string]error{
+		"invite.User.ID":   errorOf(echo(t, invite{User{1}, &Team{2}})),
+		`["a"].Team.ID`:    errorOf(echo(t, map[string]any{"a": invite{Team: &Team{2}}})),
+		"shadowed.User.ID": errorOf(echo(t, shadowed{User{1}, 2})),
+		"At.Name":          errorOf(echo(t, struct{ At event }{event{time.Now(), "launch"}})),
+		"tagged.ID":        errorOf(echo(t, tagged{1, 2})),
+	} {
+		is(t, err, corndogs.ErrArguments)
+		contains(t, err.Error(), says+" would be lost")
+	}
+	must(echo(t, shadowed{ID: 2}))(t)
+	must(echo(t, struct{ At event }{event{Time: time.Now()}}))(t)
+}
+
+func TestNamesThatAreNotUTF8AreRefused(t *testing.T) {
+	client := corndogstest.InPlace(t, nil)
+	for _, option := range []corndogs.Option{corndogs.Unique("caf\xe9"), corndogs.Label("org", "caf\xe9"), corndogs.InRun("caf\xe9")} {
+		is(t, errorOf(note.Submit(t.Context(), client, number{}, option)), corndogs.ErrInvalid)
+	}
+	is(t, errorOf(client.SignalByKey(t.Context(), "q", "caf\xe9", "approved", true)), corndogs.ErrInvalid)
 }

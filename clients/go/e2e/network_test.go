@@ -1,4 +1,4 @@
-package corndogs_test
+package e2e
 
 import (
 	"context"
@@ -23,7 +23,8 @@ func TestAddresses(t *testing.T) {
 	t.Parallel()
 	client := open(t, corndogs.Config{}, "a, b:7", "::1", "[::1]", "[::1]:7", "10.0.0.1")
 	equal(t, client.Addresses(), []string{"a:5080", "b:7", "[::1]:5080", "[::1]:5080", "[::1]:7", "10.0.0.1:5080"})
-	for _, wrong := range []string{"http://a", "http://a:5080", "5080", ":5080", "a:0", "a:70000", "a:b", "a,,b", "a b", "a/b", "me@a"} {
+	equal(t, open(t, corndogs.Config{}, "https://a/", "https://[::1]:7").Addresses(), []string{"a:443", "[::1]:7"})
+	for _, wrong := range []string{"ftp://a", "http://a/b", "http://a,https://b", "5080", ":5080", "a:0", "a:70000", "a:b", "a,,b", "a b", "a/b", "me@a"} {
 		is(t, errorOf(corndogs.Open(wrong)), corndogs.ErrInvalid)
 	}
 }
@@ -200,4 +201,10 @@ func TestAWorkerThatStopsWaitsForTasksOfASlowServer(t *testing.T) {
 	contains(t, receive(t, acts), `"complete"`)
 	is(t, stop(), nil)
 	contains(t, receive(t, acts), `"update"`, `"newState":"submitted"`)
+}
+
+func TestAnHTTPSAddressNeverSendsPlainText(t *testing.T) {
+	ctx := begin(t)
+	address := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("got a request without TLS") })
+	is(t, errorOf(note.Submit(ctx, open(t, corndogs.Config{RetryFor: time.Second}, "https://"+address), number{})), corndogs.ErrUnavailable)
 }

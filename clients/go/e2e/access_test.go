@@ -1,4 +1,4 @@
-package corndogs_test
+package e2e
 
 import (
 	"crypto/ecdsa"

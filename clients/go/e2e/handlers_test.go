@@ -1,4 +1,4 @@
-package corndogs_test
+package e2e
 
 import (
 	"context"
@@ -100,7 +100,7 @@ func TestNextTasksComeOnceAndOnlyWithTheCompletion(t *testing.T) {
 	contains(t, join.Metadata["traceparent"], trace[:36])
 }
 
-func TestNextTasksThatCanNeverBeSubmittedFailTheAttempt(t *testing.T) {
+func TestNextTasksThatCanNeverBeSubmittedMakeTheTaskDead(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t, "--max-payload", "512KiB", "--max-message", "1MiB")
 	noJoin := must(note.Submit(ctx, client, number{}, corndogs.Queue("other")))(t)
 	large := corndogs.NewTask[corndogs.Raw]("large").With(make(corndogs.Raw, 400<<10))
@@ -118,8 +118,9 @@ func TestNextTasksThatCanNeverBeSubmittedFailTheAttempt(t *testing.T) {
 		return nil
 	})
 	for at, way := range ways {
-		task := must(note.Submit(ctx, client, number{int64(at)}, corndogs.MaxAttempts(1)))(t)
-		contains(t, failedOnce(t, client, task.UUID).LastError, way.says)
+		task := failedOnce(t, client, must(note.Submit(ctx, client, number{int64(at)}))(t).UUID)
+		contains(t, task.LastError, way.says)
+		equal(t, task.State, corndogs.StateDead)
 	}
 }
 
@@ -218,4 +219,39 @@ func TestAroundAndInjectCarryASpan(t *testing.T) {
 	}, span("outer"), span("inner"))
 	is(t, client.Wait(ctx, must(note.Submit(context.WithValue(ctx, spanKey{}, "web"), client, number{}))(t).UUID), nil)
 	equal(t, corndogstest.Tasks(t, client, corndogs.Filter{Queue: "next"})[0].Metadata["span"], "web/outer/inner")
+}
+
+func TestAFinishedHandlersJobLogsLateCallsAndPassesOnNoRun(t *testing.T) {
+	ctx, log, contexts := begin(t), &logged{}, make(chan context.Context, 1)
+	client := open(t, corndogs.Config{Logger: log.logger()}, corndogstest.Start(t))
+	workOnNotes(t, client, func(ctx context.Context, _ number) error {
+		contexts <- context.WithoutCancel(ctx)
+		return nil
+	})
+	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}, corndogs.InRun("r")))(t).UUID), nil)
+	late := receive(t, contexts)
+	corndogs.JobFrom(late).Next(note.With(number{}))
+	corndogs.JobFrom(late).Used("tokens", 1)
+	equal(t, log.has("Next has no effect") && log.has("Used has no effect"), true)
+	equal(t, must(note.Submit(late, client, number{}, corndogs.Queue("other")))(t).Run, "")
+}
+
+func TestDeadTasksAreReportedListedAndRequeued(t *testing.T) {
+	ctx, client, dead := begin(t), corndogstest.Server(t), make(chan int, 9)
+	hook := corndogs.OnDead(func(_ context.Context, task corndogs.TaskInfo, err error) {
+		dead <- task.Attempt
+		panic(err)
+	})
+	workOnNotes(t, client, func(context.Context, number) error { return errNegative }, hook)
+	must(note.Submit(ctx, client, number{7}, corndogs.MaxAttempts(2)))(t)
+	equal(t, receive(t, dead), 2)
+	renamed, listed := corndogs.NewTask[number]("renamed", corndogs.Aliases("note")), []number{}
+	for task, err := range renamed.List(ctx, client, corndogs.Filter{State: corndogs.StateDead}) {
+		listed = append(listed, must(task, err)(t).Args)
+	}
+	equal(t, listed, []number{{7}})
+	is(t, errorOf(client.Requeue(ctx, corndogs.Filter{})), corndogs.ErrInvalid)
+	equal(t, must(double.Requeue(ctx, client, corndogs.Filter{}))(t), 0)
+	equal(t, must(renamed.Requeue(ctx, client, corndogs.Filter{}))(t), 1)
+	equal(t, receive(t, dead), 4)
 }

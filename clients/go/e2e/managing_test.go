@@ -1,4 +1,4 @@
-package corndogs_test
+package e2e
 
 import (
 	"context"
@@ -49,7 +49,8 @@ func TestQueueSettings(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	backoff := corndogs.Backoff{Initial: time.Minute, Cap: time.Hour, Factor: 3}
 	is(t, client.SetQueue(ctx, "q", corndogs.MaxInFlight(5), corndogs.MaxWaiting(1), corndogs.MaxClaimsPerSecond(9), corndogs.GroupBy("org"),
-		corndogs.MaxInFlightPerGroup(2), corndogs.Fair(true), corndogs.Weights(map[string]int64{"acme": 3}), corndogs.OrderBy("org", "user"),
+		corndogs.MaxInFlightPerGroup(2), corndogs.MaxWaitingPerGroup(7),
+		corndogs.Fair(true), corndogs.Weights(map[string]int64{"acme": 3}), corndogs.OrderBy("org", "user"),
 		corndogs.DeadStopsOrder(true), corndogs.Retention(time.Hour), corndogs.DefaultMaxAttempts(4), corndogs.DefaultBackoff(backoff)), nil)
 	is(t, client.PauseQueue(ctx, "q", 0, "repairs"), nil)
 	must(note.Submit(ctx, client, number{}, corndogs.Queue("q")))(t)
@@ -57,7 +58,7 @@ func TestQueueSettings(t *testing.T) {
 	want := corndogs.QueueInfo{
 		Waiting: 1, Paused: true, PauseReason: "repairs", MaxInFlight: 5, MaxWaiting: 1, MaxClaimsPerSecond: 9, MaxInFlightPerGroup: 2,
 		GroupBy: "org", Fair: true, Weights: map[string]int64{"acme": 3}, OrderBy: []string{"org", "user"}, DeadStopsOrder: true,
-		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff,
+		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff, MaxWaitingPerGroup: 7,
 	}
 	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
 
@@ -111,4 +112,46 @@ func TestHandlersTellLimitsWhatTheyUsedAndPauseThem(t *testing.T) {
 	uses := must(client.GetLimit(ctx, "tokens"))(t).Uses
 	equal(t, []any{uses[0].Key, uses[0].PausedUntil.IsZero()}, []any{"acme", false})
 	equal(t, []any{uses[1].Key, uses[1].Spent, uses[1].PausedUntil.IsZero()}, []any{"zoo", int64(60), true})
+}
+
+func TestSyncDeletesOnlyTheSchedulesThatAnApplicationNoLongerDeclares(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	periodic := func(name, cron string) corndogs.Periodic {
+		return corndogs.Periodic{Schedule: corndogs.Schedule{Name: name, Cron: cron}, Task: note.With(number{})}
+	}
+	must(client.PutSchedule(ctx, corndogs.Schedule{Name: "shop.manual", Cron: "@daily"}, note.With(number{})))(t)
+	must(client.SyncSchedules(ctx, "shop.eu", periodic("old", "@daily")))(t)
+	must(client.SyncSchedules(ctx, "shop", periodic("old", "@daily"), periodic("kept", "@daily")))(t)
+	is(t, errorOf(client.SyncSchedules(ctx, "shop", periodic("kept", "soon"))), corndogs.ErrInvalid)
+	equal(t, must(client.SyncSchedules(ctx, "shop", periodic("kept", "@hourly")))(t), []string{"shop.old"})
+	equal(t, len(must(client.Schedules(ctx))(t)), 3)
+}
+
+func TestOneKeysUsageIsFoundAndARoundedPeriodIsLogged(t *testing.T) {
+	ctx, log := begin(t), &logged{}
+	client := open(t, corndogs.Config{Logger: log.logger()}, corndogstest.Start(t))
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "sms", Amount: 10, Per: 100 * time.Millisecond, By: []string{"org"}}), nil)
+	equal(t, log.has("rounded up"), true)
+	is(t, client.PauseLimit(ctx, "sms", "10", time.Hour, "unpaid"), nil)
+	equal(t, must(client.GetLimitUse(ctx, "sms", "1"))(t), corndogs.LimitUse{Key: "1", Amount: 10})
+	equal(t, must(client.GetLimitUse(ctx, "sms", "10"))(t).PauseReason, "unpaid")
+	is(t, client.ResumeAllLimitKeys(ctx, "sms"), nil)
+	equal(t, must(client.GetLimitUse(ctx, "sms", "10"))(t).PausedUntil.IsZero(), true)
+	is(t, errorOf(client.GetLimitUse(ctx, "mms", "1")), corndogs.ErrNotFound)
+}
+
+func TestTiersSwitchesAndIndefinitePauses(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	limit := corndogs.Limit{
+		Name: "calls", Amount: 30, Per: time.Minute, By: []string{"plan", "org"},
+		Tiers: map[string]int64{"paid/*": 300}, Smooth: corndogs.On, CountFromEnd: corndogs.On,
+	}
+	is(t, client.SetLimit(ctx, limit), nil)
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "calls", CountFromEnd: corndogs.Off}), nil)
+	limit.CountFromEnd = 0
+	equal(t, must(client.GetLimit(ctx, "calls"))(t).Limit, limit)
+	is(t, client.PauseLimit(ctx, "calls", "paid/1", corndogs.Forever, "unpaid"), nil)
+	is(t, client.ResumeLimit(ctx, "calls", ""), nil)
+	use := must(client.GetLimitUse(ctx, "calls", "paid/1"))(t)
+	equal(t, []int{int(use.Amount), use.PausedUntil.Year()}, []int{300, 2262})
 }

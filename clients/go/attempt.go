@@ -1,0 +1,173 @@
+package corndogs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// Arguments that no worker has accepted after this many claims, which take about a day, make their task dead.
+const maxInvalidAttempts = 1500
+
+// outcome is the result of running a handler: a completion, or a failure and its error.
+type outcome struct {
+	complete *wire.Complete
+	fail     *wire.Fail
+	err      error
+	// Whether the error is a retryDirective.
+	isDirective bool
+	// Why the handler may have stopped in the middle of its work.
+	cause error
+	// The stack trace of a panic.
+	stack []byte
+}
+
+func failed(task *wire.Task, err error) outcome {
+	var said *retryDirective
+	return outcome{fail: failure(task, err), err: err, isDirective: errors.As(err, &said)}
+}
+
+// attempt runs all application code for a task or a batch, from the methods of its arguments to those of its errors. It
+// must run in its own goroutine, and sends exactly one list of outcomes however that goroutine ends.
+func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done chan<- []outcome) {
+	watched, ended := &watchedContext{Context: ctx}, make([]outcome, len(jobs))
+	defer func() {
+		value, cause := recover(), context.Cause(ctx)
+		for at, job := range jobs {
+			job.hasEnded.Store(true)
+			if ended[at].complete == nil && ended[at].fail == nil {
+				ended[at] = panicked(job.task, value)
+			}
+			if ended[at].complete == nil || cause == ErrTimeLimit || watched.mayHaveSeenEnd.Load() {
+				ended[at].cause = cause
+			}
+		}
+		done <- ended
+	}()
+	var valid []*Job
+	for at, job := range jobs {
+		if err := known.decode(job); err == nil {
+			valid = append(valid, job)
+		} else if err = fmt.Errorf("%s: %w: %w", known.name, ErrArguments, err); job.Task.Attempt < maxInvalidAttempts {
+			ended[at] = failed(job.task, retryElsewhere(job.Task.Attempt, err))
+		} else {
+			ended[at] = failed(job.task, Dead(err))
+		}
+	}
+	if len(valid) == 0 {
+		return
+	}
+	err := w.callHandler(watched, known, valid)
+	for at, job := range jobs {
+		if ended[at].fail == nil {
+			ended[at] = job.outcome(cmp.Or(job.itemErr, err))
+		}
+	}
+}
+
+func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) error {
+	setContexts := func(ctx context.Context) {
+		for _, job := range jobs {
+			job.setContext(ctx)
+		}
+	}
+	call := func(ctx context.Context) error {
+		setContexts(ctx)
+		return known.call(ctx, jobs)
+	}
+	for _, around := range slices.Backward(w.around) {
+		next := call
+		call = func(ctx context.Context) error { return around(ctx, next) }
+	}
+	current := jobs[0]
+	if known.batch.Size > 0 {
+		current = &Job{Task: TaskInfo{Function: known.name}, client: w.client}
+		current.hasEnded.Store(true)
+	}
+	ctx = context.WithValue(ctx, jobKey{}, current)
+	setContexts(ctx)
+	return call(ctx)
+}
+
+// watchedContext records whether a handler could have noticed the end of its context. If it could not, its work is
+// finished when it returns nil.
+type watchedContext struct {
+	context.Context
+	mayHaveSeenEnd atomic.Bool
+}
+
+func (c *watchedContext) Done() <-chan struct{} {
+	c.mayHaveSeenEnd.Store(true)
+	return c.Context.Done()
+}
+
+func (c *watchedContext) Err() error {
+	err := c.Context.Err()
+	if err != nil {
+		c.mayHaveSeenEnd.Store(true)
+	}
+	return err
+}
+
+// Value covers context.Cause, which looks up the underlying context.
+func (c *watchedContext) Value(key any) any {
+	value := c.Context.Value(key)
+	if _, isContext := value.(context.Context); isContext {
+		c.mayHaveSeenEnd.Store(true)
+	}
+	return value
+}
+
+// panicked describes a panic or a Goexit. It must be called from the deferred function that recovered.
+func panicked(task *wire.Task, value any) outcome {
+	if value == nil {
+		return failed(task, errors.New("the handler called runtime.Goexit"))
+	}
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers[:])])
+	frame, more := frames.Next()
+	for more && (strings.HasPrefix(frame.Function, "runtime.") || strings.HasPrefix(frame.Function, "internal/runtime/")) {
+		frame, more = frames.Next()
+	}
+	ended := failed(task, fmt.Errorf("panic: %v, at %s:%d", value, frame.File, frame.Line))
+	ended.stack = debug.Stack()
+	ended.fail.ErrorDetails = &wire.ErrorDetails{
+		ErrorType:  "panic",
+		Location:   wire.Truncate(path.Base(frame.File)+" in "+path.Base(frame.Function), maxDetailBytes),
+		StackTrace: wire.Truncate(string(ended.stack), maxStackBytes),
+	}
+	return ended
+}
+
+// withTimeLimit applies the time limit to a handler's context.
+func (h *handler) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
+	if limit := h.settings.timeLimit; limit > 0 {
+		return context.WithTimeoutCause(ctx, limit, ErrTimeLimit)
+	}
+	return ctx, func() {}
+}
+
+// overrule replaces the outcome of a handler that its steps or its time limit interrupted, even if it returned nil.
+func (h *handler) overrule(job *Job, ended outcome) outcome {
+	switch halt := job.journal.Halted(); {
+	case halt == ErrSuspended, halt == ErrLeaseLost:
+		return outcome{cause: halt}
+	case errors.As(halt, &steps.Fatal{}):
+		return failed(job.task, Dead(halt))
+	case halt != nil && ended.cause == nil:
+		return failed(job.task, halt)
+	case ended.cause != ErrTimeLimit || ended.isDirective || ended.stack != nil:
+		return ended
+	}
+	return failed(job.task, fmt.Errorf("%w of %v", ErrTimeLimit, h.settings.timeLimit))
+}
