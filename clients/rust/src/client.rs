@@ -268,6 +268,7 @@ impl Client {
         request: CompleteTaskRequest,
     ) -> Result<(Task, Option<Task>), Error> {
         let answer = self.write(request, NodeClient::complete_task).await?;
+        self.nodes.warn_once(&answer.warnings);
         let next = answer.next_task.map(Task::try_from).transpose()?;
         Ok((required_task(answer.task)?, next))
     }
@@ -290,6 +291,7 @@ impl Client {
     pub async fn fail(&self, held: &Task, failure: Failure) -> Result<Task, Error> {
         let request = failure.into_request(held);
         let answer = self.write(request, NodeClient::fail_task).await?;
+        self.nodes.warn_once(&answer.warnings);
         required_task(answer.task)
     }
 

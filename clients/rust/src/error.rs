@@ -1,9 +1,13 @@
 //! Errors, classified by how a caller can handle them.
 
 use std::error::Error as _;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
+
+/// The longest `Retry-After` that is honored, so that a wrong header can't stop a worker for days.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
 /// The reason why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +64,30 @@ pub enum Error {
     /// The response does not follow the protocol.
     #[error("invalid response: {0}")]
     Protocol(String),
+    /// The task is suspended, and its handler should return this error. The handler runs again when the task resumes.
+    #[error("the task is suspended")]
+    Suspended,
+    /// The function of a durable step failed.
+    #[error("step {name:?}: {source}")]
+    Step {
+        /// The step's name.
+        name: String,
+        /// The function's error.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The signal with this name did not arrive in time. If the handler returns this error, the task becomes dead.
+    #[error("the wait for {0:?} timed out")]
+    WaitTimedOut(String),
+    /// A child task did not complete. If the handler returns this error, the task becomes dead.
+    #[error("child {name:?} is {state}: {message}")]
+    ChildFailed {
+        /// The name under which the child was called.
+        name: String,
+        /// `dead`, `canceled` or `expired`.
+        state: String,
+        /// The child's last error.
+        message: String,
+    },
 }
 
 impl Error {
@@ -67,6 +95,19 @@ impl Error {
     #[must_use]
     pub fn is_lost(&self) -> bool {
         matches!(self, Self::LeaseLost(_) | Self::NotFound)
+    }
+
+    /// Whether every attempt that makes the same request would be rejected.
+    pub(crate) fn is_permanent(&self) -> bool {
+        match self {
+            Self::Invalid(_) | Self::AlreadyExists(_) | Self::Payload(_) => true,
+            // Other failed preconditions have the same code as a lost lease.
+            Self::LeaseLost(why) => !why.contains("lease is no longer valid"),
+            Self::Refused(status) => {
+                matches!(status.code(), Code::PermissionDenied | Code::Unimplemented)
+            }
+            _ => false,
+        }
     }
 }
 
@@ -89,15 +130,43 @@ pub(crate) fn is_retryable(status: &Status) -> bool {
     match status.code() {
         // The write may have taken effect. Retrying is safe, because all tries carry the same idempotency key.
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled => true,
-        // A status with a source comes from a broken connection, not from the server.
-        Code::Internal => status.source().is_some(),
+        // A status with a source comes from a broken connection, not from the server. A gateway's error page can't be
+        // decoded as gRPC.
+        Code::Internal => status.source().is_some() || retry_after(status.metadata()).is_some(),
         _ => false,
     }
+}
+
+/// The delay that a gateway's `Retry-After` header requests, in seconds or as a date.
+pub(crate) fn retry_after(headers: &MetadataMap) -> Option<Duration> {
+    let value = headers.get("retry-after")?.to_str().ok()?;
+    let delay = match value.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => httpdate::parse_http_date(value)
+            .ok()?
+            .duration_since(SystemTime::now())
+            .unwrap_or_default(),
+    };
+    Some(delay.min(MAX_RETRY_AFTER))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_is_bounded() {
+        for (value, seconds) in [
+            ("5", Some(5)),
+            ("Sun, 06 Nov 1994 08:49:37 GMT", Some(0)),
+            ("Fri, 31 Dec 9999 23:59:59 GMT", Some(300)),
+            ("soon", None),
+        ] {
+            let mut headers = MetadataMap::new();
+            headers.insert("retry-after", value.parse().unwrap());
+            assert_eq!(retry_after(&headers), seconds.map(Duration::from_secs));
+        }
+    }
 
     #[test]
     fn codes_have_their_meaning() {

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use crate::Task;
 use crate::convert::{to_s, truncate_utf8};
-use crate::proto::FailTaskRequest;
+use crate::proto::{ErrorDetails, FailTaskRequest};
 
 /// The longest message that the server accepts.
 const MAX_MESSAGE_BYTES: usize = 1024;
+const MAX_TYPE_BYTES: usize = 255;
+const MAX_STACK_BYTES: usize = 8 << 10;
 /// The maximum retry delay that the server accepts: 365 days.
 const MAX_RETRY_S: i64 = 365 * 24 * 3600;
 /// The value of `retry_after` that means no more attempts.
@@ -24,7 +26,8 @@ pub struct Failure {
     retry_after_s: i64,
     not_tried: bool,
     pub(crate) used: BTreeMap<String, i64>,
-    pause_limits: Vec<String>,
+    pub(crate) pause_limits: Vec<String>,
+    details: Option<Box<ErrorDetails>>,
 }
 
 impl Failure {
@@ -36,7 +39,23 @@ impl Failure {
             not_tried: false,
             used: BTreeMap::new(),
             pause_limits: Vec::new(),
+            details: None,
         }
+    }
+
+    /// Adds the error's type and a stack trace, which may be empty, for the task's page in the dashboard. They are
+    /// truncated to 255 bytes and 8 KiB.
+    pub fn details(
+        mut self,
+        error_type: impl Into<String>,
+        stack_trace: impl Into<String>,
+    ) -> Self {
+        self.details = Some(Box::new(ErrorDetails {
+            error_type: truncate_utf8(error_type.into(), MAX_TYPE_BYTES),
+            stack_trace: truncate_utf8(stack_trace.into(), MAX_STACK_BYTES),
+            ..Default::default()
+        }));
+        self
     }
 
     /// Makes the task claimable again after this delay, overriding its backoff. The delay is rounded up to whole
@@ -85,6 +104,7 @@ impl Failure {
             not_tried: self.not_tried,
             used: self.used,
             pause_limits: self.pause_limits,
+            error_details: self.details.map(|details| *details),
             ..task.into()
         }
     }

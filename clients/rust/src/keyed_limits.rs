@@ -69,11 +69,33 @@ impl Limit {
     /// the attempt ends.
     pub fn per(mut self, time: Duration) -> Self {
         self.limit.per = to_s(time);
+        if time.subsec_nanos() > 0 || time.is_zero() {
+            let proto::Limit { name, per, .. } = &self.limit;
+            tracing::warn!("the period of limit {name:?} is rounded up from {time:?} to {per} s");
+        }
+        self
+    }
+
+    /// Spreads claims evenly over the period, instead of allowing the whole amount in one burst.
+    pub fn smooth(mut self, is_smooth: bool) -> Self {
+        self.limit.smooth = Some(is_smooth);
+        self
+    }
+
+    /// Starts each claim's period when its attempt ends, so that an external API never sees more than the amount.
+    pub fn count_from_end(mut self, counts_from_end: bool) -> Self {
+        self.limit.count_from_end = Some(counts_from_end);
+        self
+    }
+
+    /// Sets the capacity of all keys that match a pattern, such as `paid/*`. 0 means unlimited; -1 removes the tier.
+    pub fn tier(mut self, pattern: impl Into<String>, amount: i64) -> Self {
+        self.limit.tiers.insert(pattern.into(), amount);
         self
     }
 
     /// Overrides the capacity for one key, such as `acme/ann`. Within a value, write `%2F` for a slash and `%25` for a
-    /// percent sign. -1 removes the override.
+    /// percent sign. 0 means unlimited, and -1 removes the override.
     pub fn amount_of(mut self, key: impl Into<String>, amount: i64) -> Self {
         self.limit.amounts.insert(key.into(), amount);
         self
@@ -88,20 +110,46 @@ pub struct Limits {
     pub limits: Vec<proto::Limit>,
     /// The usage of each key, highest utilization first.
     pub uses: Vec<LimitUse>,
+    /// Recent claims that a limit could not count, which often indicates a misspelled key or unit.
+    pub uncounted: Vec<proto::UncountedClaims>,
+}
+
+/// Returns a setting that an older server ignored.
+fn ignored_setting(requested: &proto::Limit, stored: &proto::Limit) -> Option<&'static str> {
+    let has_tiers = requested.tiers.values().any(|amount| *amount >= 0);
+    [
+        ("smooth", requested.smooth() && !stored.smooth()),
+        (
+            "count_from_end",
+            requested.count_from_end() && !stored.count_from_end() && stored.unit.is_empty(),
+        ),
+        ("tiers", has_tiers && stored.tiers.is_empty()),
+    ]
+    .into_iter()
+    .find_map(|(name, is_ignored)| is_ignored.then_some(name))
 }
 
 impl Client {
-    /// Creates a limit, or changes the amounts of the existing limit with the same name. An existing limit's other
-    /// properties don't change.
+    /// Creates a limit, or changes the specified properties of the existing limit with the same name. Its keys, unit
+    /// and period can't change.
     ///
     /// # Errors
     /// The errors of any [`Client`] call.
     pub async fn set_limit(&self, limit: Limit) -> Result<(), Error> {
         let request = SetLimitRequest {
-            limit: Some(limit.limit),
+            limit: Some(limit.limit.clone()),
             ..Default::default()
         };
-        self.write(request, NodeClient::set_limit).await.map(drop)
+        let stored = self.write(request, NodeClient::set_limit).await?.limits;
+        match stored
+            .first()
+            .and_then(|stored| ignored_setting(&limit.limit, stored))
+        {
+            Some(name) => Err(Error::Invalid(format!(
+                "the server is too old to support {name}; the limit's other settings were applied"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Removes the limit with this name, if it exists. Its tasks are unblocked immediately.
@@ -130,11 +178,38 @@ impl Client {
         Ok(Limits {
             limits: answer.limits,
             uses: answer.uses,
+            uncounted: answer.uncounted,
         })
     }
 
+    /// Returns the usage of exactly one key, even if it has used nothing.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there is no such limit; the errors of any [`Client`] call.
+    pub async fn limit_use(&self, name: &str, key: &str) -> Result<LimitUse, Error> {
+        // An older server ignores `key`, and returns only keys that are in use.
+        let request = GetLimitsRequest {
+            name: name.to_owned(),
+            key: key.to_owned(),
+            find: key.to_owned(),
+            max_keys: 1000,
+            ..Default::default()
+        };
+        let response = self.read(request, NodeClient::get_limits).await?;
+        let limit = response.limits.iter().find(|limit| limit.name == name);
+        let limit = limit.ok_or_else(|| Error::Invalid(format!("limit {name:?} not found")))?;
+        let found = response.uses.into_iter().find(|usage| usage.key == key);
+        Ok(found.unwrap_or_else(|| LimitUse {
+            limit: name.to_owned(),
+            key: key.to_owned(),
+            amount: limit.amounts.get(key).copied().unwrap_or(limit.amount()),
+            ..Default::default()
+        }))
+    }
+
     /// Pauses a limit for one key, or for all keys if `key` is empty, and records the reason. Workers receive none of
-    /// the affected tasks during the pause. An existing longer pause is not shortened.
+    /// the affected tasks during the pause. An existing longer pause is not shortened. [`Duration::MAX`] pauses
+    /// indefinitely.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there is no such limit; the errors of any [`Client`] call.
@@ -148,13 +223,18 @@ impl Client {
         self.send_pause_limit(PauseLimitRequest {
             name: name.into(),
             key: key.into(),
-            pause_for: to_s(time),
+            pause_for: if time == Duration::MAX {
+                -1
+            } else {
+                to_s(time)
+            },
             reason: reason.into(),
+            ..Default::default()
         })
         .await
     }
 
-    /// Ends the pause of one key, or of all keys if `key` is empty.
+    /// Ends the pause of one key or, if `key` is empty, the pause of the whole limit, which leaves keys paused.
     ///
     /// # Errors
     /// As [`Self::pause_limit`].
@@ -166,6 +246,19 @@ impl Client {
         self.send_pause_limit(PauseLimitRequest {
             name: name.into(),
             key: key.into(),
+            ..Default::default()
+        })
+        .await
+    }
+
+    /// Ends the pause of the whole limit, and the pauses of all its keys.
+    ///
+    /// # Errors
+    /// As [`Self::pause_limit`].
+    pub async fn resume_all_limit_keys(&self, name: impl Into<String>) -> Result<(), Error> {
+        self.send_pause_limit(PauseLimitRequest {
+            name: name.into(),
+            all_keys: true,
             ..Default::default()
         })
         .await

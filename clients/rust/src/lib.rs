@@ -35,6 +35,7 @@ mod completion;
 mod convert;
 mod error;
 mod failure;
+mod json;
 mod keyed_limits;
 mod log_throttle;
 mod options;
@@ -43,10 +44,12 @@ mod outbox;
 mod queue_settings;
 mod results;
 mod retry;
+mod steps;
 mod submit;
 mod task;
 mod task_context;
 mod task_requests;
+mod testing;
 mod token;
 mod update;
 mod worker;
@@ -62,14 +65,16 @@ pub use options::Options;
 pub use outbox::Row;
 pub use proto::IfPartFails;
 pub use queue_settings::QueueChange;
+pub use steps::{Awaited, Winner};
 pub use submit::Submit;
 pub use task::{Part, Progress, Run, Task};
+pub use testing::TestRun;
 pub use tokio_util::sync::CancellationToken;
 #[cfg(feature = "tls")]
 pub use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 pub use update::Update;
 pub use uuid::Uuid;
-pub use worker::{Job, Outcome, Summary, Worker, stop_signal};
+pub use worker::{BatchWorker, Job, Outcome, Summary, Worker, stop_signal};
 
 /// The generated messages and service client, for calls that [`Client`] has no method for.
 #[allow(

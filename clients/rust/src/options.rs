@@ -54,14 +54,14 @@ fn with_default_port(address: String) -> String {
         return format!("[{address}]:{DEFAULT_PORT}");
     }
     let host = address.rfind(']').map_or(0, |end| end + 1);
-    match address.is_empty() || address[host..].contains(':') {
+    match address.is_empty() || address.contains("://") || address[host..].contains(':') {
         true => address,
         false => format!("{address}:{DEFAULT_PORT}"),
     }
 }
 
 impl Options {
-    /// Options for the nodes at these addresses: `HOST:PORT`, `HOST` with the port 5080, or a URI.
+    /// Options for the nodes at these addresses: `HOST:PORT`, `HOST` with the port 5080, or an `http` or `https` URL.
     pub fn new<A: Into<String>>(addresses: impl IntoIterator<Item = A>) -> Self {
         Self {
             addresses: addresses
@@ -174,8 +174,15 @@ impl Options {
             return Err(unusable(&"the crate's feature `tls` is not enabled"));
         }
         let endpoint = Endpoint::from_shared(uri).map_err(|error| unusable(&error))?;
-        if endpoint.uri().port_u16().is_none() {
-            return Err(unusable(&"it has no port"));
+        let uri = endpoint.uri();
+        if !matches!(uri.scheme_str(), Some("http" | "https")) {
+            return Err(unusable(&"its scheme must be http or https"));
+        }
+        let is_bare_host = uri
+            .authority()
+            .is_some_and(|all| all.as_str() == all.host());
+        if uri.port_u16().is_none() && !is_bare_host {
+            return Err(unusable(&"its port is invalid"));
         }
         let endpoint = endpoint
             .connect_timeout(self.call_timeout)
@@ -202,8 +209,16 @@ mod tests {
     #[tokio::test]
     async fn what_cant_be_used_is_named() {
         let fault = |options: Options| options.build().err().map(|error| error.to_string());
-        assert_eq!(fault(Options::new(["a:1", "http://[::1]:5080"])), None);
-        for (address, why) in [("http://a", "no port"), ("a b:1", "a b:1"), ("", "\"\"")] {
+        assert_eq!(
+            fault(Options::new(["a:1", "http://a", "http://[::1]:5080"])),
+            None
+        );
+        for (address, why) in [
+            ("a:b", "port"),
+            ("ftp://a:1", "scheme"),
+            ("a b:1", "a b:1"),
+            ("", "\"\""),
+        ] {
             let fault = fault(Options::new([address])).unwrap();
             assert!(fault.contains(why), "{address:?}: {fault}");
         }

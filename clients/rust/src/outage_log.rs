@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tonic::{Code, Status};
 
+use crate::error::retry_after;
 use crate::log_throttle::LogThrottle;
 
 /// How long all nodes must be unresponsive before an outage is logged. This is longer than an election takes.
@@ -39,6 +40,9 @@ impl OutageLog {
         }
         let (addresses, said) = (addresses.join(", "), why.message());
         match why.code() {
+            _ if retry_after(why.metadata()).is_some() => {
+                tracing::warn!("the gateway at {addresses} is throttling this client; retrying");
+            }
             Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument => {
                 tracing::warn!("the server at {addresses} rejected this client; retrying: {said}");
             }

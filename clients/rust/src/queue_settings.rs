@@ -83,6 +83,12 @@ impl QueueChange {
         self
     }
 
+    /// The maximum number of waiting tasks for each group; 0 means unlimited.
+    pub fn max_waiting_per_group(mut self, tasks: i64) -> Self {
+        self.request.max_waiting_per_group = Some(tasks);
+        self
+    }
+
     /// Enables or disables fair scheduling between groups.
     pub fn fair(mut self, is_fair: bool) -> Self {
         self.request.fair = Some(is_fair);
@@ -119,6 +125,10 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
     let has_order = asked.order_by.iter().any(|key| !key.is_empty());
     [
         ("fair", asked.fair == Some(true) && !settings.fair),
+        (
+            "max_waiting_per_group",
+            asked.max_waiting_per_group() > settings.max_waiting_per_group,
+        ),
         ("order_by", has_order && settings.order_by.is_empty()),
         (
             "pause_for",

@@ -52,11 +52,29 @@ impl Client {
     /// Returns the join, whose worker can fetch the results with [`parts`](Self::parts).
     ///
     /// Up to 999 parts are submitted atomically, together with the join. With more parts, a failed call may already
-    /// have submitted some of them, so assign your own uuids to the parts and repeat the call.
+    /// have submitted some of them, so assign your own uuids to the parts and repeat the call. If another task has the
+    /// join's unique key, that task is returned as [existing](Task::existing), and doesn't wait for these parts.
     ///
     /// # Errors
     /// As [`Submit::send`], for any of the tasks.
     pub async fn gather(
+        &self,
+        parts: impl IntoIterator<Item = Submit>,
+        then: Submit,
+    ) -> Result<Task, Error> {
+        if !then.is_unique() {
+            return self.submit_join(parts, then).await;
+        }
+        let (then, uuid) = then.with_uuid();
+        let mut join = self.submit_join(parts, then).await?;
+        join.existing = join.uuid != uuid;
+        if join.existing {
+            tracing::warn!(uuid = %join.uuid, "another task has the join's unique key; it will not wait for these parts");
+        }
+        Ok(join)
+    }
+
+    async fn submit_join(
         &self,
         parts: impl IntoIterator<Item = Submit>,
         then: Submit,

@@ -1,16 +1,18 @@
 //! Retries and failover: a call is tried on one node after another until one responds.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
-use crate::error::is_retryable;
+use crate::error::{is_retryable, retry_after};
 use crate::outage_log::OutageLog;
 use crate::proto::GetTaskStateCountsRequest;
 use crate::proto::corndogs_service_client::CorndogsServiceClient;
@@ -22,6 +24,8 @@ pub type NodeClient = CorndogsServiceClient<InterceptedService<Channel, Token>>;
 
 /// The metadata by which the server recognizes a retry.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
+/// How many distinct warnings a client logs.
+const MAX_WARNINGS: usize = 1000;
 
 /// How a call is made: its idempotency key and its timeouts.
 #[derive(Clone)]
@@ -81,6 +85,9 @@ pub struct Nodes {
     outage: OutageLog,
     token: Token,
     options: Options,
+    /// The headers that describe a worker, if these are a worker's connections.
+    worker_headers: OnceLock<MetadataMap>,
+    logged_warnings: Mutex<HashSet<String>>,
 }
 
 impl Nodes {
@@ -98,6 +105,39 @@ impl Nodes {
             outage: OutageLog::new(),
             token: token.clone(),
             options,
+            worker_headers: OnceLock::new(),
+            logged_warnings: Mutex::default(),
+        }
+    }
+
+    /// Identifies all later requests as those of a worker with this many slots.
+    pub fn describe_worker(&self, slots: u32) {
+        self.worker_headers.get_or_init(|| {
+            let client = concat!("rust/", env!("CARGO_PKG_VERSION"));
+            let mut headers = MetadataMap::new();
+            headers.insert("corndogs-client", MetadataValue::from_static(client));
+            headers.insert("corndogs-slots", slots.into());
+            headers.insert("corndogs-instance", random_below(u64::MAX).into());
+            headers
+        });
+    }
+
+    /// Wraps a message in a request, with the worker's headers if there are any.
+    pub fn request<Q>(&self, message: Q) -> Request<Q> {
+        let headers = self.worker_headers.get().cloned().unwrap_or_default();
+        Request::from_parts(headers, tonic::Extensions::new(), message)
+    }
+
+    /// Logs the warnings that have not been logged before.
+    pub fn warn_once(&self, warnings: &[String]) {
+        for warning in warnings {
+            let mut logged = self
+                .logged_warnings
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            if logged.len() < MAX_WARNINGS && logged.insert(warning.clone()) {
+                tracing::warn!("{warning}");
+            }
         }
     }
 
@@ -128,7 +168,7 @@ impl Nodes {
         self.outage.record_failure(&self.options.addresses, why);
         let address = self.options.address(number);
         tracing::debug!(address, tries, code = ?why.code(), why = why.message(), "retrying the call");
-        self.backoff(tries)
+        self.backoff(tries) + retry_after(why.metadata()).unwrap_or_default()
     }
 
     /// Reloads the token, and returns whether it has changed.
@@ -165,7 +205,11 @@ impl Nodes {
                     service.get_task_state_counts(counts).await?;
                     self.outage.record_success(address);
                 }
-                rpc(&mut service, build_request(request.clone(), call, limit)).await
+                rpc(
+                    &mut service,
+                    apply_policy(self.request(request.clone()), call, limit),
+                )
+                .await
             };
             let answer = tokio::time::timeout(limit, asked).await;
             let late = |_| {
@@ -223,8 +267,7 @@ pub fn jittered(span: Duration) -> Duration {
     Duration::from_micros(random_below(span_us.saturating_add(1)))
 }
 
-fn build_request<Q>(request: Q, call: &CallPolicy, limit: Duration) -> Request<Q> {
-    let mut request = Request::new(request);
+fn apply_policy<Q>(mut request: Request<Q>, call: &CallPolicy, limit: Duration) -> Request<Q> {
     request.set_timeout(limit);
     if let Some(key) = &call.key {
         request
@@ -243,8 +286,6 @@ fn random_below(end: u64) -> u64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::sync::Mutex;
-
     use tonic::transport::Endpoint;
 
     use super::*;

@@ -29,7 +29,7 @@ pub struct Submit<C = ()> {
 impl Submit {
     /// Builds a task with a JSON payload.
     pub fn json<T: Serialize + ?Sized>(queue: impl Into<String>, payload: &T) -> Self {
-        match serde_json::to_vec(payload) {
+        match crate::json::encode(payload) {
             Ok(payload) => Self::bytes(queue, payload),
             Err(error) => Self {
                 fault: Some(std::sync::Arc::new(error)),
@@ -211,14 +211,23 @@ impl<C> Submit<C> {
     }
 
     /// Prepares the task as a part of a join: its uuid is assigned before it is sent, and its result is stored.
-    pub(crate) fn into_part(mut self) -> (Self, Uuid) {
+    pub(crate) fn into_part(self) -> (Self, Uuid) {
+        self.keep_result().with_uuid()
+    }
+
+    /// Assigns a uuid, unless the task has one.
+    pub(crate) fn with_uuid(self) -> (Self, Uuid) {
         let uuid = Uuid::try_parse(&self.request.uuid).unwrap_or_else(|_| Uuid::new_v4());
-        self = self.uuid(uuid).keep_result();
-        (self, uuid)
+        (self.uuid(uuid), uuid)
+    }
+
+    pub(crate) fn is_unique(&self) -> bool {
+        !self.request.unique_key.is_empty()
     }
 
     /// Sets the task's uuid, which makes the submit idempotent. Submitting the same task again with this uuid, from any
-    /// process and at any time, returns the original task.
+    /// process and at any time, returns the original task. If anything differs, such as the time at which a
+    /// [`delay`](Self::delay) ends, that submit fails with [`Error::AlreadyExists`].
     pub fn uuid(mut self, uuid: Uuid) -> Self {
         self.request.uuid = uuid.to_string();
         self

@@ -48,6 +48,10 @@ pub struct Task {
     pub claim_timeout: Option<Duration>,
     /// How many attempts may fail or time out before the task is dead; 0 means unlimited.
     pub max_attempts: i64,
+    /// The number of attempts that count towards `max_attempts`; always 0 if the server is too old to report it.
+    pub failed_attempts: i64,
+    /// The number of values that durable steps have stored.
+    pub step_count: i64,
     /// The delay after a failed or timed-out attempt; `None` means no delay.
     pub retry_backoff: Option<RetryBackoff>,
     /// The error message of the last attempt that a worker reported as failed; empty if there is none.
@@ -205,6 +209,8 @@ impl TryFrom<proto::Task> for Task {
             unique_key: task.unique_key,
             claim_timeout: optional_from_s(task.claim_timeout),
             max_attempts: task.max_attempts,
+            failed_attempts: task.failed_attempts,
+            step_count: task.step_count,
             retry_backoff: task.retry_backoff.map(RetryBackoff::from),
             last_error: task.last_error,
             keep_result: task.keep_result,

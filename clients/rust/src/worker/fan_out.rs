@@ -3,6 +3,7 @@
 use prost::Message;
 
 use super::held_task::HeldTask;
+use super::stream::MAX_REQUEST_BYTES;
 use super::summary::TaskEnd;
 use crate::proto::{CompleteTaskRequest, SubmitTaskRequest};
 use crate::task_requests::complete_request;
@@ -10,8 +11,6 @@ use crate::{Error, Submit};
 
 /// The maximum number of tasks that one completion submits.
 const MAX_TASKS: usize = 1000;
-/// The maximum request size. A larger request could terminate the worker's stream.
-const MAX_REQUEST_BYTES: usize = 4 << 20;
 
 impl HeldTask {
     /// Completes the task and submits all parts and the join `then`, as soon as their queues have capacity for all of
@@ -65,7 +64,7 @@ impl HeldTask {
         }
         let request = CompleteTaskRequest {
             further_tasks: further.to_vec(),
-            used: self.used.totals(),
+            used: self.job.used.totals(),
             ..complete_request(&self.task, Some(next.into_request()?), None)
         };
         let bytes = request.encoded_len();

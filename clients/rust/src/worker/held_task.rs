@@ -1,29 +1,28 @@
-//! The lifecycle of one held task: running its handler, sending heartbeats, and reporting the outcome.
+//! The lifecycle of one held task: running its handler and sending heartbeats.
 
-use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
-use tokio::task::JoinError;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::handler::{RunningHandler, format_error_chain, panic_message};
-use super::job::{Job, Outcome, Usage};
-use super::release::{ReleaseOutcome, ReleaseReason, release_task};
+use super::handler::{
+    CLEAN_UP_TIMEOUT, Fault, Handler, HandlerResult, RunningHandler, sleep_if_set,
+};
+use super::job::Job;
+use super::release::{ReleaseReason, release_task};
 use super::stream::StreamHandle;
 use super::summary::TaskEnd;
 use crate::log_throttle::LogThrottle;
 use crate::proto::work_act::Act;
 use crate::proto::{CompleteTaskRequest, ExtendTaskRequest};
+use crate::steps::Halt;
 use crate::task_requests::{complete_request, extend_request, progress_request};
-use crate::{Client, Error, Progress, Submit, Task, Uuid, task_context};
+use crate::{Client, Error, Submit, Task, Uuid};
 
-/// How long to wait for an aborted handler to reach a point where it can end.
-const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -34,6 +33,7 @@ pub struct TaskSettings {
     pub lease: Duration,
     pub grace: Duration,
     pub retry_delay: Duration,
+    pub time_limit: Option<Duration>,
 }
 
 /// A claimed task.
@@ -43,16 +43,13 @@ pub struct HeldTask {
     pub settings: TaskSettings,
     /// The runtime in which the handler runs.
     pub handlers: Handle,
-    pub stopping: CancellationToken,
     pub halt: CancellationToken,
     /// The time at which the lease started, at the latest.
     pub since: Mutex<Instant>,
     /// Throttles the log message that a next task's queue is full. All tasks of a worker share it.
     pub full: Arc<LogThrottle>,
-    /// The progress that the handler has reported.
-    pub progress: Arc<watch::Sender<Option<Progress>>>,
-    /// The costs that the handler has reported.
-    pub used: Usage,
+    /// The state that is shared with the handler.
+    pub job: Job,
     /// The stream that delivered the task; `None` if a unary call claimed it.
     pub stream: Option<StreamSlot>,
 }
@@ -61,69 +58,78 @@ pub struct HeldTask {
 pub struct StreamSlot {
     pub link: StreamHandle,
     pub uuid: Uuid,
+    pub attempt: i64,
     /// Cancelled when the server reports that the lease is lost.
     pub lost: CancellationToken,
 }
 
 impl Drop for StreamSlot {
     fn drop(&mut self) {
-        self.link.free_slot(self.uuid);
+        self.link.free_slot(self.uuid, self.attempt);
     }
 }
 
 impl HeldTask {
     /// Runs the handler and applies its outcome, unless the lease is lost or the worker halts first. `is_late` means
     /// that the claim may have taken effect well before its response arrived.
-    pub async fn work<H, F, E>(self, handler: Arc<H>, is_late: bool) -> TaskEnd
-    where
-        H: Fn(Job) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<Outcome, E>> + Send + 'static,
-        E: fmt::Display + Send + 'static,
-    {
+    pub async fn work(self, handler: Handler, is_late: bool) -> TaskEnd {
         if is_late && !self.confirm_lease().await {
             tracing::warn!(uuid = %self.task.uuid, "lease lost before the handler started");
             return TaskEnd::Lost;
         }
-        let cancelled = CancellationToken::new();
-        let job = Job {
-            task: self.task.clone(),
-            cancelled: cancelled.clone(),
-            stopping: self.stopping.clone(),
-            progress: self.progress.clone(),
-            used: self.used.clone(),
-        };
-        let (mut running, has_begun) = RunningHandler::start(&self.handlers, handler, job).await;
+        let (mut running, has_begun) =
+            RunningHandler::start(&self.handlers, handler, self.job.clone()).await;
         if !has_begun {
             tracing::warn!(uuid = %self.task.uuid, "task released: other handlers block all threads");
             let end = self.release_unfinished(false).await;
             // Keep the slot: no other handler could start in it before this one is scheduled.
-            running.wait_until(self.halt.cancelled()).await;
+            self.halt.run_until_cancelled(running.result()).await;
             return end;
         }
         tokio::select! {
             biased;
-            result = &mut running.0 => self.handle_result(result).await,
-            () = self.hold_lease() => {
-                tracing::warn!(uuid = %self.task.uuid, attempt = self.task.attempt, "lease lost");
-                cancelled.cancel();
-                let patience = async {
-                    tokio::select! {
-                        () = sleep(self.settings.grace) => {}
-                        () = self.halt.cancelled() => {}
-                    }
-                };
-                running.wait_until(patience).await;
-                running.0.abort();
-                // A handler that blocks keeps its slot.
-                running.wait_until(self.halt.cancelled()).await;
-                TaskEnd::Lost
+            result = running.result() => self.handle_result(result).await,
+            () = self.hold_lease() => self.end_without_lease(running).await,
+            limit = sleep_if_set(self.settings.time_limit) => {
+                let end = self.handle_result(Some(Err(Fault::time_limit(limit))));
+                let (end, ()) = tokio::join!(end, async { self.job.cancelled.cancel() });
+                self.halt.run_until_cancelled(running.task.abandon()).await;
+                end
             }
             () = self.halt.cancelled() => {
-                cancelled.cancel();
-                running.0.abort();
-                running.wait_until(sleep(ABORT_TIMEOUT)).await;
-                self.release_unfinished(true).await
+                self.job.cancelled.cancel();
+                let patience = async { timeout(CLEAN_UP_TIMEOUT, self.hold_lease()).await.unwrap_or(()) };
+                let result = running.abort(patience).await;
+                match self.is_finished(result.as_ref()) {
+                    true => self.handle_result(result).await,
+                    false => self.release_unfinished(true).await,
+                }
             }
+        }
+    }
+
+    async fn end_without_lease(&self, mut running: RunningHandler) -> TaskEnd {
+        self.job.cancelled.cancel();
+        let in_time = timeout(self.settings.grace, running.result());
+        let in_time = self.halt.run_until_cancelled(in_time).await;
+        let result = match in_time {
+            Some(Ok(result)) => result,
+            // A handler that blocks keeps its slot.
+            _ => running.abort(self.halt.cancelled()).await,
+        };
+        // The lease may only have been unconfirmed, so the server decides.
+        if self.is_finished(result.as_ref()) {
+            return self.handle_result(result).await;
+        }
+        tracing::warn!(uuid = %self.task.uuid, attempt = self.task.attempt, "lease lost");
+        TaskEnd::Lost
+    }
+
+    /// Whether a cancelled handler has reached an outcome that the cancellation can't have caused.
+    fn is_finished(&self, result: Option<&HandlerResult>) -> bool {
+        match self.job.journal.halt() {
+            Some(halt) => halt != Halt::Lost,
+            None => matches!(result, Some(Ok(_))) && !self.job.is_watching.load(Ordering::Relaxed),
         }
     }
 
@@ -149,7 +155,7 @@ impl HeldTask {
     ) -> Result<(), Error> {
         let next = next.map(Submit::into_request).transpose()?;
         let request = CompleteTaskRequest {
-            used: self.used.totals(),
+            used: self.job.used.totals(),
             ..complete_request(&self.task, next, result)
         };
         self.send_completion(request).await
@@ -190,7 +196,7 @@ impl HeldTask {
     /// Releases the task because the worker is shutting down.
     pub async fn release_unfinished(&self, has_begun: bool) -> TaskEnd {
         let why = ReleaseReason::Stopped { has_begun };
-        match release_task(&self.client, &self.task, why, self.used.totals()).await {
+        match release_task(&self.client, &self.task, why, self.job.used.totals()).await {
             Ok(_) => TaskEnd::Released,
             Err(error) => self.handle_unconfirmed(&error),
         }
@@ -244,7 +250,7 @@ impl HeldTask {
 
     /// Forwards the handler's progress reports, and returns once the lease is lost.
     async fn report_progress(&self) {
-        let mut said = self.progress.subscribe();
+        let mut said = self.job.progress.subscribe();
         said.mark_changed();
         // The channel is never closed, because `self` also holds the sender.
         while let Ok(()) = said.changed().await {
@@ -263,89 +269,9 @@ impl HeldTask {
         }
     }
 
-    /// Applies the handler's outcome to the task.
-    async fn handle_result<E>(
-        self,
-        result: Result<Option<Result<Outcome, E>>, JoinError>,
-    ) -> TaskEnd
-    where
-        E: fmt::Display + Send + 'static,
-    {
-        let outcome = match result {
-            Ok(Some(Ok(outcome))) => outcome,
-            Ok(Some(Err(error))) => return self.handle_failure(format_error_chain(&error)).await,
-            // The handler was too late to start.
-            Ok(None) => return self.release_unfinished(false).await,
-            Err(error) => return self.handle_failure(panic_message(error)).await,
-        };
-        let done = match outcome {
-            Outcome::Done => {
-                let done = self.complete(None, None).await;
-                done.map(|()| TaskEnd::Completed)
-            }
-            Outcome::Result(result) => {
-                let done = self.complete(None, Some(result)).await;
-                done.map(|()| TaskEnd::Completed)
-            }
-            Outcome::Next(next) => {
-                task_context::scope(&self.task, self.complete_with_backpressure(next, &[])).await
-            }
-            Outcome::Gather { parts, then } => {
-                task_context::scope(&self.task, self.fan_out(parts, then)).await
-            }
-            Outcome::Move(update) => {
-                let done = self.client.update(&self.task, update).await;
-                done.map(|_| TaskEnd::Moved)
-            }
-            Outcome::Retry { after } => {
-                let message = "the handler requested a retry".to_owned();
-                return self.retry(message, after).await;
-            }
-            Outcome::NotTried { why } => {
-                tracing::warn!(uuid = %self.task.uuid, why, "task released for another worker");
-                return self.release_with_reason(ReleaseReason::NotTried(why)).await;
-            }
-            Outcome::Failed(failure) => {
-                return self.release_with_reason(ReleaseReason::As(failure)).await;
-            }
-            Outcome::Dead => return self.release_with_reason(ReleaseReason::Dead).await,
-        };
-        match done {
-            Ok(end) => end,
-            Err(error @ Error::Unavailable { .. }) => self.handle_unconfirmed(&error),
-            Err(error) if error.is_lost() => self.handle_unconfirmed(&error),
-            // The server rejected this outcome, for example because the next task is too large.
-            Err(error) => self.handle_failure(error.to_string()).await,
-        }
-    }
-
-    async fn handle_failure(self, error: String) -> TaskEnd {
-        let Task { uuid, attempt, .. } = *self.task;
-        tracing::warn!(%uuid, attempt, %error, "a handler failed");
-        self.retry(error, None).await
-    }
-
-    async fn retry(self, message: String, after: Option<Duration>) -> TaskEnd {
-        let default = self.settings.retry_delay;
-        let why = ReleaseReason::Failed {
-            message,
-            after,
-            default,
-        };
-        self.release_with_reason(why).await
-    }
-
-    async fn release_with_reason(self, why: ReleaseReason) -> TaskEnd {
-        match release_task(&self.client, &self.task, why, self.used.totals()).await {
-            Ok(ReleaseOutcome::Back) => TaskEnd::GivenBack,
-            Ok(ReleaseOutcome::Dead) => TaskEnd::Dead,
-            Err(error) => self.handle_unconfirmed(&error),
-        }
-    }
-
     /// Handles an outcome that the server rejected or did not confirm. If the task is still held, its lease will
     /// expire.
-    fn handle_unconfirmed(&self, error: &Error) -> TaskEnd {
+    pub(super) fn handle_unconfirmed(&self, error: &Error) -> TaskEnd {
         let Task { uuid, attempt, .. } = *self.task;
         tracing::warn!(%uuid, attempt, %error, "the task's outcome was rejected or not confirmed");
         match error.is_lost() {

@@ -1,6 +1,7 @@
 //! The input and the outcome of a handler.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::steps::Journal;
 use crate::{Error, Failure, Progress, Submit, Task, Update};
 
 /// The cost of the work on a task so far, by unit.
@@ -39,9 +41,40 @@ pub struct Job {
     pub(super) stopping: CancellationToken,
     pub(super) progress: Arc<watch::Sender<Option<Progress>>>,
     pub(super) used: Usage,
+    pub(crate) journal: Arc<Journal>,
+    /// Whether the handler has accessed `cancelled`, and may therefore return before its work is done.
+    pub(super) is_watching: Arc<AtomicBool>,
 }
 
 impl Job {
+    pub(crate) fn new(
+        task: Arc<Task>,
+        journal: Journal,
+        cancelled: CancellationToken,
+        stopping: CancellationToken,
+    ) -> Self {
+        Self {
+            task,
+            cancelled,
+            stopping,
+            progress: Arc::default(),
+            used: Usage::default(),
+            journal: Arc::new(journal),
+            is_watching: Arc::default(),
+        }
+    }
+
+    /// Whether a failure now would make the task dead. Unlike [`Task::attempt`], this counts only failures.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        let failures = if self.journal.has_saved() {
+            0
+        } else {
+            self.task.failed_attempts
+        };
+        (1..=failures + 1).contains(&self.task.max_attempts)
+    }
+
     /// The task as it was claimed.
     #[must_use]
     pub fn task(&self) -> &Task {
@@ -71,11 +104,11 @@ impl Job {
         self.task.json()
     }
 
-    /// A token that is cancelled when the handler no longer holds the task, because the lease is lost or the worker
-    /// shuts down and releases the task. Another handler may then do the same work, and this handler's result is
-    /// discarded.
+    /// A token that is cancelled when the lease is lost, the time limit expires, or the grace period of a shutdown
+    /// ends. If the handler has called this method, it may have stopped early, so its result is then discarded.
     #[must_use]
     pub fn cancelled(&self) -> &CancellationToken {
+        self.is_watching.store(true, Ordering::Relaxed);
         &self.cancelled
     }
 

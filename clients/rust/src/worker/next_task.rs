@@ -38,7 +38,10 @@ impl HeldTask {
                 tracing::warn!(%uuid, "task finished, but held until the queue has capacity for its next task: {full}");
             }
             tokio::select! {
-                () = &mut lost => return Err(Error::LeaseLost(full)),
+                () = &mut lost => {
+                    tracing::warn!(%uuid, "task finished, but its lease was lost: {full}");
+                    return Ok(TaskEnd::Lost);
+                }
                 () = self.halt.cancelled() => {
                     tracing::warn!(%uuid, "task finished, but released because the worker is shutting down: {full}");
                     return Ok(self.release_unfinished(true).await);

@@ -1,6 +1,5 @@
 //! A worker's pool of slots. It claims tasks for the free slots, and tracks the tasks in the others.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,13 +9,18 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tonic::Code;
 
+use super::handler::Handler;
 use super::held_task::{HeldTask, StreamSlot, TaskSettings};
-use super::job::{Job, Outcome, Usage};
+use super::job::Job;
+use super::step_store::ServerStore;
 use super::stream::{StreamEvent, StreamHandle};
 use super::summary::{Summary, TaskEnd};
+use crate::error::retry_after;
 use crate::log_throttle::LogThrottle;
 use crate::retry::{TriedResponse, jittered};
+use crate::steps::Journal;
 use crate::{Claim, Client, Error, Task};
 
 /// How long a worker that is shutting down waits for the response to its last claim. Tasks in that response are
@@ -26,16 +30,18 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_CLAIM_BACKOFF: Duration = Duration::from_secs(2);
 /// The minimum interval between log messages about full queues.
 const QUEUE_FULL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// The maximum number of tasks that one claim may request.
+pub const MAX_CLAIMED: u32 = 1000;
 
 type ClaimResult = Result<TriedResponse<Vec<Task>>, Error>;
 
-pub struct Pool<H> {
+pub struct Pool {
     client: Client,
     claim: Claim,
     settings: TaskSettings,
     /// The runtime in which handlers run.
     handlers: Handle,
-    handler: Arc<H>,
+    handler: Handler,
     /// Cancelled when the shutdown starts. Handlers may continue for the grace period.
     stopping: CancellationToken,
     /// Cancelled when the grace period ends.
@@ -51,21 +57,17 @@ pub struct Pool<H> {
     summary: Summary,
 }
 
-impl<H, F, E> Pool<H>
-where
-    H: Fn(Job) -> F + Send + Sync + 'static,
-    F: Future<Output = Result<Outcome, E>> + Send + 'static,
-    E: fmt::Display + Send + 'static,
-{
+impl Pool {
     pub fn new(
         client: Client,
         claim: Claim,
         settings: TaskSettings,
         handlers: Handle,
-        handler: Arc<H>,
+        handler: Handler,
     ) -> Self {
         let (places, addresses) = (claim.queue_names(), client.addresses().join(", "));
         tracing::info!("started: claiming tasks of {places} from {addresses}");
+        client.nodes.describe_worker(settings.concurrency);
         let (nodes, request) = (client.nodes.clone(), claim.request.clone());
         Self {
             stream: Some(StreamHandle::open(nodes, request, settings.concurrency)),
@@ -122,8 +124,11 @@ where
                             self.start_tasks(answer);
                         }
                         // The client itself logs that no node responds.
-                        Err(Error::Unavailable { .. }) => self.claim_if_free(jittered(MAX_CLAIM_BACKOFF)),
-                        Err(error) if self.has_claimed || matches!(error, Error::Exhausted(_)) => {
+                        Err(Error::Unavailable { last, .. }) => {
+                            let requested = retry_after(last.metadata()).unwrap_or_default();
+                            self.claim_if_free(requested + jittered(MAX_CLAIM_BACKOFF));
+                        }
+                        Err(error) if self.has_claimed || is_temporary(&error) => {
                             tracing::warn!(%error, "claim failed");
                             self.claim_if_free(jittered(MAX_CLAIM_BACKOFF));
                         }
@@ -196,7 +201,11 @@ where
 
     fn claim_if_free(&mut self, pause: Duration) {
         let taken = u32::try_from(self.held.len()).unwrap_or(u32::MAX);
-        let free = self.settings.concurrency.saturating_sub(taken);
+        let free = self
+            .settings
+            .concurrency
+            .saturating_sub(taken)
+            .min(MAX_CLAIMED);
         if self.claiming.is_some() || free == 0 {
             return;
         }
@@ -219,15 +228,20 @@ where
     /// Wraps a claimed task. A task that the stream delivered has a token that signals the loss of its lease.
     fn new_held_task(&self, task: Task, lost: Option<CancellationToken>) -> HeldTask {
         let stream = self.stream.as_ref().zip(lost);
+        let (task, cancelled) = (Arc::new(task), CancellationToken::new());
+        let store = ServerStore {
+            client: self.client.clone(),
+            link: self.stream.as_ref().map(|(link, _)| link.clone()),
+            task: task.clone(),
+        };
+        let journal = Journal::new(store, task.step_count > 0, cancelled.clone());
         HeldTask {
-            progress: Arc::default(),
-            used: Usage::default(),
+            job: Job::new(task.clone(), journal, cancelled, self.stopping.clone()),
             client: self.client.clone(),
             stream: stream.map(|((link, _), lost)| stream_slot(link, &task, lost)),
-            task: Arc::new(task),
+            task,
             settings: self.settings.clone(),
             handlers: self.handlers.clone(),
-            stopping: self.stopping.clone(),
             halt: self.halt.clone(),
             since: Mutex::new(Instant::now()),
             full: self.full.clone(),
@@ -239,6 +253,15 @@ fn stream_slot(link: &StreamHandle, task: &Task, lost: CancellationToken) -> Str
     StreamSlot {
         link: link.clone(),
         uuid: task.uuid,
+        attempt: task.attempt,
         lost,
+    }
+}
+
+/// Whether a rejected claim may succeed later, without a change to the worker.
+fn is_temporary(error: &Error) -> bool {
+    match error {
+        Error::Refused(status) => status.code() == Code::Unauthenticated,
+        error => matches!(error, Error::Exhausted(_)),
     }
 }

@@ -11,9 +11,9 @@ const RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// Why a task is released.
 #[derive(Debug)]
 pub enum ReleaseReason {
-    /// The handler failed with `message`, or requested a retry.
+    /// The handler failed, or requested a retry.
     Failed {
-        message: String,
+        failure: Failure,
         /// The delay that the handler requested.
         after: Option<Duration>,
         /// The delay to use if the handler requested none and the task has no backoff of its own.
@@ -51,7 +51,15 @@ pub async fn release_task(
     let fail = async |mut failure: Failure| {
         let said = std::mem::take(&mut failure.used);
         failure.used = used.clone().into_iter().chain(said).collect();
-        client.fail(task, failure).await
+        match client.fail(task, failure.clone()).await {
+            // The handler specified an invalid unit or limit. Its failure must still be recorded.
+            Err(Error::Invalid(why)) => {
+                tracing::warn!(uuid = %task.uuid, why, "the server rejected the attempt's usage or limit pauses");
+                (failure.used, failure.pause_limits) = Default::default();
+                client.fail(task, failure).await
+            }
+            response => response,
+        }
     };
     let given = match why {
         // Only a failure can report costs to limits. The cost is zero if the handler has not started.
@@ -78,11 +86,10 @@ pub async fn release_task(
             fail(Failure::because("the handler marked the task as dead").dead()).await?
         }
         ReleaseReason::Failed {
-            message,
+            failure,
             after,
             default,
         } => {
-            let failure = Failure::because(message);
             let failure = match retry_delay(task, after, default) {
                 None => failure,
                 Some(wait) => failure.retry_after(wait),

@@ -16,6 +16,7 @@ use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Status, Streaming};
 use uuid::Uuid;
 
+use crate::error::retry_after;
 use crate::proto::work_act::Act;
 use crate::proto::{
     GetNextTaskRequest, WorkAct, WorkAnswer, WorkHello, WorkLease, WorkRequest, WorkResponse,
@@ -25,6 +26,8 @@ use crate::{Error, Task};
 
 /// A server that sends nothing for this long is considered down. A healthy server sends a message every ten seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum request size. A larger request could terminate the stream.
+pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// How long opening a stream may take.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -45,7 +48,7 @@ pub enum StreamEvent {
 enum StreamCommand {
     Act(Box<Act>, oneshot::Sender<WorkAnswer>),
     /// The slot that held this task is free again.
-    Free(Uuid),
+    Free(Uuid, i64),
     Drain,
 }
 
@@ -139,8 +142,8 @@ impl StreamHandle {
     }
 
     /// Frees this task's slot.
-    pub fn free_slot(&self, uuid: Uuid) {
-        let _ = self.orders.send(StreamCommand::Free(uuid));
+    pub fn free_slot(&self, uuid: Uuid, attempt: i64) {
+        let _ = self.orders.send(StreamCommand::Free(uuid, attempt));
     }
 
     /// Asks the server to stop delivering tasks. [`StreamEvent::Drained`] follows the last task.
@@ -163,8 +166,9 @@ struct StreamSession {
     orders: mpsc::UnboundedReceiver<StreamCommand>,
     news: mpsc::UnboundedSender<StreamEvent>,
     slots: i64,
-    /// The tasks in the slots, each with its attempt and the token to cancel if its lease is lost.
-    held: HashMap<Uuid, (i64, CancellationToken)>,
+    /// The attempts in the slots, each with the token to cancel if its lease is lost. A task's next attempt can arrive
+    /// before the previous one has freed its slot.
+    held: HashMap<(Uuid, i64), CancellationToken>,
     unanswered: BTreeMap<i64, (Box<Act>, oneshot::Sender<WorkAnswer>)>,
     last_id: i64,
     is_draining: bool,
@@ -174,14 +178,17 @@ struct StreamSession {
 impl StreamSession {
     async fn run(mut self) {
         let mut tries = 0;
-        let (mut has_served, mut was_refused) = (false, false);
+        let mut has_served = false;
         loop {
             let (number, mut service) = self.nodes.preferred_node();
             let (requests, stream) = mpsc::unbounded_channel();
             // This can't fail, because the receiver is passed to the call below.
             let _ = requests.send(self.hello_request());
-            let opened = service.work(UnboundedReceiverStream::new(stream));
+            let opened = service.work(self.nodes.request(UnboundedReceiverStream::new(stream)));
             let status = match timeout(OPEN_TIMEOUT, opened).await {
+                Ok(Ok(response)) if retry_after(response.metadata()).is_some() => {
+                    Status::with_metadata(Code::Unavailable, "throttled", response.into_parts().0)
+                }
                 Ok(Ok(response)) => {
                     let served = self.serve(&requests, response.into_inner(), number).await;
                     if served.has_spoken {
@@ -193,7 +200,9 @@ impl StreamSession {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("the node did not respond in time"),
             };
-            if let Code::InvalidArgument | Code::ResourceExhausted = status.code() {
+            if let Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange =
+                status.code()
+            {
                 // An operation that the server can't accept would terminate every stream. As a unary call, it fails on
                 // its own.
                 self.unanswered.clear();
@@ -204,9 +213,10 @@ impl StreamSession {
                     return;
                 }
                 Code::InvalidArgument | Code::PermissionDenied => true,
-                // During token rotation, a worker may send the old token, so it retries once.
+                // Either the token or the server's access file may change, so the worker keeps trying.
                 Code::Unauthenticated => {
-                    !self.nodes.reload_token() && std::mem::replace(&mut was_refused, true)
+                    self.nodes.reload_token();
+                    false
                 }
                 _ => false,
             };
@@ -221,7 +231,7 @@ impl StreamSession {
 
     /// Builds the first message, which lists the tasks that the worker holds and specifies what it claims.
     fn hello_request(&self) -> WorkRequest {
-        let held = self.held.iter().map(|(uuid, (attempt, _))| WorkLease {
+        let held = self.held.keys().map(|(uuid, attempt)| WorkLease {
             uuid: uuid.to_string(),
             attempt: *attempt,
         });
@@ -317,7 +327,7 @@ impl StreamSession {
                 });
                 self.unanswered.insert(self.last_id, (act, answer));
             }
-            StreamCommand::Free(uuid) => drop(self.held.remove(&uuid)),
+            StreamCommand::Free(uuid, attempt) => drop(self.held.remove(&(uuid, attempt))),
             StreamCommand::Drain => {
                 self.is_draining = true;
                 request.drain = true;
@@ -332,6 +342,7 @@ impl StreamSession {
         }
         let mut is_served = true;
         for answer in response.answers {
+            self.nodes.warn_once(&answer.warnings);
             if let Code::Unavailable | Code::Unknown = Code::from(answer.code) {
                 is_served = false;
             } else if let Some((_, waiter)) = self.unanswered.remove(&answer.id) {
@@ -340,9 +351,7 @@ impl StreamSession {
         }
         for lost in response.lost {
             let uuid = Uuid::try_parse(&lost.uuid).unwrap_or_default();
-            if let Some((attempt, lease)) = self.held.get(&uuid)
-                && *attempt == lost.attempt
-            {
+            if let Some(lease) = self.held.get(&(uuid, lost.attempt)) {
                 lease.cancel();
             }
         }
@@ -352,7 +361,7 @@ impl StreamSession {
                 continue;
             };
             let lease = CancellationToken::new();
-            self.held.insert(task.uuid, (task.attempt, lease.clone()));
+            self.held.insert((task.uuid, task.attempt), lease.clone());
             let _ = self.news.send(StreamEvent::Task(Box::new(task), lease));
         }
         if response.is_drained {

@@ -7,6 +7,7 @@ use tokio::task::JoinError;
 pub enum TaskEnd {
     Completed,
     Moved,
+    Suspended,
     GivenBack,
     Dead,
     Lost,
@@ -22,6 +23,8 @@ pub struct Summary {
     pub completed: u64,
     /// Tasks that were moved to another state.
     pub moved: u64,
+    /// Tasks that were suspended to wait for a signal, a child task or a timeout.
+    pub suspended: u64,
     /// Tasks that were released for a retry, because the handler requested one, failed or panicked.
     pub given_back: u64,
     /// Tasks that went to the state `dead`.
@@ -41,6 +44,7 @@ impl Summary {
         let figure = match end {
             Ok(TaskEnd::Completed) => &mut self.completed,
             Ok(TaskEnd::Moved) => &mut self.moved,
+            Ok(TaskEnd::Suspended) => &mut self.suspended,
             Ok(TaskEnd::GivenBack) => &mut self.given_back,
             Ok(TaskEnd::Dead) => &mut self.dead,
             Ok(TaskEnd::Lost) => &mut self.lost,

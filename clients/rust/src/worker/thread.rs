@@ -1,17 +1,14 @@
 //! A worker's dedicated thread. It isolates the stream and the heartbeats from handlers, which may block the
 //! application's threads.
 
-use std::fmt;
-use std::sync::Arc;
-
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::job::{Job, Outcome};
+use super::handler::Handler;
 use super::pool::Pool;
 use super::{Summary, Worker};
-use crate::Error;
+use crate::{Client, Error};
 
 /// A worker that runs in its own thread. Dropping this stops the worker.
 pub struct WorkerThread {
@@ -21,18 +18,13 @@ pub struct WorkerThread {
 
 impl WorkerThread {
     /// Starts the worker, which runs until `stop` completes; `hurry` then ends the grace period early. Handlers run in
-    /// the caller's runtime.
-    pub fn start<H, F, E>(
+    /// the caller's runtime; `handler` is called in the worker's, with the worker's own client.
+    pub fn start(
         worker: Worker,
         stop: impl Future<Output = ()> + Send + 'static,
         hurry: impl Future<Output = ()> + Send + 'static,
-        handler: H,
-    ) -> Result<Self, Error>
-    where
-        H: Fn(Job) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<Outcome, E>> + Send + 'static,
-        E: fmt::Display + Send + 'static,
-    {
+        handler: impl FnOnce(&Client) -> Handler + Send + 'static,
+    ) -> Result<Self, Error> {
         let no_thread = |error| Error::Options(format!("cannot start the worker thread: {error}"));
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(no_thread)?;
@@ -42,13 +34,8 @@ impl WorkerThread {
         let work = async move {
             // Connections are bound to the runtime that creates them.
             let client = worker.client.nodes.options().clone().build()?;
-            let mut pool = Pool::new(
-                client,
-                worker.claim,
-                worker.settings,
-                handlers,
-                Arc::new(handler),
-            );
+            let handler = handler(&client);
+            let mut pool = Pool::new(client, worker.claim, worker.settings, handlers, handler);
             let ended = tokio::select! {
                 () = stop => Ok(()),
                 refused = pool.work() => Err(refused),

@@ -93,3 +93,34 @@ async fn queues_take_turns_and_orders_and_pauses() {
     client.remove_limit("calls").await.unwrap();
     assert!(client.limits("", 0).await.unwrap().limits.is_empty());
 }
+
+#[tokio::test]
+async fn tiers_apply_and_a_key_stays_paused_until_all_keys_resume() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let limit = Limit::new("calls")
+        .by(["plan", "org"])
+        .amount(30)
+        .tier("paid/*", 300);
+    let limit = limit
+        .per(Duration::from_secs(60))
+        .smooth(true)
+        .count_from_end(true);
+    client.set_limit(limit).await.unwrap();
+    client
+        .pause_limit("calls", "paid/1", Duration::MAX, "unpaid")
+        .await
+        .unwrap();
+    client.resume_limit("calls", "").await.unwrap();
+    let usage = client.limit_use("calls", "paid/1").await.unwrap();
+    assert_eq!((usage.amount, usage.paused_until), (300, i64::MAX));
+    client.resume_all_limit_keys("calls").await.unwrap();
+    assert_eq!(
+        client
+            .limit_use("calls", "paid/1")
+            .await
+            .unwrap()
+            .paused_until,
+        0
+    );
+}

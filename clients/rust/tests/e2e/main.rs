@@ -4,6 +4,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod batches;
 mod client;
 mod failures;
 mod fan_out;
@@ -13,4 +14,5 @@ mod leases;
 mod limits;
 mod log;
 mod results;
+mod steps;
 mod worker;

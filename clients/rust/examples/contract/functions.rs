@@ -1,65 +1,26 @@
-//! This client's adapter for the suite of the contract. `tests/clients/README.md` says what it is asked for.
+//! The functions that the contract's workers run.
 
 use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::fmt;
-use std::io::{BufRead, Write};
+use std::io::Write;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use corndogs_client::{
-    Client, Error, Failure, Job, Options, Outcome, Progress, RetryBackoff, Submit, Uuid, Worker,
-};
+use corndogs_client::{Awaited, Client, Error, Failure, Job, Outcome, Progress, Submit, Uuid};
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 /// Whether handlers that wait may go on.
-static GO: AtomicBool = AtomicBool::new(false);
-
-#[derive(Deserialize)]
-struct Request {
-    id: u64,
-    #[serde(flatten)]
-    what: What,
-}
-
-#[derive(Deserialize)]
-#[serde(tag = "do", rename_all = "snake_case")]
-enum What {
-    Open { addresses: Option<Vec<String>> },
-    Submit(Wanted),
-    Result { uuid: Uuid, timeout_s: f64 },
-    Work(Work),
-    Go,
-}
-
-#[derive(Deserialize)]
-struct Wanted {
-    function: String,
-    arguments: Value,
-    queue: String,
-    uuid: Option<Uuid>,
-    priority: Option<i64>,
-    expires_in_s: Option<f64>,
-    backoff_s: Option<f64>,
-}
-
-#[derive(Deserialize)]
-struct Work {
-    queue: String,
-    concurrency: u32,
-    lease_s: f64,
-    grace_s: f64,
-    functions: Option<Vec<String>>,
-}
+pub static GO: AtomicBool = AtomicBool::new(false);
 
 /// The arguments of `values`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Values {
+pub struct Values {
     integer: i64,
     number: f64,
     text: String,
@@ -83,7 +44,7 @@ enum Color {
 /// The arguments of `act`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Act {
+pub struct Act {
     steps: Vec<Step>,
 }
 
@@ -91,19 +52,85 @@ struct Act {
 #[serde(tag = "do", rename_all = "snake_case")]
 enum Step {
     Block,
-    Spin { s: f64 },
+    Spin {
+        s: f64,
+    },
     Wait,
     Stay,
-    Child { s: f64 },
-    Report { times: u64, s: f64 },
-    Submit { queue: String },
-    Next { queue: String, times: Option<u32> },
-    Fail { text: String, cause: String },
-    FailFirst { times: i64 },
-    Use { tokens: u32 },
-    Refuse { limit: String, s: f64, times: i64 },
-    Return { value: Value },
-    ReturnLong { bytes: usize },
+    Child {
+        s: f64,
+    },
+    Report {
+        times: u64,
+        s: f64,
+    },
+    Submit {
+        queue: String,
+    },
+    Next {
+        queue: String,
+        times: Option<u32>,
+    },
+    Fail {
+        text: String,
+        cause: String,
+    },
+    FailFirst {
+        times: i64,
+    },
+    Use {
+        tokens: u32,
+    },
+    Refuse {
+        limit: String,
+        s: f64,
+        times: i64,
+    },
+    Return {
+        value: Value,
+    },
+    ReturnLong {
+        bytes: usize,
+    },
+    Together {
+        steps: Vec<Durable>,
+    },
+    #[serde(untagged)]
+    Durable(Durable),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+enum Durable {
+    Step {
+        name: String,
+        value: Value,
+        s: Option<f64>,
+    },
+    WaitSignal {
+        name: String,
+        timeout_s: Option<f64>,
+        after_s: Option<f64>,
+        swallow: Option<bool>,
+    },
+    Sleep {
+        name: String,
+        s: f64,
+    },
+    Call {
+        name: String,
+        queue: String,
+        steps: Value,
+    },
+    CallAll {
+        name: String,
+        queue: String,
+        children: Vec<Value>,
+    },
+    First {
+        name: String,
+        signals: Vec<String>,
+    },
 }
 
 /// An error with a cause.
@@ -126,7 +153,7 @@ impl StdError for Failed {
     }
 }
 
-fn say(said: &Value) {
+pub fn say(said: &Value) {
     let mut out = std::io::stdout().lock();
     // Without anybody who listens, the test is over.
     if writeln!(out, "{said}").and_then(|()| out.flush()).is_err() {
@@ -134,134 +161,13 @@ fn say(said: &Value) {
     }
 }
 
-/// Most programs have several threads for their handlers. With one, a handler that blocks holds up as much as it can.
-#[tokio::main(worker_threads = 1)]
-async fn main() -> Result<(), Error> {
-    let log = tracing_subscriber::fmt().with_ansi(false);
-    log.with_writer(std::io::stderr).init();
-    let mut client = Options::default().build()?;
-    let (hand, mut requests) = mpsc::unbounded_channel();
-    std::thread::spawn(move || {
-        for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-            let request: Request = match serde_json::from_str(&line) {
-                Ok(request) => request,
-                Err(error) => return eprintln!("{line}: {error}"),
-            };
-            if let What::Go = request.what {
-                GO.store(true, Ordering::SeqCst);
-                say(&json!({ "id": request.id, "ok": null }));
-            } else if hand.send(request).is_err() {
-                return;
-            }
-        }
-        std::process::exit(0);
-    });
-    while let Some(Request { id, what }) = requests.recv().await {
-        match what {
-            What::Open { addresses } => {
-                let options = addresses.map_or_else(Options::default, Options::new);
-                client = options.build()?;
-                say(&json!({ "id": id, "ok": client.addresses() }));
-            }
-            What::Work(wanted) => {
-                let worker = work(client.clone(), wanted);
-                // In a thread of its own, as the program's `main` has one.
-                let here = tokio::runtime::Handle::current();
-                std::thread::spawn(move || std::process::exit(here.block_on(worker)));
-                say(&json!({ "id": id, "ok": null }));
-            }
-            what => drop(tokio::spawn(answer(client.clone(), id, what))),
-        }
-    }
-    Ok(())
-}
-
-async fn answer(client: Client, id: u64, what: What) {
-    let answer = match what {
-        What::Submit(wanted) => submit(&client, wanted).await,
-        What::Result { uuid, timeout_s } => {
-            let result = client.result(uuid, Duration::from_secs_f64(timeout_s));
-            result.await.and_then(|found| match found {
-                Some(found) => Ok(serde_json::from_slice(&found)?),
-                None => Ok(Value::Null),
-            })
-        }
-        _ => return,
-    };
-    say(&match answer {
-        Ok(value) => json!({ "id": id, "ok": value }),
-        Err(error) => {
-            json!({ "id": id, "error": { "kind": kind(&error), "message": error.to_string() } })
-        }
-    });
-}
-
-const fn kind(error: &Error) -> &'static str {
-    match error {
-        Error::Invalid(_) => "invalid",
-        Error::AlreadyExists(_) => "exists",
-        Error::Exhausted(_) => "full",
-        Error::Unavailable { .. } => "unavailable",
-        Error::TaskFailed { .. } => "failed",
-        Error::ResultMissing(_) => "missing",
-        Error::Payload(_) => "arguments",
-        _ => "other",
-    }
-}
-
-async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
-    let mut task = match wanted.function.as_str() {
-        "values" => client.submit(
-            wanted.queue,
-            &serde_json::from_value::<Values>(wanted.arguments)?,
-        ),
-        _ => client.submit(
-            wanted.queue,
-            &serde_json::from_value::<Act>(wanted.arguments)?,
-        ),
-    };
-    task = task.metadata("function", wanted.function).keep_result();
-    if let Some(uuid) = wanted.uuid {
-        task = task.uuid(uuid);
-    }
-    if let Some(priority) = wanted.priority {
-        task = task.priority(priority);
-    }
-    if let Some(expires_in_s) = wanted.expires_in_s {
-        task = task.expires_in(Duration::from_secs_f64(expires_in_s));
-    }
-    if let Some(backoff_s) = wanted.backoff_s {
-        let backoff = RetryBackoff::starting_at(Duration::from_secs_f64(backoff_s));
-        task = task.retry_backoff(backoff);
-    }
-    Ok(json!(task.send().await?.uuid))
-}
-
-/// Works until a signal comes, and returns the exit code.
-async fn work(client: Client, wanted: Work) -> i32 {
-    let worker = Worker::new(client.clone(), wanted.queue)
-        .concurrency(wanted.concurrency)
-        .lease(Duration::from_secs_f64(wanted.lease_s))
-        .grace(Duration::from_secs_f64(wanted.grace_s));
-    let functions = wanted.functions;
-    let functions = functions.unwrap_or_else(|| vec!["act".into(), "values".into()]);
-    let handler = move |job: Job| {
-        let name = job.task().metadata.get("function");
-        let name = name.filter(|name| functions.contains(name)).cloned();
-        handle(client.clone(), job, name)
-    };
-    match worker.run(handler).await {
-        Ok(_) => 0,
-        Err(error) => {
-            eprintln!("{error}");
-            1
-        }
-    }
-}
-
 type AnyError = Box<dyn StdError + Send + Sync>;
 
-async fn handle(client: Client, job: Job, function: Option<String>) -> Result<Outcome, AnyError> {
+pub async fn handle(
+    client: Client,
+    job: Job,
+    function: Option<String>,
+) -> Result<Outcome, AnyError> {
     let misfit = |error: Error| {
         let why = error.to_string();
         Ok(Outcome::NotTried { why })
@@ -304,7 +210,8 @@ fn told(values: &Values) -> Value {
 
 async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> {
     let (uuid, attempt) = (job.task().uuid, job.task().attempt);
-    say(&json!({ "event": "begun", "task": uuid, "attempt": attempt }));
+    let last = job.is_last_attempt();
+    say(&json!({ "event": "begun", "task": uuid, "attempt": attempt, "last": last }));
     let mut outcome = Outcome::Done;
     let nothing = json!({ "steps": [] });
     for step in act.steps {
@@ -351,10 +258,15 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
             Step::Use { tokens } => job.used("tokens", tokens),
             Step::Refuse { limit, s, times } if attempt <= times => {
                 let failure = Failure::because("too many requests").not_tried();
-                let failure = failure.pause_limits([limit], Duration::from_secs_f64(s));
+                let failure = failure.pause_limits([limit], Duration::from_secs_f64(s.max(0.0)));
                 return Ok(Outcome::Failed(failure));
             }
             Step::FailFirst { .. } | Step::Refuse { .. } => {}
+            Step::Durable(step) => outcome = result(&run_durable(job, step).await?),
+            Step::Together { steps } => {
+                let all = try_join_all(steps.into_iter().map(|step| run_durable(job, step)));
+                outcome = result(&all.await?.into());
+            }
             Step::Return { value } => outcome = result(&value),
             Step::ReturnLong { bytes } => outcome = result(&"x".repeat(bytes).into()),
         }
@@ -394,4 +306,82 @@ async fn wait(job: &Job, stays: bool) -> Result<(), AnyError> {
         }
     }
     Ok(())
+}
+
+async fn run_durable(job: &Job, step: Durable) -> Result<Value, Error> {
+    let child = |queue: &str, steps: &Value| {
+        Submit::json(queue, &json!({ "steps": steps }))
+            .metadata("function", "act")
+            .max_attempts(1)
+    };
+    let seconds = Duration::from_secs_f64;
+    match step {
+        Durable::Step { name, value, s } => {
+            let (task, key) = (job.task().uuid, job.step_key(&name));
+            let event = json!({ "event": "step", "task": task, "name": name, "key": key });
+            let work = || async move {
+                say(&event);
+                sleep(seconds(s.unwrap_or_default())).await;
+                Ok::<_, Error>(value)
+            };
+            job.step(&name, work).await
+        }
+        Durable::WaitSignal {
+            name,
+            timeout_s,
+            after_s,
+            swallow,
+        } => {
+            sleep(seconds(after_s.unwrap_or_default())).await;
+            match job.wait::<i64>(&name, timeout_s.map(seconds)).await {
+                Err(Error::WaitTimedOut(_)) => Ok("timeout".into()),
+                Err(_) if swallow == Some(true) => Ok(Value::Null),
+                signal => signal.map(Value::from),
+            }
+        }
+        Durable::Sleep { name, s } => job.sleep(&name, seconds(s)).await.map(Value::from),
+        Durable::Call { name, queue, steps } => job.call(&name, child(&queue, &steps)).await,
+        Durable::CallAll {
+            name,
+            queue,
+            children,
+        } => {
+            let children = children.iter().map(|steps| child(&queue, steps)).collect();
+            job.call_all(&name, children).await.map(Value::Array)
+        }
+        Durable::First { name, signals } => {
+            let winner = job
+                .first(&name, signals.into_iter().map(Awaited::signal))
+                .await?;
+            Ok(json!({ "name": winner.name(), "value": winner.value::<i64>()? }))
+        }
+    }
+}
+
+/// The arguments of `bulk`.
+#[derive(Deserialize)]
+pub struct Item {
+    n: u32,
+    mode: String,
+}
+
+pub async fn bulk(items: Vec<(Item, Job)>) -> Result<Vec<Outcome>, AnyError> {
+    let numbers: Vec<u32> = items.iter().map(|(item, _)| item.n).collect();
+    say(&json!({ "event": "batch", "items": numbers }));
+    let mut outcomes = Vec::new();
+    for (Item { n, mode }, job) in items {
+        job.used("tokens", n);
+        if mode == "wait" {
+            wait(&job, false).await?;
+        }
+        outcomes.push(match mode.as_str() {
+            "raise" => return Err("bad batch".into()),
+            "error" => Outcome::Failed(Failure::because(format!("bad item {n}"))),
+            "retry" => Outcome::Retry {
+                after: Some(Duration::from_secs(100)),
+            },
+            _ => result(&json!(2 * n)),
+        });
+    }
+    Ok(outcomes)
 }

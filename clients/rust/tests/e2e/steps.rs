@@ -1,0 +1,89 @@
+//! Durable steps without a server. The contract suite covers them with one.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use corndogs_client::{Awaited, Error, Job, Outcome, Submit, TestRun};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+fn test_run() -> TestRun {
+    TestRun::of(Submit::json("refunds", &7))
+}
+
+async fn count(job: &Job, name: &str, calls: &AtomicU32) -> Result<u32, Error> {
+    job.step(name, || async {
+        Ok::<_, Error>(calls.fetch_add(1, Relaxed))
+    })
+    .await
+}
+
+#[tokio::test]
+async fn replays_repeat_the_handler_but_not_its_steps() {
+    let (starts, calls) = (&AtomicU32::new(0), &AtomicU32::new(0));
+    let run = test_run()
+        .signal("approved", &true)
+        .child_result("pay", "receipt")
+        .replay();
+    let handler = |job: Job| async move {
+        starts.fetch_add(1, Relaxed);
+        assert_eq!(count(&job, "assess", calls).await?, 0);
+        assert!(job.wait::<bool>("approved", Some(DAY)).await?);
+        assert_eq!(
+            job.call::<String>("pay", Submit::json("pay", &7)).await?,
+            "receipt"
+        );
+        let race = [
+            Awaited::sleep("late", 2 * DAY),
+            Awaited::sleep("early", DAY),
+        ];
+        assert_eq!(job.first("race", race).await?.name(), "early");
+        Ok::<_, Error>(Outcome::Done)
+    };
+    run.run(handler).await.unwrap();
+    assert_eq!((starts.load(Relaxed), calls.load(Relaxed)), (4, 1));
+}
+
+#[tokio::test]
+async fn a_branch_that_can_continue_does_so_before_the_task_is_suspended() {
+    let calls = &AtomicU32::new(0);
+    let handler = |job: Job| async move {
+        let notify = async {
+            job.wait::<()>("ready", None).await?;
+            count(&job, "draft", calls).await?;
+            count(&job, "notify", calls).await
+        };
+        tokio::try_join!(job.wait::<()>("reply", None), notify).map(|_| Outcome::Done)
+    };
+    let error = test_run()
+        .signal("ready", &())
+        .run(handler)
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("wait indefinitely"), "{error}");
+    assert_eq!(calls.load(Relaxed), 2);
+}
+
+#[tokio::test]
+async fn misuse_fails_the_task_even_if_the_error_is_ignored() {
+    for expected in ["not a worker", "not a timeout", "inside a step", "NaN"] {
+        let handler = |job: Job| async move {
+            let _ = match expected {
+                "not a worker" => count(&job, "early", &AtomicU32::new(0)).await.map(drop),
+                "not a timeout" => job.sleep("early", DAY).await,
+                "inside a step" => job.step("outer", || job.sleep("inner", DAY)).await,
+                _ => job
+                    .step("rate", || async { Ok::<_, Error>(Some(f64::NAN)) })
+                    .await
+                    .map(drop),
+            };
+            Ok::<_, Error>(Outcome::Done)
+        };
+        let error = test_run()
+            .signal("early", &1)
+            .run(handler)
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
