@@ -196,6 +196,8 @@ async fn a_worker_that_is_told_to_stop_waits_and_told_again_gives_back() {
     worker.signal(Signal::INT);
     let waits = "no longer claiming tasks, and waiting for";
     worker.until_said("stderr", waits).await;
+    // A second signal within a second is a duplicate.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let third = api.submit(third).await.unwrap();
     worker.write(&format!("end-{}", first.uuid));
     until_state(&mut api, &first, "completed").await;

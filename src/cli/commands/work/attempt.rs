@@ -11,18 +11,13 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::handler::{Handler, HandlerOutcome};
-use super::worker::{ShutdownLevel, Worker};
+use super::operations::{default_retry_after, release_request};
+use super::shutdown::{FINAL_REPORT_TIMEOUT, ShutdownLevel};
+use super::worker::Worker;
 use crate::cli::connection::client::TaskService;
 use crate::cli::flags::task_ref::TaskRef;
 use crate::clock;
-use crate::proto::v1alpha1::{
-    CompleteTaskRequest, ExtendTaskRequest, FailTaskRequest, Task, UpdateTaskRequest,
-};
-
-/// How long a worker in forced shutdown keeps trying to report a task's outcome to the server.
-const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum retry delay for a task that has no backoff of its own.
-const MAX_BACKOFF_S: i64 = 600;
+use crate::proto::v1alpha1::{CompleteTaskRequest, ExtendTaskRequest, FailTaskRequest, Task};
 
 impl Worker {
     /// Runs the handler for a task.
@@ -189,8 +184,9 @@ impl Worker {
                 ..TaskRef::from(task).into()
             };
             let call = TaskService::complete_task;
-            let answered = self.server.mutate(&request, Duration::ZERO, call).await;
-            answered.map(|(answer, _)| answer.task)
+            let (answer, _) = self.server.mutate(&request, Duration::ZERO, call).await?;
+            self.server.log_warnings(&answer.warnings);
+            Ok(answer.task)
         };
         if check_accepted(
             task,
@@ -201,15 +197,10 @@ impl Worker {
     }
 
     async fn fail(&self, task: &Task, message: String, report: FailTaskRequest) {
-        let backoff = match task.retry_backoff {
-            Some(_) => 0,
-            // Exponential backoff (1 s, 2 s, 4 s …). Without a delay, the task would fail in a tight loop.
-            None => MAX_BACKOFF_S.min(1 << (task.attempt - 1).clamp(0, 16)),
-        };
         let fail = async |report: FailTaskRequest| {
             let request = FailTaskRequest {
                 retry_after: match report.retry_after {
-                    0 => backoff,
+                    0 => default_retry_after(task),
                     asked => asked,
                 },
                 message: message.clone(),
@@ -219,24 +210,17 @@ impl Worker {
                 ..TaskRef::from(task).into()
             };
             let call = TaskService::fail_task;
-            let answered = self.server.mutate(&request, Duration::ZERO, call).await;
-            answered.map(|(answer, _)| answer.task)
+            let (answer, _) = self.server.mutate(&request, Duration::ZERO, call).await?;
+            self.server.log_warnings(&answer.warnings);
+            Ok(answer.task)
         };
         if check_accepted(task, send_with_report_fallback(task, report, fail).await) {
             self.failed.update(|failed| failed + 1);
         }
     }
 
-    /// Returns a task to the state it was claimed from, so that it can be claimed immediately. This doesn't count as a
-    /// failure.
     pub(super) async fn release(&self, task: &Task) {
-        let request = UpdateTaskRequest {
-            // A claim has swapped the two states.
-            new_state: task.auto_target_state.clone(),
-            auto_target_state: task.current_state.clone(),
-            priority: task.priority,
-            ..TaskRef::from(task).into()
-        };
+        let request = release_request(task);
         let answered = self
             .server
             .mutate(&request, Duration::ZERO, TaskService::update_task)

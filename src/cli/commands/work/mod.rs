@@ -1,25 +1,24 @@
-//! `corndogs work`: a worker whose handler is a program, in any language.
+//! `corndogs work`: a worker whose handler is a program or an HTTP endpoint, in any language.
 
 mod attempt;
 mod guard;
 mod handler;
+mod operations;
 mod orphans;
+mod push;
 mod report;
 mod retrying_client;
+mod shutdown;
 mod stderr;
 mod worker;
 
 use std::ffi::OsString;
-use std::fs;
-use std::io;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
 use corndogs_clock::background;
 use corndogs_console::CommandError;
 use corndogs_console::notice::{make_output_nonblocking, print_note};
-use futures::future::join_all;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::cli::connection::client::{ClientFlags, parse_deadline};
 use crate::cli::flags::request_fields::{claim_queues, parse_list_item};
@@ -30,10 +29,12 @@ use crate::proto::v1alpha1::GetNextTaskRequest;
 use crate::systemd;
 pub use guard::{COMMAND as GUARD, GuardProcess};
 use handler::HandlerProgram;
+use push::{PushFlags, PushWorker, WorkStream};
 use retrying_client::RetryingClient;
+use shutdown::StopSignals;
 use worker::{CLAIM_WAIT, Worker};
 
-/// Start a worker that runs a program for each task
+/// Start a worker that runs a program or calls a URL for each task
 ///
 /// The program can be written in any language. It receives the payload on stdin, and the other fields in environment
 /// variables: CORNDOGS_TASK_UUID, _QUEUE, _STATE, _ATTEMPT, _MAX_ATTEMPTS, _WORKER, _PRIORITY, _SUBMIT_TIME,
@@ -51,8 +52,12 @@ use worker::{CLAIM_WAIT, Worker};
 /// While the program runs, the worker sends heartbeats to extend the lease (visibility timeout). If the lease is lost
 /// anyway, the program and all processes that it started are terminated.
 ///
+/// With --post, the worker sends each payload to an HTTP endpoint instead. A 2xx response completes the task. After a
+/// 429, a 503 with Retry-After, or a failure to connect, the task is retried without using an attempt. Any other
+/// response, including a redirect, fails the attempt.
+///
 /// Ctrl-C, SIGTERM or SIGHUP starts a graceful shutdown: the worker stops claiming tasks and waits for running
-/// programs. A second signal terminates the programs and releases their tasks.
+/// programs or requests. A second signal, at least a second later, terminates them and releases their tasks.
 #[derive(Debug, Args)]
 pub struct RunWorker {
     /// Queue to claim tasks from. Repeat the option for several queues; their order has no effect [default:
@@ -68,40 +73,31 @@ pub struct RunWorker {
     /// Name of the worker [default: the host name and process ID].
     #[arg(long, short_alias = 'n', aliases = ["name", "hostname"], value_name = "NAME")]
     worker: Option<String>,
-    /// Concurrency: the number of programs that run concurrently, one per task.
+    /// Concurrency: the number of programs or requests that run concurrently, one per task.
     #[arg(short, visible_short_alias = 'c', long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1000))]
     jobs: u16,
     /// Lease duration (visibility timeout). If this worker dies, other workers can claim its tasks after this time.
     /// Heartbeats extend the lease, so the program can run longer.
     #[arg(long, value_name = "DURATION", value_parser = parse_lease, default_value = "30s")]
     lease: Duration,
-    /// Terminate a program that runs longer than this, and fail its attempt [default: no limit].
-    #[arg(long, value_name = "DURATION", value_parser = parse_deadline)]
+    /// Terminate a program or request that runs longer than this, and fail its attempt [default: no limit for a program,
+    /// 10m with --post].
+    #[arg(long, visible_alias = "timeout", value_name = "DURATION", value_parser = parse_deadline)]
     time_limit: Option<Duration>,
     /// Time that a program has to exit after SIGTERM, before it receives SIGKILL.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
     grace: Duration,
     /// Program to run, and its arguments.
-    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
+    #[arg(
+        value_name = "COMMAND",
+        required_unless_present = "post",
+        trailing_var_arg = true
+    )]
     command: Vec<OsString>,
     #[command(flatten)]
+    push: PushFlags,
+    #[command(flatten)]
     client: ClientFlags,
-}
-
-/// Listens for SIGHUP, which is sent when the terminal closes. Returns `None` if the signal is ignored, as under
-/// `nohup`.
-fn hangup_signal() -> io::Result<Option<Signal>> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mut ignored = status
-        .lines()
-        .filter_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored
-        .next()
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    match ignored.is_some_and(|mask| mask & 1 == 1) {
-        true => Ok(None),
-        false => signal(SignalKind::hangup()).map(Some),
-    }
 }
 
 /// Requires whole seconds, because the server measures leases in seconds.
@@ -120,18 +116,17 @@ impl RunWorker {
                 "a comma in -q is part of the queue's name; for several queues, repeat -q or use --queues a,b (queues have no weights)",
             );
         }
-        let no_signals =
-            |error| CommandError::Failed(format!("cannot install signal handlers: {error}"));
-        let interrupt = signal(SignalKind::interrupt()).map_err(no_signals)?;
-        let terminate = signal(SignalKind::terminate()).map_err(no_signals)?;
-        let hangup = hangup_signal().map_err(no_signals)?;
-        let jobs = self.jobs;
+        let signals = StopSignals::listen().map_err(|error| {
+            CommandError::Failed(format!("cannot install signal handlers: {error}"))
+        })?;
         make_output_nonblocking()?;
-        let worker = self.into_worker()?;
-        let queues: Vec<&str> = claim_queues(&worker.claim).collect();
+        let server = RetryingClient::new(&self.client, self.jobs)?;
+        let claim = self.claim_request();
+        let push = self.push.load(self.time_limit)?;
+        let queues: Vec<&str> = claim_queues(&claim).collect();
         print_note(&format!(
             "{} is waiting for tasks in {}",
-            worker.claim.worker,
+            claim.worker,
             match queues.as_slice() {
                 [] => "the default queue".to_owned(),
                 queues => queues.join(", "),
@@ -139,20 +134,28 @@ impl RunWorker {
         ));
         systemd::notify("READY=1");
         background::spawn(systemd::feed_watchdog());
-        let ended = tokio::select! {
-            ended = join_all((0..jobs).map(|_| worker.run_slot())) => ended,
-            never = worker.handle_signals(interrupt, terminate, hangup) => match never {},
-            never = worker.program.started.reap_orphans() => match never {},
+        let (completed, failed) = if let Some((endpoint, rules)) = push {
+            let stream = WorkStream::open(server, self.client, claim);
+            let worker = PushWorker::new(&endpoint, rules, stream, self.jobs.into(), self.lease);
+            worker.run(signals).await?
+        } else {
+            let program = HandlerProgram::new(self.command, self.client.target()?);
+            let worker = Worker::new(
+                server,
+                program,
+                claim,
+                self.lease,
+                self.grace,
+                self.time_limit,
+            );
+            worker.run(self.jobs, signals).await?
         };
-        ended.into_iter().collect::<Result<(), CommandError>>()?;
-        let (completed, failed) = (worker.completed.get(), worker.failed.get());
         Ok(CommandOutput::from_text(String::new())
             .with_note(&format!("stopped: {completed} completed, {failed} failed")))
     }
 
-    fn into_worker(self) -> Result<Worker, CommandError> {
-        let server = RetryingClient::new(&self.client)?;
-        let name = self.worker.unwrap_or_else(|| {
+    fn claim_request(&self) -> GetNextTaskRequest {
+        let name = self.worker.clone().unwrap_or_else(|| {
             let system = rustix::system::uname();
             let machine = system.nodename().to_string_lossy().into_owned();
             format!("{machine}-{}", std::process::id())
@@ -163,24 +166,15 @@ impl RunWorker {
                 .chain([&self.current_state])
                 .chain(&self.queues),
         );
-        let mut queues = self.queue.into_iter();
-        let claim = GetNextTaskRequest {
+        let mut queues = self.queue.iter().cloned();
+        GetNextTaskRequest {
             queue: queues.next().unwrap_or_default(),
-            queues: queues.chain(self.queues).collect(),
-            current_state: self.current_state,
+            queues: queues.chain(self.queues.iter().cloned()).collect(),
+            current_state: self.current_state.clone(),
             worker: name,
             override_timeout: self.lease.as_secs().cast_signed(),
             wait_ms: CLAIM_WAIT.as_millis() as i64,
             ..GetNextTaskRequest::default()
-        };
-        let program = HandlerProgram::new(self.command, self.client.target()?);
-        Ok(Worker::new(
-            server,
-            program,
-            claim,
-            self.lease,
-            self.grace,
-            self.time_limit,
-        ))
+        }
     }
 }

@@ -97,8 +97,14 @@ fn parse_report(text: &str) -> Result<FailTaskRequest, String> {
             ALLOWED_FIELDS.join(", ")
         ));
     }
+    let has_delay = all.contains_key("retry_after");
     let report: FailTaskRequest = from_json(&Value::Object(all).to_string())?;
     match !report.pause_limits.is_empty() && report.retry_after <= 0 {
+        // A provider's Retry-After may be 0, or a date that has passed.
+        true if has_delay => Ok(FailTaskRequest {
+            retry_after: 1,
+            ..report
+        }),
         true => Err(
             "pause_limits requires retry_after, which sets the duration of the pause".to_owned(),
         ),
@@ -120,6 +126,14 @@ mod tests {
         assert_eq!((read.used["tokens"], read.retry_after), (7, 60));
         assert_eq!(read.pause_limits, ["a"]);
         assert_eq!(parse_report(" \n"), Ok(FailTaskRequest::default()));
+    }
+
+    #[test]
+    fn a_pause_lasts_at_least_one_second() {
+        for delay in [0, -1, -30] {
+            let text = format!(r#"{{"retry_after": {delay}, "pause_limits": ["a"]}}"#);
+            assert_eq!(parse_report(&text).unwrap().retry_after, 1);
+        }
     }
 
     #[test]

@@ -1,24 +1,29 @@
 //! A worker's client, which retries calls while the server is unavailable.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use corndogs_console::CommandError;
+use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
 use corndogs_console::rpc_error::{format_status, is_outcome_unknown, start_server_hint};
 use corndogs_console::token::TokenInterceptor;
 use tokio::time::{sleep, timeout};
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 
 use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
 use crate::clock;
 
 /// The initial and the maximum backoff before a retry.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+pub const BACKOFF_RANGE: (Duration, Duration) =
+    (Duration::from_millis(100), Duration::from_secs(2));
+/// The number of distinct warnings that are logged.
+const MAX_WARNINGS: usize = 1000;
 
 pub struct RetryingClient {
-    service: TaskService,
+    pub service: TaskService,
     target: String,
     /// The deadline of each attempt.
     deadline: Duration,
@@ -26,14 +31,24 @@ pub struct RetryingClient {
     is_away: Cell<bool>,
     token: TokenInterceptor,
     /// Whether any call has ever succeeded.
-    has_served: Cell<bool>,
+    pub has_served: Cell<bool>,
+    /// The headers that describe this worker in `corndogs worker list`.
+    description: MetadataMap,
+    logged_warnings: RefCell<BTreeSet<String>>,
 }
 
 impl RetryingClient {
     /// Connects lazily on the first call, so the server need not be running yet.
-    pub fn new(client: &ClientFlags) -> Result<Self, CommandError> {
+    pub fn new(client: &ClientFlags, slots: u16) -> Result<Self, CommandError> {
         let (channel, token) = client.connect_lazily()?;
+        let mut description = MetadataMap::new();
+        let version = concat!("cli/", env!("CARGO_PKG_VERSION"));
+        description.insert("corndogs-client", MetadataValue::from_static(version));
+        description.insert("corndogs-slots", slots.into());
+        description.insert("corndogs-instance", clock::random_u64().into());
         Ok(Self {
+            description,
+            logged_warnings: RefCell::default(),
             service: TaskService::from_channel(channel),
             token,
             has_served: Cell::new(false),
@@ -41,6 +56,23 @@ impl RetryingClient {
             deadline: client.deadline,
             is_away: Cell::new(false),
         })
+    }
+
+    /// Wraps a message in a request that describes this worker.
+    pub fn request<Q>(&self, message: Q) -> Request<Q> {
+        let mut request = Request::new(message);
+        *request.metadata_mut() = self.description.clone();
+        request
+    }
+
+    /// Logs each of the server's warnings the first time that it occurs.
+    pub fn log_warnings(&self, warnings: &[String]) {
+        let mut logged = self.logged_warnings.borrow_mut();
+        for warning in warnings {
+            if logged.len() < MAX_WARNINGS && logged.insert(warning.clone()) {
+                print_note(&format!("warning: {}", escape_control(warning)));
+            }
+        }
     }
 
     /// Sends a mutation, and retries until the server responds. It is applied only once, because all attempts have the
@@ -60,7 +92,7 @@ impl RetryingClient {
         let mut tries = 1;
         let mut refused_since = None;
         loop {
-            let mut request = Request::new(request.clone());
+            let mut request = self.request(request.clone());
             request.set_timeout(limit);
             if let Some(key) = &key {
                 request
@@ -98,7 +130,7 @@ impl RetryingClient {
     }
 
     /// Logs once when the server stops responding, and once when it recovers.
-    fn report_availability(&self, trouble: Option<&Status>) {
+    pub fn report_availability(&self, trouble: Option<&Status>) {
         let target = &self.target;
         match (self.is_away.replace(trouble.is_some()), trouble) {
             (false, Some(status)) => {

@@ -5,18 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use corndogs_console::CommandError;
-use corndogs_console::notice::print_note;
-use futures::future::OptionFuture;
+use futures::future::join_all;
 use futures::join;
-use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::handler::{HandlerOutcome, HandlerProgram};
 use super::retrying_client::RetryingClient;
+use super::shutdown::{ShutdownLevel, StopSignals, log_tasks_in_flight};
 use crate::cli::connection::client::TaskService;
+use crate::clock;
 use crate::proto::v1alpha1::{GetNextTaskRequest, Task};
-use crate::{clock, systemd};
 
 /// How long a claim waits at the server before it is sent again.
 pub const CLAIM_WAIT: Duration = Duration::from_secs(20);
@@ -25,16 +24,6 @@ const EMPTY_CLAIM_DELAY: Duration = Duration::from_millis(100);
 /// How long a stopping worker waits for the response to its last claim. A task in that response is released; otherwise
 /// it could not be claimed until its lease expired.
 const FINAL_CLAIM_TIMEOUT: Duration = Duration::from_millis(250);
-
-/// The level of shutdown that signals have requested.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ShutdownLevel {
-    Nothing,
-    /// Graceful shutdown: the worker claims no more tasks.
-    Stop,
-    /// Forced shutdown: the worker also terminates its handlers.
-    Hurry,
-}
 
 /// Processes tasks concurrently until a signal stops it.
 pub struct Worker {
@@ -74,8 +63,19 @@ impl Worker {
         }
     }
 
+    /// Returns the numbers of completed tasks and failed attempts.
+    pub async fn run(&self, slots: u16, signals: StopSignals) -> Result<(u64, u64), CommandError> {
+        let ended = tokio::select! {
+            ended = join_all((0..slots).map(|_| self.run_slot())) => ended,
+            never = self.handle_signals(signals) => match never {},
+            never = self.program.started.reap_orphans() => match never {},
+        };
+        ended.into_iter().collect::<Result<(), CommandError>>()?;
+        Ok((self.completed.get(), self.failed.get()))
+    }
+
     /// Processes tasks one at a time.
-    pub async fn run_slot(&self) -> Result<(), CommandError> {
+    async fn run_slot(&self) -> Result<(), CommandError> {
         let worked = async {
             let mut next = self.next_task().await?;
             while let Some(task) = next {
@@ -174,33 +174,12 @@ impl Worker {
     }
 
     /// Handles signals for as long as the worker runs.
-    pub async fn handle_signals(
-        &self,
-        mut interrupt: Signal,
-        mut terminate: Signal,
-        mut hangup: Option<Signal>,
-    ) -> std::convert::Infallible {
+    async fn handle_signals(&self, mut signals: StopSignals) -> std::convert::Infallible {
         loop {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-                Some(_) = OptionFuture::from(hangup.as_mut().map(Signal::recv)) => {}
-            }
-            if *self.told.borrow() == ShutdownLevel::Nothing {
-                self.request_shutdown(ShutdownLevel::Stop);
-                systemd::notify("STOPPING=1");
-                let held = self.held.borrow();
-                if !held.is_empty() {
-                    let named: Vec<&str> = held.iter().map(String::as_str).take(10).collect();
-                    print_note(&format!(
-                        "shutting down: no longer claiming tasks, and waiting for {} in flight: {}; send a second \
-                         signal to release them unfinished",
-                        held.len(),
-                        named.join(", ")
-                    ));
-                }
-            } else {
-                self.request_shutdown(ShutdownLevel::Hurry);
+            let level = signals.next().await;
+            self.request_shutdown(level);
+            if level == ShutdownLevel::Stop {
+                log_tasks_in_flight(self.held.borrow().iter().map(String::as_str));
             }
         }
     }

@@ -1,0 +1,14 @@
+//! Delivers tasks to an HTTP endpoint, for `corndogs work --post`: one signed request for each attempt, whose response
+//! determines the outcome.
+
+mod endpoint;
+mod headers;
+mod pool;
+mod response;
+mod signature;
+mod url;
+
+pub use endpoint::{Endpoint, EndpointSettings};
+pub use headers::Header;
+pub use response::{Delivery, MAX_BODY_BYTES};
+pub use url::EndpointUrl;

@@ -1,0 +1,93 @@
+//! The signals that stop a worker.
+
+use std::time::Duration;
+use std::{fs, io};
+
+use corndogs_console::notice::print_note;
+use futures::future::OptionFuture;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::{clock, systemd};
+
+/// How long a worker in forced shutdown keeps trying to report outcomes to the server.
+pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A signal this soon after the first is a duplicate: wrappers such as `npm run` and `timeout` forward a signal that the
+/// whole process group has already received.
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
+
+/// The level of shutdown that signals have requested.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ShutdownLevel {
+    Nothing,
+    /// Graceful shutdown: the worker claims no more tasks.
+    Stop,
+    /// Forced shutdown: the worker also terminates its handlers.
+    Hurry,
+}
+
+/// Listens for Ctrl-C, SIGTERM and SIGHUP.
+pub struct StopSignals {
+    interrupt: Signal,
+    terminate: Signal,
+    hangup: Option<Signal>,
+    first_at: Option<Duration>,
+}
+
+impl StopSignals {
+    pub fn listen() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: hangup_signal()?,
+            first_at: None,
+        })
+    }
+
+    /// Waits for the next signal that is not a duplicate.
+    pub async fn next(&mut self) -> ShutdownLevel {
+        loop {
+            tokio::select! {
+                _ = self.interrupt.recv() => {}
+                _ = self.terminate.recv() => {}
+                Some(_) = OptionFuture::from(self.hangup.as_mut().map(Signal::recv)) => {}
+            }
+            let now = clock::monotonic();
+            let Some(first_at) = self.first_at else {
+                self.first_at = Some(now);
+                systemd::notify("STOPPING=1");
+                return ShutdownLevel::Stop;
+            };
+            if now >= first_at + DUPLICATE_WINDOW {
+                return ShutdownLevel::Hurry;
+            }
+        }
+    }
+}
+
+/// Logs the tasks that a graceful shutdown waits for.
+pub fn log_tasks_in_flight<'a>(uuids: impl ExactSizeIterator<Item = &'a str>) {
+    let count = uuids.len();
+    if count > 0 {
+        print_note(&format!(
+            "shutting down: no longer claiming tasks, and waiting for {count} in flight: {}; send a second signal to \
+             release them unfinished",
+            uuids.take(10).collect::<Vec<_>>().join(", ")
+        ));
+    }
+}
+
+/// Listens for SIGHUP, which is sent when the terminal closes. Returns `None` if the signal is ignored, as under
+/// `nohup`.
+fn hangup_signal() -> io::Result<Option<Signal>> {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mut ignored = status
+        .lines()
+        .filter_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored
+        .next()
+        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    match ignored.is_some_and(|mask| mask & 1 == 1) {
+        true => Ok(None),
+        false => signal(SignalKind::hangup()).map(Some),
+    }
+}
