@@ -237,6 +237,10 @@ networkPolicy:
   scrapers: []
   operators: []
 
+# Workers that post tasks to HTTP endpoints, by name: {mail: {url: "http://web.shop.svc/tasks"}}. See "HTTP push workers" in
+# statefulset/README.md.
+pushWorkers: {}
+
 # Scheduled backups with a CronJob: see "Back up" in statefulset/README.md. Disabled unless `to` or `volumeClaim` is set. The job's pod
 # inherits the scheduling constraints, accounts, labels, environment variables and volumes of the nodes' pods.
 backup:

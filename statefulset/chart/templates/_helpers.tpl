@@ -44,6 +44,12 @@ app.kubernetes.io/name: {{ include "corndogs.name" . }}-backup
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 
+{{/* Selects the pods of all HTTP push workers. */}}
+{{- define "corndogs.pushSelector" -}}
+app.kubernetes.io/name: {{ include "corndogs.name" . }}-push
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
+
 {{- define "corndogs.labels" -}}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" }}
 {{ include "corndogs.selector" . }}

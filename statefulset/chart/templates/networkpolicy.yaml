@@ -39,6 +39,11 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from:
         {{- toYaml . | nindent 8 }}
+        {{- if $.Values.pushWorkers }}
+        - podSelector:
+            matchLabels:
+              {{- include "corndogs.pushSelector" $ | nindent 14 }}
+        {{- end }}
         {{- if $.Values.test.enabled }}
         - podSelector:
             matchLabels:
