@@ -20,6 +20,11 @@ pub const WITH_SHARING: u32 = 4;
 /// From this version on, history is bounded by size, the timers of different queues run independently, claims skip expired tasks, and an
 /// operator's command writes its own audit record.
 pub const WITH_BOUNDED_HISTORY: u32 = 5;
+/// From this version on, tasks have durable steps, and every failed attempt records its cause.
+pub const WITH_STEPS: u32 = 5;
+/// From this version on, fair queues alternate with each other and are weighted by cost, oversized tasks don't block others,
+/// and limits can be smooth, have tiers and change their queues.
+pub const WITH_FAIR_QUEUES: u32 = 5;
 /// The newest version that this binary supports.
 pub const NEWEST: u32 = WITH_BOUNDED_HISTORY;
 /// A version for tests, which no release will use. Only debug builds support it.

@@ -1,5 +1,5 @@
 //! Cascading changes, which are applied in the same step as their cause: when a task ends, the task that waits for its
-//! unique key is released, and joins update their counts of parts.
+//! unique key is released, joins update their counts of parts, its parent gets its result, and its steps are deleted.
 
 use std::collections::VecDeque;
 
@@ -9,8 +9,10 @@ use uuid::Uuid;
 use super::base::document;
 use super::limits::{consumption, group_review};
 use super::rules::unique_keys;
+use super::steps::{children, discard};
 use super::workflows::{cancel_run, joins, links, runs};
-use crate::store::reserved::CHANGED_PARTS;
+use crate::proto::durable::EndedSteps;
+use crate::store::reserved::{CHANGED_PARTS, ENDED_STEPS};
 use crate::store::rows::Name;
 use crate::store::{Change, StoreError, View, ViewMut};
 
@@ -49,6 +51,10 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
         then.parts.push_back(uuid.map_err(damaged)?);
         store.record(document::replace(store, CHANGED_PARTS, part, None))?;
     }
+    for (ended, taken) in discard::take_deferred(&*store, MAX_CHANGES_PER_STEP)? {
+        then.steps.push_back(ended);
+        store.record(taken)?;
+    }
     for change in cancel_run::cancel_next_batch(&*store, MAX_CANCELED_PER_STEP)? {
         then.record(store, change)?;
     }
@@ -57,7 +63,8 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
 
 /// Whether earlier steps have deferred any work.
 pub(super) fn has_pending(view: &(impl View + ?Sized)) -> bool {
-    view.documents().of_kind(CHANGED_PARTS).next().is_some() || cancel_run::has_pending(view)
+    let has = |kind| view.documents().of_kind(kind).next().is_some();
+    has(CHANGED_PARTS) || has(ENDED_STEPS) || cancel_run::has_pending(view)
 }
 
 #[derive(Default)]
@@ -69,6 +76,9 @@ struct Cascade {
     ended: VecDeque<unique_keys::EndedHolder>,
     /// Parts whose joins must be re-evaluated.
     parts: VecDeque<Uuid>,
+    children: VecDeque<children::EndedChild>,
+    /// Archived tasks whose steps must be deleted.
+    steps: VecDeque<EndedSteps>,
     changes: usize,
 }
 
@@ -78,6 +88,8 @@ impl Cascade {
         self.parts.extend(joins::changed_part(&*store, &change)?);
         self.unwanted
             .extend(cancel_run::submitted_to_canceled_run(&*store, &change)?);
+        self.children.extend(children::ended_by(&change));
+        self.steps.extend(discard::ended_by(&change));
         self.runs.add(&change);
         let forgotten = links::unlink_parts(&*store, &change)?;
         let spent = consumption::charge_attempt_end(&*store, &change)?;
@@ -95,6 +107,13 @@ impl Cascade {
         loop {
             let changes = if let Some(ended) = self.ended.pop_front() {
                 unique_keys::release_key(&*store, ended)?
+            } else if let Some(ended) = self.children.pop_front() {
+                children::report_to_parent(&*store, ended)?
+            } else if let Some(ended) = self.steps.pop_front() {
+                match self.changes < MAX_CHANGES_PER_STEP {
+                    true => discard::delete_all(&*store, ended)?,
+                    false => vec![discard::defer(&*store, ended)],
+                }
             } else if let Some(part) = self.parts.pop_front() {
                 match self.changes < MAX_CHANGES_PER_STEP {
                     true => joins::evaluate_joins(&*store, part)?,

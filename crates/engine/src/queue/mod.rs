@@ -13,6 +13,7 @@ pub mod maintenance;
 pub mod read;
 pub mod rules;
 pub mod schedule;
+pub mod steps;
 mod tasks;
 pub mod workflows;
 
@@ -111,7 +112,11 @@ fn apply_command<S: ViewMut>(
 
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
+    if let Some(Kind::Claim(claim)) = &kind {
+        tasks::claim::set_aside_oversized(store, now, claim)?;
+    }
     let view = &*store;
+    let has_steps = view.header().version >= crate::version::WITH_STEPS;
     let may_end_more = matches!(
         kind,
         Some(Kind::Submit(_) | Kind::SubmitTasks(_) | Kind::Complete(_) | Kind::Fail(_))
@@ -159,9 +164,14 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::NoteBackup(note)) => admin::backup_status::step(view, note),
         Some(Kind::SetLimit(set)) => limits::set_limit::step(view, set),
         Some(Kind::PauseLimit(pause)) => limits::pause_limit::step(view, now, pause),
-        None => Ok(base::step::reject(Rejection::Malformed {
-            reason: "this version does not support its kind",
-        })),
+        Some(Kind::SaveStep(save)) if has_steps => steps::save::save(view, now, save),
+        Some(Kind::Signal(signal)) if has_steps => steps::save::signal(view, now, signal),
+        Some(Kind::Suspend(suspend)) if has_steps => tasks::suspend::step(view, now, suspend),
+        Some(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)) | None => {
+            Ok(base::step::reject(Rejection::Malformed {
+                reason: "this version does not support its kind",
+            }))
+        }
     };
     let (outcome, mut changes) = step?;
     changes.extend(limits::queue_limits::count_rejected(

@@ -43,6 +43,10 @@ documents! {
     ARCHIVE_TRIMMED = 18;
     /// Queues whose groups are being re-evaluated, by queue: `queue::limits::group_review`.
     GROUP_REVIEWS = 19;
+    /// Archived tasks whose steps a later log entry must delete, by order of arrival: `queue::steps::discard`.
+    ENDED_STEPS = 24;
+    /// Audit records of signals, by time: `queue::admin::audit`.
+    SIGNALS = 25;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and
@@ -61,6 +65,8 @@ pub const RUN_PREFIX: &str = "\u{1f}\u{1e}";
 pub const LIMIT_KEY_PREFIX: &str = "\u{1f}\u{1d}";
 /// The key prefix of virtual times for fair scheduling among the expiring rows: `store::limit_capacity`.
 pub const VIRTUAL_TIME_PREFIX: &str = "\u{1f}\u{1c}";
+/// The key prefix of durable steps among the expiring rows: `queue::steps::rows`.
+pub const STEP_PREFIX: &str = "\u{1f}\u{18}";
 
 /// The lane of dead tasks in the task lists, whose ordinary lanes are named after states:
 /// `store::memtable::task_lists`.
@@ -70,9 +76,11 @@ pub const ARCHIVED_LANE: &str = "\u{1f}archived";
 /// The prefix of a run's lane in the task lists.
 pub const RUN_LANE_PREFIX: &str = "\u{1f}run ";
 
-/// The lane that counts a queue's tasks that are blocked by dependencies: `store::ledger::counts`. All other lanes in
+/// The lane that counts a queue's tasks that are blocked by dependencies: `store::ledger::counts`. Ordinary lanes in
 /// the counts are named after a state, or a state and a group.
 pub const BLOCKED_LANE: &str = "\u{1f}";
+/// The lane that counts a queue's suspended tasks.
+pub const SUSPENDED_LANE: &str = "\u{1f}suspended";
 /// The prefix of a run name that takes the place of a queue name in the counts: `store::ledger::run_counts`.
 pub const RUN_COUNTS_PREFIX: char = '\u{1f}';
 /// The prefix of a queue name in the counts of its in-flight costs and of its tasks awaiting a retry:
@@ -100,6 +108,7 @@ mod tests {
                 RUN_PREFIX,
                 LIMIT_KEY_PREFIX,
                 VIRTUAL_TIME_PREFIX,
+                STEP_PREFIX,
             ][..],
             &[DEAD_LANE, ARCHIVED_LANE, RUN_LANE_PREFIX],
         ] {
@@ -119,6 +128,7 @@ mod tests {
             RUN_PREFIX,
             LIMIT_KEY_PREFIX,
             VIRTUAL_TIME_PREFIX,
+            STEP_PREFIX,
         ] {
             assert!(name.chars().nth(1).is_some_and(char::is_control));
         }

@@ -8,7 +8,7 @@ use crate::now::Now;
 use crate::store::change::Change;
 use crate::store::error::Result;
 use crate::store::ledger::Ledger;
-use crate::store::ledger::controls::Controls;
+use crate::store::ledger::controls::{Controls, UsageScope};
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::keyed_limits::Limit;
@@ -164,6 +164,37 @@ pub trait View {
         after: Option<ClaimOrder>,
     ) -> Result<Option<Arc<Task>>>;
 
+    /// Like [`View::next_waiting`], for the queue, state and exact group of `member`.
+    fn next_in_group(
+        &self,
+        member: &Task,
+        mut after: Option<ClaimOrder>,
+    ) -> Result<Option<Arc<Task>>> {
+        loop {
+            match self.next_waiting(&member.queue, &member.current_state, after)? {
+                Some(next) if next.group() != member.group() => after = Some(next.claim_order()),
+                next => return Ok(next),
+            }
+        }
+    }
+
+    /// The first tasks of groups that cost more than a limit's whole amount, ordered by key.
+    fn oversized_heads(
+        &self,
+        queue: &str,
+        state: &str,
+        which: OversizedHeads<'_>,
+    ) -> Result<Vec<Arc<Task>>>;
+
+    /// The live tasks of a group that are not in flight, suspended or dead, in a queue with `max_waiting_per_group`.
+    fn waiting_in_group(&self, queue: &Name, group: &str) -> u64 {
+        let usage = self
+            .ledger()
+            .usage()
+            .get(&UsageScope::Groups(queue.clone()), group);
+        usage.waiting + usage.delayed.saturating_sub(usage.suspended)
+    }
+
     /// Whether a lane has so many groups that scanning past the first task of each would delay other operations.
     fn has_many_groups(&self, _queue: &str, _state: &str) -> bool {
         false
@@ -283,10 +314,10 @@ pub trait View {
     }
 
     /// The number of live tasks in this queue that are waiting for a worker, now or later. Excludes tasks blocked by
-    /// dependencies. Also excludes dead tasks, except in earlier cluster versions.
+    /// dependencies, and suspended tasks. Also excludes dead tasks, except in earlier cluster versions.
     fn waiting(&self, queue: &str) -> u64 {
         let leaves_out_dead = self.header().version >= version::WITH_SHARING;
-        let held_back = self.counts().blocked(queue);
+        let held_back = self.counts().blocked(queue) + self.counts().suspended(queue);
         let queue = self.counts().queue(queue);
         queue.map_or(0, |queue| {
             let dead = if leaves_out_dead { queue.dead() } else { 0 };
@@ -336,4 +367,18 @@ pub trait ViewMut: View {
     /// # Errors
     /// If the stored state can't be read; the node must then stop.
     fn end_entry(&mut self, position: Position) -> Result<()>;
+}
+
+/// Selects the tasks of [`View::oversized_heads`].
+#[derive(Clone, Copy, Debug)]
+pub enum OversizedHeads<'a> {
+    /// Those that are neither ordered nor in a side lane.
+    Movable,
+    /// Those whose key begins with these values.
+    Under(&'a str),
+}
+
+impl OversizedHeads<'_> {
+    /// The maximum number of tasks in a result.
+    pub const MAX: usize = 8;
 }

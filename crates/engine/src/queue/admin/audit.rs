@@ -1,7 +1,7 @@
-//! The audit trail: the most recent operator actions and access denials.
+//! The audit trail: the most recent operator actions, access denials and signals.
 //!
-//! Both kinds of record are documents, named by their timestamp. Each kind has its own size limit, so that a flood of
-//! denials can't evict an operator action. An operation that spans several calls is stored as one record.
+//! The records are documents, named by their timestamp. Each kind has its own size limit, so that a flood of
+//! denials or signals can't evict an operator action. An operation that spans several calls is stored as one record.
 //!
 //! Since cluster version 5, an operator's command carries its audit record, which is written atomically with the
 //! command's changes, so the trail is exact after a crash. The end of the call only adds an error, or the final count
@@ -24,6 +24,8 @@ use crate::version;
 /// The document kinds, each with its maximum number of records.
 const OPERATIONS: (u8, usize) = (reserved::OPERATIONS, 10_000);
 const REJECTIONS: (u8, usize) = (reserved::REJECTIONS, 1000);
+const SIGNALS: (u8, usize) = (reserved::SIGNALS, 1000);
+const KINDS: [(u8, usize); 3] = [OPERATIONS, REJECTIONS, SIGNALS];
 /// How many recent records are searched for an earlier call of the same operation.
 const MAX_SCANNED_RECORDS: usize = 200;
 
@@ -74,7 +76,7 @@ pub(crate) fn apply_audited<S: ViewMut>(
                 is_counted_by_steps: record.is_counted_by_steps,
                 ..known
             };
-            vec![document::write(store, OPERATIONS.0, name, &sum)]
+            vec![document::write(store, kind_of(store, &sum), name, &sum)]
         }
         None => {
             step(
@@ -96,13 +98,12 @@ pub(crate) fn apply_audited<S: ViewMut>(
 pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
     let documents = view.documents();
     let knows_acts = view.header().version >= version::WITH_SHARING;
-    let newest = [OPERATIONS, REJECTIONS]
-        .map(|(kind, _)| documents.last_of_kind(kind).map_or(0, parse_timestamp));
+    let newest = KINDS.map(|(kind, _)| documents.last_of_kind(kind).map_or(0, parse_timestamp));
     // A record's timestamp is its name, so timestamps must be unique.
     let mut time_ns = now.wall_ns.max(newest.into_iter().max().unwrap_or(0));
     let mut changes = Vec::new();
-    for (kind, most) in [OPERATIONS, REJECTIONS] {
-        let of_kind = |record: &&AuditRecord| record.is_refusal == (kind == REJECTIONS.0);
+    for (kind, most) in KINDS {
+        let of_kind = |record: &&AuditRecord| kind_of(view, record) == kind;
         let mut records = 0;
         for record in audit.records.iter().filter(of_kind) {
             if knows_acts && let Some(more) = merge_into_existing(view, now, record) {
@@ -138,6 +139,14 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
     (Outcome::Task(None), changes)
 }
 
+fn kind_of(view: &impl View, record: &AuditRecord) -> u8 {
+    match &*record.call {
+        _ if record.is_refusal => REJECTIONS.0,
+        "SignalTask" if view.header().version >= version::WITH_STEPS => SIGNALS.0,
+        _ => OPERATIONS.0,
+    }
+}
+
 /// Returns the name and record written by an earlier call of the same bulk operation, or by an earlier command of the
 /// same call.
 fn find_existing_record(view: &impl View, record: &AuditRecord) -> Option<(Name, AuditRecord)> {
@@ -156,7 +165,7 @@ fn find_existing_record(view: &impl View, record: &AuditRecord) -> Option<(Name,
     };
     let newest = view
         .documents()
-        .of_kind(OPERATIONS.0)
+        .of_kind(kind_of(view, record))
         .rev()
         .take(MAX_SCANNED_RECORDS);
     let mut newest =
@@ -178,7 +187,7 @@ fn merge_into_existing(view: &impl View, now: Now, record: &AuditRecord) -> Opti
     if failed {
         (sum.code, sum.message) = (record.code, record.message.clone());
     }
-    Some(document::write(view, OPERATIONS.0, name, &sum))
+    Some(document::write(view, kind_of(view, &sum), name, &sum))
 }
 
 /// Returns the changes that move records to the timestamps that `earlier` computes. Timestamps remain unique.
@@ -186,7 +195,7 @@ pub(crate) fn shift_timestamps(view: &impl View, earlier: impl Fn(&mut i64)) -> 
     let documents = view.documents();
     let mut moved = Vec::new();
     let mut kept = BTreeSet::new();
-    for (kind, _) in [OPERATIONS, REJECTIONS] {
+    for (kind, _) in KINDS {
         for (name, value) in documents.of_kind(kind) {
             let (before_ns, mut time_ns) = (parse_timestamp(name), parse_timestamp(name));
             earlier(&mut time_ns);
@@ -281,7 +290,7 @@ pub fn records_before(
     time_ns: i64,
     limit: usize,
 ) -> Result<Vec<(i64, AuditRecord)>, StoreError> {
-    let kinds = [OPERATIONS, REJECTIONS].into_iter();
+    let kinds = KINDS.into_iter();
     let all = kinds.flat_map(|(kind, _)| view.documents().of_kind(kind));
     let mut earlier: Vec<_> = all
         .map(|(name, value)| (parse_timestamp(name), value))

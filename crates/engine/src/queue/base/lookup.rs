@@ -106,6 +106,20 @@ pub(crate) fn find_target(
     )
 }
 
+/// Like [`find_target`], but rejects an attempt that has suspended the task: its handler has not finished.
+pub(crate) fn find_unsuspended(
+    view: &(impl View + ?Sized),
+    target: Option<&Target>,
+) -> Result<Lookup, StoreError> {
+    let has_attempt = target.is_some_and(|target| target.attempt > 0);
+    Ok(match find_target(view, target)? {
+        Lookup::Live(task) if has_attempt && task.last_attempt_suspended() => {
+            Lookup::Refused(Rejection::lease_ended(&task))
+        }
+        found => found,
+    })
+}
+
 fn is_authorized(view: &(impl View + ?Sized), target: &Target, task: &Task) -> bool {
     queue_scope::is_authorized(view, slice::from_ref(&target.checked_queue), &task.queue)
 }

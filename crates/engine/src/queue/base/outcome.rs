@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::proto::durable::{QueueSettings, Run};
-use crate::store::rows::{Deadline, Name, Task, answered};
+use crate::store::rows::{Deadline, Name, StepValue, Task, answered};
 
 /// A live or archived task in a response. Archived tasks never time out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,6 +154,20 @@ pub enum Outcome {
         /// Whether more tasks were archived before the given time.
         more: bool,
     },
+    /// Save step and signal.
+    Step {
+        /// The name's value, or `None` if no live task matched.
+        step: Option<Box<StepValue>>,
+        /// Whether it is the command's value.
+        is_accepted: bool,
+    },
+    /// Suspend, if a task matched.
+    Suspension {
+        /// The task, without its payload. It is still in flight if it has the values that it needs.
+        task: TaskRow,
+        /// The values that exist among the names.
+        steps: Vec<StepValue>,
+    },
 }
 
 impl Outcome {
@@ -183,6 +197,7 @@ impl Outcome {
             | Self::Version(_)
             | Self::Refused(
                 Rejection::QueueFull { .. }
+                | Rejection::GroupFull { .. }
                 | Rejection::NeverFits { .. }
                 | Rejection::TooManyQueues { .. }
                 | Rejection::TooManySchedules { .. }
@@ -419,6 +434,63 @@ pub enum Rejection {
         /// The queue.
         queue: Name,
     },
+    /// The attempt is the task's latest, but no longer holds the lease.
+    #[error(
+        "the lease is no longer valid: attempt {attempt} of task {uuid} has ended or was suspended"
+    )]
+    LeaseEnded {
+        /// The task.
+        uuid: Uuid,
+        /// The attempt.
+        attempt: i64,
+    },
+    /// A task has reached the maximum number of named values and waits.
+    #[error(
+        "name: a task can have at most {limit} steps, signals and waits; continue in a next task"
+    )]
+    TooManySteps {
+        /// The limit.
+        limit: u32,
+    },
+    /// A task's values would exceed their total size limit.
+    #[error("value: the steps of a task can have at most {} MiB in total", limit >> 20)]
+    StepsTooLarge {
+        /// The limit, in bytes.
+        limit: u64,
+    },
+    /// A signal names a sleep or a child task.
+    #[error("name: {name:?} is a sleep or a child task, and accepts no signal")]
+    AcceptsNoSignal {
+        /// The name.
+        name: Name,
+    },
+    /// A child task conflicts with its parent.
+    #[error("waits: the child task {name:?} {reason}")]
+    InvalidChild {
+        /// The name of its wait.
+        name: Name,
+        /// What is wrong with it.
+        reason: Name,
+    },
+    /// The task's group has reached the queue's `max_waiting_per_group`.
+    // Released clients match "is full: max_waiting".
+    #[error("group {group:?} of queue {queue:?} is full: max_waiting_per_group is {max_waiting}")]
+    GroupFull {
+        /// The queue.
+        queue: Name,
+        /// The group.
+        group: Name,
+        /// The limit.
+        max_waiting: u64,
+    },
+    /// A setting would have no effect without another one.
+    #[error("{field}: has no effect without `{required}`")]
+    Requires {
+        /// The setting.
+        field: Name,
+        /// The missing setting.
+        required: Name,
+    },
     /// A command that this version can't decode, because it is newer or corrupt. This variant is never encoded, so it
     /// must remain the last one: bincode numbers only the variants that are encoded.
     #[serde(skip)]
@@ -428,6 +500,15 @@ pub enum Rejection {
         #[serde(skip)]
         reason: &'static str,
     },
+}
+
+impl Rejection {
+    pub(crate) fn lease_ended(task: &Task) -> Self {
+        Self::LeaseEnded {
+            uuid: task.uuid,
+            attempt: task.attempt,
+        }
+    }
 }
 
 /// Formats the key that an amount applies to. A limit without keys has only one amount, and gets no suffix.

@@ -13,10 +13,12 @@ const UUID_LEN: usize = 36;
 
 /// The most bytes by which a task can exceed the result of [`counted_bytes`] before [`version::WITH_SHARING`].
 const MAX_UNCOUNTED_BYTES: u64 = 600;
+/// The most bytes that the number of failed attempts adds, which is counted from [`version::WITH_STEPS`] on.
+const MAX_FAILURES_BYTES: u64 = 12;
 
 /// The encoded size of a live task in a public response that lists several tasks.
 pub fn response_bytes(task: &Task) -> u64 {
-    item_len(base_fields_len(task) + added_fields_len(task))
+    item_len(base_fields_len(task) + added_fields_len(task) + step_fields_len(task))
 }
 
 /// A task's size as the given cluster version counts it when deciding how many tasks one call claims.
@@ -25,17 +27,19 @@ pub fn response_bytes(task: &Task) -> u64 {
 /// counted only from the next cluster version on, in a separate function, and [`uncounted_bytes`] compensates for it
 /// until then.
 pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
-    match version < version::WITH_SHARING {
-        true => item_len(base_fields_len(task)),
-        false => response_bytes(task),
+    match version {
+        ..version::WITH_SHARING => item_len(base_fields_len(task)),
+        version::WITH_SHARING => item_len(base_fields_len(task) + added_fields_len(task)),
+        _ => response_bytes(task),
     }
 }
 
 /// The most bytes by which a task can exceed the size that the given cluster version counts.
 pub fn uncounted_bytes(version: u32) -> u64 {
-    match version < version::WITH_SHARING {
-        true => MAX_UNCOUNTED_BYTES,
-        false => 0,
+    match version {
+        ..version::WITH_SHARING => MAX_UNCOUNTED_BYTES + MAX_FAILURES_BYTES,
+        version::WITH_SHARING => MAX_FAILURES_BYTES,
+        _ => 0,
     }
 }
 
@@ -89,9 +93,13 @@ fn added_fields_len(task: &Task) -> usize {
         metadata: _,
         backoff: _,
         last_error: _,
+        // Counted by `step_fields_len`.
+        failures: _,
+        steps: _,
         // Not included in responses that list several tasks.
         group: _,
-        failures: _,
+        error_details: _,
+        parents: _,
         next_task: _,
         session: _,
         previous_task: _,
@@ -109,6 +117,11 @@ fn added_fields_len(task: &Task) -> usize {
         + costs.as_ref().map_or(0, |costs| {
             units_len(25, &costs.most) + units_len(26, &costs.used)
         })
+}
+
+/// The encoded size of fields 27 and 28.
+fn step_fields_len(task: &Task) -> usize {
+    numbers_len(&[(27, task.extras.failures), (28, task.step_count().into())])
 }
 
 /// The encoded size of a map from units to numbers. Each entry is a message.
@@ -223,6 +236,10 @@ mod tests {
             counted_bytes(version::WITH_SHARING, &task),
             response_bytes(&task)
         );
-        assert_eq!(uncounted_bytes(version::WITH_SHARING), 0);
+        let counted = response_bytes(&task);
+        task.extras = task.extras.with(|extras| extras.failures = i64::MAX);
+        assert_eq!(counted_bytes(version::WITH_SHARING, &task), counted);
+        assert!(response_bytes(&task) <= counted + uncounted_bytes(version::WITH_SHARING));
+        assert_eq!(uncounted_bytes(version::WITH_STEPS), 0);
     }
 }

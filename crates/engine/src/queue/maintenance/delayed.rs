@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::now::Now;
 use crate::queue::base::{lookup, step};
+use crate::queue::steps::timeouts;
 use crate::store::rows::{DEAD, Task, TaskCondition, Timer};
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -25,11 +26,26 @@ pub(crate) fn promote_due(
     if !view.counts().any_delayed() {
         return Ok((changes, false));
     }
+    let mut left = limit;
     for timer in Timer::DELAYS {
-        let left = limit - changes.len();
         let (tasks, more) = step::due_timers(view, (timer, queue), timer.now_ns(now), left)?;
         for uuid in tasks {
+            if left == 0 {
+                return Ok((changes, true));
+            }
             let before = lookup::load_indexed(view, "timers", uuid)?;
+            if let Some(steps) = before
+                .extras
+                .steps
+                .as_ref()
+                .filter(|_| before.is_suspended())
+            {
+                // All of its steps are read, so each counts like a task.
+                left = left.saturating_sub(steps.names as usize);
+                changes.extend(timeouts::time_out_waits(view, now, before)?);
+                continue;
+            }
+            left -= 1;
             let after = Arc::new(to_promoted(view, now, &before));
             changes.push(Change::Replace { before, after });
         }

@@ -7,9 +7,10 @@ use crate::proto::durable::TimeOut;
 use crate::queue::Outcome;
 use crate::queue::base::lookup;
 use crate::queue::base::step::{Step, due_timers, limit_or_default};
-use crate::queue::rules::release::{Retry, to_released};
-use crate::store::rows::{Deadline, Task, Timer, TransitionKind};
+use crate::queue::rules::release::{Retry, to_released, with_error};
+use crate::store::rows::{Deadline, LEASE_EXPIRED, Task, Timer, TransitionKind};
 use crate::store::{Change, StoreError, TimerRange, View};
+use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step, StoreError> {
     let limit = limit_or_default(time_out.limit);
@@ -33,6 +34,7 @@ pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
         let before = lookup::load_indexed(view, "timers", *uuid)?;
         if time_out.queue.is_empty() || *before.queue == *time_out.queue {
             changes.extend(timeout_change(
+                view,
                 now,
                 at_time_ns,
                 before,
@@ -60,7 +62,13 @@ pub(crate) fn time_out_due(
     let mut changes = Vec::new();
     for uuid in tasks {
         let before = lookup::load_indexed(view, "timers", uuid)?;
-        changes.extend(timeout_change(now, now.wall_ns, before, uses_up_timeout));
+        changes.extend(timeout_change(
+            view,
+            now,
+            now.wall_ns,
+            before,
+            uses_up_timeout,
+        ));
     }
     Ok((changes, more))
 }
@@ -72,6 +80,7 @@ fn last_due_ns(now: Now, at_time_ns: i64) -> i64 {
 
 /// The change for a task whose deadline has passed by the steady time.
 fn timeout_change(
+    view: &impl View,
     now: Now,
     at_time_ns: i64,
     before: Arc<Task>,
@@ -83,7 +92,13 @@ fn timeout_change(
         .expires_at_ns()
         .is_some_and(|at_ns| at_ns < at_time_ns);
     (is_over || !before.is_delayed).then(|| {
-        let after = Arc::new(to_timed_out(now, &before, uses_up_timeout));
+        let mut after = to_timed_out(now, &before, uses_up_timeout);
+        // A task that was claimed from `dead` for inspection has not failed again, and keeps its error.
+        let has_failed = after.extras.failures > before.extras.failures;
+        if has_failed && view.header().version >= version::WITH_STEPS {
+            after = with_error(after, LEASE_EXPIRED);
+        }
+        let after = Arc::new(after);
         Change::TimeOut { before, after }
     })
 }

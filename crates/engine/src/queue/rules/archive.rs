@@ -4,7 +4,7 @@ use super::transition;
 use crate::now::Now;
 use crate::store::rows::{CachedHash, HashedBytes, Name, Task, TransitionKind};
 
-/// Returns the task in its final state, without its payload. All other fields are kept.
+/// Returns the task in its final state, without its payload and stack trace. All other fields are kept.
 pub(crate) fn to_archived(now: Now, before: &Task, kind: TransitionKind, state: Name) -> Task {
     Task {
         current_state: state.clone(),
@@ -16,10 +16,14 @@ pub(crate) fn to_archived(now: Now, before: &Task, kind: TransitionKind, state: 
         queue: before.queue.clone(),
         worker: before.worker.clone(),
         history: transition::append(before, kind, now.wall_ns),
-        extras: match before.extras.session.is_empty() && before.blocked_join().is_none() {
+        extras: match before.extras.session.is_empty()
+            && before.blocked_join().is_none()
+            && before.extras.error_details.is_none()
+        {
             true => before.extras.clone(),
             false => before.extras.with(|extras| {
                 extras.session = Name::default();
+                extras.error_details = None;
                 if let Some(join) = &mut extras.join {
                     join.is_held = false;
                 }

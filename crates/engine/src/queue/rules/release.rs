@@ -56,7 +56,10 @@ pub(crate) fn to_released(now: Now, before: &Task, kind: TransitionKind, retry: 
         queue: before.queue.clone(),
         history: transition::append(before, kind, now.wall_ns),
         extras: match counts {
-            true => before.extras.with(|extras| extras.failures = failures),
+            true => before.extras.with(|extras| {
+                extras.failures = failures;
+                extras.restore_paid_costs();
+            }),
             false => before.extras.clone(),
         },
         payload: before.payload.clone(),
@@ -73,11 +76,15 @@ const MAX_ERROR_BYTES: usize = 200;
 
 /// Returns the task with the worker's message as its last error.
 pub(crate) fn with_error(mut task: Task, message: &str) -> Task {
-    if message.is_empty() && task.extras.last_error.is_empty() {
+    if message.is_empty()
+        && task.extras.last_error.is_empty()
+        && task.extras.error_details.is_none()
+    {
         return task;
     }
     task.extras = task.extras.with(|extras| {
         extras.last_error = message.into();
+        extras.error_details = None;
         if message.is_empty() {
             return;
         }

@@ -114,6 +114,10 @@ pub(crate) fn decide(
     Ok(match find_follower(view, &holder)?.filter(stays) {
         Some(follower) => HolderDecision::Replaces(follower),
         None if holder.is_in_flight() => HolderDecision::Follows(holder),
+        // Its steps belong to its current payload.
+        None if holder.attempt > 0 && holder.extras.steps.is_some() => {
+            HolderDecision::Follows(holder)
+        }
         None => HolderDecision::Replaces(holder),
     })
 }

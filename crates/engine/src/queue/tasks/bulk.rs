@@ -13,10 +13,14 @@ use crate::queue::base::{filter, interned_names, queue_scope};
 use crate::queue::maintenance::delayed;
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::{transition, unique_keys};
+use crate::queue::steps::discard;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{CachedHash, Direction, Name, Task, TaskCondition, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
+
+/// How many tasks one step of a requeue from a durable step scans. Each may have a thousand rows to delete.
+const FROM_STEP_LIMIT: usize = 16;
 
 /// Scans up to `limit` tasks and changes those that match.
 ///
@@ -59,14 +63,17 @@ pub(crate) fn step(view: &impl View, now: Now, bulk: durable::Bulk) -> Result<St
         }
         found.matched += 1;
         if !task.is_in_flight() || bulk.include_in_flight {
-            match plan_change(view, now, &bulk, act, task, &mut found.taken_keys)? {
+            match plan_change(view, now, &bulk, act, task, found)? {
                 Ok(change) => found.changes.extend(change),
                 Err(holder) => found.notes.extend(annotate_key_conflict(task, holder)),
             }
         }
         Ok(())
     };
-    let limit = limit_or_default(bulk.limit);
+    let limit = match from_step(act) {
+        Some(_) => limit_or_default(bulk.limit).min(FROM_STEP_LIMIT),
+        None => limit_or_default(bulk.limit),
+    };
     let resume = match filter::may_match_live(&filter, view.counts()) {
         true => scan(view, &filter, after, limit, &mut found, look)?,
         false => None,
@@ -85,7 +92,7 @@ pub(crate) fn step(view: &impl View, now: Now, bulk: durable::Bulk) -> Result<St
 struct Matches {
     matched: u64,
     changes: Vec<Change>,
-    /// Changes that only record, in a task's last error, why the task was skipped.
+    /// Changes that don't count as a changed task: deleted steps, and notes on why a task was skipped.
     notes: Vec<Change>,
     /// The unique keys that dead tasks have reclaimed, as queue, key and task.
     taken_keys: Vec<(Name, Name, Uuid)>,
@@ -138,6 +145,13 @@ fn scan(
     }
 }
 
+fn from_step(act: &Act) -> Option<&str> {
+    match act {
+        Act::Requeue(requeue) if !requeue.from_step.is_empty() => Some(&requeue.from_step),
+        _ => None,
+    }
+}
+
 fn parse_cursor(cursor: Option<&BulkCursor>) -> Result<Option<(Uuid, u64)>, Rejection> {
     let cursor = cursor.map(|cursor| Ok((parse_uuid(&cursor.uuid)?, cursor.before_seq)));
     cursor.transpose()
@@ -151,7 +165,7 @@ fn plan_change(
     bulk: &durable::Bulk,
     act: &Act,
     before: &Arc<Task>,
-    taken_keys: &mut Vec<(Name, Name, Uuid)>,
+    found: &mut Matches,
 ) -> Result<Result<Option<Change>, Uuid>, StoreError> {
     let after = match act {
         Act::Cancel(_) => Some(to_archived(
@@ -163,16 +177,24 @@ fn plan_change(
         Act::Requeue(requeue) => to_requeued(view, now, requeue, before),
         Act::Change(change) => Some(to_updated(view, now, change, before)),
     };
-    let Some(after) = after else {
+    let Some(mut after) = after else {
+        return Ok(Ok(None));
+    };
+    let deleted_steps = match from_step(act) {
+        Some(name) => discard::delete_from(view, &mut after, name)?,
+        None => Some(Vec::new()),
+    };
+    let Some(deleted_steps) = deleted_steps else {
         return Ok(Ok(None));
     };
     let after = match act {
         Act::Cancel(_) => after,
-        _ => match unique_keys::reclaim_key(view, after, taken_keys)? {
+        _ => match unique_keys::reclaim_key(view, after, &mut found.taken_keys)? {
             Ok(after) => after,
             Err(holder) => return Ok(Err(holder)),
         },
     };
+    found.notes.extend(deleted_steps);
     let after = transition::with_operator(view, after, &bulk.operator);
     let (before, after) = (before.clone(), Arc::new(after));
     Ok(Ok(Some(match act {
@@ -215,6 +237,10 @@ fn to_requeued(
         interned_names::state(view.counts(), &before.queue, &known, name)
     };
     let (current_state, auto_target_state) = match requeue.new_state.as_str() {
+        "" if !requeue.from_step.is_empty() && !before.is_dead() && !before.is_in_flight() => (
+            before.current_state.clone(),
+            before.auto_target_state.clone(),
+        ),
         "" => states_before_claim(before)?,
         new_state => (state(new_state), state(&requeue.auto_target_state)),
     };

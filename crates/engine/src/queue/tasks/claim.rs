@@ -7,16 +7,18 @@ use crate::now::Now;
 use crate::proto::durable::Claim;
 use crate::queue::base::interned_names;
 use crate::queue::base::step::Step;
-use crate::queue::limits::{consumption, queue_limits};
+use crate::queue::limits::fair_queues::{self, Selection};
+use crate::queue::limits::{consumption, oversized, queue_limits};
 use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::transition;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
-use crate::store::{Change, StoreError, View};
+use crate::store::{Change, StoreError, View, ViewMut};
 
 pub(crate) fn step(view: &impl View, now: Now, claim: Claim) -> Result<Step, StoreError> {
-    let Some(before) = next_claimable(view, now, &claim)? else {
-        return Ok((Outcome::Task(None), Vec::new()));
+    let selection = select(view, now, &claim)?;
+    let Some(before) = selection.task else {
+        return Ok((Outcome::Task(None), selection.changes));
     };
     let after = Arc::new(to_claimed(view, now, &claim, &before));
     let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
@@ -25,6 +27,7 @@ pub(crate) fn step(view: &impl View, now: Now, claim: Claim) -> Result<Step, Sto
     let mut changes = vec![Change::Replace { before, after }];
     changes.extend(spent);
     changes.extend(by_limits);
+    changes.extend(selection.changes);
     Ok((outcome, changes))
 }
 
@@ -37,23 +40,25 @@ pub(crate) fn requested_queues(claim: &Claim) -> impl Iterator<Item = &str> {
         .chain(claim.queues.iter().map(String::as_str))
 }
 
-/// Returns the first claimable task across all requested queues that currently allow a claim.
-fn next_claimable(
-    view: &impl View,
+/// Moves oversized tasks out of a claim's way. Precedes [`step`], which must see the result.
+pub(crate) fn set_aside_oversized(
+    store: &mut impl ViewMut,
     now: Now,
     claim: &Claim,
-) -> Result<Option<Arc<Task>>, StoreError> {
-    let mut best: Option<Arc<Task>> = None;
+) -> Result<(), StoreError> {
+    let mut budget = oversized::MAX_MOVED;
+    requested_queues(claim).try_for_each(|queue| {
+        oversized::set_aside(store, (queue, &claim.current_state), now, &mut budget)
+    })
+}
+
+/// Selects the next task across all requested queues that currently allow a claim.
+fn select(view: &impl View, now: Now, claim: &Claim) -> Result<Selection, StoreError> {
+    let mut candidates = Vec::new();
     for queue in requested_queues(claim) {
-        if let Some(task) = next_claimable_in(view, now, queue, &claim.current_state)?
-            && best
-                .as_ref()
-                .is_none_or(|best| task.claim_order() < best.claim_order())
-        {
-            best = Some(task);
-        }
+        candidates.extend(next_claimable_in(view, now, queue, &claim.current_state)?);
     }
-    Ok(best)
+    fair_queues::select(view, now, candidates)
 }
 
 /// Returns the task that a claim of this queue and state would get now, if the queue's limits allow a claim.

@@ -7,10 +7,10 @@ use super::claim;
 use crate::now::Now;
 use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::counted_bytes;
-use crate::queue::limits::{consumption, queue_limits};
+use crate::queue::limits::{consumption, fair_queues, oversized, queue_limits};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::Task;
-use crate::store::{Change, StoreError, View, ViewMut};
+use crate::store::{Change, StoreError, ViewMut};
 
 pub(crate) fn apply(
     store: &mut impl ViewMut,
@@ -27,9 +27,15 @@ pub(crate) fn apply(
     let mut rows = Vec::new();
     let mut bytes = 0;
     let version = store.header().version;
-    while rows.len() < max_tasks
-        && let Some(before) = next.best()
-    {
+    while rows.len() < max_tasks {
+        let selection = fair_queues::select(store, now, next.firsts.values().cloned().collect())?;
+        let Some(before) = selection.task else {
+            selection
+                .changes
+                .into_iter()
+                .try_for_each(|change| store.record(change))?;
+            break;
+        };
         let after = Arc::new(claim::to_claimed(store, now, claim, &before));
         bytes += counted_bytes(version, &after);
         if bytes > batch.max_bytes && !rows.is_empty() {
@@ -42,7 +48,7 @@ pub(crate) fn apply(
             before: before.clone(),
             after,
         })?;
-        for change in spent.into_iter().chain(by_limits) {
+        for change in spent.into_iter().chain(by_limits).chain(selection.changes) {
             store.record(change)?;
         }
         next.advance(&before, store, now)?;
@@ -54,35 +60,49 @@ pub(crate) fn apply(
 struct Candidates<'a> {
     claim: &'a Claim,
     firsts: BTreeMap<&'a str, Arc<Task>>,
+    /// How many more oversized tasks this command may move.
+    movable: usize,
 }
 
 impl<'a> Candidates<'a> {
-    fn new(view: &impl View, now: Now, claim: &'a Claim) -> Result<Self, StoreError> {
+    fn new(store: &mut impl ViewMut, now: Now, claim: &'a Claim) -> Result<Self, StoreError> {
         let mut next = Self {
             claim,
             firsts: BTreeMap::new(),
+            movable: oversized::MAX_MOVED,
         };
-        claim::requested_queues(claim).try_for_each(|queue| next.refresh(queue, view, now))?;
+        claim::requested_queues(claim).try_for_each(|queue| next.refresh(queue, store, now))?;
         Ok(next)
     }
 
-    fn refresh(&mut self, queue: &'a str, view: &impl View, now: Now) -> Result<(), StoreError> {
-        match claim::next_claimable_in(view, now, queue, &self.claim.current_state)? {
+    fn refresh(
+        &mut self,
+        queue: &'a str,
+        store: &mut impl ViewMut,
+        now: Now,
+    ) -> Result<(), StoreError> {
+        oversized::set_aside(
+            store,
+            (queue, &self.claim.current_state),
+            now,
+            &mut self.movable,
+        )?;
+        match claim::next_claimable_in(store, now, queue, &self.claim.current_state)? {
             Some(task) => drop(self.firsts.insert(queue, task)),
             None => drop(self.firsts.remove(queue)),
         }
         Ok(())
     }
 
-    fn best(&self) -> Option<Arc<Task>> {
-        let firsts = self.firsts.values();
-        firsts.min_by_key(|task| task.claim_order()).cloned()
-    }
-
     /// Refreshes the candidates after a claim. The first task may also have changed in queues that share a limit with
     /// the claimed task's queue.
-    fn advance(&mut self, claimed: &Task, view: &impl View, now: Now) -> Result<(), StoreError> {
-        let limits = view.controls().limits();
+    fn advance(
+        &mut self,
+        claimed: &Task,
+        store: &mut impl ViewMut,
+        now: Now,
+    ) -> Result<(), StoreError> {
+        let limits = store.controls().limits();
         let shares = |queue: &&str| {
             *claimed.queue == **queue
                 || limits
@@ -92,6 +112,6 @@ impl<'a> Candidates<'a> {
         let queues: Vec<&'a str> = self.firsts.keys().copied().filter(shares).collect();
         queues
             .into_iter()
-            .try_for_each(|queue| self.refresh(queue, view, now))
+            .try_for_each(|queue| self.refresh(queue, store, now))
     }
 }

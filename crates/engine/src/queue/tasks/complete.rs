@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::submit_planner::SubmitPlanner;
 use crate::now::Now;
 use crate::proto::durable::{Complete, Submit};
-use crate::queue::base::lookup::{Lookup, find_already_ended, find_target};
+use crate::queue::base::lookup::{Lookup, find_already_ended, find_unsuspended};
 use crate::queue::base::outcome::Completion;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, lookup};
@@ -36,7 +36,7 @@ pub(crate) fn decide(
     now: Now,
     mut complete: Complete,
 ) -> Result<Decision, StoreError> {
-    let before = match find_target(view, complete.target.as_ref())? {
+    let before = match find_unsuspended(view, complete.target.as_ref())? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok(Ok((previous_completion(view, &complete)?, Vec::new()))),
         Lookup::Refused(refusal) => return Ok(Err(refusal)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::now::Now;
 use crate::proto::durable::{self, Extend};
 use crate::queue::base::interned_names;
-use crate::queue::base::lookup::{Lookup, find_target};
+use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Progress, Task};
@@ -13,7 +13,7 @@ use crate::store::{Change, StoreError, View};
 use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, StoreError> {
-    let before = match find_target(view, extend.target.as_ref())? {
+    let before = match find_unsuspended(view, extend.target.as_ref())? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),

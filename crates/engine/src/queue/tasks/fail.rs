@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use crate::now::Now;
 use crate::proto::durable::Fail;
-use crate::queue::base::lookup::{Lookup, find_already_failed, find_target};
+use crate::queue::base::lookup::{Lookup, find_already_failed, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::limits::{consumption, pause_limit};
 use crate::queue::rules::release::{Retry, to_released, with_error};
 use crate::queue::rules::transition;
 use crate::queue::{Outcome, TaskRow};
-use crate::store::rows::TransitionKind;
+use crate::store::rows::{ErrorDetails, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, StoreError> {
-    let before = match find_target(view, fail.target.as_ref())? {
+    let before = match find_unsuspended(view, fail.target.as_ref())? {
         Lookup::Live(task) if task.is_in_flight() => task,
         Lookup::Live(_) | Lookup::Nothing => {
             let before = find_already_failed(view, fail.target.as_ref())?;
@@ -32,6 +32,16 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     };
     let after = to_released(now, &before, TransitionKind::Failed, &retry);
     let mut after = with_error(after, &fail.message);
+    if let Some(details) = fail.error_details
+        && view.header().version >= version::WITH_STEPS
+    {
+        let details = Some(Box::new(ErrorDetails {
+            error_type: details.error_type.into(),
+            location: details.location.into(),
+            stack_trace: details.stack_trace.into(),
+        }));
+        after.extras = after.extras.with(|extras| extras.error_details = details);
+    }
     let (mut used, mut changes) = (fail.used, Vec::new());
     if view.header().version >= version::WITH_SHARING {
         if fail.not_tried {

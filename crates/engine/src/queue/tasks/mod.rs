@@ -11,5 +11,6 @@ pub(super) mod fail;
 pub(super) mod submit;
 pub(super) mod submit_planner;
 pub(super) mod submit_tasks;
+pub(super) mod suspend;
 pub(super) mod take_over;
 pub(super) mod update;

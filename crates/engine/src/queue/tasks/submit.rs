@@ -83,6 +83,17 @@ pub(crate) fn plan(
     submit: Submit,
     ending: Option<&Task>,
 ) -> Result<SubmitPlan, StoreError> {
+    plan_with_default_run(view, now, submit, ending, None)
+}
+
+/// Like [`plan`], with the run that the task joins if a limit requires one.
+pub(crate) fn plan_with_default_run(
+    view: &impl View,
+    now: Now,
+    submit: Submit,
+    ending: Option<&Task>,
+    default_run: Option<&Name>,
+) -> Result<SubmitPlan, StoreError> {
     let uuid = match validate(&submit) {
         Ok(uuid) => uuid,
         Err(refusal) => return Ok(SubmitPlan::Refused(refusal)),
@@ -144,8 +155,7 @@ pub(crate) fn plan(
         return Ok(SubmitPlan::Refused(refusal));
     }
     // Grouping depends on the task's run, which is set by now.
-    grouping::assign_group(view, &mut task);
-    if let Err(refusal) = queue_limits::check_costs(view, &task, task.costs()) {
+    if let Err(refusal) = grouping::admit(view, &mut task, ending, default_run) {
         return Ok(SubmitPlan::Refused(refusal));
     }
     if let Some(ahead) = ahead {

@@ -17,7 +17,8 @@ use crate::store::rows::{
     IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer,
 };
 use crate::store::{
-    AdmissibleCount, Change, Ledger, StoreError, TaskPage, TimerRange, UuidPage, View,
+    AdmissibleCount, Change, Ledger, OversizedHeads, StoreError, TaskPage, TimerRange, UuidPage,
+    View,
 };
 
 type Result<T> = std::result::Result<T, StoreError>;
@@ -32,6 +33,12 @@ pub(crate) struct SubmitPlanner<'a, V> {
     keys: BTreeMap<Name, BTreeMap<Name, Uuid>>,
     /// The number of planned submits for each queue that has settings.
     submits: BTreeMap<Name, u64>,
+    /// The number of planned submits by queue and group, where `max_waiting_per_group` applies.
+    group_submits: BTreeMap<(Name, Name), u64>,
+    /// The runs that tasks join if a limit requires one, by uuid.
+    pub(crate) default_runs: BTreeMap<Bytes, Name>,
+    /// Whether `max_waiting_per_group` is ignored.
+    pub(crate) may_overfill_groups: bool,
     /// Planned links; `None` marks a removed link.
     links: BTreeMap<LinkKey, Option<Link>>,
     /// Maps a submit's uuid to the existing task that was returned instead of a new one. A join waits for that task.
@@ -50,6 +57,9 @@ impl<'a, V: View> SubmitPlanner<'a, V> {
             tasks: BTreeMap::new(),
             keys: BTreeMap::new(),
             submits: BTreeMap::new(),
+            group_submits: BTreeMap::new(),
+            may_overfill_groups: false,
+            default_runs: BTreeMap::new(),
             links: BTreeMap::new(),
             answered: BTreeMap::new(),
             has_room: false,
@@ -79,7 +89,8 @@ impl<'a, V: View> SubmitPlanner<'a, V> {
             }
         }
         let given = submit.uuid.clone();
-        let task = match submit::plan(self, now, submit, ending)? {
+        let default_run = self.default_runs.get(&given);
+        let task = match submit::plan_with_default_run(&*self, now, submit, ending, default_run)? {
             SubmitPlan::New(mut new) => {
                 if let Some(ending) = ending {
                     if new.task.uuid == ending.uuid {
@@ -95,8 +106,7 @@ impl<'a, V: View> SubmitPlanner<'a, V> {
             SubmitPlan::Existing(task) => task,
             SubmitPlan::Held(task) => TaskRow::Live(task),
             SubmitPlan::Replaced(task, change) => {
-                self.track_change(&change);
-                self.changes.push(change);
+                self.add_change(change);
                 TaskRow::Live(task)
             }
             SubmitPlan::Refused(refusal) => return Ok(Err(refusal)),
@@ -124,11 +134,23 @@ impl<'a, V: View> SubmitPlanner<'a, V> {
             && self.controls().get(&task.queue).is_some()
         {
             *self.submits.entry(task.queue.clone()).or_default() += 1;
+            if let Some((group, _)) = queue_limits::capped_group(self.view, &task) {
+                *self
+                    .group_submits
+                    .entry((task.queue.clone(), group.into()))
+                    .or_default() += 1;
+            }
         }
         self.changes.extend(first);
         // The submit must be the last change, because the next task shares its names.
         self.changes.push(Change::Submit(task.clone()));
         task
+    }
+
+    /// Plans a change to a live or planned task.
+    pub(crate) fn add_change(&mut self, change: Change) {
+        self.track_change(&change);
+        self.changes.push(change);
     }
 
     /// Makes a change visible to later plans.
@@ -287,6 +309,23 @@ impl<V: View> View for SubmitPlanner<'_, V> {
             return 0;
         }
         self.view.waiting(queue) + self.submits.get(queue).copied().unwrap_or(0)
+    }
+
+    fn waiting_in_group(&self, queue: &Name, group: &str) -> u64 {
+        if self.may_overfill_groups {
+            return 0;
+        }
+        let planned = self.group_submits.get(&(queue.clone(), group.into()));
+        self.view.waiting_in_group(queue, group) + planned.copied().unwrap_or(0)
+    }
+
+    fn oversized_heads(
+        &self,
+        queue: &str,
+        state: &str,
+        which: OversizedHeads<'_>,
+    ) -> Result<Vec<Arc<Task>>> {
+        self.view.oversized_heads(queue, state, which)
     }
 
     fn header(&self) -> &Header {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::now::Now;
 use crate::proto::durable::Update;
 use crate::queue::base::interned_names;
-use crate::queue::base::lookup::{Lookup, find_target};
+use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::maintenance::delayed;
 use crate::queue::rules::{transition, unique_keys};
@@ -14,7 +14,7 @@ use crate::store::rows::{CachedHash, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 
 pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, StoreError> {
-    let before = match find_target(view, update.target.as_ref())? {
+    let before = match find_unsuspended(view, update.target.as_ref())? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),

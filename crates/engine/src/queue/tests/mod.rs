@@ -30,6 +30,7 @@ mod recent_activity;
 mod resolver;
 mod script;
 mod stats;
+mod steps_model;
 mod successors_model;
 mod task_conditions;
 mod two_stores;

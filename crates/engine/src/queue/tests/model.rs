@@ -211,6 +211,9 @@ impl Model {
                 }
                 Err(refused) => refused,
             },
+            Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_) => {
+                panic!("steps have their own model")
+            }
             Kind::Fail(fail) => self.fail(fail),
             Kind::Extend(extend) => self.extend(extend),
             Kind::SubmitTasks(batch) => self.submit_tasks(batch),
@@ -763,6 +766,9 @@ impl Model {
             let row = &mut self.tasks[*at].row;
             if *has_begun && (time_out.queue.is_empty() || time_out.queue == row.queue) {
                 row.go_back(self.clock, self.steady, 0, true);
+                if self.version >= 5 && row.failures > before.failures {
+                    row.error = "lease expired: worker lost or not responding".into();
+                }
                 if time_out.uses_up_timeout {
                     row.given = 0;
                 }

@@ -218,6 +218,11 @@ impl Row {
                 jitter_percent: backoff[3],
             }),
             last_error: self.error.clone(),
+            failed_attempts: if version >= version::WITH_STEPS {
+                self.failures
+            } else {
+                0
+            },
             keep_result: counts_all && self.keeps_result,
             start_by: match self.start_by {
                 Some([wall, _]) if counts_all => wall,
@@ -344,6 +349,9 @@ impl From<&Outcome> for ModelResponse {
                 unreachable!("the model has no limits")
             }
             Outcome::Queue(_) | Outcome::Version(_) => ModelResponse::Set,
+            Outcome::Step { .. } | Outcome::Suspension { .. } => {
+                unreachable!("steps have their own model")
+            }
             Outcome::Refused(refusal) => ModelResponse::from(refusal),
         }
     }
@@ -383,7 +391,16 @@ impl From<&Rejection> for ModelResponse {
             | Rejection::OtherLimit { .. }
             | Rejection::KeysCross { .. }
             | Rejection::OtherKey { .. }
-            | Rejection::NoGroups { .. } => unreachable!("the model has no limits: {refusal}"),
+            | Rejection::LeaseEnded { .. }
+            | Rejection::TooManySteps { .. }
+            | Rejection::StepsTooLarge { .. }
+            | Rejection::AcceptsNoSignal { .. }
+            | Rejection::InvalidChild { .. }
+            | Rejection::GroupFull { .. }
+            | Rejection::Requires { .. }
+            | Rejection::NoGroups { .. } => {
+                unreachable!("the model has no limits or steps: {refusal}")
+            }
         }
     }
 }

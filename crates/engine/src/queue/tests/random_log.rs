@@ -382,6 +382,7 @@ pub fn bulk() -> impl Strategy<Value = Bulk> {
     };
     let states = || (name(&OR_NONE), name(&STATES));
     let requeue = states().prop_map(|(new_state, auto)| Requeue {
+        from_step: String::new(),
         auto_target_state: if new_state.is_empty() {
             String::new()
         } else {

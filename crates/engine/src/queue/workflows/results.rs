@@ -45,10 +45,19 @@ pub fn get(
     }
     let answer = view.expiring_row(&row_key(task.uuid))?;
     let kept = answer.filter(|answer| answer.expires_ns - EXPIRY_OFFSET_NS > now.steady_ns);
-    let found = kept.map(|answer| Found::decode(answer.value));
-    found
-        .transpose()
-        .map_err(|error| StoreError::corrupt("results", error.to_string()))
+    kept.map(decode).transpose()
+}
+
+/// Returns a result that is still stored. A parent task gets its child's result however short the retention is.
+pub(crate) fn get_even_if_expired(
+    view: &impl View,
+    task: Uuid,
+) -> Result<Option<Found>, StoreError> {
+    view.expiring_row(&row_key(task))?.map(decode).transpose()
+}
+
+fn decode(row: ExpiringRow) -> Result<Found, StoreError> {
+    Found::decode(row.value).map_err(|error| StoreError::corrupt("results", error.to_string()))
 }
 
 /// Returns the changes that store the result of a completion, if the task's submit requested that.
@@ -83,6 +92,8 @@ pub(crate) fn save(
         && changes.len() < MAX_EVICTIONS
         && needed < MAX_PINNED_SKIPS
         && let Some((expiry, footprint)) = next
+        // Rows that never expire follow the last result.
+        && expiry.key.starts_with(RESULT_PREFIX)
     {
         next = view.next_expiry(Some(&expiry))?;
         if expiry.key != name

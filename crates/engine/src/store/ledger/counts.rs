@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use super::cow_map::CowMap;
 use super::group_counts::{GroupCounts, lane_name, split_lane, subtract_count};
 use super::run_counts::{LiveRuns, parse_run_key};
-use crate::store::reserved::{BLOCKED_LANE, UNIT_COUNTS_PREFIX};
+use crate::store::reserved::{BLOCKED_LANE, SUSPENDED_LANE, UNIT_COUNTS_PREFIX};
 use crate::store::rows::{DEAD, LaneCount, Name, Task};
 
 /// The counts of each queue that holds live tasks.
 pub type Queues = CowMap<QueueCounts>;
 
-/// The live tasks of each queue that are blocked by dependencies.
+/// The live tasks of each queue that are blocked by dependencies, or those that are suspended.
 pub type BlockedCounts = CowMap<LaneCount>;
 
 /// The counts of all queues that hold live tasks. To read all of them, take a copy, which is cheap and blocks no other
@@ -31,6 +31,7 @@ pub struct Counts {
     groups: GroupCounts,
     /// The live tasks of each queue that are blocked by dependencies.
     held_back: BlockedCounts,
+    suspended: BlockedCounts,
     runs: LiveRuns,
     /// By queue, then by unit and group: the number of in-flight tasks with a cost, and their total cost. Under the
     /// empty unit: the number of ordered tasks awaiting a retry.
@@ -82,6 +83,8 @@ impl Counts {
         lanes.extend(self.groups.changed_since(&before.groups));
         let held_back = self.held_back.differences(&before.held_back, &no_count);
         lanes.extend(held_back.map(|(queue, ..)| (queue.clone(), BLOCKED_LANE.into())));
+        let suspended = self.suspended.differences(&before.suspended, &no_count);
+        lanes.extend(suspended.map(|(queue, ..)| (queue.clone(), SUSPENDED_LANE.into())));
         lanes.extend(self.runs.changed_since(&before.runs));
         let none = CowMap::default();
         for (queue, now, before) in self.units.differences(&before.units, &none) {
@@ -138,6 +141,10 @@ impl Counts {
                 let held_back = self.held_back.get(queue);
                 held_back.map_or_else(LaneCount::default, |(_, count)| *count)
             }
+            _ if lane == SUSPENDED_LANE => {
+                let suspended = self.suspended.get(queue);
+                suspended.map_or_else(LaneCount::default, |(_, count)| *count)
+            }
             None => self.lane(queue, lane),
             Some((state, group)) => self.groups.lane(queue, state, group),
         }
@@ -154,6 +161,7 @@ impl Counts {
         }
         match split_lane(lane) {
             _ if **lane == *BLOCKED_LANE => *self.held_back.get_or_default(queue) = count,
+            _ if **lane == *SUSPENDED_LANE => *self.suspended.get_or_default(queue) = count,
             None => self.add(queue, lane, count),
             Some((state, group)) => {
                 let state = self.interned_state(queue, state).cloned();
@@ -175,6 +183,11 @@ impl Counts {
             let units = self.units.get_or_default(queue);
             units.get_or_default(&unit).increase(count);
         }
+        if task.is_suspended() {
+            self.suspended
+                .get_or_default(queue)
+                .increase(LaneCount::of(task));
+        }
         if task.blocked_join().is_some() {
             let held_back = self.held_back.get_or_default(queue);
             held_back.increase(LaneCount::of(task));
@@ -192,6 +205,9 @@ impl Counts {
             return false;
         }
         if task.blocked_join().is_some() && !subtract_count(&mut self.held_back, queue, count) {
+            return false;
+        }
+        if task.is_suspended() && !subtract_count(&mut self.suspended, queue, count) {
             return false;
         }
         self.remove_task_units(task)
@@ -242,6 +258,16 @@ impl Counts {
     /// The blocked tasks of all queues.
     pub fn all_blocked(&self) -> &BlockedCounts {
         &self.held_back
+    }
+
+    /// The suspended tasks of a queue. They also count as delayed.
+    pub fn suspended(&self, queue: &str) -> u64 {
+        self.suspended.get(queue).map_or(0, |(_, count)| count.live)
+    }
+
+    /// The suspended tasks of all queues.
+    pub fn all_suspended(&self) -> &BlockedCounts {
+        &self.suspended
     }
 
     /// Whether any task can't be claimed yet.
@@ -325,6 +351,9 @@ impl Counts {
     }
 }
 
+/// Takes the place of a unit in the counts of a group's suspended tasks. No unit contains a control character.
+pub(super) const SUSPENDED_UNIT: &str = "\u{18}";
+
 /// A task's contributions to the counts by unit and group.
 fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
     let one = LaneCount {
@@ -339,7 +368,9 @@ fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
             (unit.as_str(), LaneCount { in_flight, ..one })
         });
     let retry = task.waits_for_retry().then_some(("", one));
-    let all = costs.chain(retry);
+    let suspended =
+        (task.is_suspended() && task.group().is_some()).then_some((SUSPENDED_UNIT, one));
+    let all = costs.chain(retry).chain(suspended);
     all.map(|(unit, count)| (lane_name(&unit.into(), &task.extras.group), count))
 }
 

@@ -9,7 +9,9 @@ use super::encoding::hash;
 use super::key::key_of_fields;
 use super::name::Name;
 use super::table::Table;
-use crate::store::reserved::{LIMIT_KEY_PREFIX, RESULT_PREFIX, RUN_PREFIX, VIRTUAL_TIME_PREFIX};
+use crate::store::reserved::{
+    LIMIT_KEY_PREFIX, RESULT_PREFIX, RUN_PREFIX, STEP_PREFIX, VIRTUAL_TIME_PREFIX,
+};
 
 /// An expiring row. It is immutable: it is added once and removed once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,12 +74,18 @@ impl ExpiringKind {
         }
     }
 
-    /// The kind of the row with this key; none for results, which have their own limit, and for the state of limits.
+    /// The kind of the row with this key; none for results, which have their own limit, for steps, and for the state of limits.
     pub fn of(key: &str) -> Option<Self> {
         if key.starts_with(RUN_PREFIX) {
             return Some(Self::Run);
         }
-        let mut others = [RESULT_PREFIX, LIMIT_KEY_PREFIX, VIRTUAL_TIME_PREFIX].into_iter();
+        let mut others = [
+            RESULT_PREFIX,
+            LIMIT_KEY_PREFIX,
+            VIRTUAL_TIME_PREFIX,
+            STEP_PREFIX,
+        ]
+        .into_iter();
         (!others.any(|prefix| key.starts_with(prefix))).then_some(Self::Response)
     }
 }

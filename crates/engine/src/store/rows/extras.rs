@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
 use super::name::Name;
+use super::steps::{ParentLink, StepTotals};
 use crate::now::Now;
 use crate::proto::durable;
 
@@ -107,6 +108,26 @@ rare_fields! {
     InOrder is_in_order: bool;
     /// The maximum cost of an attempt, and the actual cost of the last one.
     Costs costs: Option<Box<Costs>>;
+    /// The exception behind the last error, while the task is live.
+    ErrorDetails error_details: Option<Box<ErrorDetails>>;
+    /// The totals of its durable steps, and its suspension.
+    Steps steps: Option<Box<StepTotals>>;
+    /// The waits that its end resolves, if it is a child task.
+    Parents parents: Vec<ParentLink>;
+}
+
+impl Extras {
+    /// Declares the costs again that were charged when the task was suspended.
+    pub fn restore_paid_costs(&mut self) {
+        if let Some(steps) = self
+            .steps
+            .as_mut()
+            .filter(|steps| !steps.paid_costs.is_empty())
+        {
+            let paid = &mut steps.paid_costs;
+            self.costs.get_or_insert_default().most.append(paid);
+        }
+    }
 }
 
 static NONE: LazyLock<Extras> = LazyLock::new(Extras::default);
@@ -198,6 +219,17 @@ pub struct Costs {
     pub most: BTreeMap<String, u64>,
     /// The actual cost of the last attempt, for the units that its worker reported.
     pub used: BTreeMap<String, u64>,
+}
+
+/// The exception behind a failed attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErrorDetails {
+    /// The exception's type.
+    pub error_type: Name,
+    /// The innermost stack frame in the application's code.
+    pub location: Name,
+    /// The stack trace.
+    pub stack_trace: Name,
 }
 
 /// A worker's progress on a task.

@@ -9,6 +9,28 @@ use crate::store::reserved::{DIGEST_PREFIX, SEPARATOR};
 /// The longest metadata value that appears verbatim in a key; longer ones are replaced by a digest.
 const MAX_VALUE_BYTES: usize = 255;
 
+/// Starts the suffix of a side lane's key. No value contains it.
+const SIDE_LANE_MARK: char = '\u{1d}';
+
+/// The key of a side lane: a child of `key` that holds its oversized tasks with one set of costs, so that they don't
+/// block its other tasks. The suffix is not a value, so limits count these tasks under `key`.
+pub fn side_lane(key: &str, costs_digest: u128) -> Name {
+    match key {
+        "" => format!("{SIDE_LANE_MARK}{costs_digest:032x}").into(),
+        key => format!("{key}{SEPARATOR}{SIDE_LANE_MARK}{costs_digest:032x}").into(),
+    }
+}
+
+/// Whether this is the key of a side lane.
+pub fn is_side_lane(key: &str) -> bool {
+    key.contains(SIDE_LANE_MARK)
+}
+
+/// The key without the suffix of a side lane.
+pub fn without_side_lane(key: &str) -> &str {
+    if is_side_lane(key) { parent(key) } else { key }
+}
+
 /// Builds a key from its values. The key is empty if there are none.
 pub fn join<'a>(values: impl IntoIterator<Item = &'a str>) -> String {
     let mut key = String::new();
@@ -26,7 +48,7 @@ pub fn join<'a>(values: impl IntoIterator<Item = &'a str>) -> String {
 
 /// How many values a key has.
 pub fn depth(key: &str) -> usize {
-    match key {
+    match without_side_lane(key) {
         "" => 0,
         key => 1 + key.matches(SEPARATOR).count(),
     }
@@ -37,6 +59,7 @@ pub fn prefix(key: &str, depth: usize) -> Option<&str> {
     if depth == 0 {
         return Some("");
     }
+    let key = without_side_lane(key);
     if key.is_empty() {
         return None;
     }

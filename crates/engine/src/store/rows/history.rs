@@ -39,6 +39,8 @@ pub enum TransitionKind {
     Requeued,
     /// It expired because no worker claimed it in time.
     Expired,
+    /// Its worker suspended it until named values exist.
+    Suspended,
 }
 
 impl TransitionKind {
@@ -53,6 +55,7 @@ impl TransitionKind {
             Self::Canceled => "canceled",
             Self::Requeued => "requeued",
             Self::Expired => "expired",
+            Self::Suspended => "suspended",
         }
     }
 }

@@ -24,6 +24,7 @@ mod name;
 pub mod record;
 pub mod schema;
 pub mod stats;
+mod steps;
 pub mod table;
 mod task;
 mod task_encoding;
@@ -34,7 +35,9 @@ pub use archive::{Bucket, BucketKey};
 pub use document::DocumentKey;
 pub use encoding::HashedBytes;
 pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
-pub use extras::{Backoff, Costs, Extras, IfPartFails, Join, Predecessor, Progress, SharedExtras};
+pub use extras::{
+    Backoff, Costs, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress, SharedExtras,
+};
 pub use header::{Header, Position, StoredHeader, Totals};
 pub use history::{History, MIN_RETAINED_TRANSITIONS, Transition, TransitionKind};
 pub use indexes::*;
@@ -44,5 +47,6 @@ pub use link::{Link, LinkDirection, LinkKey};
 pub use name::Name;
 pub use record::Record;
 pub use schema::TableSchema;
+pub use steps::{ChildTask, OpenWait, ParentLink, StepRow, StepSource, StepTotals, StepValue};
 pub use table::Table;
-pub use task::{CachedHash, DEAD, EXPIRED, Task, TaskCondition, answered};
+pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, Task, TaskCondition, answered};

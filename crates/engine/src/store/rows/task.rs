@@ -11,14 +11,19 @@ use super::encoding::{HASH_BUFFER_BYTES, HashedBytes, append};
 use super::extras::{Costs, Join, SharedExtras};
 use super::history::{History, Transition, TransitionKind};
 use super::name::Name;
+use super::steps::OpenWait;
 use crate::now::Now;
 
 const NS_PER_S: i64 = 1_000_000_000;
+/// The approximate size of a step in a task's row, apart from its name.
+const STEP_BYTES: usize = 64;
 
 /// The state of tasks that get no further attempt (the dead-letter queue).
 pub const DEAD: &str = "dead";
 /// The state of tasks that expired because no worker claimed them in time.
 pub const EXPIRED: &str = "expired";
+/// The error of an attempt whose lease expired.
+pub const LEASE_EXPIRED: &str = "lease expired: worker lost or not responding";
 
 /// A stored task, live or archived. An archived task has no payload.
 ///
@@ -86,7 +91,8 @@ pub struct Task {
 pub enum TaskCondition {
     /// It waits for a worker: a claim can take it.
     Claimable,
-    /// It waits for the timestamp given at submit, or for the end of its backoff after a failed attempt.
+    /// It waits for the timestamp given at submit, for the end of its backoff after a failed attempt, or, if it is
+    /// suspended, for named values.
     Delayed,
     /// It is a join, blocked until its parts have finished.
     HeldBack,
@@ -134,6 +140,27 @@ impl Task {
     /// enters the state `dead`, even if it is delayed there.
     pub fn is_dead(&self) -> bool {
         *self.current_state == *DEAD && !self.is_in_flight()
+    }
+
+    /// Whether the latest attempt ended by suspending the task, which may have been resumed since.
+    pub fn last_attempt_suspended(&self) -> bool {
+        let steps = self.extras.steps.as_ref();
+        steps.is_some_and(|steps| self.attempt > 0 && steps.suspended_attempt == self.attempt)
+    }
+
+    /// Whether the task waits for a signal, a child task or a timeout.
+    pub fn is_suspended(&self) -> bool {
+        self.is_delayed && self.last_attempt_suspended()
+    }
+
+    /// Whether the task is suspended on this one of its waits.
+    pub fn awaits(&self, wait: &OpenWait) -> bool {
+        self.is_suspended() && wait.attempt == self.attempt
+    }
+
+    /// The number of its named values.
+    pub fn step_count(&self) -> u32 {
+        self.extras.steps.as_ref().map_or(0, |steps| steps.values)
     }
 
     /// The task's join state, if it is a join that is still blocked.
@@ -268,13 +295,19 @@ impl Task {
         came_ns.max(self.not_before_ns)
     }
 
-    /// The bytes of fields that may be large: payload, metadata, unique key, group and last error.
+    /// The bytes of fields that may be large: payload, metadata, unique key, group, last error and steps.
     pub fn variable_bytes(&self) -> usize {
         let extras = &self.extras;
         let metadata = extras.metadata.iter();
         let metadata: usize = metadata.map(|(key, value)| key.len() + value.len()).sum();
         let names = extras.unique_key.len() + extras.group.len() + extras.last_error.len();
-        self.payload.len() + names + metadata
+        let trace = extras.error_details.as_ref();
+        let trace = trace.map_or(0, |details| details.stack_trace.len());
+        let timeline = extras.steps.iter().flat_map(|steps| &steps.timeline);
+        let parents = extras.parents.iter().map(|parent| &parent.name);
+        let steps = timeline.map(|step| &step.name).chain(parents);
+        let steps: usize = steps.map(|name| STEP_BYTES + name.len()).sum();
+        self.payload.len() + names + metadata + trace + steps
     }
 
     /// The memory used in addition to the fixed fields, in bytes.

@@ -114,6 +114,11 @@ fn make_uuids_new(command: &mut Command, index: u64) {
             let further = complete.further_tasks.iter_mut();
             further.chain(&mut complete.next_task).collect()
         }
+        Some(Kind::Suspend(suspend)) => suspend
+            .waits
+            .iter_mut()
+            .flat_map(|wait| &mut wait.child)
+            .collect(),
         Some(Kind::CompleteTasks(batch)) => {
             let tasks = batch.tasks.iter_mut();
             tasks.flat_map(|complete| &mut complete.next_task).collect()

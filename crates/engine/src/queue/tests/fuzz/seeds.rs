@@ -137,6 +137,7 @@ fn tasks() -> Vec<Kind> {
             not_tried: true,
             used: [("tokens".to_owned(), 7)].into(),
             pause_limits: vec!["tokens".into()],
+            error_details: Some(Default::default()),
         }),
         Kind::Update(Update {
             target: target("c", working),

@@ -52,6 +52,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         max_in_flight_per_group: limit("per_group")?,
         max_claims_per_s: limit("claims_per_s")?,
         max_waiting: limit("max_waiting")?,
+        max_waiting_per_group: limit("max_waiting_per_group")?,
         default_timeout_s: signed[0],
         default_claim_timeout_s: signed[1],
         retention_s: signed[2],

@@ -61,6 +61,7 @@ pub fn read_change(
             pause_s: read_number(args, "for")?,
             reason: args.take_key("reason").unwrap_or_default().into(),
             checked_number,
+            ..PauseLimit::default()
         })));
     }
     Ok(Some(Kind::SetLimit(SetLimit {
@@ -73,6 +74,7 @@ pub fn read_change(
         amount: args.take_key("amount").map(str::parse).transpose()?,
         amounts: take_pairs(args, "amounts")?,
         checked_number,
+        ..SetLimit::default()
     })))
 }
 

@@ -14,6 +14,7 @@ pub(super) mod args;
 pub(super) mod limits;
 pub(super) mod output;
 pub(super) mod queries;
+mod steps;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -139,6 +140,11 @@ scripts!(
     schedule,
     schedule_ticks,
     set_clock,
+    steps_children,
+    steps_limits,
+    steps_scheduling,
+    steps_signals,
+    steps_values,
     submit_tasks,
     timeout,
     timeout_extremes,
@@ -301,6 +307,7 @@ impl Script {
                     .unique_key_holder(queue, args.next_pos().ok_or("no key")?)?;
                 output = holder.map_or_else(|| "nobody".to_owned(), name_of);
             }
+            "steps" => output = steps::print_steps(&self.store, args.next_pos().ok_or("no name")?)?,
             "links" => write!(output, "{} links", self.store.links().count())?,
             "answers" => {
                 for (key, answer) in self.store.expiring_rows() {
@@ -392,6 +399,7 @@ impl Script {
     fn read(&self, name: &str, args: &mut ArgumentConsumer) -> Result<Kind> {
         Ok(match name {
             "submit" => Kind::Submit(read_submit(args.next_pos().ok_or("no name")?, args)?),
+            "save" | "signal" | "suspend" => steps::read_command(name, args)?,
             "claim" => Kind::Claim(read_claim(args)?),
             "claim_tasks" => Kind::ClaimTasks(durable::ClaimTasks {
                 max_tasks: read_number(args, "max")?.try_into()?,
@@ -411,6 +419,7 @@ impl Script {
                 retry_after_s: read_number(args, "retry_after")?,
                 message: args.take_key("message").unwrap_or_default().into(),
                 operator: args.take_key("operator").unwrap_or_default().into(),
+                error_details: None,
                 not_tried: args.take_key("tried") == Some("no"),
                 used: take_pairs(args, "used")?,
                 pause_limits: read_names(args.take_key("pause_limits").unwrap_or_default()),

@@ -9,7 +9,9 @@ use super::queries;
 use crate::proto::durable;
 use crate::queue::{Outcome, Rejection, TaskRow, schedule};
 use crate::store::counts::Counts;
-use crate::store::rows::{Backoff, Deadline, Extras, Header, Task, group_key};
+use crate::store::rows::{
+    Backoff, Deadline, Extras, Header, StepSource, StepValue, Task, group_key,
+};
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -88,7 +90,11 @@ pub fn print_task(task: &Task) -> Result<String> {
         write!(out, " not_before={}", print_time(task.not_before_ns))?;
     }
     if task.is_delayed {
-        out.push_str(" delayed");
+        out.push_str(if task.is_suspended() {
+            " suspended"
+        } else {
+            " delayed"
+        });
     }
     let extras = &task.extras;
     if !extras.unique_key.is_empty() {
@@ -264,6 +270,8 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
                 only_if(*more, ", others are left")
             )
         }
+        Outcome::Step { step, is_accepted } => print_write(step.as_deref(), *is_accepted),
+        Outcome::Suspension { task, steps } => print_suspension(task, steps),
         Outcome::Queue(settings) => print_settings(settings)?,
         Outcome::Limit { is_known } => if *is_known { "limit" } else { "no limit" }.into(),
         Outcome::Refused(refusal) => print_rejection(refusal),
@@ -335,6 +343,7 @@ pub fn print_rejection(refusal: &Rejection) -> String {
                 name_of(*uuid)
             )
         }
+        Rejection::LeaseEnded { attempt, .. } => format!("refused: attempt {attempt} has ended"),
         Rejection::UuidTaken { uuid } => format!("refused: {} is taken", name_of(*uuid)),
         Rejection::KeyTaken {
             uuid,
@@ -347,12 +356,18 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         ),
         Rejection::TooManySchedules { limit } => format!("refused: {limit} schedules"),
         Rejection::QueueFull { .. }
+        | Rejection::GroupFull { .. }
+        | Rejection::TooManySteps { .. }
+        | Rejection::StepsTooLarge { .. }
+        | Rejection::AcceptsNoSignal { .. }
+        | Rejection::InvalidChild { .. }
         | Rejection::NeverFits { .. }
         | Rejection::NeverHas { .. }
         | Rejection::TooManyLimits { .. }
         | Rejection::OtherLimit { .. }
         | Rejection::KeysCross { .. }
         | Rejection::OtherKey { .. }
+        | Rejection::Requires { .. }
         | Rejection::NoGroups { .. }
         | Rejection::TooManyQueues { .. } => {
             format!("refused: {refusal}")
@@ -371,4 +386,45 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         }
         Rejection::Malformed { reason } => format!("refused: {reason}"),
     }
+}
+
+pub fn print_step(step: &StepValue) -> String {
+    let value = match step.value.len() {
+        ..100 => String::from_utf8_lossy(&step.value).into_owned(),
+        bytes => format!("({bytes} bytes)"),
+    };
+    let source = match (&step.source, step.child) {
+        (StepSource::Signal { caller }, _) => format!("signal {caller}"),
+        (StepSource::Child { outcome, error }, Some(child)) => {
+            format!("child {} {outcome} {error}", name_of(child.uuid))
+        }
+        (source, _) => source.name().to_owned(),
+    };
+    format!(
+        "{}={value} at {} by {}",
+        step.name,
+        print_time(step.at_ns),
+        source.trim_end()
+    )
+}
+
+pub fn print_write(step: Option<&StepValue>, is_accepted: bool) -> String {
+    match step {
+        Some(step) => format!(
+            "{}{}",
+            only_if(!is_accepted, "too late: "),
+            print_step(step)
+        ),
+        None => "nothing".into(),
+    }
+}
+
+pub fn print_suspension(task: &TaskRow, steps: &[StepValue]) -> String {
+    let verdict = if task.is_in_flight() {
+        "keeps its lease"
+    } else {
+        "suspended"
+    };
+    let steps = steps.iter().map(|step| format!("; {}", print_step(step)));
+    verdict.to_owned() + &steps.collect::<String>()
 }

@@ -60,6 +60,7 @@ pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>
     let act = match name {
         "cancel_tasks" => Act::Cancel(durable::CancelAll {}),
         "requeue_tasks" => Act::Requeue(durable::Requeue {
+            from_step: text("from_step"),
             new_state,
             auto_target_state,
         }),
@@ -129,9 +130,14 @@ pub fn print_overview(store: &MemoryStore, now_ns: i64) -> Result<String> {
             "{}: waiting={} needs=[{needs}]",
             queue.name, queue.tasks.waiting
         )?;
-        if let (Some((since_ns, analysis)), Some(cause)) = (&queue.late, queue.delay_cause()) {
+        if let Some((since_ns, analysis)) = &queue.late {
             let minutes_since = |at_ns: i64| (now_ns - at_ns) / 60_000_000_000;
-            write!(output, "  late={}min {cause:?}", minutes_since(*since_ns))?;
+            write!(
+                output,
+                "  late={}min began={}min",
+                minutes_since(*since_ns),
+                minutes_since(analysis.began_ns)
+            )?;
             if let Some(slower) = analysis.slower {
                 let (before, after) = (slower.before_us / 100_000, slower.now_us / 100_000);
                 let minutes = minutes_since(slower.since_ns);

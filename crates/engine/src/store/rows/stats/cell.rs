@@ -31,12 +31,14 @@ pub enum Event {
     FirstFailed = 9,
     /// Tasks that a full queue rejected.
     Refused = 10,
+    /// Leases that a worker released without using an attempt. Before cluster version 5, they count as failed.
+    Throttled = 11,
 }
 
 /// The index, among the event counts, of the number of unfinished tasks at the end of a slot. The value is stored plus
 /// one, so that 0 means unknown.
 const UNFINISHED: usize = 7;
-const COUNTS: usize = 11;
+const COUNTS: usize = 12;
 
 /// The kinds of subjects that statistics describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
