@@ -211,7 +211,55 @@ const CALLS: &str = "SubmitTask GetTaskStateByID GetNextTask UpdateTask Complete
                      ExtendTask SubmitTasks GetNextTasks CompleteTasks FailTask Work \
                      GetTask GetTaskHistory GetParts GetRun ListRuns CancelRun ListTasks ListDeadCauses ListCauses CancelTasks RequeueTasks UpdateTasks \
                      GetOverview GetQueueFigures GetWorkers GetHistory \
-                     SetQueue GetQueue ListQueueSettings SetLimit GetLimits PauseLimit";
+                     SetQueue GetQueue ListQueueSettings SetLimit GetLimits PauseLimit \
+                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers";
+
+/// The messages and fields that came with cluster version 5.
+const VERSION_5_FIELDS: &str = "
+Task: failed_attempts 27 int64, step_count 28 int64
+CompleteTaskResponse: warnings 5 repeated string
+FailTaskRequest: error_details 10 ErrorDetails
+ErrorDetails: error_type 1, location 2, stack_trace 3
+SuspendTaskRequest: uuid 1, attempt 2 int64, waits 3 repeated Wait, wait_for_all 4 bool, used 5 map string int64
+Wait: name 1, timeout 2 int64, child 3 SubmitTaskRequest, is_sleep 4 bool
+SuspendTaskResponse: task 1 Task, suspended 2 bool, steps 3 repeated Step
+FailTaskResponse: warnings 2 repeated string
+GetTaskResponse: is_suspended 10 bool, error_details 11 ErrorDetails
+ListedTask: is_suspended 5 bool, claim_time 6 int64
+WorkAct: save_step 9 SaveStepRequest, suspend 10 SuspendTaskRequest
+WorkAnswer: warnings 5 repeated string, steps 6 repeated Step, suspended 7 bool
+LineFigures: suspended 14 int64
+EventCounts: throttled 10 int64
+GetOverviewResponse: suspended 14 int64, blocked 15 int64
+QueueOverview: suspended 15 int64, blocked 16 int64, trend 17 BacklogTrend, workers 18 optional int64, may_be_older 19 bool
+BacklogTrend: direction 1, added_per_minute 2 int64, finished_per_minute 3 int64, since 4 int64, done_at 5 int64, text 6
+Limit: smooth 8 optional bool, count_from_end 9 optional bool, tiers 10 map string int64
+GetLimitsRequest: key 4
+PauseLimitRequest: all_keys 5 bool
+GetLimitsResponse: uncounted 4 repeated UncountedClaims
+UncountedClaims: limit 1, missing_key 2 int64, missing_cost 3 int64, last_uuid 4
+LimitUse: oversized_uuid 13, oversized_needs 14 int64
+Waiting: awaited 10 repeated string
+GetRunResponse: stuck_on_uuid 15
+RunLine: suspended 6 int64
+CancelRunResponse: tasks 3 int64
+ListTasksRequest: payload_part 12, status 13
+RequeueTasksRequest: from_step 4
+QueueSettings: max_waiting_per_group 19 int64
+SetQueueRequest: max_waiting_per_group 19 optional int64
+Step: name 1, value 2 bytes, source 3, time 4 int64, attempt 5 int64, child_uuid 6, child_outcome 7, child_error 8, caller 9
+SaveStepRequest: uuid 1, attempt 2 int64, name 3, value 4 bytes
+SaveStepResponse: step 1 Step
+SignalTaskRequest: uuid 1, queue 2, unique_key 3, name 4, value 5 bytes
+SignalTaskResponse: step 1 Step, accepted 2 bool
+GetStepsRequest: uuid 1, page_size 2 int32, page_token 3
+GetStepsResponse: steps 1 repeated Step, waits 2 repeated OpenWait, next_page_token 3
+OpenWait: name 1, deadline 2 int64, child_uuid 3, is_sleep 4 bool, since 5 int64, is_awaited 6 bool
+ListConnectedWorkersRequest: queue 1, search 2, with_disconnected 3 bool, page_size 4 int32, page_token 5
+ListConnectedWorkersResponse: workers 1 repeated ConnectedWorker, next_page_token 2, connected 3 int64, slots 4 int64, running 5 int64, missing_nodes 6 repeated uint64, is_truncated 7 bool, read_at 8 int64
+ConnectedWorker: name 1, instance 2, client 3, address 4, queues 5 repeated string, states 6 repeated string, slots 7 int64, status 8, is_polling 9 bool, node_id 10 uint64, since 11 int64, last_seen 12 int64, running 13 int64, tasks 14 repeated RunningTask
+RunningTask: uuid 1, queue 2, function 3, attempt 4 int64, claim_time 5 int64, usual_us 6 int64, is_overdue 7 bool
+";
 
 const SCHEDULE_CALLS: &str = "PutSchedule GetSchedule ListSchedules DeleteSchedule RunSchedule";
 
@@ -330,6 +378,9 @@ fn every_field_has_its_number_and_type() {
     expected.extend(self::expected(QUEUE_MESSAGES));
     expected.extend(self::expected(LIMIT_MESSAGES));
     expected.extend(self::expected(INCIDENT_MESSAGES));
+    for (message, fields) in self::expected(VERSION_5_FIELDS) {
+        expected.entry(message).or_default().extend(fields);
+    }
     for (message, fields) in &expected {
         let found = found
             .get(message)

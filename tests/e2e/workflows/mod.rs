@@ -5,3 +5,4 @@ pub mod joins;
 pub mod results;
 pub mod schedules;
 pub mod shared_runs;
+mod steps;

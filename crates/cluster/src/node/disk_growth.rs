@@ -14,6 +14,8 @@ pub fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
     match kind {
         Kind::Submit(_) | Kind::SubmitTasks(_) => true,
         Kind::PutSchedule(_) | Kind::RunSchedule(_) => true,
+        Kind::SaveStep(_) | Kind::Signal(_) => true,
+        Kind::Suspend(suspend) => suspend.waits.iter().any(|wait| wait.child.is_some()),
         Kind::Tick(tick) => !tick.is_skipped,
         Kind::Update(Update {
             target, payload, ..

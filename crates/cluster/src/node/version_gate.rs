@@ -2,14 +2,24 @@
 //! support them.
 
 use super::{Node, NodeError};
-use crate::proto::durable::{CancelRun, Command, Complete, OrderBy, Submit, command::Kind};
+use crate::proto::durable::{CancelRun, Command, Complete, OrderBy, Submit, bulk, command::Kind};
 use crate::queue::base::queue_scope;
 use corndogs_clock::version;
 
 /// A test for commands that older binaries don't support, the first version that does, and the error message.
 type Gate = (fn(&Kind) -> bool, u32, &'static str);
 
-const GATES: [Gate; 4] = [
+const GATES: [Gate; 6] = [
+    (
+        uses_limit_options,
+        version::WITH_FAIR_QUEUES,
+        "smooth, count_from_end, tiers, indefinite pauses and max_waiting_per_group require cluster version 5; finish the upgrade of all nodes and retry",
+    ),
+    (
+        uses_steps,
+        version::WITH_STEPS,
+        "durable steps require cluster version 5; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_result_features,
         version::WITH_RESULTS,
@@ -34,8 +44,11 @@ const GATES: [Gate; 4] = [
 
 impl Node {
     /// Rejects commands that some members may not support.
-    pub(super) fn check_version(&self, commands: &[Command]) -> Result<(), NodeError> {
-        if self.version() >= version::WITH_SHARING {
+    ///
+    /// # Errors
+    /// If a command needs a later cluster version.
+    pub fn check_version(&self, commands: &[Command]) -> Result<(), NodeError> {
+        if self.version() >= version::NEWEST {
             return Ok(());
         }
         for (is_meant, known_since, why) in GATES {
@@ -45,6 +58,29 @@ impl Node {
             }
         }
         Ok(())
+    }
+}
+
+fn uses_limit_options(kind: &Kind) -> bool {
+    match kind {
+        Kind::SetLimit(set) => {
+            set.is_smooth == Some(true)
+                || set.counts_from_end == Some(true)
+                || !set.tiers.is_empty()
+        }
+        Kind::PauseLimit(pause) => pause.pause_s == i64::MAX,
+        Kind::SetQueue(set) => set.max_waiting_per_group.is_some_and(|tasks| tasks > 0),
+        _ => false,
+    }
+}
+
+fn uses_steps(kind: &Kind) -> bool {
+    match kind {
+        Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_) => true,
+        Kind::Bulk(step) => {
+            matches!(&step.act, Some(bulk::Act::Requeue(requeue)) if !requeue.from_step.is_empty())
+        }
+        _ => false,
     }
 }
 

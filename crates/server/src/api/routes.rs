@@ -6,7 +6,10 @@
 use std::sync::Arc;
 
 use super::admin::{backups, cluster};
-use super::monitoring::{annotations, dead_causes, live_causes, overview, scaler, stats};
+use super::monitoring::{
+    annotations, connected_workers, dead_causes, live_causes, overview, scaler, setting_changes,
+    stats,
+};
 use super::queues::{counts, limit_changes, limit_usage, schedules, settings};
 use super::raw_codec::{CallHandler, box_reply, box_reply_stream, decode_request};
 use super::request::audit::{AuditContext, summarize_request, summarize_settings_request};
@@ -15,7 +18,7 @@ use super::request::authorization::{
 };
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
-use super::tasks::{bulk, completions, inspect, lifecycle};
+use super::tasks::{bulk, completions, inspect, lifecycle, steps};
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
@@ -144,6 +147,22 @@ calls! {
             },
             audit: |r, act| is_in_future(r, act.now_ns).then(|| summarize_request(r));
 
+        SaveStep: run_write(steps::save),
+            SaveStepRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, "", r.attempt);
+        SuspendTask: run_write(steps::suspend),
+            SuspendTaskRequest: |r, needs| {
+                needs.require_on_task(WORK, &r.uuid, "", r.attempt)?;
+                r.waits.iter().flat_map(|wait| &wait.child).try_for_each(|child| child.check(needs))
+            };
+        SignalTask: run_audited(steps::signal),
+            SignalTaskRequest: |r, needs| match r.unique_key.is_empty() {
+                true => needs.require_on_task(SUBMIT, &r.uuid, &r.queue, 0),
+                false => needs.require_on_queue(SUBMIT, &r.queue),
+            },
+            audit: |r, _| Some(summarize_request(&SignalTaskRequest { value: Default::default(), ..r.clone() }));
+        GetSteps: run_read(steps::get),
+            GetStepsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+
         GetTaskStateByID: run_read(inspect::get_state),
             GetTaskStateByIdRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
         GetTask: run_long_poll(inspect::get_task),
@@ -200,10 +219,12 @@ calls! {
             GetQueueFiguresRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
         GetWorkers: run_read(stats::get_workers),
             GetWorkersRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+        ListConnectedWorkers: run_read(connected_workers::list),
+            ListConnectedWorkersRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
         GetHistory: run_read(stats::get_history),
             GetHistoryRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
 
-        SetQueue: run_audited(settings::set),
+        SetQueue: run_audited(setting_changes::set_queue),
             SetQueueRequest: |r, needs| needs.require(OPERATE, RoleScope::Queue(&r.queue)),
             audit: |r, _| Some(summarize_settings_request(r));
         GetQueue: run_read(settings::get),
@@ -212,7 +233,7 @@ calls! {
             ListQueueSettingsRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
 
         // The queues of an existing limit are checked when the command is built (`limit_changes`).
-        SetLimit: run_audited(limit_changes::set),
+        SetLimit: run_audited(setting_changes::set_limit),
             SetLimitRequest: |r, needs| {
                 needs.require(OPERATE, RoleScope::AnyQueue)?;
                 let queues = r.limit.iter().flat_map(|limit| &limit.queues);
@@ -221,21 +242,21 @@ calls! {
             audit: |r, _| Some(limit_changes::audit_subject(r));
         GetLimits: run_read(limit_usage::get),
             GetLimitsRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
-        PauseLimit: run_audited(limit_changes::pause),
+        PauseLimit: run_audited(setting_changes::pause_limit),
             PauseLimitRequest: |_, needs| needs.require(OPERATE, RoleScope::AnyQueue),
             audit: |r, _| Some(summarize_request(r));
     }
 
     "corndogs.v1alpha1.ScheduleService" {
         // A schedule keeps submitting after its author has left, so the submit role is not sufficient.
-        PutSchedule: run_audited(schedules::put),
+        PutSchedule: run_audited(setting_changes::put_schedule),
             PutScheduleRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
             audit: |r, _| Some(format!("{}: {}{}", r.name, r.cron, if r.paused { ", paused" } else { "" }));
         GetSchedule: run_read(schedules::get),
             GetScheduleRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
         ListSchedules: run_read(schedules::list),
             ListSchedulesRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
-        DeleteSchedule: run_audited(schedules::delete),
+        DeleteSchedule: run_audited(setting_changes::delete_schedule),
             DeleteScheduleRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
             audit: |r, _| Some(r.name.clone());
         RunSchedule: run_audited(schedules::run),

@@ -9,6 +9,9 @@ use crate::store::keyed_limits::MAX_LIMIT_UNITS;
 
 /// The maximum amount or cost.
 pub const MAX_UNITS: i64 = MAX_LIMIT_UNITS.cast_signed();
+/// The maximum length of a limit key in a request. Values of 256 bytes or more are replaced by a digest, and each
+/// escaped byte takes three bytes.
+const MAX_KEY_BYTES: usize = 4 << 10;
 
 /// The path of a map entry for error messages. Long keys are truncated.
 pub fn map_entry_path(field: &str, key: &str) -> String {
@@ -65,5 +68,19 @@ pub fn validate_required_name(field: &str, name: &str) -> CheckResult {
     match name {
         "" => invalid(field, "must not be empty"),
         name => validate::name(field, name),
+    }
+}
+
+/// Validates a limit's key.
+///
+/// # Errors
+/// If it is too long.
+pub fn validate_limit_key(field: &str, key: &str) -> CheckResult {
+    match key.len() > MAX_KEY_BYTES {
+        true => invalid(
+            field,
+            format!("at most {MAX_KEY_BYTES} bytes per key, got {}", key.len()),
+        ),
+        false => Ok(()),
     }
 }

@@ -1,9 +1,11 @@
 //! Validation of requests, and conversion between public messages and commands.
 
 pub(super) mod limit_fields;
+pub(super) mod limit_warnings;
 pub(crate) mod page_token;
 pub(super) mod responses;
 pub mod results;
+pub(super) mod steps;
 pub(super) mod submit;
 pub(crate) mod translator;
 pub mod validate;

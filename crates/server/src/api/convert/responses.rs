@@ -58,6 +58,8 @@ pub fn task_to_proto(row: &TaskRow) -> api::Task {
             if_part_fails: join.if_part_fails as i32,
         }),
         run: copy_name(&extras.run),
+        failed_attempts: extras.failures,
+        step_count: task.step_count().into(),
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),
@@ -65,6 +67,16 @@ pub fn task_to_proto(row: &TaskRow) -> api::Task {
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.used)),
     }
+}
+
+/// Converts the exception behind a task's last error.
+pub fn error_details_to_proto(task: &Task) -> Option<api::ErrorDetails> {
+    let details = task.extras.error_details.as_ref()?;
+    Some(api::ErrorDetails {
+        error_type: copy_name(&details.error_type),
+        location: copy_name(&details.location),
+        stack_trace: copy_name(&details.stack_trace),
+    })
 }
 
 /// Converts amounts by unit to their public form.

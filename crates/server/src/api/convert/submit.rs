@@ -104,7 +104,7 @@ impl Translator {
         validate::name("unique_key", &request.unique_key)?;
         validate::name("run", &request.run)?;
         validate::payload("payload", &request.payload, self.max_payload_bytes)?;
-        validate::time("not_before", request.not_before)?;
+        validate::not_before("not_before", request.not_before)?;
         validate::not_negative("claim_timeout", request.claim_timeout)?;
         validate::not_negative("max_attempts", request.max_attempts)?;
         validate::not_negative("expires_in", request.expires_in)?;

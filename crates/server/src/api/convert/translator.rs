@@ -9,6 +9,9 @@ use super::validate::{self, CheckResult};
 use crate::api::wire::entry_counts::MAX_FURTHER_TASKS;
 use crate::proto::{durable, v1alpha1 as api};
 
+/// The size to which a stack trace is truncated.
+const MAX_STACK_TRACE_BYTES: usize = 8 << 10;
+
 /// The defaults for empty fields of a submit or claim.
 #[derive(Debug, Clone)]
 pub struct RequestDefaults {
@@ -243,25 +246,46 @@ fn translate_progress(said: api::Progress) -> CheckResult<durable::Progress> {
 /// If a field is invalid.
 pub fn translate_fail(request: api::FailTaskRequest) -> CheckResult<durable::Fail> {
     let target = target!(request)?;
-    validate::retry_after("retry_after", request.retry_after)?;
+    // A provider's Retry-After may be 0, or a date that has passed.
+    let retry_after_s = match request.pause_limits.is_empty() {
+        true => request.retry_after,
+        false => request.retry_after.max(1),
+    };
+    validate::retry_after("retry_after", retry_after_s)?;
     validate::message("message", &request.message)?;
     validate::queues("pause_limits", &request.pause_limits)?;
-    if !request.pause_limits.is_empty() && request.retry_after <= 0 {
-        let why = "must be positive with pause_limits, because it sets the duration of the pause";
-        return validate::invalid("retry_after", why);
-    }
     Ok(durable::Fail {
         target: Some(target),
-        retry_after_s: request.retry_after,
+        retry_after_s,
         message: request.message,
         not_tried: request.not_tried,
         used: limit_fields::parse_costs("used", request.used)?,
         pause_limits: request.pause_limits,
+        error_details: request.error_details.map(translate_error_details),
         ..durable::Fail::default()
     })
 }
 
-fn parse_target(
+/// Truncates instead of rejecting, because a worker must be able to report its failure. Languages differ in which end
+/// of a stack trace is the innermost, so both ends are kept.
+fn translate_error_details(details: api::ErrorDetails) -> durable::ErrorDetails {
+    const OMISSION: &str = "\n…\n";
+    let name = |text: &str| text[..text.floor_char_boundary(255)].to_owned();
+    let mut stack_trace = details.stack_trace;
+    if stack_trace.len() > MAX_STACK_TRACE_BYTES {
+        let half = (MAX_STACK_TRACE_BYTES - OMISSION.len()) / 2;
+        let middle = stack_trace.floor_char_boundary(half)
+            ..stack_trace.ceil_char_boundary(stack_trace.len() - half);
+        stack_trace.replace_range(middle, OMISSION);
+    }
+    durable::ErrorDetails {
+        error_type: name(&details.error_type),
+        location: name(&details.location),
+        stack_trace,
+    }
+}
+
+pub(super) fn parse_target(
     uuid: String,
     queue: String,
     current_state: String,

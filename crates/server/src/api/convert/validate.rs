@@ -91,6 +91,21 @@ pub fn time(field: &str, at_ns: i64) -> CheckResult {
     }
 }
 
+/// Validates a task's start time. A date in 1970 was meant as a delay, which would be silently lost. The numbers 1 to 9
+/// remain valid, because clients use them for "long ago".
+pub fn not_before(field: &str, at_ns: i64) -> CheckResult {
+    const YEAR_1971_NS: i64 = 365 * 86_400 * 1_000_000_000;
+    time(field, at_ns)?;
+    if (10..YEAR_1971_NS).contains(&at_ns) {
+        let why = format!(
+            "must be a timestamp in nanoseconds since 1970, but {at_ns} looks like a delay; add the delay to the \
+             current time, or write a duration such as \"90s\" in an outbox row or on the command line"
+        );
+        return invalid(field, why);
+    }
+    Ok(())
+}
+
 /// Checks a payload against the server's size limit.
 pub fn payload(field: &str, payload: &[u8], max_bytes: usize) -> CheckResult {
     if payload.len() > max_bytes {
@@ -267,6 +282,12 @@ mod tests {
         assert!(time("not_before", 1).is_ok() && time("not_before", -1).is_err());
         let error = time("not_before", 1_769_860_800_000).unwrap_err();
         assert!(error.to_string().contains("milliseconds"), "{error}");
+        for at_ns in [0, 9, 1_769_860_800_000_000_000] {
+            assert!(not_before("not_before", at_ns).is_ok());
+        }
+        for delay in [10, 90_000, 90_000_000_000] {
+            assert!(not_before("not_before", delay).is_err());
+        }
         assert!(wait_ms("wait_ms", 60_000).is_ok());
         assert!(wait_ms("wait_ms", 60_001).is_err());
         assert!(retry_after("retry_after", -2).is_err());

@@ -112,6 +112,9 @@ impl Server {
     fn call(&mut self, method: u8, request: &[u8]) {
         let kind = decode_command(method, request, self.index, self.store.header().version);
         match kind {
+            // The node rejects these before they are proposed.
+            Some(Ok(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)))
+                if self.store.header().version < version::WITH_STEPS => {}
             Some(Ok(kind)) => self.execute(kind, method),
             Some(Err(invalid)) => assert_short_error(&invalid.into()),
             None => self.call_read_only(method, request),
@@ -293,6 +296,11 @@ fn decode_command(
         15 => decode_then(request, |r: api::PutScheduleRequest| {
             put_schedule_command(&translator, r)
         }),
+        40 => decode_then(request, |r| translator.save_step(r).map(Kind::SaveStep)),
+        41 => decode_then(request, |r| translator.signal(r).map(Kind::Signal)),
+        42 => decode_then(request, |r| {
+            translator.suspend(r, new_uuids).map(Kind::Suspend)
+        }),
         16 | 17 => limit_checks::decode_limit_command(method, request),
         _ => None,
     }
@@ -353,6 +361,7 @@ fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
             let tasks = results;
             return Ok(api::CompleteTasksResponse { results: tasks }.encode_to_vec());
         }
+        Outcome::Suspension { task, .. } => vec![task],
         Outcome::Tasks(rows) => rows,
         Outcome::Refused(refusal) => return Err(refused(status::to_status(refusal))),
         Outcome::Queue(settings) => {

@@ -71,6 +71,7 @@ pub fn requests() -> Vec<Vec<u8>> {
     target(&mut |uuid| extend.uuid = uuid);
     call(6, &extend);
     let fail = FailTaskRequest {
+        error_details: Some(Default::default()),
         uuid: UUIDS[0].into(),
         queue: queue(),
         current_state: working(),
@@ -108,7 +109,13 @@ pub fn requests() -> Vec<Vec<u8>> {
     };
     call(4, &cancel);
     call(5, &CleanUpTimedOutRequest::default());
-    vec![one.bytes(), batch_seed(), reads_seed(), limits_seed()]
+    vec![
+        one.bytes(),
+        batch_seed(),
+        reads_seed(),
+        limits_seed(),
+        steps_seed(),
+    ]
 }
 
 fn batch_seed() -> Vec<u8> {
@@ -167,6 +174,72 @@ fn batch_seed() -> Vec<u8> {
     };
     call(15, &put);
     many.bytes()
+}
+
+/// A task that saves a step, waits for a signal and a child, and is requeued from its step.
+fn steps_seed() -> Vec<u8> {
+    let mut input = InputBuilder::default();
+    let mut call = |method: u8, request: &dyn Encoded| {
+        input.byte(method).byte(1).chunk(&request.encoded());
+    };
+    let (uuid, attempt) = (|| UUIDS[0].to_owned(), 1);
+    call(0, &submit(UUIDS[0]));
+    call(1, &GetNextTaskRequest::default());
+    call(
+        40,
+        &SaveStepRequest {
+            uuid: uuid(),
+            attempt,
+            name: "a".into(),
+            value: "1".into(),
+        },
+    );
+    let waits = [
+        ("b", 9, None),
+        ("c", 0, Some(submit(UUIDS[1]))),
+        ("d", 2, Some(submit(""))),
+    ];
+    let waits = waits.map(|(name, timeout, child)| Wait {
+        name: name.into(),
+        timeout,
+        child,
+        is_sleep: false,
+    });
+    call(
+        42,
+        &SuspendTaskRequest {
+            uuid: uuid(),
+            attempt,
+            waits: waits.into(),
+            used: Default::default(),
+            wait_for_all: true,
+        },
+    );
+    call(
+        41,
+        &SignalTaskRequest {
+            uuid: uuid(),
+            name: "b".into(),
+            ..Default::default()
+        },
+    );
+    call(
+        3,
+        &CompleteTaskRequest {
+            uuid: UUIDS[1].into(),
+            next_task: Some(submit("")),
+            ..Default::default()
+        },
+    );
+    call(
+        13,
+        &RequeueTasksRequest {
+            from_step: "b".into(),
+            ..Default::default()
+        },
+    );
+    call(12, &CancelTasksRequest::default());
+    input.bytes()
 }
 
 /// A quota, and a task that pauses it.

@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::Task;
 use crate::queue::Outcome;
+use crate::worker_roster::RosterCache;
 
 /// The maximum number of concurrent list calls; further calls wait. Each holds a page of up to 4 MiB.
 const MAX_CONCURRENT_LISTS: usize = 8;
@@ -37,6 +38,8 @@ pub struct Backend {
     pub lists: Semaphore,
     /// The failure counts of live tasks.
     pub tally: Arc<FailureCounter>,
+    /// The workers of all nodes.
+    pub roster: RosterCache,
 }
 
 impl Backend {
@@ -49,6 +52,7 @@ impl Backend {
     ) -> Self {
         Self {
             tally: FailureCounter::start(&permits.node),
+            roster: RosterCache::default(),
             node: permits.node.clone(),
             permits,
             translator,

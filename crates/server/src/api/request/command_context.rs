@@ -75,6 +75,12 @@ impl CommandContext {
             Kind::Update(update) => &mut update.target,
             Kind::Complete(complete) => &mut complete.target,
             Kind::Extend(extend) => &mut extend.target,
+            Kind::SaveStep(save) => &mut save.target,
+            Kind::Suspend(suspend) => &mut suspend.target,
+            Kind::Signal(signal) => {
+                signal.caller = self.operator;
+                &mut signal.target
+            }
             Kind::CancelRun(run) => {
                 run.operator = self.operator;
                 run.queues = self

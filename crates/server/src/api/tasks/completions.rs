@@ -7,6 +7,7 @@ use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::batch::{self, RejectedCompletions};
+use crate::api::convert::limit_warnings::{batch_warnings, limit_warnings};
 use crate::api::convert::responses;
 use crate::api::request::audit;
 use crate::api::request::authorization::{AuthorizedCall, CheckedTasks};
@@ -35,7 +36,9 @@ pub async fn complete(
         let complete = backend
             .translator
             .complete(request, backend.uuid_generator())?;
-        let (task, next_task) = match backend.execute(Kind::Complete(complete), terms).await? {
+        let outcome = backend.execute(Kind::Complete(complete), terms).await?;
+        let warnings = limit_warnings(&backend.node, &outcome, &[]);
+        let (task, next_task) = match outcome {
             Outcome::Completed { task, next_task } => (task, next_task),
             Outcome::Refused(refusal) => return Err(to_status(refusal)),
             _ => return Err(unexpected_outcome()),
@@ -46,6 +49,7 @@ pub async fn complete(
         Ok(CompleteTaskResponse {
             task: task.as_ref().map(responses::task_to_proto),
             next_task: next_task.as_ref().map(responses::task_to_proto),
+            warnings,
             ..Default::default()
         })
     });
@@ -73,7 +77,12 @@ pub async fn complete_batch(
         let outcome = backend.execute(Kind::CompleteTasks(batch), terms).await?;
         let signed = batch::attributed_uuids(&outcome);
         audit_completions(backend, call, &origin, &pass, signed).await;
-        let results = withheld.merge_into(batch::completions_from_outcome(outcome)?);
+        let warnings = batch_warnings(&backend.node, &outcome);
+        let mut results = batch::completions_from_outcome(outcome)?;
+        for (result, warnings) in results.iter_mut().zip(warnings) {
+            result.warnings = warnings;
+        }
+        let results = withheld.merge_into(results);
         Ok(CompleteTasksResponse { results })
     });
     call.run(&origin.metadata, &WaitTime::default(), work).await

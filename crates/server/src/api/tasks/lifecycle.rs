@@ -5,7 +5,8 @@ use std::pin::pin;
 
 use tonic::{Request, Response, Status};
 
-use super::batch;
+use super::{batch, worker_identity};
+use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::translator;
 use crate::api::convert::validate::{self, CheckResult};
@@ -116,6 +117,7 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         let asked = (wait_ms > 0).then(|| request.clone());
         let claim = read(request)?;
         let _waits = pass.begin_claim(wait_ms)?;
+        let _connected = worker_identity::register_call(&backend.node, &origin, &claim);
         let wait = max_wait(wait_ms, &origin.metadata);
         let claimed = backend.node.claim(claim, key, wait, &waited);
         let claimed = match &asked {
@@ -174,9 +176,12 @@ pub async fn fail(
     terms: CommandContext,
 ) -> Result<(FailTaskResponse, i64), Status> {
     let fail = translator::translate_fail(request)?;
-    let task = backend.execute_for_task(Kind::Fail(fail), terms).await?;
+    let paused = fail.pause_limits.clone();
+    let outcome = backend.execute(Kind::Fail(fail), terms).await?;
+    let warnings = limit_warnings(&backend.node, &outcome, &paused);
+    let task = task_from_outcome(outcome)?;
     let changed = task.is_some().into();
-    Ok((FailTaskResponse { task }, changed))
+    Ok((FailTaskResponse { task, warnings }, changed))
 }
 
 pub async fn cancel(

@@ -7,6 +7,7 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use crate::access::Caller;
+use crate::api::convert::steps::step_to_proto;
 use crate::api::convert::translator::{self, Translator};
 use crate::api::convert::validate::CheckResult;
 use crate::api::request::authorization::CheckedTasks;
@@ -29,6 +30,8 @@ pub struct PendingOperation {
     pub is_report: bool,
     /// The task whose lease it may end.
     pub ends: Option<Uuid>,
+    /// For a completion or failure: the limits that it pauses.
+    pub paused_limits: Option<Vec<String>>,
 }
 
 /// Translates worker operations into commands.
@@ -61,6 +64,11 @@ impl OperationTranslator<'_> {
             is_submit,
             is_report,
             ends,
+            paused_limits: match &command.kind {
+                Some(Kind::Fail(fail)) => Some(fail.pause_limits.clone()),
+                Some(Kind::Complete(_)) => Some(Vec::new()),
+                _ => None,
+            },
         };
         Ok((begun, command))
     }
@@ -92,6 +100,14 @@ impl OperationTranslator<'_> {
             Act::Update(act) => {
                 let key = self.idempotency_key("UpdateTask", key, &act)?;
                 (key, Kind::Update(translator.update(act)?))
+            }
+            Act::SaveStep(act) => {
+                let key = self.idempotency_key("SaveStep", key, &act)?;
+                (key, Kind::SaveStep(translator.save_step(act)?))
+            }
+            Act::Suspend(act) => {
+                let key = self.idempotency_key("SuspendTask", key, &act)?;
+                (key, Kind::Suspend(translator.suspend(act, new_uuid)?))
             }
             Act::Cancel(act) => {
                 let key = self.idempotency_key("CancelTask", key, &act)?;
@@ -161,6 +177,7 @@ fn ending_lease(command: &Command) -> Option<Uuid> {
     let target: Option<&Target> = match command.kind.as_ref()? {
         Kind::Complete(complete) => complete.target.as_ref(),
         Kind::Fail(fail) => fail.target.as_ref(),
+        Kind::Suspend(suspend) => suspend.target.as_ref(),
         Kind::Cancel(cancel) => cancel.target.as_ref(),
         Kind::Update(update) => update.target.as_ref(),
         _ => None,
@@ -174,8 +191,28 @@ impl PendingOperation {
         let uuid = |row: Option<TaskRow>| row.map(|row| row.uuid.to_string()).unwrap_or_default();
         let id = self.id;
         let uuid = match outcome {
-            Outcome::Task(None) | Outcome::Completed { task: None, .. } => {
+            Outcome::Task(None)
+            | Outcome::Completed { task: None, .. }
+            | Outcome::Step { step: None, .. } => {
                 return error_response(id, &Status::not_found("no matching task"));
+            }
+            Outcome::Step {
+                step: Some(step), ..
+            } => {
+                return WorkAnswer {
+                    id,
+                    steps: vec![step_to_proto(*step)],
+                    ..Default::default()
+                };
+            }
+            Outcome::Suspension { task, steps } => {
+                let steps = steps.into_iter().map(step_to_proto).collect();
+                return WorkAnswer {
+                    id,
+                    steps,
+                    suspended: !task.is_in_flight(),
+                    ..Default::default()
+                };
             }
             Outcome::Task(task) if self.is_submit => uuid(task),
             Outcome::Held(task) => uuid(Some(task)),
@@ -204,6 +241,6 @@ pub fn error_response(id: i64, status: &Status) -> WorkAnswer {
         id,
         code: status.code().into(),
         message: status.message().to_owned(),
-        uuid: String::new(),
+        ..Default::default()
     }
 }

@@ -7,6 +7,7 @@ use super::leases::MAX_RESPONSE_BYTES;
 use super::operations::{self, OperationTranslator, PendingOperation};
 use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, StopNotice, WorkerStream};
 use crate::access::ResolvedCaller;
+use crate::api::convert::limit_warnings::limit_warnings;
 use crate::proto::durable::{ClaimTasks, Command, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
 
@@ -40,6 +41,15 @@ impl WorkerStream {
                     operations::bind(&mut command, caller, seen);
                     if let Some(answer) = self.handle_progress(&act, &mut command) {
                         self.answers.push(answer);
+                        continue;
+                    }
+                    // Checked here, so that the other operations of the batch still succeed.
+                    if let Err(error) = self
+                        .backend
+                        .node
+                        .check_version(std::slice::from_ref(&command))
+                    {
+                        self.answers.push(act.to_error_response(&error));
                         continue;
                     }
                     if let Some(uuid) = act.ends {
@@ -94,8 +104,15 @@ impl WorkerStream {
         match outcomes {
             Ok(outcomes) => {
                 let answers = begun.iter().zip(outcomes);
-                self.answers
-                    .extend(answers.map(|(act, outcome)| act.to_response(outcome)));
+                self.answers.extend(answers.map(|(act, outcome)| {
+                    let paused = act.paused_limits.as_ref();
+                    let warnings =
+                        paused.map(|paused| limit_warnings(&self.backend.node, &outcome, paused));
+                    WorkAnswer {
+                        warnings: warnings.unwrap_or_default(),
+                        ..act.to_response(outcome)
+                    }
+                }));
             }
             Err(error) => {
                 let answers = begun.iter().map(|act| act.to_error_response(&error));
