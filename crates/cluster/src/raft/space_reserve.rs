@@ -10,7 +10,7 @@
 //! fail too.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -136,14 +136,23 @@ fn occupies_space(path: &Path) -> bool {
 /// Writes a file of random bytes, and removes it on error. Fails only if the disk or the quota is full, since other
 /// errors don't indicate a lack of space.
 fn fill_with_noise(path: &Path, bytes: u64) -> io::Result<()> {
+    // Longer than the records that file systems compress, so a repeated chunk stays incompressible.
+    const CHUNK_BYTES: u64 = 2 << 20;
     let seed = clock::random_u64();
-    let written = File::create(path).and_then(|file| {
-        let mut file = BufWriter::new(file);
-        for number in 0..bytes.div_ceil(16) {
-            let noise = xxh3_128_with_seed(&number.to_le_bytes(), seed);
-            file.write_all(&noise.to_le_bytes())?;
+    let noise = |number: u64| xxh3_128_with_seed(&number.to_le_bytes(), seed).to_le_bytes();
+    let mut chunk = (0..CHUNK_BYTES / 16)
+        .map(noise)
+        .collect::<Vec<_>>()
+        .into_flattened();
+    let written = File::create(path).and_then(|mut file| {
+        for start in (0..bytes).step_by(chunk.len()) {
+            // Makes every block unique, so that deduplication saves nothing.
+            for (block, number) in chunk.chunks_mut(4096).zip(start..) {
+                block[..16].copy_from_slice(&noise(!number));
+            }
+            file.write_all(&chunk[..(bytes - start).min(CHUNK_BYTES) as usize])?;
         }
-        file.flush()
+        Ok(())
     });
     let Err(error) = written else {
         return Ok(());
