@@ -22,6 +22,8 @@ import corndogs_client
 
 HERE = Path(__file__).resolve().parent
 PYTHON = Path(corndogs_client.__file__).resolve().parents[1]
+# Read once: pytest changes os.environ while the rows run in other threads.
+ENVIRONMENT = environment(PYTHONPATH=str(PYTHON), PYTHONDONTWRITEBYTECODE="1")
 ADAPTERS = {
     "python": [sys.executable, str(HERE / "adapters" / "python.py")],
     "rust": [os.path.join(os.path.dirname(BINARY), "examples", "contract")],
@@ -61,7 +63,7 @@ class Adapter:
         self._log = log
         self._ids = itertools.count(1)
         self._answers = {}
-        known = environment(CORNDOGS_ADDRESS=address, PYTHONPATH=str(PYTHON), PYTHONDONTWRITEBYTECODE="1", **variables)
+        known = {**ENVIRONMENT, "CORNDOGS_ADDRESS": address, **variables}
         with open(log, "w", encoding="utf-8") as stderr:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True, env=known

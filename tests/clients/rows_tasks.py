@@ -53,6 +53,8 @@ def row_25_a_second_signal_ends_the_wait(trial):
     worker.wait("begun", uuid)
     worker.process.send_signal(signal.SIGINT)
     worker.logs("stopping")
+    # An earlier signal would be a duplicate of the first.
+    time.sleep(1.2)
     worker.process.send_signal(signal.SIGINT)
     assert worker.ended(20) == 0
     are_back(trial, [uuid])

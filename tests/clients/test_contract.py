@@ -3,15 +3,18 @@
 from pathlib import Path
 
 import pytest
+import rows_batches
 import rows_calls
+import rows_faults
 import rows_limits
+import rows_steps
 import rows_streams
 import rows_tasks
 from harness import ADAPTERS
 
 ROWS = [
     row
-    for module in (rows_streams, rows_calls, rows_tasks, rows_limits)
+    for module in (rows_streams, rows_calls, rows_tasks, rows_limits, rows_faults, rows_steps, rows_batches)
     for name, row in vars(module).items()
     if name.startswith("row_")
 ]
@@ -21,6 +24,9 @@ SLOW_ROWS = {
     # It needs all four clients.
     rows_calls.row_09_each_works_on_the_others_tasks,
     # These wait for 5 s or more.
+    rows_batches.row_50_a_partial_batch_keeps_its_leases_and_starts_after_linger,
+    rows_faults.row_35_a_hung_handler_fails_at_its_time_limit_and_frees_its_slot,
+    rows_faults.row_40_a_result_after_an_unconfirmed_lease_is_sent,
     rows_calls.row_02_the_next_node_is_asked,
     rows_calls.row_27_an_unreachable_server_is_logged,
     rows_limits.row_28_no_time_of_that_length_has_more,

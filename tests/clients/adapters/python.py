@@ -7,6 +7,7 @@ import queue
 import sys
 import threading
 import time
+from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -22,8 +23,10 @@ from corndogs_client import (
     ResultMissing,
     Retry,
     RetryBackoff,
+    Signal,
     TaskFailed,
     Unavailable,
+    current_batch,
     current_job,
 )
 from corndogs_client._command import worker
@@ -114,7 +117,7 @@ MADE: dict[str, Any] = {
 async def act(steps: list[dict[str, Any]]) -> Any:
     """Does what a test wants of a handler."""
     task = current_job().task
-    say(event="begun", task=task.uuid, attempt=task.attempt)
+    say(event="begun", task=task.uuid, attempt=task.attempt, last=current_job().is_last_attempt)
     result = None
     for step in steps:
         result = await STEPS[step["do"]](step)
@@ -201,7 +204,76 @@ async def give_long(step: dict[str, Any]) -> str:
     return "x" * int(step["bytes"])
 
 
+async def durable_step(step: dict[str, Any]) -> Any:
+    job = current_job()
+
+    async def run() -> Any:
+        say(event="step", task=job.task.uuid, name=step["name"], key=job.step_key)
+        await asyncio.sleep(step.get("s", 0))
+        return step["value"]
+
+    return await job.astep(step["name"], run)
+
+
+async def wait_signal(step: dict[str, Any]) -> Any:
+    await asyncio.sleep(step.get("after_s", 0))
+    timeout = timedelta(seconds=step["timeout_s"]) if "timeout_s" in step else None
+    try:
+        return await current_job().await_(step["name"], int, timeout=timeout, default="timeout")
+    except BaseException:
+        if not step.get("swallow"):
+            raise
+
+
+async def sleep(step: dict[str, Any]) -> None:
+    await current_job().asleep(step["name"], timedelta(seconds=step["s"]))
+
+
+async def call(step: dict[str, Any]) -> Any:
+    return await current_job().acall(step["name"], act.using(queue=step["queue"], max_attempts=1).task(step["steps"]))
+
+
+async def call_all(step: dict[str, Any]) -> Any:
+    children = map(act.using(queue=step["queue"], max_attempts=1).task, step["children"])
+    return await current_job().acall_all(step["name"], children)
+
+
+async def first(step: dict[str, Any]) -> Any:
+    return (await current_job().afirst(step["name"], *(Signal(name, int) for name in step["signals"])))._asdict()
+
+
+async def together(step: dict[str, Any]) -> Any:
+    return await asyncio.gather(*(STEPS[each["do"]](each) for each in step["steps"]))
+
+
+@dataclass
+class Item:
+    n: int
+    mode: str
+
+
+async def bulk(items: list[Item]) -> list[int | Exception]:
+    say(event="batch", items=[item.n for item in items])
+    results: list[int | Exception] = []
+    for item, job in zip(items, current_batch(), strict=True):
+        job.used(tokens=item.n)
+        if item.mode == "raise":
+            raise RuntimeError("bad batch")
+        if item.mode == "wait":
+            await wait({})
+        failures = {"error": ValueError(f"bad item {item.n}"), "retry": Retry(timedelta(seconds=100))}
+        results.append(failures.get(item.mode, 2 * item.n))
+    return results
+
+
 STEPS = {
+    "step": durable_step,
+    "wait_signal": wait_signal,
+    "sleep": sleep,
+    "call": call,
+    "call_all": call_all,
+    "first": first,
+    "together": together,
     "block": block,
     "spin": spin,
     "wait": wait,
@@ -244,6 +316,9 @@ class Calls:
     async def result(self, uuid: str, timeout_s: float) -> Any:
         return await self.client.result(uuid, timeout=timedelta(seconds=timeout_s))
 
+    async def signal(self, name: str, value: int, uuid: str = "", queue: str = "", unique_key: str = "") -> bool:
+        return await self.client.signal(uuid or (queue, unique_key), name, value)
+
     async def serve(self, number: int, do: str, arguments: dict[str, Any]) -> None:
         try:
             say(id=number, ok=await getattr(self, do)(**arguments))
@@ -282,6 +357,11 @@ def main() -> None:
     lease = timedelta(seconds=wanted["lease_s"])
     for name in set(app.functions) - set(wanted.get("functions", app.functions)):
         del app.functions[name]
+    if "time_limit_s" in wanted:
+        act.time_limit = timedelta(seconds=wanted["time_limit_s"])
+    if "batch_size" in wanted:
+        app.functions.clear()
+        app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)
     sys.modules["contract"] = sys.modules["__main__"]
     command = ["corndogs-worker", "contract:app", "-q", wanted["queue"]]
     sys.argv = [*command, "-c", str(wanted["concurrency"]), "--grace", str(wanted["grace_s"])]
