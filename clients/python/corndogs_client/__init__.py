@@ -1,12 +1,14 @@
 """The Corndogs client: submits and processes tasks, with automatic failover between nodes."""
 
 from . import _fork  # noqa: F401  # Before grpc.
-from ._runtime.job_context import current_job
+from ._runtime.job_context import current_batch, current_job
 from .app import App
+from .batch import BatchFunction
 from .client import Client
 from .codec import JSON, RAW, Codec, Dataclass, Pydantic
 from .errors import (
     AlreadyExists,
+    ChildFailed,
     CorndogsError,
     FailedPrecondition,
     InvalidArgument,
@@ -14,9 +16,12 @@ from .errors import (
     PermissionDenied,
     ResourceExhausted,
     ResultMissing,
+    StepError,
+    Suspended,
     TaskFailed,
     Unauthenticated,
     Unavailable,
+    WaitTimeout,
 )
 from .function import TaskFunction
 from .job import Dead, Done, Gather, Job, Next, Result, Retry, gather
@@ -35,6 +40,7 @@ from .model import (
     Submit,
     Task,
 )
+from .steps import Child, Signal, Sleep, Winner
 from .sync import SyncClient
 from .worker import Worker, backoff, run_workers
 
@@ -45,6 +51,9 @@ __all__ = [
     "RAW",
     "AlreadyExists",
     "App",
+    "BatchFunction",
+    "Child",
+    "ChildFailed",
     "Claim",
     "Client",
     "Codec",
@@ -71,7 +80,11 @@ __all__ = [
     "RetryBackoff",
     "Row",
     "Run",
+    "Signal",
+    "Sleep",
+    "StepError",
     "Submit",
+    "Suspended",
     "SyncClient",
     "Task",
     "TaskFailed",
@@ -79,8 +92,11 @@ __all__ = [
     "TaskFunction",
     "Unauthenticated",
     "Unavailable",
+    "WaitTimeout",
+    "Winner",
     "Worker",
     "backoff",
+    "current_batch",
     "current_job",
     "gather",
     "run_workers",

@@ -8,6 +8,7 @@ import ssl
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
@@ -26,6 +27,7 @@ from ._runtime import event_loops
 from ._runtime.job_context import is_working
 from ._serialization.values import AppValues
 from ._transport import node_addresses
+from .batch import BatchFunction, BatchOptions, check_options, for_one_item
 from .client import Client
 from .codec import RAW
 from .function import Labels, TaskFunction, kind_of
@@ -48,6 +50,7 @@ log = logging.getLogger("corndogs_client.worker")
 
 _VARIABLES = ("CORNDOGS_ADDRESS", "CORNDOGS_TOKEN_FILE", "CORNDOGS_TLS_CA")
 _PATIENCE = timedelta(seconds=60)
+_own_in_place: ContextVar[InPlace | None] = ContextVar("corndogs_in_place", default=None)
 _Environment = tuple[str | None, ...]
 
 
@@ -97,7 +100,7 @@ class App(Registry):
         self._addresses = addresses
         self._token_file = token_file
         self._tls_ca = tls_ca
-        self._in_place: InPlace | None = None
+        self._open_in_place: list[InPlace] = []
         self._working = 0
         """The nesting depth of `working` blocks."""
         self._told: set[str] = set()
@@ -180,6 +183,26 @@ class App(Registry):
             return known
 
         return define if function is None else define(function)
+
+    def batch(
+        self, *, size: int = 100, linger: timedelta = timedelta(milliseconds=500), **options: "Unpack[BatchOptions]"
+    ) -> Callable[[Callable[[list[R]], Any]], BatchFunction[R]]:
+        """Registers a function that takes a list of items, each of which is submitted as a task.
+
+        A batch starts when it has `size` items, or `linger` after its first. The function returns None, or a list with
+        a result or an exception for each item. If it raises, all of its tasks fail; a task that has failed runs alone.
+        The other options are those of `task`; in `unique`, `labels` and `costs`, the argument is named `item`.
+        """
+        check_options(size, linger)
+
+        def define(function: Callable[[list[R]], Any]) -> BatchFunction[R]:
+            known: BatchFunction[R] = BatchFunction(
+                self.task(**options)(for_one_item(function)), function, size, linger
+            )
+            self.functions.update(dict.fromkeys((known.name, *known.aliases), known))
+            return known
+
+        return define
 
     def every(
         self,
@@ -302,7 +325,7 @@ class App(Registry):
         if is_working():
             log.warning(
                 "a task is waiting for another task while occupying a worker slot, which deadlocks if all slots wait; "
-                "use `gather` or return the next task instead"
+                "use `job.call` or `gather`, or return the next task instead"
             )
         return self.client.result(task, timeout=timeout)
 
@@ -310,17 +333,43 @@ class App(Registry):
         """The async version of `result`."""
         return await self.aclient.result(task, timeout=timeout)
 
+    def signal(self, task: Task | str | UUID, name: str, value: Any = None) -> bool:
+        """Sends a value to a task's `job.wait`. See `Client.signal`."""
+        return self.client.signal(task, name, value)
+
+    async def asignal(self, task: Task | str | UUID, name: str, value: Any = None) -> bool:
+        """The async version of `signal`."""
+        return await self.aclient.signal(task, name, value)
+
     @contextlib.contextmanager
-    def in_place(self, *, answers: Mapping[str, Any] | None = None) -> Iterator[list[Task]]:
+    def in_place(
+        self,
+        *,
+        answers: Mapping[str, Any] | None = None,
+        signals: Mapping[str, Any] | None = None,
+        replay: bool = False,
+    ) -> Iterator[list[Task]]:
         """Runs tasks inline, for tests: within this block, submitting a task calls its function immediately, without a
         server. Exceptions propagate from the submit call. `answers` maps question names to their answers. Yields the
         list of the tasks that were run.
+
+        `signals` maps the names of waits to their values; other waits time out immediately, as do sleeps. With
+        `replay`, a function starts again after each step, which exposes side effects outside of steps.
         """
-        before, self._in_place = self._in_place, InPlace(self, self._codec, answers or {})
+        own, before = InPlace(self, self._codec, answers or {}, signals or {}, replay), _own_in_place.get()
+        self._open_in_place.append(own)
+        _own_in_place.set(own)
         try:
-            yield self._in_place.tasks
+            yield own.tasks
         finally:
-            self._in_place = before
+            self._open_in_place.remove(own)
+            _own_in_place.set(before)
+
+    @property
+    def _in_place(self) -> InPlace | None:
+        """The caller's own block if several overlap. Other threads, such as a test server's, get the latest."""
+        own = _own_in_place.get()
+        return own if own in self._open_in_place else next(reversed(self._open_in_place), None)
 
     def worker(
         self,

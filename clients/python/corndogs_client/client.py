@@ -14,12 +14,14 @@ from uuid import UUID, uuid4
 import grpc
 
 from ._proto import corndogs_pb2 as pb
-from ._proto import looking_pb2
+from ._proto import looking_pb2, steps_pb2
 from ._protocol import cost_units, responses, scalars, wire
+from ._serialization.values import VALUES
 from ._transport import node_addresses
 from ._transport.nodes import Nodes
 from ._transport.token_file import Token
 from .codec import JSON, Codec
+from .errors import TaskFailed
 from .job import names
 from .limits import Limits
 from .managing import Queues, Schedules, Tasks
@@ -40,8 +42,10 @@ class Client:
     if a call must take effect only once even when your process crashes and repeats it. A failed call raises a
     CorndogsError, which is Unavailable if no node responded.
 
-    `addresses` have the form HOST:PORT, or HOST for port 5080 (default: the environment variable CORNDOGS_ADDRESS, or
-    else localhost). `codec` is used for payloads that have no codec of their own. With `credentials`
+    `addresses` have the form HOST:PORT, HOST for port 5080, or an http:// or https:// URL (default: the environment
+    variable CORNDOGS_ADDRESS, or else localhost).
+
+    `codec` is used for payloads that have no codec of their own. With `credentials`
     (grpc.ssl_channel_credentials), connections use TLS. `token_file` contains the token for servers that require
     authentication (default: the environment variable CORNDOGS_TOKEN_FILE, or else none); it is reloaded when it
     changes.
@@ -61,6 +65,8 @@ class Client:
         channel_options: Sequence[tuple[str, Any]] = (),
     ) -> None:
         given = node_addresses.resolve(addresses)
+        if node_addresses.need_tls(addresses) and credentials is None:
+            credentials = grpc.ssl_channel_credentials()
         for name, span in [("retry_for", retry_for), ("try_timeout", try_timeout)]:
             scalars.check_duration(name, span)
             if span <= timedelta(0):
@@ -225,6 +231,21 @@ class Client:
                 raise TimeoutError(
                     f"task {name} has not finished after {timeout} (attempts: {answer.task.attempt}){error}"
                 )
+
+    async def signal(self, task: Task | str | UUID | tuple[str, str], name: str, value: Any = None) -> bool:
+        """Sends a value to `Job.wait`, whether or not the task is waiting yet. `task` may be (queue, unique key).
+
+        Returns False if the name already has a value, or has timed out. Raises TaskFailed if no such task is live.
+        """
+        request = steps_pb2.SignalTaskRequest(name=name, value=VALUES.encode(value))
+        if isinstance(task, tuple):
+            request.queue, request.unique_key = task
+        else:
+            request.uuid = wire.uuid_of(task)
+        answer = await self._nodes.call("SignalTask", request, steps_pb2.SignalTaskResponse)
+        if not answer.HasField("step"):
+            raise TaskFailed(f"cannot signal {name!r}: task {request.uuid or task} has finished or does not exist", "")
+        return answer.accepted
 
     def _patience_s(self, until: float | None) -> float:
         """Returns how long to retry for a caller whose deadline is `until`."""

@@ -2,9 +2,10 @@
 
 import dataclasses
 import json
-from typing import Any, Generic, Protocol, TypeVar, get_type_hints
+from typing import Any, Generic, Protocol, TypeVar
 
-from ._serialization import pydantic_models
+from ._serialization import plain_dataclasses, pydantic_models
+from ._serialization.round_trip import Comparison
 
 T = TypeVar("T")
 
@@ -56,24 +57,21 @@ class Dataclass(Generic[T]):
         self._kind = kind
 
     def encode(self, payload: T, /) -> bytes:
-        """Encodes the fields as a JSON object."""
+        """Encodes the fields as a JSON object. Raises TypeError if they would be decoded differently."""
         if not isinstance(payload, self._kind):
             raise TypeError(f"the payload must be a {self._kind.__name__}, got {type(payload).__name__}")
-        return JSON.encode(dataclasses.asdict(payload))  # type: ignore[call-overload]
+        data = JSON.encode(dataclasses.asdict(payload))  # type: ignore[call-overload]
+        comparison = Comparison()
+        comparison.compare(payload, self.decode(data), (None, self._kind.__name__, self._kind))
+        if comparison.changes:
+            change = comparison.changes[0]
+            raise TypeError(f"{change.place}: a {change.what} would be decoded as a different value; annotate its type")
+        return data
 
     def decode(self, data: bytes, /) -> T:
         """Builds an instance. An unknown field is an error."""
-        built: T = _build(self._kind, JSON.decode(data))
+        built: T = plain_dataclasses.build(self._kind, JSON.decode(data))
         return built
-
-
-def _build(kind: Any, fields: Any) -> Any:
-    if not dataclasses.is_dataclass(kind):
-        return fields
-    if not isinstance(fields, dict):
-        raise TypeError(f"a {getattr(kind, '__name__', kind)} must be a JSON object, got {type(fields).__name__}")
-    hints = get_type_hints(kind)
-    return kind(**{name: _build(hints.get(name), value) for name, value in fields.items()})  # type: ignore[operator]
 
 
 class _Model(Protocol):

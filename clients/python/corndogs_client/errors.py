@@ -1,4 +1,4 @@
-"""The errors that calls raise. All derive from CorndogsError."""
+"""The errors that calls raise. All but Suspended derive from CorndogsError."""
 
 import grpc
 
@@ -59,6 +59,27 @@ class TaskFailed(CorndogsError):
 
 class ResultMissing(CorndogsError):
     """The task completed, but its result was not stored; the message gives the reason."""
+
+
+class StepError(CorndogsError):
+    """A durable step failed in a way that every retry would repeat. If it is not caught, the task becomes dead."""
+
+
+class WaitTimeout(StepError):
+    """The timeout of `Job.wait` or `Job.call` has expired."""
+
+
+class ChildFailed(StepError):
+    """The child task `uuid` has no result. `state` is dead, canceled or expired, or completed if the result is missing."""
+
+    def __init__(self, message: str, uuid: str, state: str) -> None:
+        super().__init__(message, grpc.StatusCode.ABORTED)
+        self.uuid = uuid
+        self.state = state
+
+
+class Suspended(BaseException):
+    """Unwinds a handler whose task waits, or whose attempt has ended. Catching it doesn't keep the task running."""
 
 
 _BY_CODE: dict[grpc.StatusCode, type[CorndogsError]] = {

@@ -13,7 +13,8 @@ from uuid import UUID
 
 from ._protocol import cost_units, wire
 from ._protocol.wire import FUNCTION
-from ._serialization.arguments import Arguments, ReturnValueCodec
+from ._runtime import tracing
+from ._serialization.arguments import Arguments, ReturnValueCodec, return_type
 from ._serialization.values import VALUES
 from ._worker.handler import is_async
 from .codec import RAW
@@ -91,7 +92,8 @@ class TaskFunction(Generic[P, R]):
         self.function = function
         self.arguments = Arguments(function, self.name)
         self.time_limit: timedelta | None = None
-        self.returned = ReturnValueCodec(function, self.name)
+        self.returned = ReturnValueCodec(lambda: return_type(function), self.name)
+        self.is_coroutine = isinstance(self, CoroutineFunction)
         self._app = app
         self._unique = unique
         self._labels = _labels(labels)
@@ -142,9 +144,9 @@ class TaskFunction(Generic[P, R]):
         payload = self.arguments.encode(given)
         known = {**self.arguments.defaults, **given}
         key = self._unique(*args, **kwargs) if callable(self._unique) else self._unique.format(**known)
-        labels = {
-            label: _label(make(*(known[name] for name in names))) for label, (names, make) in self._labels.items()
-        }
+        values = {label: make(*(known[name] for name in names)) for label, (names, make) in self._labels.items()}
+        labels = {label: _label(value) for label, value in values.items() if value is not None}
+        tracing.scope().unsubmitted = self.name
         return replace(
             self._options,
             payload=payload,
@@ -154,6 +156,25 @@ class TaskFunction(Generic[P, R]):
             unique_key=key or self._options.unique_key,
             not_before=datetime.now(timezone.utc) + self._delay if self._delay else self._options.not_before,
         )
+
+    def signal(self, arguments: Mapping[str, Any], name: str, value: Any = None) -> bool:
+        """Sends a signal to the live task whose `unique` key these arguments give. See `Client.signal`."""
+        return self._app.client.signal(self._signal_target(arguments), name, value)
+
+    async def asignal(self, arguments: Mapping[str, Any], name: str, value: Any = None) -> bool:
+        """The async version of `signal`."""
+        return await self._app.aclient.signal(self._signal_target(arguments), name, value)
+
+    def _signal_target(self, arguments: Mapping[str, Any]) -> tuple[str, str]:
+        if callable(self._unique):
+            return self.queue, self._unique(**arguments)
+        try:
+            key = self._unique.format(**{**self.arguments.defaults, **arguments}) or self._options.unique_key
+        except KeyError as missing:
+            raise TypeError(f"{self.name}: its unique key needs the argument {missing}") from None
+        if not key:
+            raise TypeError(f"{self.name} has no `unique` key; identify the task with app.signal(task, …)")
+        return self.queue, key
 
     def using(self, *, delay: timedelta | None = None, **options: "Unpack[Options]") -> "TaskFunction[P, R]":
         """Returns a copy of the function with different task options: fields of Submit, such as priority, run or after.
@@ -226,7 +247,7 @@ def _labels(given: Labels) -> dict[str, tuple[Sequence[str], Callable[..., objec
     """Maps each label to the names of its arguments and the function that computes it."""
     if isinstance(given, Mapping):
         return {label: (tuple(inspect.signature(make).parameters), make) for label, make in given.items()}
-    return {name: ((name,), _label) for name in _texts("labels", given)}
+    return {name: ((name,), lambda value: value) for name in _texts("labels", given)}
 
 
 def _label(value: object) -> str:

@@ -1,39 +1,54 @@
 """The job that a handler receives, and the values that it can return or raise."""
 
 import copyreg
-import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
 from ._protocol import cost_units
+from ._runtime.cancellation import Cancellation
+from ._steps.journal import Journal
+from ._steps.memory_store import direct_journal
 from .model import Progress, Submit, Task
+from .steps import Steps
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Job(Generic[T]):
+class Job(Steps, Generic[T]):
     """A claimed task, as passed to a handler. Tests can construct one with only the fields they need."""
 
     task: Task = field(default_factory=Task)
     payload: T = None  # type: ignore[assignment]
     """The task's payload, decoded by the worker's codec."""
-    _cancelled: threading.Event = field(default_factory=threading.Event, repr=False, compare=False)
+    _cancelled: Cancellation = field(default_factory=Cancellation, repr=False, compare=False)
     _say: Callable[[Progress], None] = field(default=lambda _: None, repr=False, compare=False)
     _spend: Callable[[Mapping[str, float]], None] = field(
         default=lambda units: cost_units.check("used", units), repr=False, compare=False
     )
+    _open_journal: Callable[[], Journal] = field(default=direct_journal, repr=False, compare=False)
+
+    def _journal(self) -> Journal:
+        return self._open_journal()
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """Whether a failure now would make the task dead. Unlike `task.attempt`, this counts only failures."""
+        failures = self.task.failed_attempts
+        if failures and self._journal().has_saved:
+            failures = 0
+        return 0 < self.task.max_attempts <= failures + 1
 
     @property
     def cancelled(self) -> bool:
-        """Whether the handler should stop: the lease is lost and the result will be discarded, or the worker is
-        shutting down.
+        """Whether the handler should stop: the lease is lost, the time limit has expired, or the worker is shutting
+        down. Once this has returned True, the handler's work counts as unfinished, unless it returns Done or a task.
 
         A coroutine is cancelled automatically. A handler in a thread can't be, so it should check this periodically.
         """
-        return self._cancelled.is_set()
+        return self._cancelled.check()
 
     def report(self, done: float = 0, total: float = 0, text: str = "") -> None:
         """Reports progress, for clients that inspect the task. It is safe to call often and from any thread: only the
@@ -148,7 +163,8 @@ class Retry(Exception):
         if delay is not None and not isinstance(delay, timedelta):
             raise TypeError(f"delay: must be a timedelta, got {delay!r}")
         if delay is not None and delay < timedelta(0):
-            raise ValueError(f"delay: must not be negative, got {delay}")
+            # A Retry-After date may have passed.
+            delay = timedelta(seconds=1)
         super().__init__(reason or "the handler requested a retry")
         self.delay = delay
         self.counts = counts

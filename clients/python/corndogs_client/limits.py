@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from enum import Enum
+from typing import Any
+from uuid import UUID
 
 import grpc
 
@@ -12,12 +15,17 @@ from . import errors
 from ._proto import limits_pb2
 from ._protocol import scalars
 from ._protocol.dataclass_mapping import to_dataclass
+from ._protocol.queue_settings import without_none
+from ._runtime.warn_once import warn_once
 from ._transport.nodes import Nodes
 
-Key = str | Sequence[str]
+Key = str | int | UUID | Sequence[str | int | UUID]
 """A key of a limit: the values of its metadata keys, such as ("acme", "ann"). A string is a key in the server's display
 format, such as "acme/ann", with %2F for a slash and %25 for a percent sign inside a value.
 """
+
+# Neither None nor an empty string, so that a missing customer id can't pause all customers.
+_WHOLE: Any = object()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +50,18 @@ class LimitUse:
     first_uuid: str
     """The first task that waits for this key."""
     first_needs: int
+    oversized_uuid: str = ""
+    """A waiting task that costs more than the whole amount, and can't be claimed until the amount is raised."""
+    oversized_needs: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UncountedClaims:
+    """Recent claims that a limit did not restrict, which often indicates a misspelled label or unit."""
+
+    missing_key: int
+    missing_cost: int
+    last_uuid: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +86,10 @@ class Limit:
     """Without `by`: the total, followed by the usage of each queue. With `by`: the requested number of keys, paused
     ones first and then by highest usage.
     """
+    smooth: bool = False
+    count_from_end: bool = False
+    tiers: Mapping[str, int] = field(default_factory=dict)
+    uncounted: UncountedClaims | None = None
 
 
 class Limits:
@@ -83,9 +107,12 @@ class Limits:
         by: str | Sequence[str] = (),
         queues: str | Sequence[str] = (),
         unit: str = "",
-        amounts: Mapping[str, float] | Mapping[tuple[str, ...], float] | None = None,
+        amounts: Mapping[Any, float] | None = None,
+        tiers: Mapping[Any, float] | None = None,
+        smooth: bool | None = None,
+        count_from_end: bool | None = None,
     ) -> Limit:
-        """Creates a limit, or changes the amounts of the limit with this name. Its other properties stay unchanged.
+        """Creates a limit, or changes the given properties of an existing one. `by`, `unit` and `per` can't change.
 
         `amount` is how much tasks may use concurrently (a concurrency limit), or within any window of length `per` (a
         rate limit). `by` lists metadata keys, such as the labels of a task function; each value gets its own amount.
@@ -93,8 +120,15 @@ class Limits:
         a task counts as its `costs` at first, and later as what it has `used`. `amounts` are per-key overrides, such as
         {"acme": 500}; -1 removes an override. An amount of 0 means unlimited, so the limit only has an effect when
         paused.
+
+        `tiers` are amounts for patterns of keys, such as {"paid/*": 300} with by=["plan", "customer"]. `smooth` spreads
+        claims evenly over `per`. With `count_from_end`, a claim counts until `per` after its attempt has ended.
         """
         scalars.check_duration("per", per)
+        if per is not None and per.microseconds:
+            raise ValueError(f"per: must be whole seconds, got {per}; multiply the amount, and pass smooth=True")
+        if 0 in (*(amounts or {}).values(), *(tiers or {}).values()):
+            warn_once(f"limit {name!r}: an amount of 0 means unlimited; to block a key, pause it")
         limit = limits_pb2.Limit(
             name=name,
             queues=_texts(queues),
@@ -103,36 +137,47 @@ class Limits:
             amount=None if amount is None else _whole(amount),
             per=0 if per is None else scalars.seconds(per),
             amounts={_key(key): _whole(value) for key, value in (amounts or {}).items()},
+            tiers={_key(key): _whole(value) for key, value in (tiers or {}).items()},
+            **without_none(smooth=smooth, count_from_end=count_from_end),
         )
-        return _limits(await self._change("SetLimit", limits_pb2.SetLimitRequest(limit=limit)))[0]
+        stored = _limits(await self._change("SetLimit", limits_pb2.SetLimitRequest(limit=limit)))[0]
+        _check_known(limit, stored)
+        return stored
 
     async def remove(self, name: str) -> bool:
         """Removes a limit, which immediately unblocks its tasks. Returns whether it existed."""
         request = limits_pb2.SetLimitRequest(limit=limits_pb2.Limit(name=name), remove=True)
         return bool((await self._change("SetLimit", request)).limits)
 
-    async def get(self, name: str, *, keys: int = 100) -> Limit | None:
-        """Returns a limit with the usage of up to `keys` keys, or None if it doesn't exist."""
-        return next(iter(await self._get(name, keys)), None)
+    async def get(self, name: str, *, keys: int = 100, key: Key | None = None) -> Limit | None:
+        """Returns a limit with the usage of up to `keys` keys, or of exactly `key`. None if it doesn't exist."""
+        if key is None:
+            return next(iter(await self._get(name, keys)), None)
+        # An older server only searches for keys that contain the text.
+        for limit in await self._get(name, 1000, _key(key)):
+            return replace(limit, uses=tuple(use for use in limit.uses if use.key == _key(key)))
+        return None
 
     async def list(self, *, keys: int = 0) -> AsyncIterator[Limit]:
         """Yields all limits, each with the usage of up to `keys` keys."""
         for limit in await self._get("", keys):
             yield limit
 
-    async def pause(self, name: str, duration: timedelta, *, key: Key = "", reason: str = "") -> None:
-        """Pauses a limit, or one of its keys, so that its tasks can't be claimed. A longer existing pause is kept."""
+    async def pause(self, name: str, duration: timedelta | None = None, *, key: Key = _WHOLE, reason: str = "") -> None:
+        """Pauses a limit, or one of its keys, for `duration` or until it is resumed. A longer existing pause is kept."""
         scalars.check_duration("duration", duration)
-        if duration <= timedelta(0):
+        if duration is not None and duration <= timedelta(0):
             raise ValueError(f"duration: must be greater than zero, got {duration}")
-        await self._pause(name, scalars.seconds(duration), key, reason)
+        await self._pause(name, key, pause_for=-1 if duration is None else scalars.seconds(duration), reason=reason)
 
-    async def resume(self, name: str, *, key: Key = "") -> None:
-        """Ends the pause of the whole limit, or of one key."""
-        await self._pause(name, 0, key, "")
+    async def resume(self, name: str, *, key: Key = _WHOLE, all_keys: bool = False) -> None:
+        """Ends the pause of the whole limit, or of one key. With `all_keys`, also ends the pauses of all keys."""
+        await self._pause(name, key, all_keys=all_keys)
 
-    async def _pause(self, name: str, pause_s: int, key: Key, reason: str) -> None:
-        request = limits_pb2.PauseLimitRequest(name=name, key=_key(key), pause_for=pause_s, reason=reason)
+    async def _pause(self, name: str, key: Key, **fields: Any) -> None:
+        request = limits_pb2.PauseLimitRequest(name=name, key="" if key is _WHOLE else _key(key), **fields)
+        if key is not _WHOLE and not request.key:
+            raise ValueError("key: must not be empty; omit it to select the whole limit")
         if not (await self._change("PauseLimit", request)).limits:
             raise errors.CorndogsError(f"limit {name!r} not found", grpc.StatusCode.NOT_FOUND)
 
@@ -141,15 +186,30 @@ class Limits:
     ) -> limits_pb2.GetLimitsResponse:
         return await self._nodes.call(method, request, limits_pb2.GetLimitsResponse)
 
-    async def _get(self, name: str, keys: int) -> tuple[Limit, ...]:
-        request = limits_pb2.GetLimitsRequest(name=name, max_keys=keys)
+    async def _get(self, name: str, keys: int, key: str = "") -> tuple[Limit, ...]:
+        request = limits_pb2.GetLimitsRequest(name=name, max_keys=keys, key=key, find=key)
         return _limits(await self._nodes.call("GetLimits", request, limits_pb2.GetLimitsResponse, changes=False))
+
+
+def _check_known(wanted: limits_pb2.Limit, stored: Limit) -> None:
+    """Raises an error if an older server ignored a property."""
+    given = {
+        "smooth": wanted.smooth,
+        "count_from_end": wanted.count_from_end,
+        "tiers": max(wanted.tiers.values(), default=-1) >= 0,
+    }
+    if names := ", ".join(name for name, is_given in given.items() if is_given and not getattr(stored, name)):
+        raise errors.FailedPrecondition(
+            f"the server is too old to support {names}; the other properties of limit {stored.name} were applied",
+            grpc.StatusCode.FAILED_PRECONDITION,
+        )
 
 
 def _limits(answer: limits_pb2.GetLimitsResponse) -> tuple[Limit, ...]:
     uses: dict[str, list[LimitUse]] = {}
     for use in answer.uses:
         uses.setdefault(use.limit, []).append(to_dataclass(LimitUse, use))
+    uncounted = {each.limit: to_dataclass(UncountedClaims, each) for each in answer.uncounted}
     return tuple(
         Limit(
             name=limit.name,
@@ -161,6 +221,10 @@ def _limits(answer: limits_pb2.GetLimitsResponse) -> tuple[Limit, ...]:
             amounts=dict(limit.amounts),
             is_preparing=limit.name in answer.preparing,
             uses=tuple(uses.get(limit.name, ())),
+            smooth=limit.smooth,
+            count_from_end=limit.count_from_end,
+            tiers=dict(limit.tiers),
+            uncounted=uncounted.get(limit.name),
         )
         for limit in answer.limits
     )
@@ -178,4 +242,9 @@ def _texts(given: str | Sequence[str]) -> Sequence[str]:
 
 
 def _key(key: Key) -> str:
-    return key if isinstance(key, str) else "/".join(part.replace("%", "%25").replace("/", "%2F") for part in key)
+    if isinstance(key, str):
+        return key
+    parts = [part.value if isinstance(part, Enum) else part for part in (key if isinstance(key, Sequence) else [key])]
+    if None in parts:
+        raise TypeError(f"key: must not be or contain None, got {key!r}")
+    return "/".join(str(part).replace("%", "%25").replace("/", "%2F") for part in parts)

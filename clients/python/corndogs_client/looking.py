@@ -40,6 +40,7 @@ class QueueSettings:
     paused_until: datetime | None = None
     """When the pause ends automatically; None if it doesn't."""
     pause_reason: str = ""
+    max_waiting_per_group: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +90,8 @@ class Events:
     dead: int
     """How many of timed_out and failed moved the task to the state `dead`."""
     expired: int
+    throttled: int = 0
+    """Attempts that were released without counting, as after HTTP 429."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,6 +124,7 @@ class Line:
     """How long claimed tasks had been claimable."""
     worked: Lengths
     """How long workers held tasks."""
+    suspended: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,6 +164,7 @@ class QueueOverview:
     """Reasons why the queue needs attention, such as `unclaimed`, `growing`, `dead` or `paused`."""
     late: str
     """Why its tasks are waiting, if they have waited for a minute or longer."""
+    suspended: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -225,6 +230,7 @@ class ListedTask:
     is_archived: bool
     is_delayed: bool
     is_in_flight: bool
+    is_suspended: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -272,3 +278,5 @@ class Waiting:
     unfinished_parts: tuple[str, ...]
     blocked_by: tuple[LimitUse, ...] = ()
     """The limits that lack capacity for this task, or for an earlier task with the same key."""
+    awaited: tuple[str, ...] = ()
+    """The names that a suspended task waits for, up to 10."""

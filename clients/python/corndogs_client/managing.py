@@ -59,6 +59,7 @@ class Queues:
         max_in_flight_per_group: int | None = None,
         max_claims_per_s: int | None = None,
         max_waiting: int | None = None,
+        max_waiting_per_group: int | None = None,
         default_timeout: timedelta | None = None,
         default_claim_timeout: timedelta | None = None,
         retention: timedelta | None = None,
@@ -86,6 +87,7 @@ class Queues:
             max_in_flight_per_group=max_in_flight_per_group,
             max_claims_per_s=max_claims_per_s,
             max_waiting=max_waiting,
+            max_waiting_per_group=max_waiting_per_group,
             default_timeout=default_timeout,
             default_claim_timeout=default_claim_timeout,
             retention=retention,
@@ -293,14 +295,23 @@ class Tasks:
         return await self._change("CancelTasks", kind, which, include_in_flight, everything)
 
     async def requeue(
-        self, which: TaskFilter, *, state: str = "", include_in_flight: bool = False, everything: bool = False
+        self,
+        which: TaskFilter,
+        *,
+        state: str = "",
+        from_step: str = "",
+        include_in_flight: bool = False,
+        everything: bool = False,
     ) -> int:
         """Makes all matching tasks claimable immediately, and resets their failure counts. Returns their number.
 
-        Without `state`, dead tasks return to the state they were claimed from.
+        Without `state`, dead tasks return to the state they were claimed from. `from_step` discards that durable step
+        and all later ones, so that they run again.
         """
         kind = (looking_pb2.RequeueTasksRequest, looking_pb2.RequeueTasksResponse)
-        return await self._change("RequeueTasks", kind, which, include_in_flight, everything, new_state=state)
+        return await self._change(
+            "RequeueTasks", kind, which, include_in_flight, everything, new_state=state, from_step=from_step
+        )
 
     async def update(
         self,

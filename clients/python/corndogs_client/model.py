@@ -112,6 +112,10 @@ class Task:
     """The maximum cost of an attempt, in the units that quotas count."""
     used: Mapping[str, int] = field(default_factory=dict)
     """The actual cost of the last attempt, if its worker reported it."""
+    failed_attempts: int = 0
+    """The number of failed or timed-out attempts that count towards max_attempts."""
+    step_count: int = 0
+    """The number of values that its durable steps and waits have."""
 
     def decode(self, codec: Codec[T] = JSON) -> T:
         """Decodes the payload with a codec."""
@@ -248,6 +252,8 @@ class Submit(_SubmitOptions):
         for key, value in self.metadata.items():
             if not isinstance(key, str) or not isinstance(value, str):
                 raise TypeError(f"metadata: keys and values must be strings, got {key!r}: {value!r}")
+        scope = tracing.scope()
+        scope.unsubmitted = ""
         return pb.SubmitTaskRequest(
             queue=self.queue,
             current_state=self.current_state,
@@ -270,7 +276,7 @@ class Submit(_SubmitOptions):
             after=_uuids("after", self.after),
             before=_uuids("before", self.before),
             if_part_fails=_IF_PART_FAILS[self.if_part_fails],
-            run=self.run or tracing.run.get(),
+            run=self.run or scope.run,
             costs=cost_units.rounded_up("costs", self.costs),
         )
 

@@ -8,6 +8,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+from ._runtime.event_loops import run_blocking
+from ._transport import node_addresses
 from ._transport.http_node import HttpNode
 from ._transport.nodes import Node, Nodes, path
 from ._transport.token_file import Metadata
@@ -28,19 +30,9 @@ class _Blocking(Generic[A]):
         self._calls = calls
 
 
-def _now(call: Coroutine[Any, Any, R]) -> R:
-    """Runs a coroutine that makes only blocking calls, and therefore never suspends."""
-    try:
-        call.send(None)
-    except StopIteration as ended:
-        result: R = ended.value
-        return result
-    raise RuntimeError("a synchronous call tried to wait on an event loop")
-
-
 def _call(method: Callable[Concatenate[A, P], Coroutine[Any, Any, R]]) -> Callable[Concatenate[_Blocking[A], P], R]:
     def call(self: _Blocking[A], /, *args: P.args, **kwargs: P.kwargs) -> R:
-        return _now(method(self._calls, *args, **kwargs))
+        return run_blocking(method(self._calls, *args, **kwargs))
 
     functools.update_wrapper(call, method)
     return call
@@ -51,7 +43,7 @@ def _each(method: Callable[Concatenate[A, P], AsyncIterator[R]]) -> Callable[Con
         found = method(self._calls, *args, **kwargs)
         while True:
             try:
-                yield _now(_next(found))
+                yield run_blocking(_next(found))
             except StopAsyncIteration:
                 return
 
@@ -161,7 +153,15 @@ class SyncClient(_Blocking[Client]):
         tls: ssl.SSLContext | None = None,
         token_file: str | Path | None = None,
     ) -> None:
-        client = Client(addresses, codec=codec, retry_for=retry_for, try_timeout=try_timeout, token_file=token_file)
+        if node_addresses.need_tls(addresses) and tls is None:
+            tls = ssl.create_default_context()
+        client = Client(
+            node_addresses.resolve(addresses),
+            codec=codec,
+            retry_for=retry_for,
+            try_timeout=try_timeout,
+            token_file=token_file,
+        )
         token = client._nodes.token
         nodes = _HttpNodes(client.addresses, tls, retry_for=retry_for, try_timeout=try_timeout, token=token)
         client._use_nodes(nodes)
@@ -185,6 +185,7 @@ class SyncClient(_Blocking[Client]):
     run = _call(Client.run)
     cancel_run = _call(Client.cancel_run)
     get = _call(Client.get)
+    signal = _call(Client.signal)
     result = _call(Client.result)
     claim = _call(Client.claim)
     claim_many = _call(Client.claim_many)

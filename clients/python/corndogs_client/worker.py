@@ -45,7 +45,7 @@ class Worker(Generic[T]):
     The server pushes tasks over a stream as soon as they are available, never more than there are free slots, and
     reports lost leases immediately. If the server doesn't support streams, the worker long-polls for up to `wait`. The
     worker extends each `lease` (the visibility timeout, rounded up to whole seconds) when a third of it has elapsed. If
-    a lease is lost, the handler is cancelled and its result discarded, because another worker may have the task.
+    a lease is lost, the handler is cancelled; if it finishes anyway, its result counts unless the task was claimed again.
 
     Delivery is at-least-once: a handler may run twice for one task, for example after a crash between its side effect
     and the completion. Handlers should therefore be idempotent.

@@ -76,3 +76,12 @@ async def take_away(client, task):
         lease=600 * SECOND,
     )
     return await client.claim(claim)
+
+
+def eventually(condition):
+    """The blocking version of `until`."""
+    return asyncio.run(until(condition, "a condition"))
+
+
+def result(app, task):
+    return app.result(task, timeout=PATIENCE * SECOND)

@@ -2,12 +2,20 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import zipfile
+from importlib.metadata import Distribution
 from pathlib import Path
 
+import bare_venv
 import pytest
+from document_reader import blocks
+from driving import address, drive, states, until
+from servers import PATIENCE, ROOT
+
+from corndogs_client._worker import link
 
 PYTHON_CLIENT = Path(__file__).resolve().parents[1]
 GENERATED = Path("corndogs_client") / "_proto"
@@ -55,6 +63,42 @@ def test_a_wheel_can_be_built(tmp_path):
     names = set(zipfile.ZipFile(wheel).namelist())
     assert {"corndogs_client/py.typed", "corndogs_client/worker.py", str(GENERATED / "corndogs_pb2.py")} <= names
     assert not [name for name in names if name.startswith("tests")]
+
+
+def test_workers_report_the_packages_version():
+    assert f'version = "{link._CLIENT.removeprefix("python/")}"' in (PYTHON_CLIENT / "pyproject.toml").read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_installed_package_runs_the_readmes_example(source, tmp_path, server):
+    repository, home = tmp_path / "repository", tmp_path / "venv"
+    shutil.copytree(PYTHON_CLIENT, repository / "clients" / "python")
+    shutil.copy(ROOT / ".gitignore", repository)
+    offline = ["--quiet", "--no-deps", "--no-index", "--no-build-isolation"]
+    if source == "git":
+        for command in (["init"], ["add", "."], ["commit", "-m", "Add the client"]):
+            run("git", "-c", "user.name=test", "-c", "user.email=test@example.com", *command, cwd=repository)
+        package = f"git+{repository.as_uri()}#subdirectory=clients/python"
+    else:
+        module("pip", "wheel", *offline, "./clients/python", cwd=repository)
+        [package] = repository.glob("*.whl")
+    bare_venv.make(home)
+    [site] = home.glob("lib/python*/site-packages")
+    module("pip", "install", *offline, "--target", site, package, cwd=tmp_path)
+    for requirement in Distribution.at(next(site.glob("*.dist-info"))).requires:
+        if "extra" not in requirement:
+            bare_venv.install(site, requirement)
+    python = [home / "bin" / "python", "-I"]
+    assert "--concurrency" in run(*python, site / "bin" / "corndogs-worker", "--help", cwd=tmp_path)
+
+    example = next(block.text for block in blocks("clients/python/README.md") if block.language == "python")
+    program = subprocess.Popen([*python, "-c", re.sub(r"508\d", str(server.port), example)], cwd=tmp_path)
+    try:
+        drive(address(server), lambda client: until(lambda: states(client, "publish"), "the next task"))
+    finally:
+        program.terminate()
+    assert program.wait(PATIENCE) == 0
 
 
 @pytest.mark.slow

@@ -50,7 +50,7 @@ def test_addresses():
     for given in ("unix:/run/corndogs.sock", "dns:///corndogs:5080", "ipv4:127.0.0.1:5080"):
         assert Client(given).addresses == (given,)
     assert Client("a, b:1, ::1").addresses == ("a:5080", "b:1", "[::1]:5080")
-    for wrong in ("http://a:5080", "a:0", "a:99999", "a:b", "5080"):
+    for wrong in ("ftp://a:5080", "a:0", "a:99999", "a:b", "5080"):
         with pytest.raises(ValueError, match="addresses: "):
             Client(wrong)
 

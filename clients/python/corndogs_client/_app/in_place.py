@@ -5,7 +5,7 @@ import contextvars
 import inspect
 import threading
 import uuid
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from datetime import datetime, timezone
@@ -15,51 +15,84 @@ from uuid import UUID
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._proto.steps_pb2 import Step
 from .._protocol import cost_units, wire
 from .._runtime import tracing
+from .._runtime.event_loops import run_blocking
 from .._runtime.job_context import job_scope
 from .._serialization.values import AppValues
+from .._steps.journal import Journal
+from .._steps.memory_store import MemoryStore
 from ..job import Dead, Done, Gather, Job, Next, Retry
 from ..model import Part, Submit, Task
-from . import django_testing
+from . import django_testing, in_place_steps
 from .function_handler import checked
 from .registry import Registry
+
+_INTERRUPTED = object()
 
 
 class InPlace:
     """A substitute for a client, with the calls that submit tasks and fetch their results."""
 
-    def __init__(self, app: Registry, codec: AppValues, answers: Mapping[str, Any]) -> None:
+    def __init__(
+        self, app: Registry, codec: AppValues, answers: Mapping[str, Any], signals: Mapping[str, Any], replay: bool
+    ) -> None:
         self.tasks: list[Task] = []
         self._app = app
         self._codec = codec
         self._answers = answers
+        self._signals = signals
+        self._replay = replay
         self._ended: dict[str, pb.CompleteTaskRequest] = {}
         self._parts: dict[str, list[str]] = {}
         self._used: dict[str, dict[str, float]] = {}
 
     def submit(self, wanted: Submit) -> Task:
         """Runs a task and its follow-up tasks, with the same JSON round trip as with a server."""
-        task = self._begin(wanted)
-        with self._working(task) as call:
-            result = _finished(call())
-        for then in self._end(task, result):
-            self.submit(then)
+        task = self._begin(wire.submit(wanted, self._codec))
+        run_blocking(self._run(task, blocks=True))
         return task
 
     async def asubmit(self, wanted: Submit) -> Task:
         """The async version of `submit`. Coroutine functions run in the caller's event loop."""
-        task = self._begin(wanted)
-        with self._working(task) as call:
-            result = await django_testing.called(call) if django_testing.is_used() else call()
-            if inspect.isawaitable(result):
-                result = await result
-        for then in self._end(task, result):
-            await self.asubmit(then)
+        task = self._begin(wire.submit(wanted, self._codec))
+        await self._run(task, blocks=False)
         return task
 
-    def _begin(self, wanted: Submit) -> Task:
-        request = wire.submit(wanted, self._codec)
+    async def _run(self, task: Task, blocks: bool) -> Task:
+        """Runs a task's function again after each suspension, and then its follow-up tasks. Returns the last of them."""
+        store = MemoryStore(self._replay)
+        while (result := await self._attempt(task, store, blocks)) is _INTERRUPTED:
+            for wait in in_place_steps.resume(store, task, self._signals):
+                store.values[wait.name] = await self._run_child(wait, blocks)
+        for then in self._end(task, result):
+            task = await self._run(self._begin(wire.submit(then, self._codec)), blocks)
+        return task
+
+    async def _attempt(self, task: Task, store: MemoryStore, blocks: bool) -> Any:
+        journal = Journal(store, self._codec, store.values.values())
+        try:
+            with self._working(task, journal) as call:
+                result = await django_testing.called(call) if not blocks and django_testing.is_used() else call()
+                if inspect.isawaitable(result):
+                    result = _finished(_drained(result, journal)) if blocks else await _drained(result, journal)
+        except BaseException:
+            if journal.interruption is None:
+                raise
+        return result if journal.interruption is None else _INTERRUPTED
+
+    async def _run_child(self, wait: pb.Wait, blocks: bool) -> Step:
+        child = self._begin(wait.child)
+        step = Step(name=wait.name, source="child", child_uuid=child.uuid, child_outcome="completed")
+        try:
+            ended = self._ended[(await self._run(child, blocks)).uuid]
+            step.value, step.child_error = ended.result, ended.result_missing
+        except Exception as error:
+            step.child_outcome, step.child_error = "dead", wire.message(f"{type(error).__name__}: {error}")
+        return step
+
+    def _begin(self, request: pb.SubmitTaskRequest) -> Task:
         now = datetime.now(timezone.utc)
         task = Task(
             uuid=request.uuid or str(uuid.uuid4()),
@@ -80,7 +113,7 @@ class InPlace:
         return task
 
     @contextmanager
-    def _working(self, task: Task) -> Iterator[Callable[[], Any]]:
+    def _working(self, task: Task, journal: Journal) -> Iterator[Callable[[], Any]]:
         """Sets up the task's context, as a worker does. Yields a callable that runs the task's function."""
         if (question := task.metadata.get(wire.FUNCTION, "")) in self._answers:
             yield lambda: self._answers[question]
@@ -88,7 +121,7 @@ class InPlace:
         function = self._app.function_of(task)
         arguments = function.arguments.decode(task.payload)
         around = django_testing.transactions() if django_testing.is_used() else nullcontext()
-        job = Job(task, task.payload, _spend=partial(self._spend, task))
+        job = Job(task, task.payload, _spend=partial(self._spend, task), _open_journal=lambda: journal)
         with job_scope(job), tracing.working(task), around, self._app.around():
             yield lambda: function.function(**arguments)
 
@@ -172,6 +205,15 @@ class AsyncInPlace:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._calls, name)
+
+
+async def _drained(call: Awaitable[Any], journal: Journal) -> Any:
+    """Awaits a function, and the steps that are still running when it is interrupted."""
+    try:
+        return await call
+    finally:
+        if journal.interruption is not None:
+            await journal.drain()
 
 
 def _finished(result: Any) -> Any:

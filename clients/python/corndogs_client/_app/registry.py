@@ -29,8 +29,10 @@ class Registry:
         """Returns the function that a task names. A task without a name, such as one from the command line, gets the
         queue's only function.
         """
-        here = {known.name: known for known in self.functions.values() if known.queue == task.queue}
         name = task.metadata.get(FUNCTION)
+        if name in self.functions:
+            return self.functions[name]
+        here = {known.name: known for known in self.functions.values() if known.queue == task.queue}
         if name is None and len(here) == 1:
             return next(iter(here.values()))
         names = ", ".join(sorted(here)) or "none"
@@ -38,9 +40,6 @@ class Registry:
             raise LookupError(
                 f"the task does not specify a function; set {FUNCTION}=NAME in its metadata (for this queue, {self.name} has: {names})"
             )
-        found = self.functions.get(name)
-        if found is None:
-            raise LookupError(
-                f"{self.name} has no function {name} (functions for this queue: {names}); if it was renamed, add aliases=[{name!r}]"
-            )
-        return found
+        raise LookupError(
+            f"{self.name} has no function {name} (functions for this queue: {names}); if it was renamed, add aliases=[{name!r}]"
+        )

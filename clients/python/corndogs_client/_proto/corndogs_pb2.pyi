@@ -3,6 +3,8 @@ from corndogs_client._proto import incidents_pb2 as _incidents_pb2
 from corndogs_client._proto import limits_pb2 as _limits_pb2
 from corndogs_client._proto import looking_pb2 as _looking_pb2
 from corndogs_client._proto import queues_pb2 as _queues_pb2
+from corndogs_client._proto import steps_pb2 as _steps_pb2
+from corndogs_client._proto import workers_pb2 as _workers_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -30,7 +32,7 @@ UNIQUE_MODE_REPLACE: UniqueMode
 UNIQUE_MODE_DEBOUNCE: UniqueMode
 
 class Task(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -78,6 +80,8 @@ class Task(_message.Message):
     RUN_FIELD_NUMBER: _ClassVar[int]
     COSTS_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    STEP_COUNT_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -104,7 +108,9 @@ class Task(_message.Message):
     run: str
     costs: _containers.ScalarMap[str, int]
     used: _containers.ScalarMap[str, int]
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    failed_attempts: int
+    step_count: int
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ...) -> None: ...
 
 class Join(_message.Message):
     __slots__ = ("parts", "left", "is_held_back", "if_part_fails")
@@ -298,16 +304,18 @@ class CompleteTaskRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class CompleteTaskResponse(_message.Message):
-    __slots__ = ("task", "next_task", "code", "message")
+    __slots__ = ("task", "next_task", "code", "message", "warnings")
     TASK_FIELD_NUMBER: _ClassVar[int]
     NEXT_TASK_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     task: Task
     next_task: Task
     code: int
     message: str
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("uuid", "queue", "current_state", "attempt")
@@ -492,7 +500,7 @@ class CompleteTasksResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CompleteTaskResponse, _Mapping]]] = ...) -> None: ...
 
 class FailTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -509,6 +517,7 @@ class FailTaskRequest(_message.Message):
     NOT_TRIED_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
     PAUSE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_DETAILS_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -518,16 +527,63 @@ class FailTaskRequest(_message.Message):
     not_tried: bool
     used: _containers.ScalarMap[str, int]
     pause_limits: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ...) -> None: ...
+    error_details: ErrorDetails
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ...) -> None: ...
+
+class ErrorDetails(_message.Message):
+    __slots__ = ("error_type", "location", "stack_trace")
+    ERROR_TYPE_FIELD_NUMBER: _ClassVar[int]
+    LOCATION_FIELD_NUMBER: _ClassVar[int]
+    STACK_TRACE_FIELD_NUMBER: _ClassVar[int]
+    error_type: str
+    location: str
+    stack_trace: str
+    def __init__(self, error_type: _Optional[str] = ..., location: _Optional[str] = ..., stack_trace: _Optional[str] = ...) -> None: ...
+
+class SuspendTaskRequest(_message.Message):
+    __slots__ = ("uuid", "attempt", "waits", "wait_for_all")
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_FOR_ALL_FIELD_NUMBER: _ClassVar[int]
+    uuid: str
+    attempt: int
+    waits: _containers.RepeatedCompositeFieldContainer[Wait]
+    wait_for_all: bool
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ...) -> None: ...
+
+class Wait(_message.Message):
+    __slots__ = ("name", "timeout", "child", "is_sleep")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    CHILD_FIELD_NUMBER: _ClassVar[int]
+    IS_SLEEP_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    timeout: int
+    child: SubmitTaskRequest
+    is_sleep: bool
+    def __init__(self, name: _Optional[str] = ..., timeout: _Optional[int] = ..., child: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., is_sleep: bool = ...) -> None: ...
+
+class SuspendTaskResponse(_message.Message):
+    __slots__ = ("task", "suspended", "steps")
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    task: Task
+    suspended: bool
+    steps: _containers.RepeatedCompositeFieldContainer[_steps_pb2.Step]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., suspended: bool = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ...) -> None: ...
 
 class FailTaskResponse(_message.Message):
-    __slots__ = ("task",)
+    __slots__ = ("task", "warnings")
     TASK_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     task: Task
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
@@ -537,6 +593,8 @@ class GetTaskResponse(_message.Message):
     WAITING_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
     RESULT_MISSING_FIELD_NUMBER: _ClassVar[int]
+    IS_SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    ERROR_DETAILS_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
@@ -546,7 +604,9 @@ class GetTaskResponse(_message.Message):
     waiting: _looking_pb2.Waiting
     result: bytes
     result_missing: str
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ...) -> None: ...
+    is_suspended: bool
+    error_details: ErrorDetails
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("tasks", "next_page_token")
@@ -557,16 +617,20 @@ class ListTasksResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[ListedTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class ListedTask(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "is_suspended", "claim_time")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
     IS_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    IS_SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_TIME_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
     is_in_flight: bool
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ...) -> None: ...
+    is_suspended: bool
+    claim_time: int
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., is_suspended: bool = ..., claim_time: _Optional[int] = ...) -> None: ...
 
 class WorkRequest(_message.Message):
     __slots__ = ("hello", "credit", "acts", "drain")
@@ -599,7 +663,7 @@ class WorkLease(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class WorkAct(_message.Message):
-    __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "key")
+    __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "save_step", "suspend", "key")
     ID_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     COMPLETE_FIELD_NUMBER: _ClassVar[int]
@@ -607,6 +671,8 @@ class WorkAct(_message.Message):
     EXTEND_FIELD_NUMBER: _ClassVar[int]
     UPDATE_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
+    SAVE_STEP_FIELD_NUMBER: _ClassVar[int]
+    SUSPEND_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     id: int
     submit: SubmitTaskRequest
@@ -615,8 +681,10 @@ class WorkAct(_message.Message):
     extend: ExtendTaskRequest
     update: UpdateTaskRequest
     cancel: CancelTaskRequest
+    save_step: _steps_pb2.SaveStepRequest
+    suspend: SuspendTaskRequest
     key: str
-    def __init__(self, id: _Optional[int] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., complete: _Optional[_Union[CompleteTaskRequest, _Mapping]] = ..., fail: _Optional[_Union[FailTaskRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendTaskRequest, _Mapping]] = ..., update: _Optional[_Union[UpdateTaskRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., complete: _Optional[_Union[CompleteTaskRequest, _Mapping]] = ..., fail: _Optional[_Union[FailTaskRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendTaskRequest, _Mapping]] = ..., update: _Optional[_Union[UpdateTaskRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., save_step: _Optional[_Union[_steps_pb2.SaveStepRequest, _Mapping]] = ..., suspend: _Optional[_Union[SuspendTaskRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
 
 class WorkResponse(_message.Message):
     __slots__ = ("tasks", "answers", "lost", "is_drained", "is_leaving", "takes_further_tasks")
@@ -635,13 +703,19 @@ class WorkResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[WorkLease, _Mapping]]] = ..., is_drained: bool = ..., is_leaving: bool = ..., takes_further_tasks: bool = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
-    __slots__ = ("id", "code", "message", "uuid")
+    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended")
     ID_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     UUID_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     id: int
     code: int
     message: str
     uuid: str
-    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    steps: _containers.RepeatedCompositeFieldContainer[_steps_pb2.Step]
+    suspended: bool
+    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ...) -> None: ...

@@ -38,7 +38,7 @@ class GetQueueFiguresResponse(_message.Message):
     def __init__(self, lines: _Optional[_Iterable[_Union[LineFigures, _Mapping]]] = ..., has_more: bool = ..., window_start: _Optional[int] = ..., window_end: _Optional[int] = ..., is_complete: bool = ...) -> None: ...
 
 class LineFigures(_message.Message):
-    __slots__ = ("queue", "state", "live", "waiting", "in_flight", "delayed", "oldest_submit_time", "oldest_age_ms", "is_oldest_exact", "events", "waited", "worked", "flows")
+    __slots__ = ("queue", "state", "live", "waiting", "in_flight", "delayed", "oldest_submit_time", "oldest_age_ms", "is_oldest_exact", "events", "waited", "worked", "flows", "suspended")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LIVE_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,7 @@ class LineFigures(_message.Message):
     WAITED_FIELD_NUMBER: _ClassVar[int]
     WORKED_FIELD_NUMBER: _ClassVar[int]
     FLOWS_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     queue: str
     state: str
     live: int
@@ -65,7 +66,8 @@ class LineFigures(_message.Message):
     waited: Lengths
     worked: Lengths
     flows: _containers.RepeatedCompositeFieldContainer[Flow]
-    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., oldest_submit_time: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., is_oldest_exact: bool = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ...) -> None: ...
+    suspended: int
+    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., oldest_submit_time: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., is_oldest_exact: bool = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., suspended: _Optional[int] = ...) -> None: ...
 
 class Flow(_message.Message):
     __slots__ = ("queue", "state", "count")
@@ -78,7 +80,7 @@ class Flow(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., count: _Optional[int] = ...) -> None: ...
 
 class EventCounts(_message.Message):
-    __slots__ = ("submitted", "claimed", "completed", "canceled", "timed_out", "dead", "failed", "expired", "refused")
+    __slots__ = ("submitted", "claimed", "completed", "canceled", "timed_out", "dead", "failed", "expired", "refused", "throttled")
     SUBMITTED_FIELD_NUMBER: _ClassVar[int]
     CLAIMED_FIELD_NUMBER: _ClassVar[int]
     COMPLETED_FIELD_NUMBER: _ClassVar[int]
@@ -88,6 +90,7 @@ class EventCounts(_message.Message):
     FAILED_FIELD_NUMBER: _ClassVar[int]
     EXPIRED_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
+    THROTTLED_FIELD_NUMBER: _ClassVar[int]
     submitted: int
     claimed: int
     completed: int
@@ -97,7 +100,8 @@ class EventCounts(_message.Message):
     failed: int
     expired: int
     refused: int
-    def __init__(self, submitted: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., canceled: _Optional[int] = ..., timed_out: _Optional[int] = ..., dead: _Optional[int] = ..., failed: _Optional[int] = ..., expired: _Optional[int] = ..., refused: _Optional[int] = ...) -> None: ...
+    throttled: int
+    def __init__(self, submitted: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., canceled: _Optional[int] = ..., timed_out: _Optional[int] = ..., dead: _Optional[int] = ..., failed: _Optional[int] = ..., expired: _Optional[int] = ..., refused: _Optional[int] = ..., throttled: _Optional[int] = ...) -> None: ...
 
 class Lengths(_message.Message):
     __slots__ = ("count", "mean_us", "p50_us", "p90_us", "p99_us", "max_us")
@@ -224,7 +228,7 @@ class GetOverviewRequest(_message.Message):
     def __init__(self, search: _Optional[str] = ..., max_queues: _Optional[int] = ..., by_name: bool = ..., after_queue: _Optional[str] = ..., queue: _Optional[str] = ..., with_incidents: bool = ...) -> None: ...
 
 class GetOverviewResponse(_message.Message):
-    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive")
+    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive", "suspended", "blocked")
     QUEUE_COUNT_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -238,6 +242,8 @@ class GetOverviewResponse(_message.Message):
     LATELY_FIELD_NUMBER: _ClassVar[int]
     LAST_FAILURE_FIELD_NUMBER: _ClassVar[int]
     ARCHIVE_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
     queue_count: int
     waiting: int
     in_flight: int
@@ -251,7 +257,9 @@ class GetOverviewResponse(_message.Message):
     lately: EventCounts
     last_failure: int
     archive: ArchiveStatus
-    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ...) -> None: ...
+    suspended: int
+    blocked: int
+    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ...) -> None: ...
 
 class ArchiveStatus(_message.Message):
     __slots__ = ("tasks", "bytes", "max_bytes", "reach_s", "is_trimmed")
@@ -268,7 +276,7 @@ class ArchiveStatus(_message.Message):
     def __init__(self, tasks: _Optional[int] = ..., bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reach_s: _Optional[int] = ..., is_trimmed: bool = ...) -> None: ...
 
 class QueueOverview(_message.Message):
-    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late")
+    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -283,6 +291,11 @@ class QueueOverview(_message.Message):
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     NEEDS_FIELD_NUMBER: _ClassVar[int]
     LATE_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    TREND_FIELD_NUMBER: _ClassVar[int]
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    MAY_BE_OLDER_FIELD_NUMBER: _ClassVar[int]
     queue: str
     waiting: int
     in_flight: int
@@ -297,4 +310,25 @@ class QueueOverview(_message.Message):
     settings: _queues_pb2.QueueSettings
     needs: _containers.RepeatedScalarFieldContainer[str]
     late: str
-    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ...) -> None: ...
+    suspended: int
+    blocked: int
+    trend: BacklogTrend
+    workers: int
+    may_be_older: bool
+    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ...) -> None: ...
+
+class BacklogTrend(_message.Message):
+    __slots__ = ("direction", "added_per_minute", "finished_per_minute", "since", "done_at", "text")
+    DIRECTION_FIELD_NUMBER: _ClassVar[int]
+    ADDED_PER_MINUTE_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_PER_MINUTE_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    DONE_AT_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    direction: str
+    added_per_minute: int
+    finished_per_minute: int
+    since: int
+    done_at: int
+    text: str
+    def __init__(self, direction: _Optional[str] = ..., added_per_minute: _Optional[int] = ..., finished_per_minute: _Optional[int] = ..., since: _Optional[int] = ..., done_at: _Optional[int] = ..., text: _Optional[str] = ...) -> None: ...

@@ -17,7 +17,7 @@ class GetTaskRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., explain: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class Waiting(_message.Message):
-    __slots__ = ("delayed_until", "limits", "ahead", "ahead_by_priority", "claims_in_last_hour", "behind_uuid", "parts_left", "unfinished_parts", "blocked_by")
+    __slots__ = ("delayed_until", "limits", "ahead", "ahead_by_priority", "claims_in_last_hour", "behind_uuid", "parts_left", "unfinished_parts", "blocked_by", "awaited")
     DELAYED_UNTIL_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     AHEAD_FIELD_NUMBER: _ClassVar[int]
@@ -27,6 +27,7 @@ class Waiting(_message.Message):
     PARTS_LEFT_FIELD_NUMBER: _ClassVar[int]
     UNFINISHED_PARTS_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_BY_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_FIELD_NUMBER: _ClassVar[int]
     delayed_until: int
     limits: _containers.RepeatedScalarFieldContainer[str]
     ahead: int
@@ -36,7 +37,8 @@ class Waiting(_message.Message):
     parts_left: int
     unfinished_parts: _containers.RepeatedScalarFieldContainer[str]
     blocked_by: _containers.RepeatedCompositeFieldContainer[_limits_pb2.LimitUse]
-    def __init__(self, delayed_until: _Optional[int] = ..., limits: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ahead_by_priority: _Optional[int] = ..., claims_in_last_hour: _Optional[int] = ..., behind_uuid: _Optional[str] = ..., parts_left: _Optional[int] = ..., unfinished_parts: _Optional[_Iterable[str]] = ..., blocked_by: _Optional[_Iterable[_Union[_limits_pb2.LimitUse, _Mapping]]] = ...) -> None: ...
+    awaited: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, delayed_until: _Optional[int] = ..., limits: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ahead_by_priority: _Optional[int] = ..., claims_in_last_hour: _Optional[int] = ..., behind_uuid: _Optional[str] = ..., parts_left: _Optional[int] = ..., unfinished_parts: _Optional[_Iterable[str]] = ..., blocked_by: _Optional[_Iterable[_Union[_limits_pb2.LimitUse, _Mapping]]] = ..., awaited: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
     __slots__ = ("run", "wait_ms")
@@ -47,7 +49,7 @@ class GetRunRequest(_message.Message):
     def __init__(self, run: _Optional[str] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class GetRunResponse(_message.Message):
-    __slots__ = ("is_known", "is_over", "is_canceled", "submitted", "completed", "canceled", "expired", "lines", "first_time", "last_time", "waits_for", "slowest_way", "canceled_queues", "stuck")
+    __slots__ = ("is_known", "is_over", "is_canceled", "submitted", "completed", "canceled", "expired", "lines", "first_time", "last_time", "waits_for", "slowest_way", "canceled_queues", "stuck", "stuck_on_uuid")
     IS_KNOWN_FIELD_NUMBER: _ClassVar[int]
     IS_OVER_FIELD_NUMBER: _ClassVar[int]
     IS_CANCELED_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +64,7 @@ class GetRunResponse(_message.Message):
     SLOWEST_WAY_FIELD_NUMBER: _ClassVar[int]
     CANCELED_QUEUES_FIELD_NUMBER: _ClassVar[int]
     STUCK_FIELD_NUMBER: _ClassVar[int]
+    STUCK_ON_UUID_FIELD_NUMBER: _ClassVar[int]
     is_known: bool
     is_over: bool
     is_canceled: bool
@@ -76,21 +79,24 @@ class GetRunResponse(_message.Message):
     slowest_way: _containers.RepeatedCompositeFieldContainer[RunTask]
     canceled_queues: _containers.RepeatedScalarFieldContainer[str]
     stuck: str
-    def __init__(self, is_known: bool = ..., is_over: bool = ..., is_canceled: bool = ..., submitted: _Optional[int] = ..., completed: _Optional[int] = ..., canceled: _Optional[int] = ..., expired: _Optional[int] = ..., lines: _Optional[_Iterable[_Union[RunLine, _Mapping]]] = ..., first_time: _Optional[int] = ..., last_time: _Optional[int] = ..., waits_for: _Optional[_Iterable[_Union[RunTask, _Mapping]]] = ..., slowest_way: _Optional[_Iterable[_Union[RunTask, _Mapping]]] = ..., canceled_queues: _Optional[_Iterable[str]] = ..., stuck: _Optional[str] = ...) -> None: ...
+    stuck_on_uuid: str
+    def __init__(self, is_known: bool = ..., is_over: bool = ..., is_canceled: bool = ..., submitted: _Optional[int] = ..., completed: _Optional[int] = ..., canceled: _Optional[int] = ..., expired: _Optional[int] = ..., lines: _Optional[_Iterable[_Union[RunLine, _Mapping]]] = ..., first_time: _Optional[int] = ..., last_time: _Optional[int] = ..., waits_for: _Optional[_Iterable[_Union[RunTask, _Mapping]]] = ..., slowest_way: _Optional[_Iterable[_Union[RunTask, _Mapping]]] = ..., canceled_queues: _Optional[_Iterable[str]] = ..., stuck: _Optional[str] = ..., stuck_on_uuid: _Optional[str] = ...) -> None: ...
 
 class RunLine(_message.Message):
-    __slots__ = ("queue", "state", "live", "in_flight", "delayed")
+    __slots__ = ("queue", "state", "live", "in_flight", "delayed", "suspended")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LIVE_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
     DELAYED_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     queue: str
     state: str
     live: int
     in_flight: int
     delayed: int
-    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
+    suspended: int
+    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., suspended: _Optional[int] = ...) -> None: ...
 
 class RunTask(_message.Message):
     __slots__ = ("uuid", "queue", "state", "worker", "since", "is_in_flight", "ended")
@@ -119,12 +125,14 @@ class CancelRunRequest(_message.Message):
     def __init__(self, run: _Optional[str] = ..., undo: bool = ...) -> None: ...
 
 class CancelRunResponse(_message.Message):
-    __slots__ = ("is_known", "others_left")
+    __slots__ = ("is_known", "others_left", "tasks")
     IS_KNOWN_FIELD_NUMBER: _ClassVar[int]
     OTHERS_LEFT_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
     is_known: bool
     others_left: bool
-    def __init__(self, is_known: bool = ..., others_left: bool = ...) -> None: ...
+    tasks: int
+    def __init__(self, is_known: bool = ..., others_left: bool = ..., tasks: _Optional[int] = ...) -> None: ...
 
 class GetPartsRequest(_message.Message):
     __slots__ = ("uuid", "page_size", "page_token")
@@ -240,7 +248,7 @@ class TaskFilter(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part")
+    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status")
     FILTER_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -252,6 +260,8 @@ class ListTasksRequest(_message.Message):
     MAX_PAYLOAD_BYTES_FIELD_NUMBER: _ClassVar[int]
     IS_DEAD_FIELD_NUMBER: _ClassVar[int]
     ERROR_PART_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_PART_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
     filter: TaskFilter
     page_size: int
     page_token: str
@@ -263,7 +273,9 @@ class ListTasksRequest(_message.Message):
     max_payload_bytes: int
     is_dead: bool
     error_part: str
-    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ...) -> None: ...
+    payload_part: str
+    status: str
+    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ...) -> None: ...
 
 class ListDeadCausesRequest(_message.Message):
     __slots__ = ("queue", "page_token", "max_causes")
@@ -344,14 +356,16 @@ class CancelTasksResponse(_message.Message):
     def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class RequeueTasksRequest(_message.Message):
-    __slots__ = ("target", "new_state", "auto_target_state")
+    __slots__ = ("target", "new_state", "auto_target_state", "from_step")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     NEW_STATE_FIELD_NUMBER: _ClassVar[int]
     AUTO_TARGET_STATE_FIELD_NUMBER: _ClassVar[int]
+    FROM_STEP_FIELD_NUMBER: _ClassVar[int]
     target: BulkTarget
     new_state: str
     auto_target_state: str
-    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., new_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ...) -> None: ...
+    from_step: str
+    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., new_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., from_step: _Optional[str] = ...) -> None: ...
 
 class RequeueTasksResponse(_message.Message):
     __slots__ = ("matched", "changed", "next_page_token")

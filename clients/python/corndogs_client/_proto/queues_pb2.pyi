@@ -18,7 +18,7 @@ class RetryBackoff(_message.Message):
     def __init__(self, initial: _Optional[int] = ..., cap: _Optional[int] = ..., factor_percent: _Optional[int] = ..., jitter_percent: _Optional[int] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +44,7 @@ class QueueSettings(_message.Message):
     DEAD_STOPS_ORDER_FIELD_NUMBER: _ClassVar[int]
     PAUSED_UNTIL_FIELD_NUMBER: _ClassVar[int]
     PAUSE_REASON_FIELD_NUMBER: _ClassVar[int]
+    MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -62,10 +63,11 @@ class QueueSettings(_message.Message):
     dead_stops_order: bool
     paused_until: int
     pause_reason: str
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ...) -> None: ...
+    max_waiting_per_group: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -91,6 +93,7 @@ class SetQueueRequest(_message.Message):
     DEAD_STOPS_ORDER_FIELD_NUMBER: _ClassVar[int]
     PAUSE_FOR_FIELD_NUMBER: _ClassVar[int]
     PAUSE_REASON_FIELD_NUMBER: _ClassVar[int]
+    MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -109,7 +112,8 @@ class SetQueueRequest(_message.Message):
     dead_stops_order: bool
     pause_for: int
     pause_reason: str
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ...) -> None: ...
+    max_waiting_per_group: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("settings",)

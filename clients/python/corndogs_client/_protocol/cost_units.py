@@ -6,6 +6,8 @@ import numbers
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from .._runtime.warn_once import warn_once
+
 Costs = Mapping[str, float] | Callable[..., Mapping[str, float]]
 """The maximum cost of an attempt, or a function that computes it from the task's arguments."""
 
@@ -30,6 +32,9 @@ def check(name: str, units: object) -> None:
 def rounded_up(name: str, units: Mapping[str, float]) -> dict[str, int]:
     """Validates the costs and rounds them up to integers."""
     check(name, units)
+    for unit, amount in units.items():
+        if amount % 1:
+            warn_once(f"{name}: fractions of {unit!r} are rounded up to whole numbers; count a smaller unit instead")
     return {unit: math.ceil(amount) for unit, amount in units.items()}
 
 
@@ -59,7 +64,7 @@ class Estimate:
     def of(self, arguments: Mapping[str, Any]) -> Mapping[str, float]:
         """Returns the costs of a task with these arguments."""
         if not callable(self._given):
-            return self._given
+            return dict(self._given)
         return self._given(
             **{name: value for name, value in arguments.items() if self._takes_all or name in self._names}
         )

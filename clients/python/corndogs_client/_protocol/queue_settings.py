@@ -23,6 +23,7 @@ class QueueOptions(TypedDict, total=False):
     max_in_flight_per_group: int
     max_claims_per_s: int
     max_waiting: int
+    max_waiting_per_group: int
     default_timeout: timedelta
     default_claim_timeout: timedelta
     retention: timedelta
@@ -72,6 +73,7 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
     """
     dropped = {
         "fair": request.fair and not settings.fair,
+        "max_waiting_per_group": request.max_waiting_per_group and not settings.max_waiting_per_group,
         "order_by": any(request.order_by) and not settings.order_by,
         "pause_for": request.pause_for and not settings.paused_until,
     }

@@ -4,6 +4,7 @@ from typing import Any
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._runtime.warn_once import warn_once
 from ..codec import Codec
 from ..model import Completion, QueueCounts, Task
 from . import wire
@@ -20,6 +21,8 @@ _TaskResponse = (
 
 def task_of(answer: _TaskResponse) -> Task | None:
     """Returns the task in a response, or None if nothing was done."""
+    for warning in getattr(answer, "warnings", ()):
+        warn_once(warning)
     return wire.task(answer.task) if answer.HasField("task") else None
 
 
@@ -35,6 +38,8 @@ def result(answer: pb.GetTaskResponse, codec: Codec[Any]) -> Any:
     state = answer.task.current_state
     if state != "completed":
         why = answer.task.last_error or f"the task is {state}"
+        if state != "dead" and answer.task.last_error:
+            why = f"the task is {state}; last error: {why}"
         if state == "dead" and not answer.task.last_error:
             why += f": its last lease, held by {answer.task.worker or 'an unnamed worker'}, expired before completion"
         raise errors.TaskFailed(why, state)
@@ -53,6 +58,8 @@ def completion(answer: pb.CompleteTaskResponse) -> Completion | None:
     """Converts the response to a completion. Returns None if nothing was done."""
     if not answer.HasField("task"):
         return None
+    for warning in answer.warnings:
+        warn_once(warning)
     then = wire.task(answer.next_task) if answer.HasField("next_task") else None
     return Completion(wire.task(answer.task), then)
 

@@ -32,8 +32,8 @@ def message(text: str) -> str:
 
 def retry_after(span: timedelta | None, dead: bool) -> int:
     """Converts the retry delay of a failed task; 0 selects the task's backoff."""
-    if span is not None and (dead or span < timedelta(0)):
-        raise ValueError(f"retry_after: must not be negative, and must be None for a dead task, got {span}")
+    if span is not None and dead:
+        raise ValueError(f"retry_after: must be None for a dead task, got {span}")
     if dead:
         return -1
     return 0 if span is None else max(scalars.seconds(span), 1)
@@ -88,6 +88,8 @@ def task(message: pb.Task) -> Task:
         run=message.run,
         costs=dict(message.costs),
         used=dict(message.used),
+        failed_attempts=message.failed_attempts,
+        step_count=message.step_count,
     )
 
 
@@ -199,8 +201,13 @@ def complete_gathered(
         raise ValueError(f"gather: at most {_MAX_NEXT_TASKS} next tasks are allowed, got {len(wanted)}")
     request = complete(held, wanted.pop() if wanted else None, codec, result)
     request.further_tasks.extend(submit(part, codec) for part in wanted)
+    return within_message_size(request)
+
+
+def within_message_size(request: pb.CompleteTaskRequest) -> pb.CompleteTaskRequest:
+    """Raises ValueError for a completion that is too large. The server would reject it like one for a full queue."""
     if (size := request.ByteSize()) > _MAX_NEXT_BYTES:
-        raise ValueError(f"gather: the next tasks must total at most {_MAX_NEXT_BYTES} bytes, got {size}")
+        raise ValueError(f"the next tasks must total at most {_MAX_NEXT_BYTES} bytes, got {size}")
     return request
 
 

@@ -121,3 +121,13 @@ async def wait_first(*waits: Awaitable[Any]) -> None:
     finally:
         for task in tasks:
             task.cancel()
+
+
+def run_blocking(call: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that makes only blocking calls, and therefore never suspends."""
+    try:
+        call.send(None)
+    except StopIteration as ended:
+        result: T = ended.value
+        return result
+    raise RuntimeError("a synchronous call tried to wait on an event loop")

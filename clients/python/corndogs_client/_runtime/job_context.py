@@ -14,7 +14,8 @@ from .log_throttle import LogThrottle
 log = logging.getLogger("corndogs_client.worker")
 
 _job: ContextVar[Job[Any]] = ContextVar("corndogs_job")
-thread_context.inherited_variables.append(_job)
+_batch: ContextVar[tuple[Job[Any], list[Job[Any]]]] = ContextVar("corndogs_batch")
+thread_context.inherited_variables.extend([_job, _batch])
 running: set[Any] = set()
 """The jobs that are currently running in this process."""
 _notice = LogThrottle(float("inf"))
@@ -30,17 +31,33 @@ def current_job() -> Job[Any]:
             "current_job() was called in a thread without a task context, so its reports are discarded and the tasks it submits "
             "belong to no run; call `contextvars.copy_context()` in the task's function, and start the thread with that copy's `run`"
         )
+    if job is not None and job._cancelled.has_returned:
+        # The closed journal keeps leftover threads and coroutines from running further steps.
+        return Job(_open_journal=job._open_journal)
     return job or Job()
+
+
+def current_batch() -> list[Job[Any]]:
+    """Returns the jobs of the calling batch function, in the order of its items."""
+    job, batch = current_job(), _batch.get(None)
+    return batch[1] if batch is not None and batch[0] is job else [job]
+
+
+def set_current_batch(whole: Job[Any], jobs: list[Job[Any]]) -> None:
+    """Like `set_current_job`, for a batch function. `whole` represents all of its jobs."""
+    _job.set(whole)
+    _batch.set((whole, jobs))
 
 
 def current_job_or_none() -> Job[Any] | None:
     """Returns the current job, or None outside a task."""
-    return _job.get(None)
+    job = _job.get(None)
+    return None if job is None or job._cancelled.has_returned else job
 
 
 def is_working() -> bool:
     """Whether the calling function is running as part of a task."""
-    return _job.get(None) is not None
+    return current_job_or_none() is not None
 
 
 def current_job_key() -> object:

@@ -6,9 +6,10 @@ Without OpenTelemetry, it is only passed through.
 """
 
 import traceback
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 from . import thread_context
@@ -24,11 +25,24 @@ else:
 KEYS = ("traceparent", "tracestate")
 # Without OpenTelemetry: the trace context of the current task.
 _current: ContextVar[Mapping[str, str]] = ContextVar("corndogs_trace")
-run: ContextVar[str] = ContextVar("corndogs_run", default="")
-"""The run of the current task."""
+_scope: ContextVar["Scope"] = ContextVar("corndogs_scope")
 # With OpenTelemetry: the context of the handler's span. OpenTelemetry's own context doesn't propagate to threads.
 _work: ContextVar[Any] = ContextVar("corndogs_work")
-thread_context.inherited_variables.extend([_current, run, _work])
+thread_context.inherited_variables.extend([_current, _scope, _work])
+
+
+@dataclass(slots=True)
+class Scope:
+    """The state that a handler shares with the threads and coroutines that it starts."""
+
+    run: str = ""
+    unsubmitted: str = ""
+    """The function of the last task that was built, unless a task has been submitted since."""
+
+
+def scope() -> Scope:
+    """Returns the scope of the current task, or an empty one."""
+    return _scope.get(None) or Scope()
 
 
 class TracedTask(Protocol):
@@ -65,12 +79,43 @@ def inject(metadata: Mapping[str, str]) -> dict[str, str]:
 def working(task: TracedTask) -> Iterator[None]:
     """Runs the block as part of the task's trace and run."""
     thread_context.install()
-    token = run.set(task.run)
+    with in_run(task.run), _traced(task):
+        yield
+
+
+@contextmanager
+def in_run(run: str) -> Iterator[None]:
+    """Adds the tasks that are submitted during the block to a run. Threads that outlive the block leave the run."""
+    own = Scope(run)
+    token = _scope.set(own)
     try:
-        with _traced(task):
-            yield
+        yield
     finally:
-        run.reset(token)
+        own.run = ""
+        _scope.reset(token)
+
+
+def span(name: str) -> AbstractContextManager[object]:
+    """Runs the block in a child span of the handler's."""
+    if _W3C is None:
+        return nullcontext()
+    parent = None if trace.get_current_span().get_span_context().is_valid else _work.get(None)
+    return trace.get_tracer("corndogs_client").start_as_current_span(name, parent)
+
+
+def batch(tasks: Sequence[TracedTask]) -> AbstractContextManager[object]:
+    """Runs the block in a new trace, which links to those of the tasks."""
+    thread_context.install()
+    if _W3C is None or not tasks:
+        return nullcontext()
+    traced = (_W3C.extract(task.metadata, context.Context()) for task in tasks if "traceparent" in task.metadata)
+    return trace.get_tracer("corndogs_client").start_as_current_span(
+        f"process {tasks[0].queue}",
+        context.Context(),
+        trace.SpanKind.CONSUMER,
+        {"messaging.system": "corndogs", "messaging.batch.message_count": len(tasks)},
+        [trace.Link(trace.get_current_span(each).get_span_context()) for each in traced],
+    )
 
 
 @contextmanager

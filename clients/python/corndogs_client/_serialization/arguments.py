@@ -7,6 +7,7 @@ import sys
 import types
 import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import PurePath
 from typing import Any
 
@@ -65,9 +66,26 @@ class Arguments:
                 if change.is_named or (change.place in arguments and not isinstance(given, (set, frozenset))):
                     raise TypeError(str(change))
                 self._warnings.warn(change)
+            if data.count(b"{") > 1:
+                data = self._normalized(data, arguments)
         except (msgspec.MsgspecError, TypeError, ValueError) as error:
             raise TypeError(f"{self._name}: {_plain(error)}") from None
         return data
+
+    def _normalized(self, data: bytes, arguments: Mapping[str, Any]) -> bytes:
+        """Encodes a dict that was given for a model as that model, provided that it survives the round trip. Generated
+        defaults are then the same in every attempt, and keys that the model ignores are not stored.
+        """
+        with suppress(msgspec.MsgspecError, TypeError, ValueError):
+            if any(isinstance(given, dict | list | tuple) for given in arguments.values()):
+                found = {spot[1]: value for _, value, spot in self._arrived(data, arguments)}
+                if found != arguments:
+                    typed, changes = _write(found, lambda data: self._arrived(data, found))
+                    return data if changes else typed
+        return data
+
+    def _hints(self) -> dict[str, Any]:
+        return hints_of(self._function, self.names)
 
     def _arrived(self, data: bytes, arguments: Mapping[str, Any]) -> Iterator[_Arrival]:
         found = self._typed().decode(data)
@@ -90,7 +108,7 @@ class Arguments:
         undefined.
         """
         if self._decoder is None:
-            hints = hints_of(self._function, self.names)
+            hints = self._hints()
             fields: list[Any] = []
             for name in self.names:
                 hint = readable(hints.get(name, Any), name)
@@ -107,8 +125,9 @@ class ReturnValueCodec(Json):
     the result is treated as plain JSON.
     """
 
-    def __init__(self, function: Callable[..., Any], name: str) -> None:
-        self._function = inspect.unwrap(function)
+    def __init__(self, hint: Callable[[], Any], name: str) -> None:
+        """`hint` returns the annotation. It is called on first use, when the function's module has been imported."""
+        self._hint = hint
         self._decoder: msgspec.json.Decoder[Any] | None = None
         self._type: Any = None
         self._warnings = ChangeWarnings(name)
@@ -122,7 +141,12 @@ class ReturnValueCodec(Json):
         except (msgspec.MsgspecError, TypeError, ValueError):
             data = VALUES.encode(value)
             changes = [Change("result", "result that does not match the return annotation", False)]
+            plain = Comparison()
+            plain.compare(value, VALUES.decode(data), (None, "result", Any))
+            changes += [change for change in plain.changes if change.is_loss]
         for change in changes:
+            if change.is_loss and change.what.startswith("float"):
+                raise TypeError(f"{change.place}: JSON cannot represent infinity or NaN")
             if change.is_named and change.is_loss:
                 raise TypeError(str(change))
             self._warnings.warn(change)
@@ -135,10 +159,14 @@ class ReturnValueCodec(Json):
         except (msgspec.MsgspecError, TypeError, ValueError):
             return VALUES.decode(data)
 
+    def decode_strictly(self, data: bytes) -> Any:
+        """Like `decode`, but raises an error if the value doesn't match the annotation."""
+        return self._typed().decode(data)
+
     def _typed(self) -> "msgspec.json.Decoder[Any]":
         if self._decoder is None:
             try:
-                hint = hints_of(self._function, ("return",)).get("return", Any)
+                hint = self._hint()
                 # An annotation such as Done or Next doesn't describe the result itself.
                 hint = Any if _is_ours(hint) else readable(hint, "return")
             except TypeError:
@@ -218,6 +246,14 @@ def hints_of(function: Callable[..., Any], names: tuple[str, ...]) -> dict[str, 
         return typing.get_type_hints(ours, getattr(function, "__globals__", {}), include_extras=True)
     except NameError as error:
         raise TypeError(f"type {error.name} is not defined at run time; import it outside `if TYPE_CHECKING`") from None
+
+
+def return_type(function: Callable[..., Any]) -> Any:
+    """Returns a function's return annotation, or Any if it is missing or can't be resolved."""
+    try:
+        return hints_of(inspect.unwrap(function), ("return",)).get("return", Any)
+    except TypeError:
+        return Any
 
 
 def readable(hint: Any, name: str) -> Any:

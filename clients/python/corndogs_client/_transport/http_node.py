@@ -14,7 +14,7 @@ import grpc
 import grpc.aio
 
 from .. import _fork
-from . import node_addresses
+from . import node_addresses, retry_after
 from .token_file import Metadata
 
 _CODES = {code.name.lower(): code for code in grpc.StatusCode} | {"canceled": grpc.StatusCode.CANCELLED}
@@ -128,7 +128,7 @@ class HttpNode:
             return data
         if answer.status in _OTHER_PROTOCOL:
             raise self._other_protocol()
-        raise _response_error(answer.status, data)
+        raise _response_error(answer.status, data, answer.headers.get(retry_after.HEADER, ""))
 
     def _other_protocol(self) -> grpc.aio.AioRpcError:
         return rpc_error(
@@ -190,16 +190,16 @@ def abort_call(connection: http.client.HTTPConnection) -> None:
         connection.sock.shutdown(socket.SHUT_RDWR)
 
 
-def _response_error(status: int, data: bytes) -> grpc.aio.AioRpcError:
+def _response_error(status: int, data: bytes, delay: str) -> grpc.aio.AioRpcError:
     try:
         said = json.loads(data)
-        return rpc_error(_CODES[said["code"]], said.get("message", ""))
+        return rpc_error(_CODES[said["code"]], said.get("message", ""), delay)
     except (ValueError, KeyError, TypeError):
         # The response comes from a proxy or another program.
         code = _BY_STATUS.get(status, grpc.StatusCode.UNAVAILABLE)
-        return rpc_error(code, f"HTTP status {status}: {data[:200].decode(errors='replace')}")
+        return rpc_error(code, f"HTTP status {status}: {data[:200].decode(errors='replace')}", delay)
 
 
-def rpc_error(code: grpc.StatusCode, why: str) -> grpc.aio.AioRpcError:
-    """Builds a gRPC error."""
-    return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), why)
+def rpc_error(code: grpc.StatusCode, why: str, delay: str = "") -> grpc.aio.AioRpcError:
+    """Builds a gRPC error. `delay` is the Retry-After header."""
+    return grpc.aio.AioRpcError(code, grpc.aio.Metadata((retry_after.HEADER, delay)), grpc.aio.Metadata(), why)

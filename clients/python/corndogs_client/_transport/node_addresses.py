@@ -2,6 +2,7 @@
 
 import ipaddress
 import os
+import re
 from collections.abc import Sequence
 
 for_tests: str | None = None
@@ -9,6 +10,7 @@ for_tests: str | None = None
 
 _DEFAULT = "127.0.0.1"
 _PORT = 5080
+_URL = re.compile(r"(https?)://([^/@?#]+)/?", re.IGNORECASE)
 # gRPC's own address schemes, which are passed to it unchanged.
 _SCHEMES = ("dns:", "ipv4:", "ipv6:", "unix:", "unix-abstract:", "vsock:", "xds:")
 
@@ -17,12 +19,24 @@ def resolve(given: str | Sequence[str] | None) -> list[str]:
     """Returns the nodes as HOST:PORT. As on the command line, the port is optional and CORNDOGS_ADDRESS is the
     default.
     """
+    return [_with_port(address) for address in _listed(given)]
+
+
+def need_tls(given: str | Sequence[str] | None) -> bool:
+    """Whether the addresses ask for TLS, with https://."""
+    schemes = {url[1].lower() for address in _listed(given) if (url := _URL.fullmatch(str(address).strip()))}
+    if len(schemes) > 1:
+        raise ValueError("addresses: cannot mix http:// and https://")
+    return "https" in schemes
+
+
+def _listed(given: str | Sequence[str] | None) -> list[str]:
     if given is None:
         given = os.environ.get("CORNDOGS_ADDRESS") or _DEFAULT
     addresses = given.split(",") if isinstance(given, str) else list(given)
     if not addresses:
         raise ValueError("addresses: at least one HOST:PORT is required")
-    return [_with_port(address) for address in addresses]
+    return addresses
 
 
 def _with_port(address: str) -> str:
@@ -31,6 +45,9 @@ def _with_port(address: str) -> str:
     address = address.strip()
     if address.startswith(_SCHEMES):
         return address
+    default_port = _PORT
+    if url := _URL.fullmatch(address):
+        address, default_port = url[2], 443 if url[1].lower() == "https" else 80
     if not address or "://" in address or address.isdigit():
         raise ValueError(f"addresses: must be HOST:PORT, such as 127.0.0.1:5080, got {address!r}")
     try:
@@ -41,7 +58,7 @@ def _with_port(address: str) -> str:
     host, colon, _ = address.rpartition(":")
     has_port = bool(colon) and (not host.startswith("[") or host.endswith("]"))
     if not has_port:
-        return f"{address}:{_PORT}"
+        return f"{address}:{default_port}"
     port = address.rpartition(":")[2]
     if not port.isdecimal() or not 1 <= int(port) <= 65535:
         raise ValueError(f"addresses: the port must be a number from 1 to 65535, got {address!r}")

@@ -16,12 +16,11 @@ import grpc
 import grpc.aio
 
 from .. import _fork, errors
-from .._runtime import event_loops, logs
-from .._runtime.log_throttle import LogThrottle
+from .._runtime import event_loops
+from . import retry_after
 from .http_node import HttpNode, abort_call, rpc_error
+from .outage_log import OutageLog
 from .token_file import Metadata, Token
-
-log = logs.logger("corndogs_client")
 
 Answer = TypeVar("Answer", covariant=True)
 T = TypeVar("T")
@@ -40,12 +39,6 @@ _PAUSE_FIRST_S = 0.02
 _PAUSE_LAST_S = 1.0
 # The backoff reaches its maximum earlier; this only keeps the power of 2 small.
 _PAUSE_DOUBLINGS = 10
-# How long all nodes must be unreachable before that is logged (longer than an election), and the interval at which the
-# message is repeated.
-_SILENCE_S = 2.0
-_REMIND_S = 300.0
-# The same threshold if the error gives no reason, since a later try may provide one.
-_LONG_SILENCE_S = 10.0
 # The maximum number of concurrent HTTP calls. Long-polling claims must not block lease extensions.
 _MAX_CALLS = 64
 _CHANNEL_OPTIONS: list[tuple[str, Any]] = [
@@ -200,48 +193,6 @@ class Connection:
             self._call.cancel()
 
 
-class _OutageLog:
-    """Logs when no node responds, and when one responds again."""
-
-    def __init__(self, addresses: Sequence[str]) -> None:
-        self._addresses = ", ".join(addresses)
-        self._since: float | None = None
-        self._notice = LogThrottle(_REMIND_S)
-
-    @property
-    def is_logged(self) -> bool:
-        """Whether the current outage has been logged."""
-        return self._notice.was_logged
-
-    def record_failure(self, why: str, is_refusal: bool = False) -> None:
-        """Records that a node did not respond, or rejected the client's credentials."""
-        now = time.monotonic()
-        if self._since is None:
-            self._since = now
-        is_told_why = why or now - self._since > _LONG_SILENCE_S
-        if now - self._since < _SILENCE_S or not is_told_why or not self._notice.is_due():
-            return
-        if is_refusal:
-            log.warning(
-                "the server at %s rejected this client: %s; set CORNDOGS_TOKEN_FILE to the path of a token file",
-                self._addresses,
-                why,
-            )
-        else:
-            log.warning(
-                "cannot reach a server at %s (start one with `corndogs run`); retrying: %s", self._addresses, why
-            )
-
-    def record_recovery(self, address: str) -> None:
-        """Records that a node responded."""
-        if self._since is None:
-            return
-        if self.is_logged:
-            log.info("the server at %s is reachable again", address)
-            self._notice = LogThrottle(_REMIND_S)
-        self._since = None
-
-
 class Nodes:
     """Sends each call to the node that responded last, and fails over to the others in turn."""
 
@@ -264,7 +215,7 @@ class Nodes:
         self._options = [*_CHANNEL_OPTIONS, *channel_options]
         self._retry_for_s = retry_for.total_seconds()
         self._try_timeout_s = try_timeout.total_seconds()
-        self._silence = _OutageLog(addresses)
+        self._silence = OutageLog(addresses)
         # Spread clients across the nodes.
         random.shuffle(self._addresses)
         # A forked process can't use its parent's connections, and must not close them.
@@ -283,6 +234,7 @@ class Nodes:
         retry_for_s: float | None = None,
         fenced: bool = False,
         on_retry: Callable[[], None] | None = None,
+        headers: Metadata = (),
     ) -> Answer:
         """Calls a method until a node responds. All tries of a write carry the same idempotency key.
 
@@ -296,7 +248,9 @@ class Nodes:
             elif on_retry is not None and caller is not None:
                 caller.call_soon_threadsafe(on_retry)
 
-        work = self._call(method, request, kind, key, changes, wait_s, retry_for_s, fenced, retry, caller)
+        if changes:
+            headers += (("idempotency-key", key or uuid.uuid4().hex),)
+        work = self._call(method, request, kind, headers, wait_s, retry_for_s, fenced, retry, caller)
         return await self._run(work)
 
     async def _run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -307,8 +261,7 @@ class Nodes:
         method: str,
         request: Message,
         kind: MessageType[Answer],
-        key: str | None,
-        changes: bool,
+        metadata: Metadata,
         wait_s: float,
         retry_for_s: float | None,
         fenced: bool,
@@ -316,7 +269,6 @@ class Nodes:
         caller: object,
     ) -> Answer:
         token = self.token.metadata()
-        metadata: Metadata = (("idempotency-key", key or uuid.uuid4().hex),) if changes else ()
         data = request.SerializeToString()
         patience_s = self._retry_for_s if retry_for_s is None else retry_for_s
         end = time.monotonic() + patience_s + wait_s
@@ -349,7 +301,7 @@ class Nodes:
                     raise errors.of(error.code(), error.details() or error.code().name, fenced) from None
                 self._fail_over(node)
                 self._silence.record_failure(error.details() or error.code().name)
-                pause_s = _backoff_s(tries)
+                pause_s = retry_after.delay_s(error) + _backoff_s(tries)
                 tries += 1
                 if time.monotonic() + pause_s >= end:
                     message = f"no response to {method} after {tries} tries; last error, from {node.address}: {error.details()}"
@@ -360,9 +312,9 @@ class Nodes:
     async def _sleep(self, pause_s: float) -> None:
         await asyncio.sleep(pause_s)
 
-    def open(self, method: str) -> Connection:
+    def open(self, method: str, headers: Metadata = ()) -> Connection:
         """Opens a stream to the node that responded last."""
-        return Connection(self._node(), method, self.token.metadata())
+        return Connection(self._node(), method, self.token.metadata() + headers)
 
     def answered(self, connection: Connection) -> None:
         """Records that the stream's node responded."""

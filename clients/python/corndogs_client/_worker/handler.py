@@ -15,11 +15,14 @@ from typing import Any, Generic, TypeVar
 from .._proto import corndogs_pb2 as pb
 from .._runtime import event_loops, tracing
 from .._runtime.job_context import running, set_current_job
+from .._runtime.warn_once import warn_once
 from ..codec import Codec
+from ..errors import Suspended
 from ..job import Dead, Done, Gather, Job, Next, Retry
-from ..model import Submit, Task
+from ..model import Submit
 from . import django_connections, outcomes
 from .held_task import HeldTask
+from .policy import ExecutionPolicy
 
 T = TypeVar("T")
 
@@ -58,24 +61,6 @@ class DaemonThreadPool:
             self._calls.put(None)
 
 
-class ExecutionPolicy:
-    """Specifies how task functions run. A handler that dispatches to several functions subclasses this."""
-
-    thread_name = "corndogs-handler"
-
-    def __init__(self, is_coroutine: bool, time_limit: timedelta | None) -> None:
-        self._is_coroutine = is_coroutine
-        self._time_limit = time_limit
-
-    def is_coroutine(self, task: Task) -> bool:
-        """Whether the task's function runs in the application's event loop."""
-        return self._is_coroutine
-
-    def time_limit(self, task: Task) -> timedelta | None:
-        """Returns the time limit of an attempt."""
-        return self._time_limit
-
-
 class Handler(Generic[T]):
     """Runs the handler function on each task. It is started from the I/O loop, which never waits for the function."""
 
@@ -92,18 +77,12 @@ class Handler(Generic[T]):
             raise TypeError("handler: must not be a generator, because its body would never run")
         self._function = function
         self._codec = codec
-        self._backoff = backoff
+        self.backoff = backoff
         self._result_codec = result_codec
-        self._kind = (
+        self.policy = (
             function if isinstance(function, ExecutionPolicy) else ExecutionPolicy(is_async(function), time_limit)
         )
-        self._threads = DaemonThreadPool(concurrency, self._kind.thread_name)
-
-    def hold(
-        self, task: Task, since: float, lease_s: float, when_ended: Callable[[HeldTask, pb.WorkAct | None], None]
-    ) -> HeldTask:
-        """Wraps a received task whose lease started at `since`."""
-        return HeldTask(task, since, lease_s, self._kind.is_coroutine(task), self._kind.time_limit(task), when_ended)
+        self._threads = DaemonThreadPool(concurrency, self.policy.thread_name)
 
     def open(self) -> None:
         """Binds the handler to the caller: coroutines run in its event loop, and all functions in its context."""
@@ -111,14 +90,18 @@ class Handler(Generic[T]):
         self._loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
         self.post = event_loops.CallPoster(self._loop, self._context)
-        self._post_back = event_loops.CallPoster(event_loops.loop())
+        self.post_back = event_loops.CallPoster(event_loops.loop())
 
     def start(self, held: HeldTask) -> None:
         """Runs the function on a task, and passes the outcome to `held.end`."""
         if held.is_coroutine:
             self.post(lambda: self._create(held, self._work(held)))
         else:
-            self._threads.start(lambda: self._context.copy().run(self._work_in_thread, held))
+            self.in_thread(partial(self._work_in_thread, held))
+
+    def in_thread(self, call: Callable[[], None]) -> None:
+        """Starts a call in one of the worker's threads."""
+        self._threads.start(lambda: self._context.copy().run(call))
 
     def _create(self, held: HeldTask, work: Any) -> None:
         held.running = self._loop.create_task(work)
@@ -135,22 +118,33 @@ class Handler(Generic[T]):
         """Fails the task after an error outside the function, such as in tracing. Otherwise it would be held
         indefinitely.
         """
-        self._post_back(lambda: None if held.has_ended else held.end(self.failed(held, error)))
+        self.post_back(lambda: None if held.has_ended else held.end(self.failed(held, error)))
 
     async def _await(self, held: HeldTask) -> Any:
         job = self._job(held)
         set_current_job(job)
-        return await self._function(job)
+        try:
+            return await self._function(job)
+        except Exception:
+            # When one step of an `asyncio.gather` fails, the others continue, and are paid for.
+            if held.journal is not None and held.journal.interruption is None:
+                await held.journal.drain()
+                held.journal.interruption = None
+            raise
+
+    async def _finish_in_run(self, held: HeldTask, call: Awaitable[Any]) -> None:
+        with tracing.in_run(held.task.run):
+            await self._finish(held, call)
 
     async def _finish(self, held: HeldTask, call: Awaitable[Any]) -> None:
         running.add(held)
         try:
-            end = self._returned(held, await call)
+            end = self.returned(held, await call)
         except BaseException as error:
-            end = self._raised(held, error)
+            end = self.raised(held, error)
         finally:
             running.discard(held)
-        self._post_back(partial(held.end, end))
+        self.post_back(partial(held.end, end))
 
     def _work_in_thread(self, held: HeldTask) -> None:
         if held.begin():
@@ -171,30 +165,45 @@ class Handler(Generic[T]):
                     # An ordinary function, such as a lambda, may return a coroutine.
                     held.is_coroutine = True
                     context = contextvars.copy_context()
-                    self.post(lambda: context.run(self._create, held, self._finish(held, result)))
+                    self.post(lambda: context.run(self._create, held, self._finish_in_run(held, result)))
                     return
-                end = self._returned(held, result)
+                end = self.returned(held, result)
             except BaseException as error:
-                end = self._raised(held, error)
+                end = self.raised(held, error)
             finally:
                 running.discard(held)
-        self._post_back(partial(held.end, end))
+        self.post_back(partial(held.end, end))
 
     def _job(self, held: HeldTask) -> Job[T]:
-        return Job(held.task, self._codec.decode(held.task.payload), held.cancelled, held.report, held.spend)
+        payload = self._codec.decode(held.task.payload)
+        return Job(held.task, payload, held.cancelled, held.report, held.spend, held.open_journal)
 
-    def _returned(self, held: HeldTask, result: Any) -> pb.WorkAct | None:
+    def returned(self, held: HeldTask, result: Any) -> pb.WorkAct | None:
+        """Returns the operation for a function's return value, or None to release the task."""
+        if held.journal is not None and held.journal.interruption is not None:
+            warn_once("a handler caught Suspended, so its return value is ignored; catch Exception, not BaseException")
+            return self.raised(held, held.journal.interruption)
         if isinstance(result, Retry | Dead):
-            return self._raised(held, result)
-        if held.was_cancelled and not isinstance(result, Done | Next | Submit | Gather):
+            return self.raised(held, result)
+        held.close()
+        if held.cancelled.was_seen and not isinstance(result, Done | Next | Submit | Gather):
             # The function may have swallowed the cancellation in the middle of its work.
             return None
         try:
-            return outcomes.completed(held.task, result, self._result_codec)
+            completion = outcomes.completed(held.task, result, self._result_codec)
         except Exception as error:
-            return self._raised(held, error)
+            return self.raised(held, outcomes.Rejected(error))
+        if forgotten := tracing.scope().unsubmitted:
+            warn_once(f"a handler built {forgotten}.task(…), but neither returned nor submitted it")
+        return completion
 
-    def _raised(self, held: HeldTask, error: BaseException) -> pb.WorkAct | None:
+    def raised(self, held: HeldTask, error: BaseException) -> pb.WorkAct | None:
+        """Returns the operation for a function's exception, or None to release the task."""
+        if held.journal is not None and held.journal.interruption is not None:
+            error = held.journal.interruption.__cause__ or held.journal.interruption
+        held.close()
+        if isinstance(error, Suspended):
+            return None
         if held.is_lost or (held.was_cancelled and not isinstance(error, Retry | Dead)):
             # An exception raised during cancellation is not a failure.
             return None
@@ -212,24 +221,26 @@ class Handler(Generic[T]):
     def failed(self, held: HeldTask, error: BaseException) -> pb.WorkAct:
         """Logs the failed attempt. Returns the operation to send to the server."""
         outcomes.log_failure(str(held), held.task.attempt, error)
-        return outcomes.failed(held.task, error, self._backoff)
+        return outcomes.Failure(error).of(held.task, self.backoff)
 
     def cancel(self, held: HeldTask) -> None:
         """Asks the function to stop: cancels a coroutine, or sets `cancelled` on the job of a thread."""
-        held.cancelled.set()
-        if held.is_coroutine:
+        held.cancelled.is_requested = True
+        if held.cancel_batch is not None:
+            held.cancel_batch()
+        elif held.is_coroutine:
             self.post(lambda: self._cancel(held))
         else:
             held.was_cancelled = True
 
     def _cancel(self, held: HeldTask) -> None:
         if held.running is not None and not held.running.done():
-            held.was_cancelled = True
+            held.was_cancelled = held.cancelled.was_seen = True
             held.running.cancel()
 
     def ping_loop(self, answer: Callable[[], object]) -> None:
         """Calls `answer` once the application's event loop responds."""
-        self.post(lambda: self._post_back(answer))
+        self.post(lambda: self.post_back(answer))
 
     def loop_location(self) -> str:
         """Returns where the application's event loop is executing, preferring a frame in application code."""

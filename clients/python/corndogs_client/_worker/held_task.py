@@ -9,6 +9,8 @@ from datetime import timedelta
 
 from .._proto import corndogs_pb2 as pb
 from .._protocol import cost_units
+from .._runtime.cancellation import Cancellation
+from .._steps.journal import Journal
 from ..model import Progress, Task
 
 
@@ -27,6 +29,7 @@ class HeldTask:
         is_coroutine: bool,
         limit: timedelta | None,
         when_ended: "Callable[[HeldTask, pb.WorkAct | None], None]",
+        new_journal: "Callable[[HeldTask], Journal]",
     ) -> None:
         self.task = task
         self.until = since + lease_s
@@ -40,8 +43,9 @@ class HeldTask:
         self.is_extending = False
         self.is_waiting = False
         """Whether it has finished, and is held until the queue of its next task has capacity."""
-        self.cancelled = threading.Event()
-        """Set when the function should stop."""
+        self.cancelled = Cancellation()
+        self.cancel_batch: Callable[[], None] | None = None
+        """Cancels the function of its batch, if all tasks of that batch are cancelled."""
         self.was_cancelled = False
         """Whether the function was cancelled before it ended."""
         self.running: asyncio.Task[None] | None = None
@@ -52,8 +56,16 @@ class HeldTask:
         self.reported_at = 0.0
         """When progress was last sent."""
         self.has_begun = False
-        self.is_overdue = False
-        """Whether the function was cancelled for exceeding its time limit."""
+        self.has_expired = False
+        """Whether the lease was lost on this process's clock. The server may still accept a completion."""
+        self.is_batched = False
+        """Whether it is for a batch function, and may therefore wait in the worker."""
+        self.is_suspending = False
+        self.settled_at: float | None = None
+        """When a suspension or the time limit ended the attempt. The function keeps its slot while it unwinds."""
+        self.timeout_report: asyncio.Task[None] | None = None
+        self.journal: Journal | None = None
+        self._new_journal = new_journal
         self._used: dict[str, float] = {}
         self._process = os.getpid()
         self._is_taken_back = False
@@ -81,6 +93,24 @@ class HeldTask:
         if not self.has_ended:
             self.has_ended = True
             self._when_ended(self, how)
+
+    def settle(self) -> None:
+        """Records that the attempt has ended, whatever the function returns."""
+        self.settled_at = time.monotonic()
+
+    def close(self) -> None:
+        """Records that the function has ended."""
+        self.cancelled.has_returned = True
+        if self.journal is not None:
+            self.journal.close()
+
+    def open_journal(self) -> Journal:
+        """Returns the journal of its durable steps, which most tasks never need. Thread-safe."""
+        with self._lock:
+            self.journal = self.journal or self._new_journal(self)
+        if self.cancelled.is_requested or self.cancelled.has_returned:
+            self.journal.close()
+        return self.journal
 
     def report(self, progress: Progress) -> None:
         """Records progress; the latest value is sent at most once per second. Thread-safe."""

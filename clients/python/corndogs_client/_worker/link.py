@@ -4,27 +4,30 @@ All of this runs in the I/O loop. No application function runs there, so none ca
 """
 
 import asyncio
-import random
 import time
 from collections.abc import Iterable
 from datetime import timedelta
 from typing import Any
-
-import grpc
+from uuid import uuid4
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._proto.steps_pb2 import Step
 from .._protocol import scalars, wire
 from .._runtime import logs
 from .._runtime.event_loops import wait_first
-from .._runtime.log_throttle import LogThrottle
+from .._steps.journal import Journal
 from ..client import Client
 from ..job import Retry
 from ..model import Claim
-from . import outcomes
+from . import step_store
+from .batch_run import BatchRun
+from .batch_slots import BatchSlots
 from .handler import Handler
 from .held_task import HeldTask
+from .policy import BatchPolicy
 from .polling import Poller
+from .reporter import Reporter
 from .stream import Stream
 
 log = logs.logger()
@@ -44,13 +47,8 @@ _TICKS_PER_LEASE = 12
 _PROGRESS_INTERVAL_S = 1.0
 # A task that has not started within this time is released to other workers. Shorter delays may be a busy event loop.
 _BLOCKED_S = 2.0
-# The backoff while the queue of a next task is full.
-_QUEUE_FULL_FIRST_S = 0.05
-_QUEUE_FULL_MAX_S = 2.0
-_REMIND_S = 60.0
-_TOO_OLD = "gather: submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old"
-
-_CODES = {code.value[0]: code for code in grpc.StatusCode}
+_PROBE_S = 60.0
+_CLIENT = "python/0.2.0"
 
 
 class Link:
@@ -69,16 +67,22 @@ class Link:
         self._held: dict[tuple[str, int], HeldTask] = {}
         self._jobs: set[asyncio.Task[None]] = set()
         self.ended = asyncio.Event()
-        self._stream = Stream(client._nodes, wire.claim(claim), self)
-        self._poller = Poller(client._nodes, claim, self)
+        headers = (
+            ("corndogs-client", _CLIENT),
+            ("corndogs-slots", str(concurrency)),
+            ("corndogs-instance", uuid4().hex),
+        )
+        self._stream = Stream(client._nodes, wire.claim(claim), self, headers)
+        self._poller = Poller(client._nodes, claim, self, headers)
         self._stopping = asyncio.Event()
         self._grace_over = asyncio.Event()
         self._is_hurried = asyncio.Event()
         self._grace_timer: asyncio.TimerHandle | None = None
         self._checked_at = time.monotonic()
-        self._completing = 0
-        """Completions in progress, except those with a next task, which may have to wait for queue capacity."""
-        self._full = LogThrottle(_REMIND_S)
+        self._reporter = Reporter(self._stream, self._poller, client._retry_for_s, handler.backoff, self._grace_over)
+        self._batches = BatchSlots(concurrency, self._run_function) if handler.policy.has_batches else None
+        self._counts_failures = False
+        """Whether the server is known to report `failed_attempts`."""
         self._pinged_at: float | None = None
         """When the outstanding ping was sent to the application's event loop."""
         self._is_blocked = False
@@ -91,6 +95,8 @@ class Link:
         if self.is_stopping:
             self.ended.set()
             return
+        if self._batches is not None:
+            self._start(self._probe_server())
         monitoring = asyncio.create_task(self._monitor())
         streaming = asyncio.create_task(self._stream.run())
         try:
@@ -129,27 +135,31 @@ class Link:
         """Returns how many tasks could start now."""
         if self._is_blocked:
             return 0
+        if self._batches is not None:
+            return self._batches.free(len(self._held))
         # A task that is being completed no longer needs its slot, so the next claim is sent with the completion and
         # both share one log entry on the server. This applies to at most as many tasks as there are slots.
-        return max(self._concurrency + min(self._completing, self._concurrency) - len(self._held), 0)
+        return max(self._concurrency + min(self._reporter.completing, self._concurrency) - len(self._held), 0)
 
     def take(self, message: pb.Task, is_late: bool = False) -> None:
         """Starts processing a task. `is_late` means that its lease may have started long ago."""
         task = wire.task(message)
+        is_coroutine, limit = self._handler.policy.is_coroutine(task), self._handler.policy.time_limit(task)
         # The task may have arrived at any time since the last check.
-        held = self._handler.hold(task, self._checked_at, self._lease_s, self._when_ended)
+        held = HeldTask(task, self._checked_at, self._lease_s, is_coroutine, limit, self._when_ended, self._journal)
         self._held[task.uuid, task.attempt] = held
-        if is_late:
-            self._start(self._extend_and_begin(held))
+        if is_late or task.step_count:
+            self._start(self._prepare(held, is_late))
         else:
             self._begin(held)
 
     def lose(self, uuid: str, attempt: int) -> None:
-        """Handles the end of a lease, or of the task itself: cancels the function and discards its outcome."""
+        """Handles the end of a lease, or of the task itself: cancels the function."""
         held = self._held.get((uuid, attempt))
-        if held is None or held.is_lost:
+        if held is None or held.is_lost or held.is_suspending or held.settled_at is not None:
             return
         held.is_lost = True
+        held.has_expired = time.monotonic() >= held.until
         if held.withdraw():
             log.warning("task %s: lease lost before the handler started", uuid)
         else:
@@ -162,106 +172,76 @@ class Link:
 
     # Handling of a single task.
 
-    async def _extend_and_begin(self, held: HeldTask) -> None:
-        await self._extend(held)
-        if not held.is_lost:
+    def _journal(self, held: HeldTask, saved: Iterable[Step] = ()) -> Journal:
+        return Journal(step_store.ServerStore(self._client._nodes, self._reporter, held), self._client._codec, saved)
+
+    async def _prepare(self, held: HeldTask, is_late: bool) -> None:
+        if is_late:
+            await self._extend(held)
+        if held.task.step_count:
+            # Loading the steps doesn't count towards the time within which a task must start.
+            held.arrived = float("inf")
+            try:
+                held.journal = self._journal(held, await step_store.load(self._client._nodes, held.task.uuid))
+                if not any(step.value for step in held.journal.values.values()):
+                    # The values are also empty if the task has just been canceled.
+                    await self._extend(held)
+            except errors.CorndogsError as error:
+                self._postpone(held, f"cannot load the task's steps: {error}")
+            held.arrived = time.monotonic()
+        if not held.has_ended:
             self._begin(held)
 
+    async def _probe_server(self) -> None:
+        """Finds out whether the server reports `failed_attempts`, which it does if it has durable steps."""
+        while not self._counts_failures:
+            try:
+                await step_store.load(self._client._nodes, str(uuid4()))
+                self._counts_failures = True
+            except errors.CorndogsError:
+                await asyncio.sleep(_PROBE_S)
+
     def _begin(self, held: HeldTask) -> None:
+        if self._batches is None:
+            self._run_function(None, [held])
+            return
+        policy = self._handler.policy.batch(held.task)
+        held.is_batched = policy is not None
+        has_failed = held.task.failed_attempts > 0 if self._counts_failures else held.task.attempt > 1
+        self._batches.add(held, None if has_failed else policy)
+        self._notify_free()
+
+    def _run_function(self, policy: BatchPolicy | None, tasks: list[HeldTask]) -> None:
         try:
-            self._handler.start(held)
+            if policy is None:
+                self._handler.start(tasks[0])
+            else:
+                BatchRun(self._handler, policy, tasks).start()
         except RuntimeError as error:
             # The system can't start another thread.
-            held.end(self._handler.failed(held, Retry(timedelta(seconds=1), str(error), counts=False)))
+            for held in tasks:
+                self._postpone(held, str(error))
+
+    def _postpone(self, held: HeldTask, why: str) -> None:
+        held.end(self._handler.failed(held, Retry(timedelta(seconds=1), why, counts=False)))
 
     def _when_ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         self._start(self._finish(held, act))
 
     async def _finish(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         try:
-            # A lost task has no outcome to report; it only kept its slot until its function ended.
-            if not held.is_lost:
-                await self._end(held, act)
+            if held.timeout_report is not None:
+                await held.timeout_report
+            # Finished work is sent even without a lease: the server decides by the attempt whether it counts.
+            elif held.settled_at is None and (not held.is_lost or (act is not None and act.HasField("complete"))):
+                await self._reporter.report(held, act)
         except Exception:
             log.exception("%s: processing failed unexpectedly", held)
         finally:
             del self._held[held.task.uuid, held.task.attempt]
+            if self._batches is not None:
+                self._batches.remove(held)
             self._notify_free()
-
-    async def _end(self, held: HeldTask, act: pb.WorkAct | None) -> None:
-        """Reports a task's outcome to the server."""
-        name = held.task.uuid
-        if act is None and held.is_overdue:
-            why = f"the attempt exceeded its time limit of {held.limit}"
-            act = self._handler.failed(held, TimeoutError(why))
-        elif act is None:
-            if held.has_begun:
-                log.info("task %s: released unfinished because the worker is shutting down", name)
-            act = outcomes.released(held.task, held.used(), held.has_begun)
-        outcomes.add_usage(act, held.used())
-        try:
-            if act.complete.HasField("next_task"):
-                is_there = await self._complete_when_queue_accepts(held, act)
-            else:
-                self._completing += act.HasField("complete")
-                try:
-                    is_there = await self._send_operation(act)
-                finally:
-                    self._completing -= act.HasField("complete")
-            if not is_there:
-                log.warning("task %s: no longer exists; abandoning the attempt", name)
-        except errors.LeaseLost as error:
-            log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)
-        except errors.CorndogsError as error:
-            if not act.HasField("complete"):
-                log.warning("task %s: release failed; its lease will expire instead: %s", name, error)
-            elif isinstance(error, errors.Unavailable):
-                log.error("task %s: completion not confirmed: %s", name, error)
-            else:
-                await self._end(held, self._handler.failed(held, error))
-
-    async def _complete_when_queue_accepts(self, held: HeldTask, act: pb.WorkAct) -> bool:
-        """Completes a task and submits its next task. A full queue is not a failure: the work is done, so the task is
-        held until the queue has capacity.
-        """
-        pause_s = _QUEUE_FULL_FIRST_S
-        while True:
-            try:
-                return await self._send_operation(act)
-            except errors.ResourceExhausted as error:
-                full = error
-            if self._full.is_due():
-                log.warning(
-                    "task %s: finished, but held until the queue has capacity for its next task: %s",
-                    held.task.uuid,
-                    full,
-                )
-            held.is_waiting = True
-            await wait_first(asyncio.sleep(random.uniform(0.5, 1) * pause_s), self._grace_over.wait())
-            if held.is_lost:
-                raise errors.LeaseLost(
-                    f"lease lost while waiting for queue capacity for the next task: {full}", full.code
-                )
-            if self._grace_over.is_set():
-                log.warning(
-                    "task %s: finished, but released because the worker is shutting down: %s", held.task.uuid, full
-                )
-                return await self._send_operation(outcomes.released(held.task, held.used(), True))
-            pause_s = min(2 * pause_s, _QUEUE_FULL_MAX_S)
-
-    async def _send_operation(self, act: pb.WorkAct, timeout_s: float | None = None) -> bool:
-        """Sends an operation on a task. Returns False if the task is gone; raises an error from the errors module."""
-        timeout_s = self._client._retry_for_s if timeout_s is None else timeout_s
-        if act.complete.further_tasks and not self._stream.takes_further_tasks:
-            # Older servers don't support such completions, and some would silently drop the tasks.
-            raise errors.InvalidArgument(_TOO_OLD, grpc.StatusCode.INVALID_ARGUMENT)
-        answer = None if self._stream.closed else await self._stream.act(act, timeout_s)
-        if answer is None:
-            return await self._poller.act(act, timeout_s)
-        code = _CODES[answer.code]
-        if answer.code and code is not grpc.StatusCode.NOT_FOUND:
-            raise errors.of(code, answer.message, fenced=True)
-        return not answer.code
 
     # Monitoring of all tasks.
 
@@ -285,7 +265,9 @@ class Link:
                 log.exception("the worker's periodic task check failed")
 
     def _check_task(self, held: HeldTask, now: float, stalled_s: float) -> None:
-        if held.is_lost or (held.has_ended and not held.is_waiting):
+        if held.has_begun and not held.has_ended:
+            self._check_time_limit(held, now)
+        if held.is_lost or held.settled_at is not None or (held.has_ended and not held.is_waiting):
             return
         if now >= held.until:
             self.lose(held.task.uuid, held.task.attempt)
@@ -294,32 +276,37 @@ class Link:
         if held.progress is not None and now - held.reported_at >= _PROGRESS_INTERVAL_S:
             held.reported_at = now
             self._start(self._report_progress(held))
-        if held.limit is not None and held.has_begun:
-            self._check_time_limit(held, now - held.began - held.limit.total_seconds())
         held.arrived += max(stalled_s, 0)
-        if not held.has_begun and now - held.arrived > _BLOCKED_S and held.withdraw():
+        if not held.has_begun and not held.is_batched and now - held.arrived > _BLOCKED_S and held.withdraw():
             log.warning("%s: released because it could not be started within %g s", held, _BLOCKED_S)
 
-    def _check_time_limit(self, held: HeldTask, over_s: float) -> None:
-        if over_s > 0 and not held.is_overdue:
-            held.is_overdue = True
+    def _check_time_limit(self, held: HeldTask, now: float) -> None:
+        if held.settled_at is not None:
+            if now - held.settled_at > _CLEAN_UP_S:
+                log.warning("task %s: handler is still running after cancellation", held.task.uuid)
+                self._handler.abandon(held)
+                held.end(None)
+        elif held.limit is not None and now - held.began > held.limit.total_seconds():
+            held.settle()
             self._handler.cancel(held)
-        elif over_s > _CLEAN_UP_S:
-            log.warning("task %s: handler is still running after cancellation", held.task.uuid)
-            self._handler.abandon(held)
-            held.end(None)
+            if not held.is_lost:
+                failure = self._handler.failed(
+                    held, TimeoutError(f"the attempt exceeded its time limit of {held.limit}")
+                )
+                held.timeout_report = self._start(self._reporter.report(held, failure))
 
-    def _start(self, work: Any) -> None:
+    def _start(self, work: Any) -> "asyncio.Task[None]":
         job = asyncio.create_task(work)
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)
+        return job
 
     async def _extend(self, held: HeldTask) -> None:
         asked = time.monotonic()
         request = pb.ExtendTaskRequest(**wire.target(held.task), timeout=scalars.timeout(self._claim.lease))
         held.is_extending = True
         try:
-            if await self._send_operation(pb.WorkAct(extend=request), held.until - asked):
+            if await self._reporter.send(pb.WorkAct(extend=request), held.until - asked):
                 held.until = asked + self._lease_s
             else:
                 self.lose(held.task.uuid, held.task.attempt)
@@ -335,7 +322,7 @@ class Link:
         progress, held.progress = held.progress, None
         try:
             if progress is not None:
-                await self._send_operation(pb.WorkAct(extend=wire.progress_request(held.task, progress)))
+                await self._reporter.send(pb.WorkAct(extend=wire.progress_request(held.task, progress)))
         except errors.LeaseLost:
             self.lose(held.task.uuid, held.task.attempt)
         except errors.CorndogsError as error:

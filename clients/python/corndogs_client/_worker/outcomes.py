@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import logging
 import os
 import traceback
@@ -13,8 +14,10 @@ from .._proto import corndogs_pb2 as pb
 from .._protocol import scalars, wire
 from .._runtime import logs
 from ..codec import Codec
+from ..errors import StepError
 from ..job import Dead, Done, Gather, Next, Retry
 from ..model import NO_TIMEOUT, Submit, Task
+from . import error_details
 
 log = logs.logger()
 
@@ -22,7 +25,12 @@ Backoff = Callable[[int], timedelta]
 
 # The directories of the worker's own code, and of the libraries with which it runs functions.
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
-LIBRARY_DIRS = (_PACKAGE_DIR, os.path.dirname(concurrent.futures.__file__), os.path.dirname(asyncio.__file__))
+LIBRARY_DIRS = (
+    _PACKAGE_DIR,
+    contextlib.__file__,
+    os.path.dirname(concurrent.futures.__file__),
+    os.path.dirname(asyncio.__file__),
+)
 # The longest delay that the server accepts.
 _MAX_DELAY = timedelta(days=365)
 # A chain of causes may contain a cycle.
@@ -38,7 +46,7 @@ def completed(task: Task, result: Any, codec: Codec[Any]) -> pb.WorkAct:
     found = None if found is then else found
     if isinstance(then, Gather):
         return pb.WorkAct(complete=wire.complete_gathered(task, then.parts, then.then, codec, found))
-    return pb.WorkAct(complete=wire.complete(task, then, codec, found))
+    return pb.WorkAct(complete=wire.within_message_size(wire.complete(task, then, codec, found)))
 
 
 def add_usage(act: pb.WorkAct, used: Mapping[str, int]) -> None:
@@ -71,20 +79,41 @@ def released(task: Task, used: Mapping[str, int], has_begun: bool) -> pb.WorkAct
     )
 
 
-def failed(task: Task, why: BaseException, backoff: Backoff) -> pb.WorkAct:
-    """Builds the operation for a function that failed or requested a retry. `backoff` applies if the task has none."""
-    message = str(why) if isinstance(why, Retry | Dead) else describe_error(why)
-    is_untried = isinstance(why, Retry) and not why.counts
-    request = pb.FailTaskRequest(
-        **wire.target(task),
-        retry_after=wire.retry_after(
-            None if isinstance(why, Dead) else _delay(task, why, backoff), isinstance(why, Dead)
-        ),
-        message=wire.message(message),
-        not_tried=is_untried,
-        pause_limits=why.pause if isinstance(why, Retry) else (),
-    )
-    return pb.WorkAct(fail=request)
+class Rejected(Exception):
+    """The handler has finished, but its completion can never be accepted. A retry would only repeat the work."""
+
+    def __init__(self, error: Exception) -> None:
+        super().__init__(f"the handler finished, but its completion was rejected: {error}")
+
+
+class Failure:
+    """An exception that ends the attempts of one or more tasks."""
+
+    def __init__(self, why: BaseException) -> None:
+        self._why = why
+        self._request = pb.FailTaskRequest(
+            message=wire.message(str(why) if isinstance(why, Retry | Dead | Rejected) else describe_error(why)),
+            not_tried=isinstance(why, Retry) and not why.counts,
+            pause_limits=why.pause if isinstance(why, Retry) else (),
+        )
+        # These three say nothing about the cause, so their failures are grouped by message.
+        cause = why.__cause__ if isinstance(why, Retry | Dead | Rejected) else why
+        if cause is not None:
+            self._request.error_details.CopyFrom(error_details.of(_trim_traceback(cause)))
+
+    def of(self, task: Task, backoff: Backoff) -> pb.WorkAct:
+        """Builds the operation that fails a task. `backoff` applies if the task has none."""
+        is_dead = isinstance(self._why, Dead | Rejected) or _is_step_error(self._why)
+        delay = None if is_dead else _delay(task, self._why, backoff)
+        request = pb.FailTaskRequest(**wire.target(task), retry_after=wire.retry_after(delay, is_dead))
+        request.MergeFrom(self._request)
+        return pb.WorkAct(fail=request)
+
+
+def _is_step_error(error: BaseException) -> bool:
+    """Whether an error is a StepError, or an exception group that contains one."""
+    inside = getattr(error, "exceptions", None)
+    return isinstance(error, StepError) or (isinstance(inside, tuple) and any(map(_is_step_error, inside)))
 
 
 def log_failure(name: str, attempt: int, why: BaseException) -> None:
@@ -125,8 +154,9 @@ def _delay(task: Task, why: BaseException, backoff: Backoff) -> timedelta | None
         return None
     if delay is None:
         # Earlier attempts don't count if none failed: they changed the task's state, or were released at shutdown.
+        attempt = task.attempt if task.last_error else 1
         try:
-            delay = backoff(task.attempt if task.last_error else 1)
+            delay = backoff(task.failed_attempts + 1 if task.step_count else attempt)
         except Exception:
             log.exception("the worker's `backoff` function failed; retrying the task in one minute")
             delay = timedelta(minutes=1)

@@ -7,12 +7,16 @@ import uuid
 from collections.abc import Iterable
 from typing import Any
 
+import grpc
+
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._proto import steps_pb2
 from .._protocol import wire
 from .._runtime import logs
 from .._runtime.event_loops import wait_first
 from .._transport.nodes import Nodes
+from .._transport.token_file import Metadata
 from ..model import Claim
 from . import outcomes
 from .stream import Holder
@@ -30,18 +34,21 @@ _CALLS: dict[str, tuple[str, Any]] = {
     "fail": ("FailTask", pb.FailTaskResponse),
     "extend": ("ExtendTask", pb.ExtendTaskResponse),
     "update": ("UpdateTask", pb.UpdateTaskResponse),
+    "save_step": ("SaveStep", steps_pb2.SaveStepResponse),
+    "suspend": ("SuspendTask", pb.SuspendTaskResponse),
 }
 
 
 class Poller:
     """Claims as many tasks as the holder can start."""
 
-    def __init__(self, nodes: Nodes, claim: Claim, holder: Holder) -> None:
+    def __init__(self, nodes: Nodes, claim: Claim, holder: Holder, headers: Metadata = ()) -> None:
         self.freed = asyncio.Event()
         """Set when the holder may have free slots."""
         self._nodes = nodes
         self._claim = claim
         self._holder = holder
+        self._headers = headers
 
     async def run(self, stopping: asyncio.Event) -> None:
         """Claims tasks until the worker stops. Raises InvalidArgument if the server rejects the claim."""
@@ -81,7 +88,13 @@ class Poller:
         request = pb.GetNextTasksRequest(next=wire.claim(self._claim), max_tasks=free)
         wait_s = self._claim.wait.total_seconds()
         answer = await self._nodes.call(
-            "GetNextTasks", request, pb.GetNextTasksResponse, key=key, wait_s=wait_s, on_retry=retried.set
+            "GetNextTasks",
+            request,
+            pb.GetNextTasksResponse,
+            key=key,
+            wait_s=wait_s,
+            on_retry=retried.set,
+            headers=self._headers,
         )
         return answer.tasks
 
@@ -98,10 +111,16 @@ class Poller:
         back = (self.act(outcomes.released(wire.task(task), {}, False), _PAUSE_S) for task in tasks)
         await asyncio.gather(*back, return_exceptions=True)
 
-    async def act(self, act: pb.WorkAct, timeout_s: float) -> bool:
-        """Sends an operation on a task. Returns False if the task is gone; raises an error from the errors module."""
+    async def act(self, act: pb.WorkAct, timeout_s: float) -> pb.WorkAnswer:
+        """Sends an operation on a task, and responds as the stream would. Raises an error from the errors module."""
         what = act.WhichOneof("act") or ""
         method, kind = _CALLS[what]
         request = getattr(act, what)
         answer = await self._nodes.call(method, request, kind, fenced=True, retry_for_s=max(timeout_s, 0.1))
-        return bool(answer.HasField("task"))
+        if not answer.HasField("step" if what == "save_step" else "task"):
+            return pb.WorkAnswer(code=grpc.StatusCode.NOT_FOUND.value[0])
+        if what == "save_step":
+            return pb.WorkAnswer(steps=[answer.step])
+        if what == "suspend":
+            return pb.WorkAnswer(steps=answer.steps, suspended=answer.suspended)
+        return pb.WorkAnswer(warnings=getattr(answer, "warnings", ()))

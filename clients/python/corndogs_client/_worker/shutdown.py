@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import sys
+import time
 from contextlib import suppress
 from datetime import timedelta
 from typing import Any, Protocol
@@ -19,6 +20,8 @@ log = logs.logger()
 _NOTICE_S = 5.0
 # How long releasing tasks may take after the last signal.
 _LAST_S = 2.0
+# One Ctrl-C arrives twice if the terminal signals the process group, and a wrapper also forwards the signal.
+_DUPLICATE_S = 1.0
 
 
 class Stoppable(Protocol):
@@ -48,6 +51,8 @@ class ShutdownSignals:
         self._calls = event_loops.loop()
         self._came = {"by a handler": 0, "by the socket": 0}
         self._seen = 0
+        self._requests = 0
+        self._requested_at = 0.0
         self._unacknowledged = 0
         self._is_over = False
         self._before: dict[signal.Signals, Any] = {}
@@ -85,10 +90,14 @@ class ShutdownSignals:
         if self._came[way] <= self._seen:
             return
         self._seen += 1
+        if self._requests and time.monotonic() - self._requested_at < _DUPLICATE_S:
+            return
+        self._requests += 1
+        self._requested_at = time.monotonic()
         _log_shutdown(self._workers)
         for worker in self._workers:
             worker.stop(grace=timedelta(0) if worker.stopping else None)
-            if self._seen > 2:
+            if self._requests > 2:
                 worker._link.stop(is_hurried=True)
         if self._unacknowledged == 1:
             os.write(

@@ -6,6 +6,7 @@ its attempt, so it is applied only once.
 """
 
 import asyncio
+import itertools
 import time
 import uuid
 from collections.abc import Iterable
@@ -18,7 +19,9 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime import logs
 from .._runtime.log_throttle import LogThrottle
+from .._transport import retry_after
 from .._transport.nodes import Connection, Nodes
+from .._transport.token_file import Metadata
 from .held_task import HeldTask
 
 log = logs.logger()
@@ -34,6 +37,8 @@ _FINAL = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED}
 # reports INTERNAL instead of the real code if the stream ends during a write.
 _UNREAD = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.INTERNAL}
 _REMIND_S = 300.0
+_MAX_OPERATIONS = 1000
+_MAX_MESSAGE_BYTES = 3 << 20
 _NO_RESPONSE = "timed out waiting for a response on the worker stream"
 
 
@@ -69,13 +74,14 @@ class Holder(Protocol):
 class Stream:
     """Receives as many tasks as the holder can start."""
 
-    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder) -> None:
+    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, headers: Metadata = ()) -> None:
         self.drained = asyncio.Event()
         self.closed = False
         """Whether the stream is permanently closed."""
         self._nodes = nodes
         self._claim = claim
         self._holder = holder
+        self._headers = headers
         self._session = uuid.uuid4().hex
         self._pending: dict[int, _PendingOperation] = {}
         self._last_id = 0
@@ -98,7 +104,8 @@ class Stream:
         tries = 0
         try:
             while True:
-                connection = self._connection = self._nodes.open("Work")
+                connection = self._connection = self._nodes.open("Work", self._headers)
+                delay_s = 0.0
                 brought = is_refusal = False
                 try:
                     brought = await self._serve(connection)
@@ -112,13 +119,14 @@ class Stream:
                     # gRPC gives no details if the node ended the stream during a write.
                     why = "" if error.code() == grpc.StatusCode.INTERNAL else error.details() or error.code().name
                     is_refusal = error.code() in _AUTH_ERRORS
+                    delay_s = retry_after.delay_s(error)
                 finally:
                     connection.cancel()
                 if self._connection is None:
                     # The stream was closed to revoke credit; the node is healthy.
                     continue
                 tries = 0 if brought else tries + 1
-                await asyncio.sleep(self._nodes.failed(connection, why, tries, is_refusal))
+                await asyncio.sleep(delay_s + self._nodes.failed(connection, why, tries, is_refusal))
         finally:
             self.closed = True
             self._fall_back_to_calls()
@@ -142,7 +150,7 @@ class Stream:
         """Serves one stream until it ends. Returns whether the server sent any message."""
         has_spoken = False
         self._last_received_at = time.monotonic()
-        self._unsent.clear()
+        self._unsent = [pending.act for pending in self._pending.values()]
         self._credit, self._received = self._holder.free(), 0
         await connection.write(self._hello())
         writer = asyncio.create_task(self._write(connection))
@@ -163,7 +171,7 @@ class Stream:
         return pb.WorkRequest(
             hello=pb.WorkHello(claim=self._claim, held=held, session=self._session),
             credit=self._credit,
-            acts=[pending.act for pending in self._pending.values()],
+            acts=self._next_operations(),
             drain=self._draining,
         )
 
@@ -171,12 +179,20 @@ class Stream:
         while True:
             await self._wake_writer.wait()
             self._wake_writer.clear()
-            acts, self._unsent = self._unsent, []
-            request = pb.WorkRequest(acts=acts, drain=self._draining)
+            request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining)
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
             if request.ByteSize():
                 await connection.write(request)
+
+    def _next_operations(self) -> list[pb.WorkAct]:
+        """Removes as many unsent operations as fit in one message, and at least one."""
+        sizes = itertools.accumulate(act.ByteSize() for act in self._unsent[:_MAX_OPERATIONS])
+        count = max(sum(size <= _MAX_MESSAGE_BYTES for size in sizes), 1)
+        acts, self._unsent = self._unsent[:count], self._unsent[count:]
+        if self._unsent:
+            self._wake_writer.set()
+        return acts
 
     def _take(self, response: pb.WorkResponse) -> bool:
         """Dispatches a message from the server. Returns False if the worker should open another stream."""

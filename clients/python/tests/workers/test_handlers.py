@@ -110,9 +110,10 @@ def test_addresses_are_those_of_the_command_line(monkeypatch):
     assert Client().addresses == ("127.0.0.1:5080",)
     assert Client("corndogs.example").addresses == ("corndogs.example:5080",)
     assert Client(["::1", "[::1]:7", "a:1"]).addresses == ("[::1]:5080", "[::1]:7", "a:1")
+    assert Client("https://a,https://[::1]:7/").addresses == ("a:443", "[::1]:7")
     monkeypatch.setenv("CORNDOGS_ADDRESS", "b:2")
     assert Client().addresses == ("b:2",)
-    for wrong in ["", [], "21300", "http://a:1"]:
+    for wrong in ["", [], "21300", "ftp://a:1", "http://a/path", "http://a,https://b"]:
         with pytest.raises(ValueError, match="addresses"):
             Client(wrong)
 

@@ -63,6 +63,8 @@ def test_what_a_worker_says(server, worker):
     worker.wait_for("is reachable again$")
     worker.process.send_signal(signal.SIGINT)
     worker.wait_for(rf"stopping: waiting up to {GRACE_S} s .* tasks: 1; press Ctrl-C to release them$")
+    # An earlier signal would be a duplicate of the first.
+    time.sleep(1.1)
     worker.process.send_signal(signal.SIGINT)
     worker.wait_for("stopping immediately: .* tasks: 1$")
     assert worker.process.wait(PATIENCE) == 0

@@ -291,7 +291,7 @@ def test_what_fails_comes_back(server):
             if job.task.attempt == 3:
                 raise Retry(timedelta(milliseconds=1))
             if job.task.attempt == 4:
-                return Next(Submit("x" * 256))
+                return Retry(timedelta(0))
 
         task = await client.submit(Submit("q", "p", priority=3, metadata={"a": "b"}, retry_backoff=None))
         async with running(Worker(client, "q", handler, backoff=at_once)):
@@ -626,8 +626,9 @@ def test_arguments_that_make_no_sense():
         Worker(client, "q", print, lease=timedelta(0))
     with pytest.raises(TypeError, match="generator"):
         Worker(client, "q", lambda job: (yield))
-    with pytest.raises(ValueError, match="delay"):
-        Retry(-SECOND)
+    with pytest.raises(TypeError, match="delay"):
+        Retry(5)
+    assert Retry(-SECOND).delay == SECOND
 
 
 @pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT, signal.SIGTERM]])
@@ -641,9 +642,11 @@ def test_signals_stop_a_process(server, signals):
         task = await client.submit(Submit("q"))
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=path) as process:
             assert await asyncio.to_thread(process.stdout.readline) == f"holds {task.uuid}\n"
-            for signum in signals:
+            process.send_signal(signals[0])
+            for signum in signals[1:]:
+                # An earlier signal would be a duplicate of the first.
+                await asyncio.sleep(2)
                 process.send_signal(signum)
-                await asyncio.sleep(0.05)
             assert await asyncio.to_thread(process.wait, PATIENCE) == 0
         back = await client.get(task.uuid)
         assert (back.current_state, back.attempt, back.expires_at) == ("submitted", 1, None)

@@ -1,0 +1,1 @@
+"""The state and the values of durable steps."""
