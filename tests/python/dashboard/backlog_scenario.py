@@ -12,6 +12,7 @@ import zlib
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from dashboard_support import encode
 from scenario import Scenario
 from servers import BINARY, Cluster, environment
 
@@ -65,6 +66,7 @@ SHARED = [
     {"name": "search", "queues": ["thumbnails", "search-index"], "amount": 20},
     {"name": "sms-provider", "queues": ["sms"]},
 ]
+FUNCTIONS = {"mail": "send_mail", "webhooks": "call_webhook", "reports": "build_report", "invoices": "render_invoice"}
 SCHEDULES = [
     ("nightly-report", "0 3 * * *", "reports"),
     ("clean-up", "*/5 * * * *", "cleanup"),
@@ -98,6 +100,7 @@ class MailBacklog(Scenario):
     def __init__(self) -> None:
         super().__init__()
         self.is_late = False
+        self.refund = ""
 
     def pass_by(self, cluster: Cluster, home: Path) -> None:
         self.wait_for_version(cluster)
@@ -107,6 +110,7 @@ class MailBacklog(Scenario):
         # Figures are kept by minute: the first slow one shows what changed.
         self.wait(CALM_S + -(time.time() + CALM_S) % 60)
         self.be_late()
+        self.suspend_refund()
         backup = [BINARY, "backup", "--out", str(home / "backup"), "-a", cluster.addresses[0]]
         subprocess.run(backup, env=environment(), check=True, capture_output=True)
         self.wait(LATE_S)
@@ -116,6 +120,7 @@ class MailBacklog(Scenario):
         uuid = self.call("ListTasks", dead)["tasks"][0]["task"]["uuid"]
         names = ["limits", "workers", "schedules", "cluster", "audit"]
         pages = {"overview": "", "queue": "queue/mail", "tasks": "tasks?queue=webhooks&key=tenant&value=acme"}
+        pages["steps"] = f"task/{self.refund}"
         return {**pages, "task": f"task/{uuid}", **dict(zip(names, names, strict=True)), "no-quorum": ""}
 
     def prepare(self) -> None:
@@ -140,7 +145,10 @@ class MailBacklog(Scenario):
         task = {"queue": queue.name, "payload": base64.b64encode(text.encode()).decode()}
         if queue.name == "reminders":
             task["notBefore"] = str(time.time_ns() + self.chance.randrange(24 * 3600) * 10**9)
-        return {**task, "metadata": {"tenant": self.tenant()}, "priority": self.chance.choice([0] * 9 + [5])}
+        metadata = {"tenant": self.tenant()}
+        if queue.name in FUNCTIONS:
+            metadata["function"] = FUNCTIONS[queue.name]
+        return {**task, "metadata": metadata, "priority": self.chance.choice([0] * 9 + [5])}
 
     def work(self, queue: Queue, worker: str) -> None:
         """A worker takes some tasks, and ends them."""
@@ -162,6 +170,16 @@ class MailBacklog(Scenario):
                 done.append(lease)
         if done:
             self.call("CompleteTasks", {"tasks": done})
+
+    def suspend_refund(self) -> None:
+        """Creates a task with durable steps that waits for an approval."""
+        task = {"queue": "refunds", "payload": encode('{"order": 7}'), "metadata": {"function": "refund"}}
+        self.refund = self.call("SubmitTask", task)["task"]["uuid"]
+        self.call("GetNextTask", {"queue": "refunds", "worker": "agent-1"})
+        lease = {"uuid": self.refund, "attempt": 1}
+        for name, value in {"assess": {"needs_review": True, "amount": 240}, "notify": "#refunds"}.items():
+            self.call("SaveStep", {**lease, "name": name, "value": encode(json.dumps(value))})
+        self.call("SuspendTask", {**lease, "waits": [{"name": "approved", "timeout": 3 * 86400}]})
 
     def be_late(self) -> None:
         """The incident, and what people did meanwhile."""

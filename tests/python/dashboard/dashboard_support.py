@@ -17,6 +17,10 @@ def call(server, method, request=None, service="CorndogsService", token=""):
         return json.load(answer)
 
 
+def encode(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
 def fill(server):
     """Creates completed, failed, dead and waiting tasks, a paused queue, and a schedule. Returns the uuid of a dead task."""
     payload = base64.b64encode(b'{"to": "ann"}').decode()

@@ -4,6 +4,7 @@ import contextlib
 import re
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from dashboard_support import CHROMIUM
 from playwright.sync_api import Browser, Route, TimeoutError, sync_playwright
@@ -15,16 +16,15 @@ try:
 except ImportError:
     Image = None
 
-DESK, PHONE = {"width": 1200, "height": 860}, {"width": 390, "height": 800}
+DESK, PHONE = {"width": 1280, "height": 960}, {"width": 390, "height": 800}
 COLORS = 128
 LOOKS: dict[str, dict[str, Any]] = {"": {}, "-dark": {"color_scheme": "dark"}, "-phone": {"viewport": PHONE}}
 
 
 def serve(files: Path, route: Route) -> None:
     """Responds with a file from this directory, or passes the request to the server."""
-    name = route.request.url.rsplit("/", 1)[1]
-    file = next((file for file in (files / name, files / "vendor" / name) if file.exists()), None)
-    if file:
+    file = files / urlsplit(route.request.url).path.lstrip("/")
+    if file.is_file():
         route.fulfill(path=file)
     else:
         route.continue_()

@@ -181,8 +181,10 @@ def test_schedules_are_made_and_deleted(start, open_page):
     page.get_by_label("New schedule").fill("nightly")
     page.get_by_label("Cron expression", exact=True).fill("0 3 * * *")
     page.get_by_label("Payload").fill("grüße")
+    page.get_by_label("Function").fill("send_report")
     page.get_by_role("button", name="Create").click()
     row = page.locator("tbody tr", has_text="nightly")
+    expect(row).to_contain_text("send_report")
     row.locator("summary").click()
     expect(row.get_by_text("03:00:00")).to_have_count(5)
     task = call(server, "GetSchedule", {"name": "nightly"}, "ScheduleService")["schedule"]["task"]
@@ -245,6 +247,9 @@ def test_lost_quorum_is_reported(cluster, open_page):
     for node in (1, 2):
         cluster.kill(node)
     expect(page.get_by_text("The cluster has no quorum").first).to_be_visible(timeout=60_000)
+    page.get_by_role("link", name="Overview").click()
+    expect(page.get_by_text("Queues and incidents are unavailable until a majority")).to_be_visible()
+    assert page.get_by_text("Loading…").count() == 0
 
 
 def test_dead_tasks_are_grouped_by_cause(start, open_page):

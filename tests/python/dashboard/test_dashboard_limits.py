@@ -373,3 +373,34 @@ def test_pause_of_all_keys_is_shown_without_waiting_tasks(start, open_page):
     expect(row(page, "Limits by key", "tokens")).to_contain_text("maintenance")
     page.get_by_role("button", name="Resume").click()
     expect(page.get_by_text("maintenance")).to_have_count(0)
+
+
+def test_tiers_uncounted_claims_and_oversized_tasks_are_shown(server, open_page):
+    set_limit(server, **{**TOKENS, "by": ["plan", "org"]}, smooth=True, tiers={"paid/*": "5000"})
+    submit(server, "chat", "without-plan")
+    claim(server, "chat")
+    submit(server, "chat", "", metadata={"plan": "free", "org": "acme"}, costs={"tokens": "900"})
+    set_limit(server, name="tokens", amount="500")
+    main = open_page(server, "limits/tokens").get_by_role("main")
+    for text in [
+        "spread evenly, with 1 tier",
+        "paid/*: 5,000",
+        "1 claim without the metadata key plan or org",
+        "it costs 900, and the limit for free/acme is 500",
+    ]:
+        expect(main).to_contain_text(text)
+
+
+def test_indefinite_pauses_of_keys_and_of_the_limit_are_distinct(server, open_page):
+    set_limit(server, **TOKENS)
+    for key in ["acme", "north"]:
+        call(server, "PauseLimit", {"name": "tokens", "key": key, "pauseFor": "-1"})
+    page = open_page(server, "limits/tokens?key=acme")
+    page.get_by_label("Pause duration").select_option("Until resumed")
+    page.get_by_role("button", name="Pause", exact=True).click()
+    expect(page.locator(".bar")).to_contain_text("Paused indefinitely.")
+    page.get_by_role("button", name="Resume", exact=True).click()
+    expect(page.locator(".bar")).to_have_count(0)
+    page.goto(f"http://127.0.0.1:{server.http_port}/#/limits/tokens")
+    expect(row(page, "Keys", "north")).to_contain_text("paused indefinitely")
+    expect(page.get_by_role("button", name="Resume: acme")).to_be_visible()

@@ -16,6 +16,13 @@ LOW = """least => [...document.querySelectorAll("a, button, input, select, summa
 WIDER = "() => [document.documentElement, ...document.querySelectorAll('.wide')].filter(one => one.scrollWidth > one.clientWidth).length"
 
 
+def assert_fits_a_phone(page) -> None:
+    assert page.evaluate(WIDER) == 0, page.url
+    assert page.evaluate(LOW, LEAST_TAP) == [], page.url
+    found = Axe().run(page).response["violations"]
+    assert not found, (page.url, [(one["id"], one["nodes"][0]["html"]) for one in found])
+
+
 def test_every_page_fits_a_phone(start, open_page):
     server = start()
     dead = fill(server)
@@ -24,10 +31,7 @@ def test_every_page_fits_a_phone(start, open_page):
     for path in [*PAGES, "run/weekly", f"task/{dead}"]:
         page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
         expect(page.locator("main table tbody tr").first).to_be_visible()
-        assert page.evaluate(WIDER) == 0, path
-        assert page.evaluate(LOW, LEAST_TAP) == [], path
-        found = Axe().run(page).response["violations"]
-        assert not found, (path, [(one["id"], one["nodes"][0]["html"]) for one in found])
+        assert_fits_a_phone(page)
 
 
 @pytest.mark.parametrize("screen", [PHONE, DESK], ids=["phone", "desk"])

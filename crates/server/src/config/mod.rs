@@ -15,6 +15,7 @@ mod tests;
 pub mod time_parser;
 mod tls;
 pub mod toml_text;
+mod url_template;
 pub mod value;
 mod warnings;
 

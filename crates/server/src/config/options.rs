@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::node_id::NodeId;
 use super::settings::{ConfigBuilder, LogFormat};
+use super::url_template::parse_url_template;
 use super::value::{
     is_keyword, parse_bool, parse_duration, parse_duration_or_keyword, parse_log_level,
     parse_members, parse_name, parse_positive, parse_seconds, parse_size, parse_socket_addr,
@@ -61,6 +62,8 @@ options! {
     "listen", "ADDR", "127.0.0.1:5080", "Address for client connections (gRPC and HTTP/JSON)", |d, t| parse_socket_addr(t).map(|v| d.config.listen = v);
     "admin-listen", "ADDR", "", "Separate address for cluster administration and backups, which are then not served on --listen", |d, t| parse_socket_addr(t).map(|v| d.config.admin_listen = Some(v));
     "http-listen", "ADDR", "127.0.0.1:8080", "Address for the dashboard, Prometheus metrics (/metrics) and health checks (/livez, /readyz)", |d, t| parse_socket_addr(t).map(|v| d.config.http_listen = v);
+    "logs-url", "URL", "", "URL template for the dashboard's link from a task to its logs, with placeholders such as `{uuid}`, `{from}` and `{to}`", |d, t| parse_url_template(t).map(|v| d.config.logs_url = Some(v));
+    "traces-url", "URL", "", "URL template for the dashboard's link from a task to its trace, with placeholders such as `{trace_id}`", |d, t| parse_url_template(t).map(|v| d.config.traces_url = Some(v));
     "node-id", "N|auto", "", "Id of this node in a cluster. auto: the member whose host matches this machine's host name", |d, t| NodeId::parse(t).map(|v| d.node_id = Some(v));
     "peer-listen", "ADDR", "", "Address for connections from the other nodes of a cluster", |d, t| parse_socket_addr(t).map(|v| d.peer_listen = Some(v));
     "members", "ID=HOST:PORT,…", "", "Ids and peer addresses of all nodes of a cluster, including this one", |d, t| parse_members(t).map(|v| d.members = Some(v));

@@ -27,6 +27,10 @@ pub struct Config {
     pub admin_listen: Option<SocketAddr>,
     /// Where metrics, probes and the dashboard are served.
     pub http_listen: SocketAddr,
+    /// The URL template for the dashboard's link from a task to its logs.
+    pub logs_url: Option<String>,
+    /// The URL template for the dashboard's link from a task to its trace.
+    pub traces_url: Option<String>,
     /// Unset on a single node.
     pub cluster: Option<ClusterConfig>,
     /// Whether a node that is not a member asks the running cluster to add it.
@@ -120,6 +124,8 @@ impl Default for Config {
             listen: SocketAddr::from(([127, 0, 0, 1], 5080)),
             admin_listen: None,
             http_listen: SocketAddr::from(([127, 0, 0, 1], 8080)),
+            logs_url: None,
+            traces_url: None,
             cluster: None,
             auto_join: false,
             auto_replace: false,

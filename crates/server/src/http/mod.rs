@@ -13,6 +13,7 @@ mod largest_queues;
 pub mod metrics;
 mod prometheus_text;
 
+use crate::config::Config;
 use crate::node::Node;
 use crate::node::health::HealthState;
 use metrics::Metrics;
@@ -32,9 +33,9 @@ pub struct HttpState {
 }
 
 /// The router for all endpoints.
-pub fn router(site: HttpState) -> Router {
+pub fn router(site: HttpState, config: &Config) -> Router {
     Router::new()
-        .merge(dashboard::router())
+        .merge(dashboard::router(config))
         .route("/metrics", get(scrape))
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))

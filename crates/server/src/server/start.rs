@@ -100,7 +100,7 @@ pub async fn start(
     let limits = ResourceLimits::new(config, threads);
     background::spawn(limits.clone().enforce_file_limit());
     let listener = operator_listener(web, config, &limits);
-    let dispatch = build_dispatcher(config, &health, router(site.clone()));
+    let dispatch = build_dispatcher(config, &health, router(site.clone(), config));
     let all = dispatch.handler();
     limits.threads.spawn(async move {
         let (_never, stop) = watch::channel(false);

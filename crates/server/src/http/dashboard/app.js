@@ -1,21 +1,25 @@
 // The dashboard's entry point: the layout around the page that the URL selects.
-import { html, render, useContext, useEffect, useLayoutEffect, useState } from "./preact-htm.js";
-import { PageContext, SLOW_POLL_MS, call, live, pause, usePolled } from "./api.js";
-import { DeadLetterQueue } from "./dead-letter.js";
-import { Search } from "./search.js";
-import { clock, isUtc, sentence, showUtc, zone } from "./format.js";
-import { Audit, Cluster, Schedules, Workers } from "./operations.js";
-import { Limits } from "./limits.js";
-import { Overview } from "./overview.js";
-import { link } from "./components.js";
-import { navigate } from "./navigation.js";
-import { Queue } from "./queue.js";
-import { Run } from "./run.js";
-import { Runs } from "./runs.js";
-import { Task } from "./task.js";
-import { Tasks } from "./tasks.js";
-import { TimeRange } from "./time-range.js";
-import { onTokenShared, setAccepted, signIn, signOut, token, tokenReady } from "./token.js";
+import { render, useContext, useEffect, useLayoutEffect, useState } from "./vendor/preact-htm.js";
+import { PageContext, SLOW_POLL_MS, call, live, pause, usePolled } from "./core/api.js";
+import { link } from "./core/components.js";
+import { clock, isUtc, sentence, showUtc, zone } from "./core/format.js";
+import { escapeControls, html } from "./core/html.js";
+import { navigate } from "./core/navigation.js";
+import { Search } from "./core/search.js";
+import { onTokenShared, setAccepted, signIn, signOut, token, tokenReady } from "./core/token.js";
+import { TimeRange } from "./charts/time-range.js";
+import { Audit } from "./cluster/audit.js";
+import { Cluster } from "./cluster/cluster.js";
+import { Workers } from "./cluster/workers.js";
+import { Limits } from "./limits/limits.js";
+import { Overview } from "./overview/overview.js";
+import { Queue } from "./queues/queue.js";
+import { DeadLetterQueue } from "./tasks/dead-letter.js";
+import { Task } from "./tasks/task.js";
+import { Tasks } from "./tasks/tasks.js";
+import { Run } from "./workflows/run.js";
+import { Runs } from "./workflows/runs.js";
+import { Schedules } from "./workflows/schedules.js";
 
 const PAGES = {
   "": ["Overview", Overview],
@@ -27,10 +31,11 @@ const PAGES = {
   schedules: ["Schedules", Schedules],
   cluster: ["Cluster", Cluster],
   audit: ["Audit log", Audit],
-  queue: [null, Queue],
-  task: [null, Task],
-  run: [null, Run],
-  then: [null, TimeRange],
+  // These have no tab of their own, and highlight the one that leads to them.
+  queue: [null, Queue, ""],
+  task: [null, Task, "tasks"],
+  run: [null, Run, "runs"],
+  then: [null, TimeRange, ""],
 };
 
 function SignIn({ why, done }) {
@@ -41,7 +46,7 @@ function SignIn({ why, done }) {
   };
   return html`<form class="row" onSubmit=${enter}>
     <label>Token<input name="token" type="password" autocomplete="current-password" required autofocus /></label>
-    <button>Sign in</button>
+    <button class="primary">Sign in</button>
     <p class="soft" role="status">${token() ? why : "This server requires authentication. The token is kept until you close this dashboard's tabs."}</p>
   </form>`;
 }
@@ -60,8 +65,8 @@ function useLive() {
 /** The time of the page's oldest data, the time zone switch, and the button that pauses refreshing. */
 function RefreshControls() {
   const answers = useLive().filter(({ main }) => main.isConnected);
-  return html`${answers.length > 0 && `Updated ${clock(Math.min(...answers.map(({ at }) => at)))} `}<button type="button" aria-label=${`Time zone: ${zone()}`} title=${isUtc() ? "Switch to your local time zone" : "Switch to UTC"} onClick=${() => showUtc(!isUtc())}>${zone()}</button>
-    ${" "}<button type="button" aria-pressed=${live.isPaused} title="Stop updating this page automatically" onClick=${() => pause(!live.isPaused)}>Pause refresh</button>`;
+  return html`${answers.length > 0 && html`<span>Updated ${clock(Math.min(...answers.map(({ at }) => at)))}</span>`}<button type="button" aria-label=${`Time zone: ${zone()}`} title=${isUtc() ? "Switch to your local time zone" : "Switch to UTC"} onClick=${() => showUtc(!isUtc())}>${zone()}</button>
+    <button type="button" aria-pressed=${live.isPaused} title="Stop updating this page automatically" onClick=${() => pause(!live.isPaused)}>Pause refresh</button>`;
 }
 
 /** Shorter interruptions are not reported: a leader election takes about a second. */
@@ -94,13 +99,13 @@ function App() {
     onTokenShared(me.again);
   }, []);
   useEffect(() => setAccepted(Boolean(me.data) && !isUnauthenticated), [me.data, isUnauthenticated]);
-  const [title, Page] = PAGES[at.page] ?? PAGES[""];
+  const [title, Page, parent] = PAGES[at.page] ?? PAGES[""];
   const name = at.name || title || "Corndogs";
   const roles = new Set((me.data?.grants ?? []).flatMap(grant => grant.roles));
   // The server enforces permissions; this only disables buttons that would fail.
   const may = role => roles.has("admin") || (role !== "admin" && roles.has("operate")) || roles.has(role);
   useLayoutEffect(() => {
-    document.title = `${name} · Corndogs`;
+    document.title = `${escapeControls(name)} · Corndogs`;
     at.main.ariaLabel = name;
     // Wait for the result of authentication: without a valid token, every further call would be rejected, too.
     if (!me.data && !me.error) return;
@@ -108,12 +113,11 @@ function App() {
       <${StaleWarning} />${me.data?.isUnguarded && html`<p class="bar">Authentication is disabled. Any client that can connect may submit and claim tasks. Enable it with --access FILE.</p>`}
       ${isUnauthenticated ? html`<${SignIn} why=${me.error.message} done=${me.again} />` : html`<${Page} ...${at} may=${may} />`}</${PageContext.Provider}>`, at.main);
   });
-  return html`<h1><a href="#/">Corndogs</a></h1>
+  return html`<div class="masthead"><h1><a href="#/">Corndogs</a></h1><${Search} />
+      <span class="who">${me.data?.name && `signed in as ${me.data.name} · `}${me.data && `node ${me.data.nodeId} · ${me.data.version}`}</span>
+      <span class="controls"><${RefreshControls} />${token() && html`<button type="button" onClick=${signOut}>Sign out</button>`}</span></div>
     <nav aria-label="Pages">${Object.entries(PAGES).filter(([, [title]]) => title).map(([page, [title]]) => html`
-      <a href=${link(page)} aria-current=${page === at.page ? "page" : null}>${title}</a>`)}</nav>
-    <${Search} />
-    <span class="who"><${RefreshControls} />${me.data?.name && ` · signed in as ${me.data.name}`}${me.data && ` · node ${me.data.nodeId} · ${me.data.version}`}
-      ${token() && html` <button type="button" onClick=${signOut}>Sign out</button>`}</span>`;
+      <a href=${link(page)} aria-current=${page === at.page ? "page" : page === parent ? "true" : null}>${title}</a>`)}</nav>`;
 }
 
 const header = document.createElement("header");

@@ -2,67 +2,84 @@
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use serde_json::json;
+
+use crate::config::Config;
 
 /// Scripts and styles are loaded only from this server, and other sites may not embed the pages in frames.
 const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const HTML: &str = "text/html; charset=utf-8";
+const JSON: &str = "application/json";
 const STYLE: &str = "text/css";
 const SCRIPT: &str = "text/javascript";
 
 macro_rules! files {
-    ($($path:literal $kind:ident $file:literal;)*) => {
+    ($($kind:ident $file:literal;)*) => {
         /// The URL path, content type and content of each file.
-        const FILES: &[(&str, &str, &str)] = &[$(($path, $kind, include_str!($file))),*];
+        const FILES: &[(&str, &str, &str)] = &[
+            ("/", HTML, include_str!("index.html")),
+            $((concat!("/", $file), $kind, include_str!($file))),*
+        ];
     };
 }
 
 files! {
-    "/" HTML "index.html";
-    "/style.css" STYLE "style.css";
-    "/app.js" SCRIPT "app.js";
-    "/annotations.js" SCRIPT "annotations.js";
-    "/api.js" SCRIPT "api.js";
-    "/audit.js" SCRIPT "audit.js";
-    "/bulk-progress.js" SCRIPT "bulk-progress.js";
-    "/bulk.js" SCRIPT "bulk.js";
-    "/chart.js" SCRIPT "chart.js";
-    "/components.js" SCRIPT "components.js";
-    "/dead-letter.js" SCRIPT "dead-letter.js";
-    "/format.js" SCRIPT "format.js";
-    "/groups.js" SCRIPT "groups.js";
-    "/incidents.js" SCRIPT "incidents.js";
-    "/limits.js" SCRIPT "limits.js";
-    "/navigation.js" SCRIPT "navigation.js";
-    "/operations.js" SCRIPT "operations.js";
-    "/overview.js" SCRIPT "overview.js";
-    "/queue.js" SCRIPT "queue.js";
-    "/run.js" SCRIPT "run.js";
-    "/runs.js" SCRIPT "runs.js";
-    "/search.js" SCRIPT "search.js";
-    "/suggest.js" SCRIPT "suggest.js";
-    "/task.js" SCRIPT "task.js";
-    "/tasks.js" SCRIPT "tasks.js";
-    "/throttling.js" SCRIPT "throttling.js";
-    "/time-range.js" SCRIPT "time-range.js";
-    "/token.js" SCRIPT "token.js";
-    "/preact-htm.js" SCRIPT "vendor/preact-htm.js";
-    "/uplot.js" SCRIPT "vendor/uplot.js";
-    "/uplot.css" STYLE "vendor/uplot.css";
+    STYLE "style.css";
+    STYLE "vendor/uplot.css";
+    SCRIPT "app.js";
+    SCRIPT "charts/annotations.js";
+    SCRIPT "charts/chart.js";
+    SCRIPT "charts/time-range.js";
+    SCRIPT "cluster/audit.js";
+    SCRIPT "cluster/cluster.js";
+    SCRIPT "cluster/workers.js";
+    SCRIPT "core/api.js";
+    SCRIPT "core/components.js";
+    SCRIPT "core/format.js";
+    SCRIPT "core/html.js";
+    SCRIPT "core/navigation.js";
+    SCRIPT "core/search.js";
+    SCRIPT "core/suggest.js";
+    SCRIPT "core/token.js";
+    SCRIPT "limits/limits.js";
+    SCRIPT "limits/throttling.js";
+    SCRIPT "overview/incidents.js";
+    SCRIPT "overview/overview.js";
+    SCRIPT "queues/groups.js";
+    SCRIPT "queues/queue.js";
+    SCRIPT "tasks/bulk-progress.js";
+    SCRIPT "tasks/bulk.js";
+    SCRIPT "tasks/content.js";
+    SCRIPT "tasks/dead-letter.js";
+    SCRIPT "tasks/external-links.js";
+    SCRIPT "tasks/filter.js";
+    SCRIPT "tasks/status.js";
+    SCRIPT "tasks/steps.js";
+    SCRIPT "tasks/task.js";
+    SCRIPT "tasks/tasks.js";
+    SCRIPT "tasks/wait-reasons.js";
+    SCRIPT "vendor/preact-htm.js";
+    SCRIPT "vendor/uplot.js";
+    SCRIPT "workflows/run.js";
+    SCRIPT "workflows/runs.js";
+    SCRIPT "workflows/schedules.js";
 }
 
-/// Serves the files.
-pub fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    FILES
-        .iter()
-        .fold(Router::new(), |router, (path, kind, text)| {
-            router.route(path, get(|| async { file_response(kind, text) }))
-        })
+/// Serves the files, and the options that the pages use.
+pub fn router<S: Clone + Send + Sync + 'static>(config: &Config) -> Router<S> {
+    let settings = json!({ "logsUrl": config.logs_url, "tracesUrl": config.traces_url });
+    let settings = settings.to_string();
+    let settings = get(|| async { file_response(JSON, settings) });
+    let router = Router::new().route("/settings.json", settings);
+    FILES.iter().fold(router, |router, &(path, kind, text)| {
+        router.route(path, get(move || async move { file_response(kind, text) }))
+    })
 }
 
-fn file_response(kind: &'static str, text: &'static str) -> impl IntoResponse {
+fn file_response(kind: &'static str, text: impl IntoResponse) -> Response {
     let headers: [(HeaderName, HeaderValue); 4] = [
         (header::CONTENT_TYPE, HeaderValue::from_static(kind)),
         (
@@ -76,7 +93,7 @@ fn file_response(kind: &'static str, text: &'static str) -> impl IntoResponse {
         // The files change between versions of the binary.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
     ];
-    (headers, text)
+    (headers, text).into_response()
 }
 
 #[cfg(test)]
@@ -85,10 +102,11 @@ mod tests {
 
     /// Otherwise a browser would request a script only after it has loaded the one that imports it.
     #[test]
-    fn index_preloads_every_script() {
+    fn index_preloads_every_module() {
         let (_, _, index) = FILES[0];
         let scripts = FILES.iter().filter(|(_, kind, _)| *kind == SCRIPT);
-        for (path, ..) in scripts {
+        // The chart library is not a module, and is loaded on first use.
+        for (path, ..) in scripts.filter(|(path, ..)| *path != "/vendor/uplot.js") {
             let name = format!("\"{}\"", &path[1..]);
             assert!(index.contains(&name), "{name}");
         }

@@ -1,0 +1,131 @@
+// The page of one queue: its states, history, settings and groups.
+import { useState } from "../vendor/preact-htm.js";
+import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
+import { ActionButton, ErrorBanner, Table, Totals, link, onEnter } from "../core/components.js";
+import { count, countOrDash, failed, micros, number, shortTime, timestamp } from "../core/format.js";
+import { html } from "../core/html.js";
+import { SimilarNames } from "../core/suggest.js";
+import { History } from "../charts/chart.js";
+import { QueueWorkers } from "../cluster/workers.js";
+import { LimitTable } from "../limits/limits.js";
+import { Pause, confirmResume, fetchOverview, pausedUntil } from "../limits/throttling.js";
+import { QueueIncidents } from "../overview/incidents.js";
+import { Trend, oldestAge } from "../overview/overview.js";
+import { Groups } from "./groups.js";
+
+const LIMITS = [
+  // The field, its label, the text shown when it is unset, and the statistic that it limits.
+  ["maxInFlight", "Concurrency limit (tasks in flight)", "unlimited", "inFlight"],
+  ["maxClaimsPerS", "Rate limit (claims per second)", "unlimited", "claimsUsed"],
+  ["maxWaiting", "Maximum waiting tasks", "unlimited", "waiting"],
+  ["maxInFlightPerGroup", "Concurrency limit per group", "unlimited"],
+  ["maxWaitingPerGroup", "Maximum waiting per group", "unlimited"],
+  ["retention", "Archive retention (seconds)", "server default"],
+  ["defaultTimeout", "Task timeout (seconds)", "server default"],
+  ["defaultClaimTimeout", "Lease duration (seconds)", "server default"],
+  ["defaultMaxAttempts", "Maximum attempts", "set per task"],
+  ["defaultRetryBackoff.initial", "Initial retry delay (seconds)", "no delay"],
+  ["defaultRetryBackoff.factorPercent", "Backoff factor (%)", "200"],
+  ["defaultRetryBackoff.cap", "Maximum retry delay (seconds)", "365 days"],
+  ["defaultRetryBackoff.jitterPercent", "Jitter (%)", "0"],
+];
+
+function Limit({ queue, name, label, none, settings, stats, used, done, disabled }) {
+  const [typed, setTyped] = useState({ text: "" });
+  const [field, part] = name.split(".");
+  const limit = number(part ? settings[field]?.[part] : settings[field]);
+  const set = () => call("SetQueue", { queue, [field]: part ? { ...((part !== "initial" || number(typed.text)) && settings[field]), [part]: typed.text } : typed.text });
+  // The browser reports an empty value for input that is not a number.
+  const type = ({ target }) => setTyped({ text: target.value, isNumber: target.value !== "" && target.validity.valid, why: target.validationMessage });
+  const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== "initial" && !settings[field];
+  return html`<tr><td>${label}</td>
+    <td class="n">${limit ? count(limit) : none}${isIdle && (part ? " (requires an initial delay)" : " (requires groups)")}</td>
+    <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${count(stats[used])}`}</td>
+    <td><input type="number" min="0" aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
+      ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
+}
+
+/** Describes a backoff by its first delays and its last. */
+function Backoff({ initial, factorPercent, cap, jitterPercent }) {
+  const wait = failures => count(Math.min(cap || 31536000, Math.round(initial * (factorPercent / 100) ** failures)));
+  return html`<p class="soft">Failed tasks are retried ${initial ? `after ${[0, 1, 2, 3].map(wait).join(", ")} … ${wait(999)} seconds${jitterPercent ? `, reduced by up to ${jitterPercent}% jitter` : ""}` : "immediately"}, unless they were submitted with their own backoff.</p>`;
+}
+
+/** The number of dead tasks in a state. They do not count as waiting. */
+const dead = (state, live, inFlight, delayed) => (state === "dead" ? number(live) - number(inFlight) - number(delayed) : 0);
+
+/** Each state with its task counts, and its transitions in the last hour. */
+function Flow({ queue, lines }) {
+  const to = flow => (flow.queue === queue ? flow.state : flow.queue ? html`<a href=${link("queue", flow.queue)}>${flow.queue}</a> ${flow.state}` : "elsewhere");
+  const deadLast = [...lines].sort((a, b) => (a.state === "dead") - (b.state === "dead"));
+  return html`<ol class="flow" aria-label="State transitions">${deadLast.map(({ state, live, waiting, inFlight, delayed, suspended, flows = [] }) => html`<li key=${state} class=${state === "dead" ? "dead" : ""}>
+    <a href=${link("tasks", "", { queue, state })}>${state}</a> <span class="soft">${[[waiting, "waiting"], [dead(state, live, inFlight, delayed), dead(state, live, inFlight, delayed) === 1 ? "task" : "tasks"], [inFlight, "in flight"], [delayed, "delayed"], [suspended, "suspended"]].filter(([tasks]) => number(tasks)).map(([tasks, what]) => `${count(tasks)} ${what}`).join(", ") || "empty"}</span>
+    ${flows.length > 0 && html`<ul>${flows.map(flow => html`<li class=${flow.state === "dead" ? "hot" : ""}>→ ${to(flow)} <b>${count(flow.count)}</b></li>`)}</ul>`}</li>`)}</ol>`;
+}
+
+/** The current counts and recent events of each state. */
+function States({ queue, lines }) {
+  return html`<h3>Tasks by state, and transitions in the last hour</h3>
+    ${lines && html`<${Flow} ...${{ queue, lines }} />`}
+    <${Table} label="States" titles=${["State", "#Waiting", "#Oldest", "#In flight", "#Delayed", "#Suspended", "#Submitted", "#Claimed", "#Completed", "#Failed", "#Dead", "#Expired", "#Wait p50 / p99", "#Run p50 / p99"]}>
+      ${(lines ?? []).map(({ state, events = {}, waited = {}, worked = {}, ...line }) => html`<tr key=${state}>
+        <td><a href=${link("tasks", "", { queue, state })}>${state}</a></td><td class="n">${countOrDash(line.waiting)}</td><td class="n">${oldestAge({ ...line, mayBeOlder: number(line.oldestAgeMs) && !line.isOldestExact })}</td><td class="n">${countOrDash(line.inFlight)}</td><td class="n">${countOrDash(line.delayed)}</td><td class="n">${countOrDash(line.suspended)}</td>
+        <td class="n">${countOrDash(events.submitted)}</td><td class="n">${countOrDash(events.claimed)}</td><td class="n">${countOrDash(events.completed)}</td><td class=${`n ${failed(events) ? "hot" : ""}`}>${countOrDash(failed(events))}</td><td class=${`n ${number(events.dead) ? "hot" : ""}`}>${countOrDash(events.dead)}</td><td class="n">${countOrDash(events.expired)}</td>
+        <td class="n">${micros(waited.p50Us)} / ${micros(waited.p99Us)}</td><td class="n">${micros(worked.p50Us)} / ${micros(worked.p99Us)}</td></tr>`)}</${Table}>
+    <p class="soft">Event counts cover the last hour. Each event is counted under the task's previous state.</p>`;
+}
+
+/** Explains why tasks are waiting, and how the backlog is developing. */
+function Delay({ late, held, trend }) {
+  return html`<div class="bar"><p>${late}</p>
+    ${held && html`<p>This queue is throttled by limits, such as <a href=${link("limits", held.limit)}>${held.limit}</a>.</p>`}
+    ${trend && html`<p><${Trend} trend=${trend} />: ${count(trend.addedPerMinute)} added and ${count(trend.finishedPerMinute)} finished per minute. Late since ${shortTime(trend.since)}.</p>`}</div>`;
+}
+
+/** A queue's counts, each linked to its tasks. */
+function QueueTotals({ summary }) {
+  const { queue, waiting, inFlight, delayed, blocked, suspended, dead, events = {} } = summary;
+  const total = (name, tasks, isAlarming) => [name, number(tasks) ? html`<a href=${link("tasks", "", { queue, stands: name.toLowerCase() })}>${count(tasks)}</a>` : "0", isAlarming];
+  return html`<${Totals} totals=${[
+    total("Waiting", waiting), ["Oldest", oldestAge(summary)], total("In flight", inFlight), total("Delayed", number(delayed) - number(blocked)),
+    number(blocked) && total("Blocked", blocked), number(suspended) && total("Suspended", suspended),
+    number(events.throttled) && ["Throttled, last hour", count(events.throttled)], total("Dead", dead, number(dead)),
+  ]} />`;
+}
+
+/** How long statistics are retained. */
+const RETENTION_MS = 99 * 86400000;
+
+export function Queue({ name, may }) {
+  const about = usePolled(() => call("GetQueue", { queue: name, maxGroups: 100, largestFirst: true }), [name]);
+  const lines = usePolled(() => call("GetQueueFigures", { queue: name }), [name], 5000);
+  const summary = usePolled(async () => {
+    const [summary] = (await call("GetOverview", { queue: name })).queues ?? [];
+    return summary && { ...summary, held: summary.late && (await fetchOverview()).held.get(name) };
+  }, [name], 5000);
+  const [settings, stats] = [about.data?.settings ?? {}, about.data?.figures ?? {}];
+  const limits = usePolled(() => call("GetLimits", { maxKeys: 3 }), [name], 5000);
+  const pause = (pauseFor, pauseReason) => call("SetQueue", { queue: name, paused: pauseReason !== undefined, ...(pauseFor && { pauseFor }), ...(pauseReason && { pauseReason }) });
+  const isReadOnly = !may("operate");
+  const hasLimits = limits.data?.limits?.some(({ queues }) => !queues?.length || queues.includes(name));
+  const isEmpty = about.data && lines.data && !lines.data.lines?.length && Object.keys(settings).every(field => field === "queue");
+  // An empty queue may still be in use, for example only at night.
+  const past = usePolled(async () => (isEmpty ? (await call("GetQueueFigures", { queue: name, since: String((Date.now() - RETENTION_MS) * 1e6) })).lines?.length > 0 : undefined), [name, isEmpty], SLOW_POLL_MS);
+  const isUnknown = isEmpty && past.data === false;
+  return html`<h2>${name}${settings.paused && html`<span class="chip hot">paused</span>`}</h2>
+    <${ErrorBanner} error=${about.error} />${summary.data?.late && !settings.paused && html`<${Delay} ...${summary.data} />`}
+    ${isUnknown && html`<p class="bar">The queue ${name} does not exist: it has no tasks or settings, and has had no tasks in recent months. <${SimilarNames} page="queue" name=${name} /></p>`}
+    ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
+    <${QueueIncidents} queue=${name} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
+    <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
+      <a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
+    ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}
+    <${QueueWorkers} queue=${name} />
+    ${!isUnknown && html`<${States} queue=${name} lines=${lines.data?.lines} />`}
+    ${hasLimits && html`<h3>Limits by key</h3><${LimitTable} found=${limits.data} of=${limits.of} may=${may} again=${limits.again} queue=${name} />`}
+    <h3>Limits and defaults</h3>
+    <${Table} label="Limits" titles=${["Setting", "#Current value", "Usage", "New value (0 to unset)"]}>${LIMITS.map(([field, label, none, used]) => html`
+      <${Limit} key=${field} queue=${name} name=${field} label=${label} none=${none} settings=${settings} stats=${stats} used=${used} done=${about.again} disabled=${isReadOnly} />`)}</${Table}>
+    ${about.data && html`<${Backoff} ...${settings.defaultRetryBackoff} />`}
+    ${about.data && html`<${Groups} queue=${name} settings=${settings} groups=${(settings.groupBy && about.data.groups) || []} hasMore=${about.data.hasMoreGroups} done=${about.again} disabled=${isReadOnly} />`}`;
+}

@@ -1,0 +1,98 @@
+// Runs bulk operations, and shows their progress, a stop button and their outcome.
+import { render, useEffect, useState } from "../vendor/preact-htm.js";
+import { call, usePolled } from "../core/api.js";
+import { count, shortTime } from "../core/format.js";
+import { html } from "../core/html.js";
+import { callerName, describeOutcome, findRecord } from "../cluster/audit.js";
+
+/** The batch size. The user can stop an operation between batches. */
+const BATCH_SIZE = 1000;
+const REFRESH_MS = 5000;
+
+/** The operations started on this page, and those from earlier pages that are still running. */
+const operations = Object.assign(new EventTarget(), { all: [] });
+const changed = () => operations.dispatchEvent(new Event("change"));
+/** `crypto.randomUUID` is not available on pages served over plain HTTP. */
+const newId = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
+
+/** Each item, and whether it is the last one. The audit trail marks an operation as interrupted if an announced call never comes. */
+async function* withLast(items) {
+  let previous;
+  for await (const item of items) {
+    if (previous) yield [previous, false];
+    previous = item;
+  }
+  if (previous) yield [previous, true];
+}
+
+/** Applies one bulk operation to the tasks of these filters, in batches. It continues if the user navigates to another page. */
+export async function runBulkOperation({ method, how, about, tasks, includeInFlight }, filters) {
+  const act = { id: newId(), method, about, tasks, changed: 0, place: place() };
+  show(act);
+  try {
+    for await (const [{ how: own, ...filter }, isLast] of withLast(filters)) {
+      let pageToken = "";
+      do {
+        if (act.isStopped) return;
+        const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
+        const answer = await call(method, { target, ...how, ...own });
+        act.changed += Number(answer.changed ?? 0);
+        pageToken = answer.nextPageToken ?? "";
+        changed();
+      } while (pageToken);
+    }
+  } catch (error) {
+    act.error = error;
+    throw error;
+  } finally {
+    act.isOver = true;
+    changed();
+  }
+}
+
+const place = () => location.hash.split("?")[0];
+
+function Running({ act }) {
+  const stop = () => { act.isStopped = true; changed(); };
+  const doing = { CancelTasks: "Canceling", RequeueTasks: "Requeuing" }[act.method] ?? "Updating";
+  return html`<span>${doing}… ${count(act.changed)}${act.tasks > 0 && ` of ${count(act.tasks)}`} <span class="soft">(${act.about})</span></span>
+    ${act.tasks > 0 && html`<progress max=${act.tasks} value=${act.changed} aria-label="Progress" />`}
+    <button type="button" disabled=${act.isStopped} onClick=${stop}>${act.isStopped ? "Stopping…" : "Stop"}</button>`;
+}
+
+/** The audit log has the tasks' current status. A user who may not read it sees only the number of changed tasks. */
+function Done({ act }) {
+  const { data } = usePolled(() => findRecord(act.id), [act.id], REFRESH_MS);
+  const fragments = describeOutcome(data ?? { call: act.method, changed: act.changed });
+  const cut = act.error ? `, then failed: ${act.error.message}` : act.isStopped ? ", then stopped" : "";
+  return html`<span><b>${fragments}</b>${cut} <span class="soft">(${act.about})${data && ` · ${callerName(data)}, ${shortTime(data.time)}`}</span></span>`;
+}
+
+function Tray() {
+  const [, draw] = useState(0);
+  useEffect(() => {
+    const again = () => draw(turn => turn + 1);
+    const leave = () => { operations.all = operations.all.filter(act => !act.isOver || act.place === place()); again(); };
+    operations.addEventListener("change", again);
+    addEventListener("hashchange", leave);
+    again();
+    return () => { operations.removeEventListener("change", again); removeEventListener("hashchange", leave); };
+  }, []);
+  return operations.all.length > 0 && html`<ul class="receipts" role="status">${operations.all.map(act => html`<li key=${act.id}>${act.isOver ? html`<${Done} act=${act} />` : html`<${Running} act=${act} />`}</li>`)}</ul>`;
+}
+
+let tray;
+
+/** Operations outlive their rows and their page, so they are shown in a tray below the page. */
+function show(act) {
+  operations.all = [...operations.all, act];
+  if (!tray) {
+    tray = document.createElement("aside");
+    tray.ariaLabel = "Bulk operations";
+    document.body.append(tray);
+    render(html`<${Tray} />`, tray);
+    // Closing the window would interrupt a running operation.
+    addEventListener("beforeunload", event => operations.all.some(one => !one.isOver) && event.preventDefault());
+  }
+  changed();
+}

@@ -1,0 +1,123 @@
+// The dead-letter queue: failed tasks of all queues, grouped by cause.
+import { useState } from "../vendor/preact-htm.js";
+import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
+import { ActionButton, ErrorBanner, QueueLinks, Table, link } from "../core/components.js";
+import { ago, count, number, shortTime } from "../core/format.js";
+import { html } from "../core/html.js";
+import { confirmCause, confirmRetryNow } from "./bulk.js";
+import { StackTrace } from "./content.js";
+import { NO_ERROR } from "./filter.js";
+
+/** This list is expensive: the server reads many tasks for it. */
+const CAUSES_MS = 10000;
+const PAGE = 100;
+/** The time limit for paging through the dead tasks of an older server. */
+const PAGING_BUDGET_MS = 1000;
+const MAX_NAMED = 3;
+
+/** The link to one cause. The empty cause stands for tasks without an error message. */
+export const causeLink = (cause = "", queue = "") => link("dead", "", { queue, cause }) + (cause ? "" : `${queue ? "&" : "?"}cause=`);
+
+/** The link to a cause's tasks, where further filters can narrow them. */
+const tasksLink = (cause, queue, filters) => link("tasks", "", { cause: cause || NO_ERROR, queue, ...filters });
+
+/** The last message of a cause that names only an exception's type and location. */
+export const LastError = ({ cause = "", lastError }) => lastError && lastError !== cause && !cause.includes("*") && html`<p class="soft last-error">${lastError}</p>`;
+
+function LastStackTrace({ uuid }) {
+  const found = usePolled(() => call("GetTask", { uuid }), [uuid], SLOW_POLL_MS);
+  return html`<${StackTrace} details=${found.data?.errorDetails} />`;
+}
+
+/** The fallback for older servers, which report only dead tasks, by queue. If there are very many, only the newest are counted. */
+async function deadCauses(queue) {
+  const [all, until] = [new Map(), performance.now() + PAGING_BUDGET_MS];
+  let readAt, pageToken = "";
+  do {
+    const page = await call("ListDeadCauses", { queue, pageToken });
+    readAt ??= page.readAt;
+    for (const { queue, tasks, cause = "", ...last } of page.causes ?? []) {
+      const known = all.get(cause) ?? { cause, dead: 0, queues: [] };
+      const place = known.queues.find(one => one.queue === queue) ?? { queue, dead: 0 };
+      const newest = number(last.lastTime) > number(known.lastTime) ? last : {};
+      const queues = [...known.queues.filter(one => one !== place), { queue, dead: number(place.dead) + number(tasks) }];
+      all.set(cause, { ...known, ...newest, dead: known.dead + number(tasks), queues });
+    }
+    pageToken = page.nextPageToken;
+  } while (pageToken && performance.now() < until);
+  const causes = [...all.values()].sort((a, b) => b.dead - a.dead || number(b.lastTime) - number(a.lastTime));
+  return { causes, readAt, causeCount: causes.length, countedPercent: 100, isPart: Boolean(pageToken) };
+}
+
+/** A page of causes, largest first, or a single cause. */
+async function causesOf(queue, cause, pageToken) {
+  try {
+    return await call("ListCauses", { queue, cause, pageSize: PAGE, pageToken });
+  } catch (error) {
+    if (!["unimplemented", "not_found"].includes(error.code)) throw error;
+    const found = await deadCauses(queue);
+    return { ...found, causes: found.causes.filter(one => cause === undefined || one.cause === cause) };
+  }
+}
+
+const plural = word => (/[^aeiou]y$/.test(word) ? word.replace(/y$/, "ies") : /(s|x|ch|sh)$/.test(word) ? `${word}es` : `${word}s`);
+
+/** Describes what a cause affects, as in `8 tenants` or `only tenant acme`. */
+function describeAffected({ key, count: values, most = [] }) {
+  if (number(values) === 1 && most.length) return `only ${key} ${most[0].value}`;
+  return `${number(values) ? count(values) : "many"} ${plural(key)}`;
+}
+
+/** A time range. The date appears once if both ends are on the same day. */
+function timeRange(first, last) {
+  const [from, to] = [shortTime(first), shortTime(last)];
+  const [day] = from.match(/^\S+ /) ?? [""];
+  return !number(first) || from === to ? to : `${from} – ${day && to.startsWith(day) ? to.slice(day.length) : to}`;
+}
+
+/** The full text of the last error, and task counts by worker and metadata value. */
+function CauseDetails({ cause = "", lastError, lastUuid, values = [], queue }) {
+  return html`<pre tabindex="0">${lastError || "The worker reported no error message, or the attempt timed out."}</pre>
+    <dl class="facts">${values.map(({ key, most = [] }) => html`<dt>${key}</dt><dd>${most.map(({ value, tasks }, at) => html`${at > 0 && ", "}<a href=${tasksLink(cause, queue, key === "worker" ? { worker: value } : { key, value })}>${value}</a> (${count(tasks)})`)}</dd>`)}</dl>
+    <p><a href=${link("task", lastUuid)}>Most recently failed task</a></p>`;
+}
+
+function Cause({ one, queue, isAlone, readAt, may, again }) {
+  const { cause = "", dead, retried, queues = [], firstTime, lastTime, values = [] } = one;
+  const act = (verb, effect, method) => confirmCause(one, readAt, verb, effect, method);
+  const tasks = (amount, filters) => (number(amount) ? html`<a href=${tasksLink(cause, queues.length === 1 ? queues[0].queue : queue, filters)}>${count(amount)}</a>` : "–");
+  return html`<tr data-about=${`${queues.slice(0, MAX_NAMED).map(({ queue }) => queue).join(", ")}, ${cause}`}>
+    <td class="text"><a href=${causeLink(cause, queue)}>${cause || "No error message (timed out, or none reported)"}</a>${!isAlone && html`<${LastError} ...${one} /><details><summary>Last error</summary><${CauseDetails} ...${one} queue=${queue} /></details>`}</td>
+    <td class=${`n ${number(dead) ? "hot" : ""}`}>${tasks(dead, { stands: "dead" })}</td><td class="n">${tasks(retried)}</td>
+    <td class="name"><${QueueLinks} queues=${queues.map(one => one.queue)} most=${MAX_NAMED} /></td>
+    <td class="name">${values.slice(0, MAX_NAMED).map(describeAffected).join(", ")}</td>
+    <td>${timeRange(firstTime, lastTime)}<br /><span class="soft">${ago(lastTime)}</span></td>
+    <td>${number(dead) > 0 && html`<${ActionButton} kind="primary" disabled=${!may("operate")} ask=${act("Requeue", "Each task gets its full number of attempts again.", "RequeueTasks")} done=${again}>Requeue</${ActionButton}>
+      ${" "}<${ActionButton} kind="danger" disabled=${!may("operate")} ask=${act("Purge", "Purged tasks are canceled permanently.", "CancelTasks")} done=${again}>Purge</${ActionButton}>`}
+      ${number(retried) > 0 && html` <${ActionButton} disabled=${!may("operate")} ask=${confirmRetryNow({ filter: { queue: queues.length === 1 ? queues[0].queue : undefined }, cause })} done=${again}>Retry now</${ActionButton}>`}</td></tr>`;
+}
+
+/** Shows the progress of a node that is recounting errors after a restart. */
+export const CountingNotice = ({ percent }) => number(percent) < 100 && html`<p class="soft" role="status">This node is still counting errors after starting: ${number(percent)}% of tasks scanned.</p>`;
+
+/** The key resets pagination when the query changes. */
+export const DeadLetterQueue = ({ query, may }) => html`<${Causes} key=${JSON.stringify([query.queue, query.cause])} queue=${query.queue} cause=${query.cause} may=${may} />`;
+
+function Causes({ queue = "", cause, may }) {
+  const [pages, setPages] = useState([""]);
+  const found = usePolled(() => causesOf(queue, cause, pages.at(-1)), [queue, cause, pages], CAUSES_MS);
+  const { causes = [], readAt, nextPageToken, causeCount, countedPercent, isPart } = found.data ?? {};
+  const isAlone = cause !== undefined;
+  const turn = pages => { setPages(pages); scrollTo(0, 0); };
+  return html`<h2>Dead-letter queue${queue && `: ${queue}`}</h2><${ErrorBanner} error=${found.error} />
+    ${found.data && html`<${CountingNotice} percent=${countedPercent} />`}
+    ${causes.length > 0 && html`<${Table} label="Causes" of=${found.of} titles=${["Cause", "#Dead", "#Retrying", "Queues", "Affected", "Failure times", ""]}>${causes.map(one => html`<${Cause} key=${one.cause ?? ""} ...${{ one, queue, isAlone, readAt, may }} again=${found.again} />`)}</${Table}>`}
+    ${isAlone && causes.map(one => html`<h3>Last error</h3><${CauseDetails} ...${one} queue=${queue} /><${LastStackTrace} uuid=${one.lastUuid} />`)}
+    ${found.data && !causes.length && html`<p>${isAlone ? "No remaining tasks have this cause." : "No dead tasks."}</p>`}
+    ${isPart && html`<p class="soft">Only the newest dead tasks were counted. To see all causes, run: corndogs dead causes${queue && ` -q ${queue}`}</p>`}
+    <div class="row">${isAlone && html`<a href=${link("dead", "", { queue })}>All causes</a>`}
+      ${causes.length > 0 && html`<a href=${isAlone ? tasksLink(cause, queue, { stands: "dead" }) : link("tasks", "", { queue, stands: "dead" })}>Filter by function, label, payload or time</a>`}
+      ${!isAlone && number(causeCount) > PAGE && html`<span class="soft">${count(causeCount)} causes, largest first</span>`}
+      ${!isAlone && pages.length > 1 && html`<button type="button" onClick=${() => turn(pages.slice(0, -1))}>Previous page</button>`}
+      ${!isAlone && nextPageToken && html`<button type="button" onClick=${() => turn([...pages, nextPageToken])}>Next page</button>`}</div>`;
+}

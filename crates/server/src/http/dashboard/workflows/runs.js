@@ -1,0 +1,37 @@
+// The list of runs (workflows), with their progress and whether they are stuck.
+import { call, usePolled } from "../core/api.js";
+import { ErrorBanner, Table, link } from "../core/components.js";
+import { ago, number, sentence } from "../core/format.js";
+import { html } from "../core/html.js";
+import { usePages } from "../core/navigation.js";
+import { StatusBar } from "./run.js";
+
+const STATES = { "": "All", stuck: "Stuck", going_on: "Running", dead: "With dead tasks", completed: "Completed", canceled: "Canceled" };
+const STATE_LABELS = { stuck: "stuck", going_on: "running", dead: "has dead tasks" };
+/** There may be many runs, so they are polled less often. */
+const RUNS_MS = 10000;
+
+function sharesOf({ submitted, completed, inFlight, dead, canceled, expired }) {
+  const known = [["completed", completed], ["in flight", inFlight], ["dead", dead], ["canceled", canceled], ["expired", expired]].map(([name, tasks]) => [name, number(tasks)]);
+  const rest = number(submitted) - known.reduce((sum, [, tasks]) => sum + tasks, 0);
+  return known.toSpliced(2, 0, ["waiting", Math.max(rest, 0)]);
+}
+
+const Row = ({ one }) => html`<tr><td><a href=${link("run", one.run)}>${one.run}</a></td>
+  <td class=${`name ${["stuck", "dead"].includes(one.state) ? "hot" : ""}`}>${STATE_LABELS[one.state] ?? one.state}</td><td class="far"><${StatusBar} shares=${sharesOf(one)} />${one.stuck && html`<p>${sentence(one.stuck)}</p>`}</td>
+  <td>${ago(one.firstTime)}</td><td>${ago(one.lastTime)}</td></tr>`;
+
+export function Runs({ query: { state = "", find = "" } }) {
+  const [page, pages] = usePages();
+  const list = usePolled(() => call("ListRuns", { state, search: find, pageToken: page }), [state, find, page], RUNS_MS);
+  const { runs = [], nextPageToken } = list.data ?? {};
+  const show = event => { event.preventDefault(); location.hash = link("runs", "", { state, find: event.target.find.value.trim() }); };
+  if (list.error?.code === "unimplemented") return html`<h2>Runs</h2><p>This server version cannot list runs. To open a run, enter its full name in the search field.</p>`;
+  return html`<h2>Runs</h2>
+    <form class="row" onSubmit=${show}><label>Name<input name="find" type="search" autocapitalize="none" defaultValue=${find} placeholder="Contains…" /></label><button class="primary">Search</button>
+      <span class="pick" role="group" aria-label="Filter by state">${Object.entries(STATES).map(([one, words]) => html`<a href=${link("runs", "", { state: one, find })} aria-current=${one === state ? "true" : null}>${words}</a>`)}</span></form>
+    <${ErrorBanner} error=${list.error} />
+    <${Table} label="Runs" of=${list.of} titles=${["Run", "State", "Progress", "Started", "Last updated"]}>${runs.map(one => html`<${Row} key=${one.run} one=${one} />`)}</${Table}>
+    ${list.data && !runs.length && html`<p class="soft">${state || find ? "No matching runs." : "No runs yet. To start one, submit a task with a run name: corndogs task submit -q mail --run weekly"}</p>`}
+    ${pages(nextPageToken)}`;
+}
