@@ -3,13 +3,13 @@
 use std::io;
 use std::net::SocketAddr;
 
-use tonic::metadata::AsciiMetadataValue;
+use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request as Message, Status};
 
-use super::convert;
+use super::convert::{self, with_idempotency_key};
 use super::failure::classify_failure;
 use super::http::{CALL_TIMEOUT, http_get};
+use super::steps;
 use crate::RunError;
 use crate::history::{
     Claim, ObservedTask, OperationKind, Outcome, Request, Response, Totals, WorkerOperation,
@@ -107,6 +107,11 @@ impl NodeClient {
             | Request::RemoveLimit { .. }
             | Request::Limits { .. }
             | Request::SetQueue { .. } => return self.call_limit_operation(request, key).await,
+            Request::Steps(request) => {
+                return steps::call(service, request, key)
+                    .await
+                    .map(Response::Steps);
+            }
             Request::Totals { .. } => return self.totals().await.map(Response::Totals),
             Request::Status => {
                 let answer = self.cluster.clone().status(StatusRequest {}).await?;
@@ -294,13 +299,4 @@ pub fn work_hello(claim: &Claim, held: &[ObservedTask], session: &str) -> WorkHe
         held: held.collect(),
         session: session.to_owned(),
     }
-}
-
-fn with_idempotency_key<T>(message: T, key: Option<&str>) -> Message<T> {
-    let mut message = Message::new(message);
-    let value = key.and_then(|key| AsciiMetadataValue::try_from(key).ok());
-    if let Some(value) = value {
-        message.metadata_mut().insert("idempotency-key", value);
-    }
-    message
 }

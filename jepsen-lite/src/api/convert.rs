@@ -2,6 +2,9 @@
 
 use std::collections::HashMap;
 
+use tonic::Request as Message;
+use tonic::metadata::AsciiMetadataValue;
+
 use crate::history::{
     Claim, ClusterView, Limit, LimitUsage, NodeView, ObservedTask, Response, TaskSpec,
     WorkerOperation,
@@ -115,6 +118,7 @@ pub fn set_limit_request(limit: &Limit) -> SetLimitRequest {
         amount: Some(limit.amount),
         per: limit.per_s,
         amounts: limit.amounts.clone().into_iter().collect(),
+        ..Default::default()
     };
     SetLimitRequest {
         limit: Some(limit),
@@ -186,4 +190,13 @@ pub fn to_cluster_view(status: StatusResponse) -> ClusterView {
             })
             .collect(),
     }
+}
+
+pub fn with_idempotency_key<T>(message: T, key: Option<&str>) -> Message<T> {
+    let mut message = Message::new(message);
+    let value = key.and_then(|key| AsciiMetadataValue::try_from(key).ok());
+    if let Some(value) = value {
+        message.metadata_mut().insert("idempotency-key", value);
+    }
+    message
 }

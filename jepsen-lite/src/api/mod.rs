@@ -4,6 +4,7 @@ mod client;
 mod convert;
 mod failure;
 mod http;
+mod steps;
 mod stream;
 
 pub use client::{NodeAddrs, NodeClient, work_hello};

@@ -1,11 +1,17 @@
 //! Checks that the totals agree with each other and with the responses that clients received.
 
+use std::ops::RangeInclusive;
+
 use crate::history::{OperationKind, Request, Response, RoundPhase, Totals};
 
 use super::finding::Findings;
 use super::history_index::{AccessKind, HistoryIndex, TaskHistory};
 use super::op::Op;
 use super::origin::{Certainty, Origin};
+use super::steps::totals::submits_and_ends;
+
+/// A total for this round, and how much of it belongs to tasks with steps.
+type Counted = (i64, RangeInclusive<i64>);
 
 /// Totals that don't add up, or that don't match the number of submits and ends.
 pub fn check(view: &HistoryIndex, findings: &mut Findings) {
@@ -27,6 +33,7 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
             _ => None,
         });
     let (began, from) = base.unwrap_or_default();
+    let [step_submits, step_ends] = submits_and_ends(view);
     for op in &view.ops {
         let Some(Response::Totals(totals)) = op.response() else {
             continue;
@@ -34,9 +41,12 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
         findings.count_checked();
         check_sum(view, op, totals, findings);
         if op.invoked > began {
-            let submitted = totals.submitted - from.submitted;
+            let submitted = (
+                totals.submitted - from.submitted,
+                step_submits.counted_by(op),
+            );
             check_submits(view, op, submitted, began, findings);
-            let archived = totals.archived - from.archived;
+            let archived = (totals.archived - from.archived, step_ends.counted_by(op));
             check_ends(view, op, archived, began, findings);
         }
     }
@@ -86,7 +96,7 @@ fn may_appear_later(task: &TaskHistory) -> bool {
 fn check_submits(
     view: &HistoryIndex,
     read: &Op,
-    counted: i64,
+    counted: Counted,
     began: usize,
     findings: &mut Findings,
 ) {
@@ -111,7 +121,13 @@ fn is_certainly_counted(origin: &Origin, read: &Op, began: usize) -> bool {
     origin.is_certainly_before(read) && origin.since > began
 }
 
-fn check_ends(view: &HistoryIndex, read: &Op, counted: i64, began: usize, findings: &mut Findings) {
+fn check_ends(
+    view: &HistoryIndex,
+    read: &Op,
+    counted: Counted,
+    began: usize,
+    findings: &mut Findings,
+) {
     let mut sure = Vec::new();
     let mut possible = 0;
     for task in view.tasks.values() {
@@ -173,18 +189,17 @@ impl<'a> TaskEnd<'a> {
 /// `sure` is the number of acknowledged ones, `possible` also includes those with an unknown outcome.
 fn check_range<'a>(
     what: &str,
-    counted: i64,
+    (counted, with_steps): Counted,
     mut sure: Vec<&'a Op<'a>>,
     possible: i64,
     read: &'a Op<'a>,
     findings: &mut Findings,
 ) {
-    let number = usize::try_from(counted).unwrap_or_default();
-    if sure.len() > number {
-        let says = format!(
-            "{counted} {what} are counted, but {} were acknowledged",
-            sure.len()
-        );
+    let acknowledged = sure.len() as i64 + with_steps.start();
+    let possible = possible + with_steps.end();
+    let number = usize::try_from(counted - with_steps.start()).unwrap_or_default();
+    if acknowledged > counted {
+        let says = format!("{counted} {what} are counted, but {acknowledged} were acknowledged");
         // One more than the count is enough to prove it.
         sure.truncate(number + 1);
         sure.insert(0, read);

@@ -129,6 +129,7 @@ impl<'a> HistoryIndex<'a> {
             | Request::Limits { .. }
             | Request::SetQueue { .. }
             | Request::Totals { .. }
+            | Request::Steps(_)
             | Request::Status => {}
         }
     }

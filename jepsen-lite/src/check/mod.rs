@@ -34,6 +34,7 @@ pub mod planted;
 mod results;
 mod shrink;
 mod state_intervals;
+mod steps;
 mod unique_keys;
 
 pub use finding::{Findings, Violation};
@@ -72,7 +73,7 @@ impl Checker {
 }
 
 /// All checkers.
-const CHECKERS: [Checker; 23] = [
+const CHECKERS: [Checker; 28] = [
     checker(
         "lost",
         "every later read and list finds an acknowledged task",
@@ -168,6 +169,31 @@ const CHECKERS: [Checker; 23] = [
         "key order",
         "in an ordered queue, a key's next task is delivered after the previous one has finished",
         limits::key_order::check,
+    ),
+    checker(
+        "saved steps",
+        "no saved step runs again, or changes its value",
+        steps::values::check_saved_steps,
+    ),
+    checker(
+        "signals",
+        "no accepted signal is lost, and each sender learns whether its signal won",
+        steps::values::check_signals,
+    ),
+    checker(
+        "signal or timeout",
+        "exactly one of a signal and a timeout wins, and no wait times out early",
+        steps::values::check_timeouts,
+    ),
+    checker(
+        "children",
+        "each name has exactly one child, whose result becomes its value",
+        steps::tasks::check_children,
+    ),
+    checker(
+        "wake-ups",
+        "a suspended task resumes when its wait ends, and not before",
+        steps::tasks::check_wake_ups,
     ),
     checker(
         "reads go backwards",

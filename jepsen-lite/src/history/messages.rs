@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::limit::{AttemptReport, Limit, LimitUsage, Units};
+use super::steps::{StepRequest, StepResponse};
 
 /// The task that a request submits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,6 +182,8 @@ pub enum Request {
     },
     /// The cluster's status.
     Status,
+    /// A call on a task with durable steps.
+    Steps(StepRequest),
 }
 
 impl Request {
@@ -207,6 +210,7 @@ impl Request {
             Self::SetQueue { .. } => "set queue",
             Self::Totals { .. } => "totals",
             Self::Status => "status",
+            Self::Steps(request) => request.name(),
         }
     }
 
@@ -339,6 +343,8 @@ pub enum Response {
     Totals(Totals),
     /// The cluster.
     Status(ClusterView),
+    /// Tasks with durable steps, or their values.
+    Steps(StepResponse),
     /// The change was made; a worker stream doesn't show the task.
     Done,
 }

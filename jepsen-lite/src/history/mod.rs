@@ -4,6 +4,7 @@ mod event;
 mod limit;
 mod messages;
 mod operation;
+mod steps;
 
 pub use event::{Event, EventKind, read, to_events};
 pub use limit::{AttemptReport, Limit, LimitUsage, Units};
@@ -12,3 +13,4 @@ pub use messages::{
     TaskSpec, Totals, WorkerOperation,
 };
 pub use operation::{NOT_RETURNED, Operation, Outcome};
+pub use steps::{ObservedStep, StepCall, StepRequest, StepResponse, StepTask, Suspension};

@@ -93,6 +93,7 @@ pub fn describe_request(request: &Request) -> String {
         Request::RemoveLimit { name: limit } | Request::Limits { name: limit } => {
             format!("{name} {limit}")
         }
+        Request::Steps(one) => format!("{:?} on {}, attempt {}", one.call, one.uuid, one.attempt),
         Request::SetQueue { queue, .. } => format!("{name} {queue}"),
         Request::Totals { .. } | Request::Status => name.to_owned(),
     }
@@ -129,6 +130,11 @@ pub fn describe_response(what: &EventKind) -> String {
                 "{} live, {} submitted, {} archived",
                 totals.live, totals.submitted, totals.archived
             ),
+            Response::Steps(one) => match one.tasks.as_slice() {
+                [] => format!("accepted: {}, {:?}", one.is_accepted, one.steps),
+                [task] => format!("{task:?}"),
+                tasks => format!("{} tasks", tasks.len()),
+            },
             Response::Done | Response::Queue => "done".to_owned(),
             Response::Limits { uses, .. } => {
                 let reserved: i64 = uses.iter().map(|one| one.reserved).sum();

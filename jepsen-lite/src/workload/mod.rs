@@ -21,6 +21,7 @@ mod members;
 mod queue;
 mod reads;
 mod retries;
+mod steps;
 mod streams;
 
 /// The two states in which tasks wait: they are submitted in the first, and updates move them to the second.
@@ -50,12 +51,14 @@ pub enum Workload {
     Joins,
     /// Continuously changing limits for customers and users, shared by two queues.
     Limits,
+    /// Durable steps, signals that race with timeouts, and child tasks.
+    Steps,
     /// The cluster's status, as each node reports it.
     Members,
 }
 
 /// All of them.
-pub const ALL: [Workload; 9] = [
+pub const ALL: [Workload; 10] = [
     Workload::Queue,
     Workload::Leases,
     Workload::Retries,
@@ -64,6 +67,7 @@ pub const ALL: [Workload; 9] = [
     Workload::Answers,
     Workload::Joins,
     Workload::Limits,
+    Workload::Steps,
     Workload::Members,
 ];
 
@@ -79,6 +83,7 @@ impl Workload {
             Self::Answers => "answers",
             Self::Joins => "joins",
             Self::Limits => "limits",
+            Self::Steps => "steps",
             Self::Members => "members",
         }
     }
@@ -96,6 +101,8 @@ impl Workload {
     pub fn queues(self, name: String) -> Vec<String> {
         match self {
             Self::Limits => limits::queues(&name).into(),
+            // It drains and lists its own queue.
+            Self::Steps => Vec::new(),
             _ => vec![name],
         }
     }
@@ -118,6 +125,7 @@ impl Workload {
     pub async fn prepare_drain(self, session: &mut Session, queue: &str) -> Result<(), RunError> {
         match self {
             Self::Limits => limits::prepare_drain(session, queue).await,
+            Self::Steps => steps::drain(session, queue).await,
             _ => Ok(()),
         }
     }
@@ -144,6 +152,7 @@ impl Workload {
             Self::Answers => answers::work(session, desk).await,
             Self::Joins => joins::work(session, desk).await,
             Self::Limits => limits::work(session, desk).await,
+            Self::Steps => steps::work(session, desk).await,
             Self::Members => members::work(session, desk).await,
         }
     }

@@ -227,6 +227,11 @@ fn check_seed(seed: u64, twice: u64, counts: &Mutex<BTreeMap<String, u64>>) -> b
     if differs {
         println!("seed {seed}: two runs produced different histories");
     }
-    println!("    reproduce with: cargo run -p simulation -- --seed {seed}");
+    let profile = if cfg!(debug_assertions) {
+        ""
+    } else {
+        " --release"
+    };
+    println!("    reproduce with: cargo run{profile} -p simulation -- --seed {seed}");
     false
 }

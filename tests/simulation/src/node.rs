@@ -53,6 +53,12 @@ fn config(id: u64) -> Config {
     }
 }
 
+#[cfg(debug_assertions)]
+const NEXT_VERSION: u32 = version::TEST_VERSION;
+/// Release builds have no test version, so their seeds include no rolling upgrade.
+#[cfg(not(debug_assertions))]
+const NEXT_VERSION: u32 = version::NEWEST;
+
 /// A start may also change the program, to the made-up next version or back, until all nodes have the next one.
 fn choose_binary_version(id: u64) -> u32 {
     with_world(|world| {
@@ -61,14 +67,14 @@ fn choose_binary_version(id: u64) -> u32 {
         let before = slot.known_version;
         let is_next = is_upgraded || !(slot.starts + id).is_multiple_of(3);
         slot.known_version = match is_next {
-            true => version::TEST_VERSION,
+            true => NEXT_VERSION,
             false => version::NEWEST,
         };
         if slot.known_version < before {
             world.record_event("old version", &host_name(id));
         }
         let mut versions = world.nodes.values().map(|slot| slot.known_version);
-        if versions.all(|known| known == version::TEST_VERSION) && !is_upgraded {
+        if versions.all(|known| known == NEXT_VERSION) && !is_upgraded {
             world.is_upgraded = true;
             world.record_event("all upgraded", &host_name(id));
         }

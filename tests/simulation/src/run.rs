@@ -74,9 +74,11 @@ pub fn run(seed: u64) -> std::io::Result<()> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let mut last = Caller::new("last", seed);
-        last.check_limits_released().await;
+        let resumed = Caller::new("resumer", !seed).resume_workflows();
+        let (quiet_since_ms, ()) = tokio::join!(resumed, last.check_limits_released());
         let tasks = last.list_all().await;
         with_history(|told| told.check_final_state(&tasks));
+        last.check_final_steps(&tasks, quiet_since_ms).await;
         Ok(())
     });
     let nemesis = Nemesis::new(chance, home.path());

@@ -11,6 +11,7 @@ mod joins;
 mod keyed_limits;
 mod queries;
 mod results;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod writes;
@@ -78,6 +79,7 @@ pub fn check_planted_bugs() -> Vec<PlantedResult> {
     let bugs = bugs
         .chain(&results::BUGS)
         .chain(&joins::BUGS)
+        .chain(&steps::BUGS)
         .chain(&keyed_limits::BUGS);
     let planted = bugs.map(|bug| {
         let mut script = history_builder::valid_history();

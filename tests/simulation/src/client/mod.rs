@@ -20,6 +20,7 @@ mod explain;
 mod history;
 mod joins;
 mod keyed_limits;
+mod steps;
 mod stream_worker;
 mod unique_keys;
 
@@ -281,7 +282,7 @@ impl Caller {
     pub async fn work(mut self) -> turmoil::Result {
         with_world(|world| world.working += 1);
         while !with_world(|world| world.is_over) {
-            match self.chance.random_range(0..10) {
+            match self.chance.random_range(0..12) {
                 0..2 => drop(self.submit_any().await),
                 2 if with_history(|told| told.limited.is_ready) && self.random_below(2) == 0 => {
                     self.submit_limited().await;
@@ -296,6 +297,7 @@ impl Caller {
                     let node = self.chance.random_range(0..self.nodes.len());
                     self.read_and_check(node).await;
                 }
+                10.. => _ = self.advance_workflows().await,
                 _ => {
                     if let Some(task) = self.claim_any().await {
                         match self.chance.random_range(0..10) {

@@ -2,6 +2,7 @@
 
 pub(super) mod joins;
 pub(super) mod keyed_limits;
+pub(super) mod steps;
 pub(super) mod unique_keys;
 
 use std::cell::RefCell;
@@ -12,6 +13,7 @@ use corndogs_protocol::proto::v1alpha1::{GetTaskResponse, ListedTask, Task};
 use crate::world::with_world;
 use joins::JoinHistory;
 use keyed_limits::LimitHistory;
+use steps::StepHistory;
 use unique_keys::ReplaceHistory;
 
 /// The length of leases. Simulated monotonic clocks are exact, so no lease may end earlier.
@@ -35,6 +37,7 @@ pub struct ClientHistory {
     pub(super) newest: ReplaceHistory,
     pub(super) joined: JoinHistory,
     pub(super) limited: LimitHistory,
+    pub(super) steps: StepHistory,
     /// Acknowledged tasks, the newest last.
     pub(super) acknowledged: Vec<String>,
 }

@@ -1,0 +1,6 @@
+//! The checkers of durable steps.
+
+pub mod tasks;
+pub mod totals;
+pub mod values;
+mod workflow;

@@ -1,0 +1,219 @@
+//! The workload `steps`: handlers that save steps, wait for signals, timeouts and children, and often crash or stall.
+
+use std::time::{Duration, Instant};
+
+use super::WorkloadContext;
+use super::retries::call_idempotently;
+use crate::RunError;
+use crate::history::{
+    Outcome, Request, Response, StepCall, StepRequest, StepResponse, StepTask, Suspension,
+};
+use crate::retry::{RETRY_INTERVAL, call_exactly_once, call_until_ok};
+use crate::session::Session;
+
+const THINK_TIME_MS: u64 = 30;
+/// Often longer than a lease.
+const STALL_MS: u64 = 2_000;
+/// A signal that races with a timeout.
+const RACE: &str = "race";
+/// A signal without a timeout, so that a lost wake-up is permanent.
+const APPROVAL: &str = "approval";
+/// How long live tasks may remain unclaimable at the end of a round. Leases and timeouts last one second.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
+
+fn request(queue: &str, uuid: &str, attempt: i64, call: StepCall) -> Request {
+    Request::Steps(StepRequest {
+        queue: queue.to_owned(),
+        uuid: uuid.to_owned(),
+        attempt,
+        call,
+    })
+}
+
+fn response(outcome: Outcome) -> Option<StepResponse> {
+    match outcome {
+        Outcome::Ok(Response::Steps(response)) => Some(response),
+        _ => None,
+    }
+}
+
+/// Works until the round's clients must stop.
+pub async fn work(mut session: Session, context: WorkloadContext) {
+    let queue = &context.queue;
+    while context.has_time_left() {
+        match session.random.below(100) {
+            0..7 => {
+                let uuid = session.random.uuid().to_string();
+                context.track_task(&uuid);
+                // A submit that stayed in doubt could create its task after the final list.
+                _ = call_exactly_once(&mut session, request(queue, &uuid, 0, StepCall::Start))
+                    .await;
+            }
+            7..35 => {
+                if let Some(uuid) = context.random_uuid(&mut session) {
+                    let name = if session.chance(50) { RACE } else { APPROVAL };
+                    signal(&mut session, queue, &uuid, name).await;
+                }
+            }
+            _ => _ = claim(&mut session, queue, true).await,
+        }
+        session.sleep_up_to(THINK_TIME_MS).await;
+    }
+}
+
+/// Sends a signal, and reads its effect on another node.
+async fn signal(session: &mut Session, queue: &str, uuid: &str, name: &str) {
+    let call = StepCall::Signal(name.to_owned(), session.unique_name());
+    call_idempotently(session, request(queue, uuid, 0, call)).await;
+    session.next_node();
+    let read = if session.chance(70) {
+        StepCall::Inspect
+    } else {
+        StepCall::Read
+    };
+    session.call(request(queue, uuid, 0, read)).await;
+}
+
+/// Runs one attempt of the next task, and returns whether there was one.
+async fn claim(session: &mut Session, queue: &str, is_unreliable: bool) -> bool {
+    let claimed = response(session.call(request(queue, "", 0, StepCall::Claim)).await);
+    let Some(task) = claimed.and_then(|mut claimed| claimed.tasks.pop()) else {
+        return false;
+    };
+    let mut attempt = Attempt {
+        session,
+        queue,
+        task,
+        is_unreliable,
+        known: Vec::new(),
+    };
+    attempt.run().await;
+    true
+}
+
+/// One run of the handler. Its methods return `None` when the run ends early.
+struct Attempt<'a> {
+    session: &'a mut Session,
+    queue: &'a str,
+    task: StepTask,
+    is_unreliable: bool,
+    /// The names that are known to have a value.
+    known: Vec<String>,
+}
+
+impl Attempt<'_> {
+    async fn run(&mut self) -> Option<()> {
+        if self.task.parent.is_none() {
+            if self.task.step_count > 0 {
+                self.session.next_node();
+                self.call(StepCall::Read).await?;
+            }
+            self.step("first").await?;
+            self.wait(Suspension {
+                timeout_s: 1,
+                ..any_of(&[RACE])
+            })
+            .await?;
+            // The second wait names a child that may still be running.
+            for needs_all in [false, true] {
+                self.wait(Suspension {
+                    has_children: true,
+                    needs_all,
+                    ..any_of(&["left", "right"])
+                })
+                .await?;
+            }
+            self.step("second").await?;
+            self.wait(any_of(&[APPROVAL])).await?;
+        }
+        self.call(StepCall::Complete).await.map(drop)
+    }
+
+    fn knows(&self, name: &str) -> bool {
+        self.known.iter().any(|known| known == name)
+    }
+
+    async fn step(&mut self, name: &str) -> Option<()> {
+        if !self.knows(name) {
+            let value = self.session.unique_name();
+            self.call(StepCall::Save(name.to_owned(), value)).await?;
+        }
+        Some(())
+    }
+
+    async fn wait(&mut self, suspension: Suspension) -> Option<()> {
+        if suspension.is_satisfied(|name| self.knows(name)) {
+            return Some(());
+        }
+        if !suspension.has_children && self.session.chance(20) {
+            // The signal arrives between the handler's check and its suspension.
+            signal(
+                self.session,
+                self.queue,
+                &self.task.uuid,
+                suspension.names.first()?,
+            )
+            .await;
+        }
+        let is_suspended = self.call(StepCall::Suspend(suspension)).await?.is_accepted;
+        (!is_suspended).then_some(())
+    }
+
+    async fn call(&mut self, call: StepCall) -> Option<StepResponse> {
+        match self.session.random.below(100) {
+            0..3 if self.is_unreliable => return None,
+            3 if self.is_unreliable => self.session.sleep_up_to(STALL_MS).await,
+            _ => {}
+        }
+        let has_key = call != StepCall::Read && self.session.chance(50);
+        let request = request(self.queue, &self.task.uuid, self.task.attempt, call);
+        let response = response(match has_key {
+            true => call_idempotently(self.session, request).await,
+            false => super::call_retrying_once(self.session, request).await,
+        })?;
+        self.known
+            .extend(response.steps.iter().map(|step| step.name.clone()));
+        Some(response)
+    }
+}
+
+fn any_of(names: &[&str]) -> Suspension {
+    Suspension {
+        names: names.iter().map(|name| (*name).to_owned()).collect(),
+        ..Suspension::default()
+    }
+}
+
+/// Approves all parents, runs all tasks to their end, and records the final list.
+pub async fn drain(session: &mut Session, queue: &str) -> Result<(), RunError> {
+    for task in live_tasks(session, queue).await? {
+        if task.parent.is_none() {
+            let call = StepCall::Signal(APPROVAL.to_owned(), session.unique_name());
+            call_exactly_once(session, request(queue, &task.uuid, 0, call)).await?;
+        }
+    }
+    let (began, mut progressed) = (Instant::now(), Instant::now());
+    while progressed.elapsed() < WAKE_TIMEOUT {
+        if began.elapsed() > DRAIN_TIMEOUT {
+            return Err("the tasks with steps are claimed repeatedly, but don't finish".into());
+        }
+        if claim(session, queue, false).await {
+            progressed = Instant::now();
+        } else if live_tasks(session, queue).await?.is_empty() {
+            break;
+        } else {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+    call_until_ok(session, request(queue, "", 0, StepCall::ListFinal))
+        .await
+        .map(drop)
+}
+
+async fn live_tasks(session: &mut Session, queue: &str) -> Result<Vec<StepTask>, RunError> {
+    match call_until_ok(session, request(queue, "", 0, StepCall::ListLive)).await? {
+        Response::Steps(response) => Ok(response.tasks),
+        other => Err(format!("unexpected response to a list: {other:?}").into()),
+    }
+}
