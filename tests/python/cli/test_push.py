@@ -11,7 +11,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -297,3 +297,13 @@ def test_example_in_the_guide_works(push: Push, tmp_path: Path) -> None:
     push.stack.enter_context(shell)
     push.stack.callback(os.killpg, shell.pid, signal.SIGKILL)
     push.wait_for_log("got hello")
+
+
+def test_result_above_the_servers_message_limit_does_not_block_the_worker(start: Callable[..., Server]) -> None:
+    with contextlib.ExitStack() as stack:
+        push = Push(start("--max-payload", "1KiB", "--max-message", "32KiB"), stack)
+        push.listen()
+        push.work()
+        uuid = push.submit("--keep-result")
+        push.next().respond(200, bytes(60_000))
+        assert "--max-message" in push.wait_for(uuid, "completed")["result_missing"]

@@ -23,7 +23,7 @@ def test_worker_reaches_the_nodes_with_only_its_own_credentials() -> None:
     assert first["spec"]["selector"] != other["spec"]["selector"]
     assert {"--queue=a,b", "--queue=c"} <= set(other["spec"]["template"]["spec"]["containers"][0]["args"])
 
-    labels, pod = first["spec"]["template"]["metadata"]["labels"], first["spec"]["template"]["spec"]
+    labels, pod = (first["spec"]["template"]["metadata"]["labels"], first["spec"]["template"]["spec"])
     [container] = pod["containers"]
     assert container["args"][:8] == ["work", "--post", URL, "--jobs", "10", "--timeout", "60s", "--queue=mail"]
     assert pod["terminationGracePeriodSeconds"] > 60
@@ -34,7 +34,9 @@ def test_worker_reaches_the_nodes_with_only_its_own_credentials() -> None:
 
     assert not docs["Service", "corndogs"]["spec"]["selector"].items() <= labels.items()
     rules = docs["NetworkPolicy", "corndogs"]["spec"]["ingress"]
-    allowed = [rule["ports"] for rule in rules for peer in rule.get("from", []) if peer["podSelector"]["matchLabels"].items() <= labels.items()]
+    allowed = [
+        rule["ports"] for rule in rules for peer in rule.get("from", []) if peer["podSelector"]["matchLabels"].items() <= labels.items()
+    ]
     assert allowed == [[{"port": "grpc"}]]
 
 

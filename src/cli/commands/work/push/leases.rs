@@ -212,6 +212,22 @@ impl Leases {
         self.queue(task, Act::Fail(fallback), None);
     }
 
+    /// Removes the largest unacknowledged result, because a message above the server's limit would end every stream.
+    pub fn drop_largest_result(&mut self) {
+        let completions =
+            self.unacknowledged
+                .values_mut()
+                .filter_map(|operation| match &mut operation.act {
+                    Act::Complete(complete) => Some((complete.result.as_ref()?.len(), complete)),
+                    _ => None,
+                });
+        if let Some((bytes, complete)) = completions.max_by_key(|(bytes, _)| *bytes) {
+            complete.result = None;
+            complete.result_missing =
+                format!("the server's --max-message is too small for a response of {bytes} bytes");
+        }
+    }
+
     /// Takes the operations that the current stream has not carried yet.
     pub fn take_unsent(&mut self) -> impl Iterator<Item = WorkAct> {
         let sent_id = std::mem::replace(&mut self.sent_id, self.last_id);

@@ -234,6 +234,10 @@ impl<'a> PushWorker<'a> {
             return Err(server.fatal_error(status));
         }
         server.report_availability(Some(status));
+        // The code alone also covers temporary limits, such as the number of streams.
+        if status.code() == Code::ResourceExhausted && status.message().contains("bytes, got") {
+            self.leases.drop_largest_result();
+        }
         self.stream
             .reopen(self.leases.restart(), self.reconnect_delay);
         self.reconnect_delay = BACKOFF_RANGE.1.min(self.reconnect_delay * 2);
