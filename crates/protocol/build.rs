@@ -19,7 +19,7 @@ const BASE64_ATTRIBUTE: &str = "#[serde(with = \"crate::proto::base64_json\")]";
 const TIME_ATTRIBUTE: &str =
     "#[serde(flatten, serialize_with = \"crate::proto::times_json::time\")]";
 /// Timestamps in responses, which JSON also shows as text.
-const TIMESTAMP_FIELDS: [&str; 29] = [
+const TIMESTAMP_FIELDS: [&str; 39] = [
     "Task.submit_time",
     "Task.update_time",
     "Task.expires_at",
@@ -49,6 +49,16 @@ const TIMESTAMP_FIELDS: [&str; 29] = [
     "RunSummary.first_time",
     "RunSummary.last_time",
     "Mark.time",
+    "BacklogTrend.since",
+    "BacklogTrend.done_at",
+    "ConnectedWorker.since",
+    "ConnectedWorker.last_seen",
+    "ListConnectedWorkersResponse.read_at",
+    "RunningTask.claim_time",
+    "ListedTask.claim_time",
+    "Step.time",
+    "OpenWait.since",
+    "OpenWait.deadline",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -121,6 +131,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
             "GetTaskResponse.result",
             "#[serde(serialize_with = \"crate::proto::base64_json::optional\")]",
         )
+        .field_attribute(".corndogs.v1alpha1.Step.value", BASE64_ATTRIBUTE)
         // The command line never prints this.
         .field_attribute("UpdateTasksRequest.payload", "#[serde(skip)]")
         .compile_fds(public)?;

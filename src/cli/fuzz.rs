@@ -2,7 +2,7 @@
 
 use corndogs_console::timestamp::format_timestamp;
 use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
-use corndogs_postgres::url::DatabaseConfig;
+use corndogs_postgres::settings::DatabaseConfig;
 use prost::Message;
 
 use super::flags::json_input::read_requests;

@@ -82,7 +82,7 @@ commands! {
     #[command(subcommand)]
     call Stats(commands::stats::StatsCommand),
     #[command(subcommand)]
-    call Worker(commands::stats::WorkerCommand),
+    call Worker(commands::worker::WorkerCommand),
     #[command(subcommand)]
     call Schedule(commands::schedule::ScheduleCommand),
     #[command(subcommand)]

@@ -10,7 +10,7 @@ const EMPTY_TASK: &str = concat!(
     r#"{"uuid":"","queue":"","current_state":"","auto_target_state":"","submit_time":0,"#,
     r#""update_time":0,"timeout":0,"payload":"","priority":0,"attempt":0,"worker":"","#,
     r#""expires_at":0,"not_before":0,"metadata":{},"unique_key":"","claim_timeout":0,"max_attempts":0,"#,
-    r#""retry_backoff":null,"last_error":"","keep_result":false,"start_by":0,"progress":null,"join":null,"run":"","costs":{},"used":{}}"#
+    r#""retry_backoff":null,"last_error":"","keep_result":false,"start_by":0,"progress":null,"join":null,"run":"","costs":{},"used":{},"failed_attempts":0,"step_count":0}"#
 );
 
 fn json(message: &impl Serialize) -> String {
@@ -27,14 +27,17 @@ fn responses_in_json_have_every_field() {
         json(&UpdateTaskResponse { task: task() }),
         json(&CancelTaskResponse { task: task() }),
         json(&ExtendTaskResponse { task: task() }),
-        json(&FailTaskResponse { task: task() }),
     ] {
         assert_eq!(shown, with_task);
     }
     assert_eq!(json(&GetNextTaskResponse::default()), r#"{"task":null}"#);
+    assert_eq!(
+        json(&FailTaskResponse::default()),
+        r#"{"task":null,"warnings":[]}"#
+    );
     let submitted = r#"{"task":null,"existing":false}"#;
     assert_eq!(json(&SubmitTaskResponse::default()), submitted);
-    let none = r#"{"task":null,"next_task":null,"code":0,"message":""}"#;
+    let none = r#"{"task":null,"next_task":null,"code":0,"message":"","warnings":[]}"#;
     assert_eq!(json(&CompleteTaskResponse::default()), none);
     let results = vec![CompleteTaskResponse::default()];
     assert_eq!(

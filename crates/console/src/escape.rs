@@ -1,10 +1,15 @@
 //! Escaping of users' text for terminals and shells.
 
-/// Escapes control characters, which could move a terminal's cursor.
+/// Whether a character changes the direction of the text around it.
+pub fn is_bidi_control(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes control characters, which could move a terminal's cursor or reverse the rest of a line.
 pub fn escape_control(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() {
+        if c.is_control() || is_bidi_control(c) {
             safe.extend(c.escape_debug())
         } else {
             safe.push(c)
@@ -64,6 +69,7 @@ mod tests {
         ] {
             assert_eq!(escape_name(text), shown);
         }
+        assert_eq!(escape_control("a\u{202e}72 שלום"), "a\\u{202e}72 שלום");
         assert_eq!(shell_quote("my jobs"), "'my jobs'");
         assert_eq!(shell_quote("it's"), r"'it'\''s'");
         assert_eq!(shell_quote("mail-1"), "mail-1");

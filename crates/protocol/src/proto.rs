@@ -131,6 +131,8 @@ pub mod times_json {
         until,
         done_at,
         first_time,
-        last_failure
+        last_failure,
+        claim_time,
+        deadline
     );
 }

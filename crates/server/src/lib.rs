@@ -16,6 +16,7 @@ mod failure_counts;
 pub mod http;
 pub mod server;
 pub mod traces;
+mod worker_roster;
 
 use corndogs_clock::{background, blocking, clock, output, systemd, version};
 use corndogs_cluster::{node, raft};

@@ -84,6 +84,9 @@ fn record_row(record: &AuditRecord) -> Vec<String> {
         (why, _) => Some(escape_control(why)),
     };
     outcome.extend(why.map(|why| format!(": {why}")));
+    if !record.previous.is_empty() {
+        outcome += &format!("; before: {}", escape_control(&record.previous));
+    }
     vec![
         format_timestamp(record.time),
         or_dash(&record.caller),

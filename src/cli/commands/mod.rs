@@ -38,3 +38,4 @@ pub mod schedule;
 pub mod stats;
 pub mod task;
 pub mod work;
+pub mod worker;

@@ -1,7 +1,5 @@
 //! Flags that select tasks.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
@@ -13,6 +11,9 @@ use crate::proto::v1alpha1::{ListedTask, TaskFilter};
 /// The state of tasks that get no more attempts.
 pub const DEAD: &str = "dead";
 
+/// The placeholder cause for tasks without an error.
+pub const NO_ERROR: &str = "(no error)";
+
 /// Selects the tasks that match all given flags.
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Filters")]
@@ -21,29 +22,17 @@ pub struct FilterFlags {
     #[arg(short, long)]
     queue: Option<String>,
     /// Tasks in this state, such as submitted or dead. `task list` and --all also accept waiting, active, scheduled,
-    /// retrying and failed.
+    /// retrying, blocked, suspended and failed.
     #[arg(long, value_name = "STATE")]
     state: Option<String>,
     /// The released spelling of --state, which always takes the name literally.
     #[arg(long, value_name = "STATE", hide = true, conflicts_with = "state")]
     current_state: Option<String>,
-    /// Tasks that were last claimed by this worker.
-    #[arg(long, value_name = "NAME")]
-    worker: Option<String>,
-    /// Tasks of this run (workflow).
-    #[arg(long, value_name = "NAME")]
-    run: Option<String>,
+    /// Tasks with this cause, as printed by `corndogs dead causes`, or with an error like this one.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    cause: Option<String>,
     #[command(flatten)]
     pub content: ContentFlags,
-    /// Tasks submitted at or after this time: a timestamp such as 2026-12-24T18:00:00Z, or a duration such as 10m (ago).
-    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
-    submitted_from: Option<i64>,
-    /// Tasks submitted before this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
-    submitted_before: Option<i64>,
-    /// Tasks last updated at or after this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
-    updated_from: Option<i64>,
     /// Tasks last updated before this time.
     #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
     updated_before: Option<i64>,
@@ -72,20 +61,28 @@ impl FilterFlags {
             ("--queue", &self.queue),
             ("--state", &self.state),
             ("--current-state", &self.current_state),
-            ("--worker", &self.worker),
-            ("--run", &self.run),
         ];
         let numbers = [
-            ("--submitted-from", self.submitted_from),
-            ("--submitted-before", self.submitted_before),
-            ("--updated-from", self.updated_from),
             ("--updated-before", self.updated_before),
             ("--attempt", self.attempt),
         ];
         let texts = texts.map(|(flag, text)| (flag, text.as_deref() == Some("")));
         let numbers = numbers.map(|(flag, number)| (flag, number == Some(0)));
         let mut all = texts.into_iter().chain(numbers);
-        all.find(|(_, is_idle)| *is_idle).map(|(flag, _)| flag)
+        all.find(|(_, is_idle)| *is_idle)
+            .map(|(flag, _)| flag)
+            .or(self.content.first_empty_flag())
+    }
+
+    pub fn to_extra_filter(&self) -> ExtraFilter {
+        let cause = self
+            .cause
+            .as_deref()
+            .map(|cause| if cause == NO_ERROR { "" } else { cause });
+        ExtraFilter {
+            cause: cause.map(str::to_owned),
+            ..self.content.to_extra_filter()
+        }
     }
 
     /// Whether the state was given with `--state`, and so may be a common name such as `failed`.
@@ -98,11 +95,6 @@ impl FilterFlags {
         Ok(TaskFilter {
             queue: self.queue.unwrap_or_default(),
             current_state: self.state.or(self.current_state).unwrap_or_default(),
-            worker: self.worker.unwrap_or_default(),
-            metadata: self.content.to_metadata()?,
-            submitted_from: self.submitted_from.unwrap_or_default(),
-            submitted_before: self.submitted_before.unwrap_or_default(),
-            updated_from: self.updated_from.unwrap_or_default(),
             updated_before: self.updated_before.unwrap_or_default(),
             is_in_flight: self.in_flight,
             is_delayed: self.delayed,
@@ -111,12 +103,12 @@ impl FilterFlags {
             uuids: self.uuids,
             attempt: self.attempt.unwrap_or_default(),
             last_error: self.last_error,
-            run: self.run.unwrap_or_default(),
+            ..self.content.to_filter()?
         })
     }
 }
 
-/// Selects tasks by function, metadata and error. An empty value, as from an unset variable, is rejected.
+/// The filters that all commands for many tasks share.
 #[derive(Debug, Default, Args)]
 pub struct ContentFlags {
     /// Tasks of this function (job name or type).
@@ -128,55 +120,132 @@ pub struct ContentFlags {
     /// Tasks whose last error contains this text, ignoring case.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     error: Option<String>,
+    /// Tasks whose payload contains this text in its first 64 KiB, with the same case.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    payload_contains: Option<String>,
+    /// Tasks that were last claimed by this worker.
+    #[arg(long, value_name = "NAME")]
+    worker: Option<String>,
+    /// Tasks of this run (workflow).
+    #[arg(long, value_name = "NAME")]
+    run: Option<String>,
+    /// Tasks submitted at or after this time: a timestamp such as 2026-12-24T18:00:00Z, or a duration such as 10m (ago).
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
+    submitted_from: Option<i64>,
+    /// Tasks submitted before this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
+    submitted_before: Option<i64>,
+    /// Tasks last updated at or after this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
+    updated_from: Option<i64>,
 }
 
 impl ContentFlags {
-    pub fn to_metadata(&self) -> Result<BTreeMap<String, String>, CommandError> {
-        collect_metadata(self.metadata.clone(), self.function.clone())
+    /// As [`FilterFlags::first_empty_flag`].
+    pub fn first_empty_flag(&self) -> Option<&'static str> {
+        let flags = [
+            ("--worker", self.worker.as_deref() == Some("")),
+            ("--run", self.run.as_deref() == Some("")),
+            ("--submitted-from", self.submitted_from == Some(0)),
+            ("--submitted-before", self.submitted_before == Some(0)),
+            ("--updated-from", self.updated_from == Some(0)),
+        ];
+        flags
+            .into_iter()
+            .find_map(|(flag, is_empty)| is_empty.then_some(flag))
+    }
+
+    pub fn to_filter(&self) -> Result<TaskFilter, CommandError> {
+        Ok(TaskFilter {
+            metadata: collect_metadata(self.metadata.clone(), self.function.clone())?,
+            worker: self.worker.clone().unwrap_or_default(),
+            run: self.run.clone().unwrap_or_default(),
+            submitted_from: self.submitted_from.unwrap_or_default(),
+            submitted_before: self.submitted_before.unwrap_or_default(),
+            updated_from: self.updated_from.unwrap_or_default(),
+            ..TaskFilter::default()
+        })
     }
 
     pub fn to_extra_filter(&self) -> ExtraFilter {
         ExtraFilter {
             error_part: self.error.as_deref().unwrap_or_default().to_lowercase(),
-            was_attempted: None,
+            payload_part: self.payload_contains.clone().unwrap_or_default(),
+            ..ExtraFilter::default()
         }
     }
 }
 
-/// Conditions that a `TaskFilter` cannot express, and that are therefore checked on listed tasks.
-#[derive(Debug, Default)]
+/// Conditions that a `TaskFilter` cannot express, so that the tasks must be listed.
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct ExtraFilter {
     /// A part of the last error, in lowercase.
     pub error_part: String,
+    pub payload_part: String,
+    pub cause: Option<String>,
+    /// One of the results of [`status_of`], or empty.
+    pub status: &'static str,
     /// Distinguishes tasks that wait for a retry from those that are scheduled for later.
     pub was_attempted: Option<bool>,
 }
 
 impl ExtraFilter {
     pub fn is_empty(&self) -> bool {
-        self.error_part.is_empty() && self.was_attempted.is_none()
+        *self == Self::default()
     }
 
+    /// Checks a task again, because an older server ignores the conditions that it doesn't know.
     pub fn matches(&self, listed: &ListedTask) -> bool {
         listed.task.as_ref().is_none_or(|task| {
             task.last_error.to_lowercase().contains(&self.error_part)
+                && String::from_utf8_lossy(&task.payload).contains(&self.payload_part)
+                && (self.status.is_empty() || status_of(listed) == self.status)
                 && self
                     .was_attempted
                     .is_none_or(|was| was == (task.attempt > 0))
         })
     }
 
-    /// Returns a suffix for the result of [`describe_filter`].
+    /// Returns a suffix for the result of [`describe_filter`]. It goes to the audit trail, so it quotes no payload.
     pub fn describe(&self) -> String {
-        let kind = match self.was_attempted {
-            Some(true) => ", retrying",
-            Some(false) => ", scheduled",
-            None => "",
+        let status = match self.was_attempted {
+            Some(true) => "retrying",
+            Some(false) => "scheduled",
+            None if self.status == "delayed" => "",
+            None => self.status,
         };
-        match self.error_part.as_str() {
-            "" => kind.to_owned(),
-            part => format!("{kind}, error contains {part:.MAX_ERROR_CHARS$}"),
-        }
+        let parts = [
+            ("", status),
+            ("error ", self.cause.as_deref().unwrap_or_default()),
+            ("error contains ", &self.error_part),
+            (
+                "",
+                if self.payload_part.is_empty() {
+                    ""
+                } else {
+                    "selected by payload"
+                },
+            ),
+        ];
+        let parts = parts.iter().filter(|(_, text)| !text.is_empty());
+        parts
+            .map(|(label, text)| format!(", {label}{text:.MAX_ERROR_CHARS$}"))
+            .collect()
+    }
+}
+
+/// What a listed task is doing.
+pub fn status_of(listed: &ListedTask) -> &'static str {
+    match &listed.task {
+        _ if listed.is_in_flight => "in flight",
+        _ if listed.is_archived => "archived",
+        Some(task) if task.current_state == DEAD => "dead",
+        _ if listed.is_suspended => "suspended",
+        _ if !listed.is_delayed => "waiting",
+        Some(task) if task.join.as_ref().is_some_and(|join| join.is_held_back) => "blocked",
+        // It waits for the task that holds its unique key.
+        Some(task) if !task.unique_key.is_empty() && task.not_before == 0 => "blocked",
+        _ => "delayed",
     }
 }
 
@@ -184,7 +253,7 @@ impl ExtraFilter {
 #[derive(Debug, Args)]
 pub struct AgeFlag {
     /// Select only tasks that were last updated before this time: a duration such as 7d (ago), or a timestamp.
-    #[arg(long, value_name = "TIME", value_parser = parse_cutoff)]
+    #[arg(long, alias = "updated-before", value_name = "TIME", value_parser = parse_cutoff)]
     older_than: Option<i64>,
 }
 

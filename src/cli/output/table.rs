@@ -12,6 +12,15 @@ pub fn header_row(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
+/// A count for a column that is removed if all its counts are 0.
+pub fn optional_count(count: i64) -> String {
+    if count == 0 {
+        String::new()
+    } else {
+        count.to_string()
+    }
+}
+
 /// Removes the columns with these titles if no row has a value in them. All rows must have the same length.
 pub fn remove_empty_columns(rows: &mut [Vec<String>], titles: &[&str]) {
     for at in (0..rows.first().map_or(0, Vec::len)).rev() {

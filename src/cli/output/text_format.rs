@@ -6,7 +6,7 @@ use std::fmt::Write;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use corndogs_clock::durations;
-use corndogs_console::escape::{escape_control, escape_name};
+use corndogs_console::escape::{escape_control, escape_name, is_bidi_control};
 use corndogs_console::timestamp::format_timestamp;
 
 use crate::proto::v1alpha1::{Progress, RetryBackoff, Task};
@@ -108,6 +108,10 @@ pub fn format_task(task: &Task) -> String {
         ("unique_key", text(&task.unique_key)),
         ("claim_timeout", length),
         ("max_attempts", attempts),
+        (
+            "steps",
+            (task.step_count > 0).then(|| task.step_count.to_string()),
+        ),
         ("run", text(&task.run)),
         ("costs", units(&task.costs)),
         ("used", units(&task.used)),
@@ -161,7 +165,7 @@ pub fn format_backoff(backoff: &RetryBackoff) -> String {
 
 /// The key and the value that show a payload: as text if it is printable, else in base64.
 pub fn format_payload(payload: &[u8]) -> (&'static str, String) {
-    let printable = |c: char| !c.is_control() || c == '\n' || c == '\t';
+    let printable = |c: char| !(c.is_control() || is_bidi_control(c)) || c == '\n' || c == '\t';
     match std::str::from_utf8(payload) {
         Ok(text) if text.chars().all(printable) => ("payload", text.to_owned()),
         _ => ("payload_base64", STANDARD.encode(payload)),

@@ -62,7 +62,6 @@ const SHORTCUTS: &[(&str, &str)] = &[
     ("incidents", "overview"),
     ("result", "task get"),
     ("revoke", "task cancel"),
-    ("worker stats", "worker list"),
     ("worker status", "worker list"),
     ("worker active", "task list --in-flight"),
     ("queue retry", "dead requeue --queue"),
@@ -96,7 +95,7 @@ const SHORTCUTS: &[(&str, &str)] = &[
 /// released that way.
 const IMPLIED_VERBS: [(&str, &str, &str); 9] = [
     ("runs", "runs", "list"),
-    ("workers", "worker", "list"),
+    ("workers", "worker", "stats"),
     ("stats", "stats", "queues"),
     ("tasks", "task", "list"),
     ("jobs", "task", "list"),
@@ -204,7 +203,7 @@ mod tests {
             ("runs -- get", "runs list -- get"),
             ("runs show night", "runs show night"),
             ("runs --help", "runs --help"),
-            ("workers -q mail", "worker list -q mail"),
+            ("workers -q mail", "worker stats -q mail"),
             ("queues pause mail", "queue pause mail"),
             ("worker start -q mail -- cat", "work -q mail -- cat"),
             ("work -- submit-task", "work -- submit-task"),

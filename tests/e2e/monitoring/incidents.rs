@@ -321,7 +321,7 @@ async fn what_goes_wrong_is_said_in_sentences() {
         }
     }
     let expected = [
-        "6 tasks are failing in charges and refunds: “HTTP 503 from *:80”; 6 are dead",
+        "6 tasks are failing in charges and refunds: “HTTP 503 from *:80”; on worker one; 6 are dead",
         "orders is full and has rejected 1 of 2 tasks",
     ];
     assert_eq!(told().await, expected);

@@ -187,6 +187,7 @@ async fn bad_acts_on_many_are_refused() {
         assert!(error_mentions(&status, &[field]), "{status}");
     }
     let requeue = |new_state: &str, auto: &str| RequeueTasksRequest {
+        from_step: String::new(),
         target: target("q"),
         new_state: new_state.into(),
         auto_target_state: auto.into(),

@@ -49,7 +49,7 @@ SCRIPT = [
     ("mark", "stats annotate", "deployed", 0),
     ("figures", "stats queues", "-q mail", 0),
     ("history", "stats history", "-q unknown", FAILED),
-    ("workers", "worker list", "-q mail", 0),
+    ("workers", "worker stats", "-q mail", 0),
     ("schedule put", "schedule set", "nightly --cron @yearly -q reports", 0),
     ("schedule run", "schedule trigger", "nightly", 0),
     ("limit set", "limit create", "sms --amount 1", 0),

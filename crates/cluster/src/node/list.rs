@@ -13,6 +13,8 @@ use crate::queue::read::list::{self, ListPage, Search};
 pub(super) const SCAN_CHUNK_TASKS: usize = 256;
 /// The number of scanned tasks after which a call stops, provided that it has found a match.
 const MAX_SCANNED_TASKS: usize = 10_000;
+/// The same limit for the payloads of tasks that the caller has skipped.
+const MAX_SCANNED_BYTES: usize = 64 << 20;
 /// How long a call keeps scanning while it has no match, since an empty page suggests that there are none.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -43,22 +45,24 @@ impl Node {
         mut take: impl FnMut(&TaskRow) -> RowDecision,
     ) -> Result<Option<Uuid>, NodeError> {
         self.read(|_| Ok(())).await?;
-        let (mut looked_at, mut has_found) = (0, false);
+        let (mut looked_at, mut payload_bytes, mut has_found) = (0, 0, false);
         let until = clock::monotonic() + SCAN_TIMEOUT;
         loop {
             let piece = self.scan_chunk(search, after, SCAN_CHUNK_TASKS).await?;
             for row in &piece.rows {
                 match take(row) {
                     RowDecision::Taken => has_found = true,
-                    RowDecision::Passed => {}
+                    RowDecision::Passed => payload_bytes += row.payload.len(),
                     RowDecision::Full => return Ok(after),
                 }
                 after = Some(row.uuid);
             }
             looked_at += piece.looked_at;
             after = piece.resume;
+            // Few tasks take long to scan if their payloads are large and are searched.
+            let is_large = looked_at >= MAX_SCANNED_TASKS || payload_bytes >= MAX_SCANNED_BYTES;
             let is_enough = has_found || clock::monotonic() >= until;
-            if after.is_none() || (looked_at >= MAX_SCANNED_TASKS && is_enough) {
+            if after.is_none() || (is_large && is_enough) {
                 return Ok(after);
             }
         }

@@ -28,6 +28,7 @@ mod member_changes;
 mod members;
 mod membership_reconciler;
 mod peer_calls;
+mod presence;
 mod propose;
 mod read_barrier;
 mod readiness;
@@ -58,6 +59,7 @@ pub use backups::LastBackup;
 pub use clock_skew::describe_skew;
 pub use error::NodeError;
 use health::{Health, HealthState};
+pub use presence::{WorkerRegistration, WorkerRegistry};
 use propose::Proposer;
 use read_barrier::ReadBarrier;
 use replication_lag::ReplicationLag;
@@ -90,6 +92,7 @@ pub struct NodeInner {
     /// Each call that waits for a task to finish holds a clone, so the reference count tracks those calls.
     asks: Arc<()>,
     reports: ProgressReports,
+    presence: presence::Presence,
     as_original: bool,
     /// The highest cluster version that this node agrees to.
     agreed_version: u32,

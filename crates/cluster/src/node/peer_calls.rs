@@ -62,6 +62,10 @@ impl PeerHost for Node {
         self.merge_peer_progress(said);
     }
 
+    fn presence(&self, with_workers: bool) -> peer::PresenceResponse {
+        self.local_presence(with_workers)
+    }
+
     fn describe(&self) -> cluster::Node {
         Node::describe(self)
     }
@@ -119,6 +123,7 @@ impl Node {
             lagging_members: members_at_least(ReplicationState::Lagging),
             stalled_members: members_at_least(ReplicationState::Stalled),
             is_empty: false,
+            unreachable_since: 0,
         }
     }
 }

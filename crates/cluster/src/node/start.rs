@@ -15,7 +15,8 @@ use super::task_progress::ProgressReports;
 use super::wait::WaitingClaims;
 use super::{
     Node, NodeInner, clock_skew, compaction, disk_space, leader_changes, membership_reconciler,
-    propose, readiness, replication_watch, schedules, scrub, split_brain, sweep, task_progress,
+    presence, propose, readiness, replication_watch, schedules, scrub, split_brain, sweep,
+    task_progress,
 };
 use crate::background;
 use crate::clock::Clock;
@@ -60,6 +61,7 @@ impl Node {
             waits: WaitingClaims::start(&raft, &peers, &store, &clock, &health),
             asks: Arc::default(),
             reports: ProgressReports::default(),
+            presence: presence::Presence::new(clock.clone()),
             as_original: options.as_original,
             agreed_version: options.agreed_version,
             clock,
@@ -93,6 +95,7 @@ impl Node {
         if let Some(every) = options.scrub_every {
             background::spawn(scrub::scrub_periodically(node.clone(), every));
         }
+        background::spawn(presence::observe(node.clone()));
         background::spawn(clock_skew::watch(node.clone()));
         background::spawn(task_progress::broadcast(node.clone()));
         background::spawn(task_progress::purge_stale(node.clone()));

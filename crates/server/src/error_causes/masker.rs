@@ -173,11 +173,6 @@ impl<'a> Masker<'a> {
             self.clause.words = 0;
             self.clause.is_needed = false;
         }
-        if self.clause.is_wrong && proper_names::is_user_input(rest) {
-            self.write_space();
-            self.write_wildcard();
-            self.at = self.text.len();
-        }
         if self.clause.is_vague {
             self.clause.is_vague = false;
             self.clause.reasons = 0;
@@ -266,22 +261,10 @@ impl<'a> Masker<'a> {
         }
         self.at += length;
         let gap = &self.text[self.before_end.min(self.at - length)..self.at - length];
-        let is_small = match self.before.is_empty() || gap == ": " {
-            true => proper_names::continues_lowercase(after),
-            false => self.before.starts_with(char::is_lowercase),
-        };
-        let is_behind_data = self.out.trim_end().ends_with(WILDCARD);
-        if !word_shapes::is_all_caps(self.before)
-            && proper_names::starts_name(
-                word,
-                self.before_roles,
-                gap,
-                is_behind_data,
-                is_small,
-                after,
-            )
+        if let Some(rest) =
+            proper_names::find_name(word, self.before, self.before_roles, gap, after)
         {
-            self.at += proper_names::remaining_name_len(word, &self.text[self.at..]);
+            self.at += rest;
             self.write_wildcard();
         } else {
             let around = WordContext {

@@ -1,6 +1,7 @@
 //! Reduces an error to its cause: the part that it has in common with the errors of other tasks.
 //!
-//! A cause is readable text in which `*` replaces the parts that vary between tasks. Tasks with equal texts share a
+//! If a worker reports the exception's type and location, those are the cause. Otherwise,
+//! a cause is readable text in which `*` replaces the parts that vary between tasks. Tasks with equal texts share a
 //! cause: an operator would retry them together, after one fix or one wait. The cause depends only on the error, so its
 //! text is stable.
 //!
@@ -11,6 +12,7 @@
 
 use std::borrow::Cow;
 
+use crate::store::rows::Extras;
 use lexicon::{OUT_OF_RESOURCE, SERVICE_WIDE};
 
 mod bodies;
@@ -37,15 +39,44 @@ const WILDCARD: char = '*';
 /// Separates a message from the function that raised it.
 const FUNCTION_SEPARATOR: &str = " in ";
 
-/// The cause of an error.
-pub fn extract_cause(error: &str) -> String {
-    let mut cause = String::new();
-    write_cause(error, &mut cause);
-    cause
+/// The cause of a task's last error.
+pub fn cause_of(extras: &Extras) -> String {
+    with_location(extras, &extract_cause(&extras.last_error))
 }
 
-/// Appends the cause of an error.
-pub fn write_cause(error: &str, cause: &mut String) {
+/// The cause of a task's last error, given its masked text. If the worker reported the exception's type and location,
+/// only the status codes of the text matter: one call can fail with both 404 and 503.
+pub fn with_location(extras: &Extras, masked: &str) -> String {
+    let details = extras.error_details.as_ref();
+    let Some(details) = details.filter(|it| !it.error_type.is_empty() && !it.location.is_empty())
+    else {
+        return masked.to_owned();
+    };
+    let words = masked
+        .split(' ')
+        .map(|word| word.trim_matches(['(', ')', '[', ']', ':', ',', ';', '.']));
+    let code = words
+        .filter_map(|word| word.parse::<u16>().ok())
+        .map(|code| format!(" {code}"))
+        .next();
+    // Bundlers put a hash in file names, which changes with each deployment.
+    let hash = details
+        .location
+        .split(['.', '-', '/'])
+        .find(|part| word_shapes::is_hex_id(part));
+    let location = hash.map_or_else(
+        || details.location.to_string(),
+        |hash| details.location.replace(hash, "*"),
+    );
+    format!(
+        "{}{} at {location}",
+        details.error_type,
+        code.unwrap_or_default()
+    )
+}
+
+/// The cause of an error of which only the text is known.
+pub fn extract_cause(error: &str) -> String {
     let error = &error[..error.floor_char_boundary(MAX_ERROR_BYTES)];
     let error = &*strip_ansi_escapes(error);
     let trace = stack_traces::parse(error);
@@ -70,7 +101,7 @@ pub fn write_cause(error: &str, cause: &mut String) {
         text.push_str(&function);
     }
     truncate_chars(&mut text, MAX_CAUSE_CHARS);
-    cause.push_str(&text);
+    text
 }
 
 /// Removes the escape sequences with which programs color their terminal output.

@@ -1,4 +1,5 @@
 mod bodies;
+mod locations;
 mod masking;
 mod properties;
 mod stack_traces;

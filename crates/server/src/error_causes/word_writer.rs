@@ -50,12 +50,11 @@ impl Masker<'_> {
 
     /// Reduces a URL to its host, which identifies the service that failed.
     fn write_url(&mut self, page: &str) {
-        let page = page.split(['?', '#']).next().unwrap_or(page);
-        let (host, path) = page.split_once('/').unwrap_or((page, ""));
+        let host = page.split(['/', '?', '#']).next().unwrap_or(page);
         let host = host.rsplit('@').next().unwrap_or(host);
         if word_shapes::is_ip_address(host) {
             self.write_ip_address(host);
-        } else if is_website(host, path) || self.reach & WEBHOOK != 0 {
+        } else if self.reach & WEBHOOK != 0 {
             self.write_wildcard();
         } else {
             self.mark_required();
@@ -212,17 +211,4 @@ pub fn is_host(word: &str) -> bool {
         && labels
             .bytes()
             .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-".contains(&byte))
-}
-
-/// Whether a URL belongs to an ordinary website rather than a service. Services have a subdomain, as in
-/// `api.shop.example`.
-fn is_website(host: &str, path: &str) -> bool {
-    let is_interface = path.split('/').any(|part| {
-        let is_version = part.len() == 2 && part.starts_with('v');
-        is_version || matches!(part, "api" | "rest" | "graphql" | "soap" | "ws" | "rpc")
-    });
-    let is_public = ["www.", "shop.", "store.", "blog."]
-        .iter()
-        .any(|name| host.starts_with(name));
-    !is_interface && (is_public || (host.matches('.').count() == 1 && !host.contains(':')))
 }

@@ -16,6 +16,14 @@ const MAX_CACHED_ERRORS: usize = 4096;
 pub struct CauseCache(HashMap<Name, Name>);
 
 impl CauseCache {
+    fn cause_of(&mut self, extras: &SharedExtras) -> Name {
+        let masked = self.get_or_compute(&extras.last_error);
+        match extras.error_details {
+            Some(_) => error_causes::with_location(extras, &masked).into(),
+            None => masked,
+        }
+    }
+
     fn get_or_compute(&mut self, error: &Name) -> Name {
         if let Some(cause) = self.0.get(error) {
             return cause.clone();
@@ -31,6 +39,7 @@ impl CauseCache {
 
 /// A task as the failure table counts it. The same row always produces the same entry, so that the entry can be
 /// subtracted later.
+#[derive(Clone)]
 pub struct FailureEntry {
     pub uuid: Uuid,
     pub queue: Name,
@@ -44,6 +53,10 @@ pub struct FailureEntry {
     pub failed_ns: i64,
     /// The worker of the last failed attempt.
     pub worker: Name,
+    /// The number of its most recent attempts that all ended with an expired lease.
+    pub expired_leases: u64,
+    /// When the first of those expired.
+    pub first_expiry_ns: i64,
     pub extras: SharedExtras,
     /// The time and operator of each requeue.
     pub requeued: Vec<(i64, Name)>,
@@ -52,12 +65,17 @@ pub struct FailureEntry {
 impl FailureEntry {
     pub fn from_task(task: FailedTask, causes: &mut CauseCache) -> Self {
         let is_counted = task.is_dead || task.is_retried();
+        let (expired_leases, first_expiry_ns) = task
+            .expired_leases()
+            .fold((0, 0), |(count, _), one| (count + 1, one.at_ns));
         let failure = task.last_failure();
         let requeues = task
             .requeues()
             .map(|(operator, at_ns)| (at_ns, operator.clone()));
         Self {
-            cause: is_counted.then(|| causes.get_or_compute(&task.extras.last_error)),
+            cause: is_counted.then(|| causes.cause_of(&task.extras)),
+            expired_leases,
+            first_expiry_ns,
             failed_ns: failure.map_or(task.update_time_ns, |failure| failure.at_ns),
             worker: failure.map_or_else(Name::default, |failure| failure.worker.clone()),
             requeued: requeues.collect(),

@@ -67,11 +67,6 @@ impl MetadataCounts {
         }
     }
 
-    /// The values of a key; `None` if the key is unknown or has too many values.
-    pub fn get(&self, key: &str) -> Option<&BTreeMap<String, u64>> {
-        self.0.get(key)?.as_ref()
-    }
-
     /// Each key with its values, or with `None` if it has too many.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Option<&BTreeMap<String, u64>>)> {
         let known = self.0.iter();

@@ -8,6 +8,7 @@ mod entry;
 mod metadata_counts;
 mod minute_counts;
 mod orphaned_tasks;
+mod repeats;
 mod table;
 
 use std::sync::{Arc, Weak};
@@ -24,7 +25,8 @@ use crate::store::failed_tasks::{FailedTask, FailedTaskChange};
 use crate::store::rows::Direction;
 use crate::store::{StoreError, View};
 
-use entry::{CauseCache, FailureEntry};
+use entry::CauseCache;
+pub use entry::FailureEntry;
 pub use metadata_counts::{MetadataCounts, WORKER_KEY};
 use orphaned_tasks::OrphanCache;
 pub use orphaned_tasks::OrphanedTask;
@@ -220,7 +222,6 @@ async fn run(tally: Weak<FailureCounter>) {
             // Throttle the scan, so that client calls take priority.
             tokio::time::sleep(clock::monotonic().saturating_sub(began)).await;
         }
-        tally.book.lock().record_peaks();
         if clock::monotonic().saturating_sub(forgot) > EXPIRY_INTERVAL {
             forgot = clock::monotonic();
             let now_ns = tally.node.clock().now().wall_ns;

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::entry::FailureEntry;
 use super::metadata_counts::MetadataCounts;
 use super::minute_counts::MinuteCounts;
+use super::repeats::RepeatedFailures;
 use crate::store::rows::Name;
 
 /// The maximum number of cause and queue pairs. Once it is reached, new causes are counted together until the next
@@ -18,6 +19,10 @@ const OVERFLOW_CAUSE: &str = "*";
 const MAX_REQUEUES: usize = 20_000;
 /// The maximum number of dead join parts tracked.
 const MAX_DEAD_PARTS: usize = 1000;
+/// The maximum number of tasks tracked whose leases keep expiring.
+const MAX_POISON_TASKS: usize = 1000;
+/// After this long without a failure, the next one begins a new series.
+const SERIES_GAP_NS: i64 = 240_000_000_000;
 /// How long a cause without tasks is retained after its last failure.
 const RETENTION_NS: i64 = 24 * 3_600_000_000_000;
 
@@ -41,6 +46,10 @@ pub struct FailureTable {
     is_full: bool,
     requeued: BTreeMap<(i64, Name), RequeuedCounts>,
     parts: BTreeSet<Uuid>,
+    /// The tasks whose leases have expired repeatedly; only a subset if there are very many.
+    pub poison: BTreeMap<Uuid, FailureEntry>,
+    /// The failures that the statistics count twice.
+    pub repeats: RepeatedFailures,
 }
 
 /// The tasks of a queue with the same cause.
@@ -61,9 +70,17 @@ pub struct CauseGroup {
     /// The tasks' metadata values, which show whom the cause affects.
     pub values: MetadataCounts,
     minutes: MinuteCounts,
-    /// The peak task count, and the metadata counts at that time. Operators still need to know who was affected after
-    /// the tasks have finished.
-    peak: (u64, MetadataCounts),
+    /// The latest series of failures. Operators still need to know who was affected after the tasks have finished.
+    pub series: FailureSeries,
+}
+
+/// Failures that followed each other within minutes.
+#[derive(Default)]
+pub struct FailureSeries {
+    /// The last failure before the series, in nanoseconds since 1970; 0 if there was none.
+    pub after_ns: i64,
+    pub failures: u64,
+    pub values: MetadataCounts,
 }
 
 /// The counts of requeued tasks that have not finished.
@@ -84,13 +101,19 @@ impl FailureTable {
                 self.record_failure(&task);
             }
             CountUpdate::Changed(before, after) => {
-                let failed_ns = before.as_ref().map_or(0, |before| before.failed_ns);
+                let mut has_failed = true;
+                if let (Some(before), Some(after)) = (&before, &after) {
+                    self.repeats.record(before, after);
+                    let is_counted =
+                        after.is_dead || after.extras.failures != before.extras.failures;
+                    has_failed = is_counted && after.failed_ns != before.failed_ns;
+                }
                 if let Some(before) = before {
                     self.remove(&before);
                 }
                 if let Some(after) = after {
                     self.add(&after);
-                    if after.failed_ns != failed_ns {
+                    if has_failed {
                         self.record_failure(&after);
                     }
                 }
@@ -105,6 +128,9 @@ impl FailureTable {
             if self.requeued.len() > MAX_REQUEUES {
                 self.requeued.pop_first();
             }
+        }
+        if task.expired_leases > 1 && self.poison.len() < MAX_POISON_TASKS {
+            self.poison.insert(task.uuid, task.clone());
         }
         if task.is_part && self.parts.len() < MAX_DEAD_PARTS {
             self.parts.insert(task.uuid);
@@ -133,6 +159,7 @@ impl FailureTable {
                 }
             }
         }
+        self.poison.remove(&task.uuid);
         if task.is_part {
             self.parts.remove(&task.uuid);
         }
@@ -152,6 +179,14 @@ impl FailureTable {
         };
         let group = self.group_mut(cause, &task.queue);
         group.minutes.add(task.failed_ns);
+        if task.failed_ns.saturating_sub(group.last_ns) > SERIES_GAP_NS {
+            group.series = FailureSeries {
+                after_ns: group.last_ns,
+                ..FailureSeries::default()
+            };
+        }
+        group.series.failures += 1;
+        group.series.values.add(task);
         if task.failed_ns >= group.last_ns {
             group.last_ns = task.failed_ns;
             group.last_error = task.extras.last_error.clone();
@@ -170,14 +205,6 @@ impl FailureTable {
         let queues = self.causes.entry(cause).or_default();
         self.groups += usize::from(!queues.contains_key(queue));
         queues.entry(queue.clone()).or_default()
-    }
-
-    /// Saves the metadata counts of each cause that has reached a new peak task count.
-    pub(super) fn record_peaks(&mut self) {
-        let groups = self.causes.values_mut().flat_map(BTreeMap::values_mut);
-        for group in groups.filter(|group| group.task_count() > group.peak.0) {
-            group.peak = (group.task_count(), group.values.clone());
-        }
     }
 
     /// Removes causes that have no tasks and whose last failure was more than a day ago.
@@ -201,15 +228,6 @@ impl FailureTable {
         cause: &str,
     ) -> impl Iterator<Item = (&Name, &CauseGroup)> + Clone {
         self.causes.get(cause).into_iter().flatten()
-    }
-
-    /// Whether failed tasks have different values for a metadata key.
-    pub fn has_varying_values(&self, key: &str) -> bool {
-        let groups = self.causes.values().flat_map(BTreeMap::values);
-        let known = groups.filter_map(|group| group.peak_values().get(key));
-        let mut values = known.flat_map(BTreeMap::keys);
-        let first = values.next();
-        values.any(|value| Some(value) != first)
     }
 
     /// Dead tasks that joins may be waiting for; only a subset if there are very many.
@@ -239,14 +257,6 @@ impl CauseGroup {
     /// The number of live tasks with this cause.
     pub fn task_count(&self) -> u64 {
         self.dead + self.retried
-    }
-
-    /// The metadata counts at the peak task count.
-    pub fn peak_values(&self) -> &MetadataCounts {
-        match self.task_count() < self.peak.0 {
-            true => &self.peak.1,
-            false => &self.values,
-        }
     }
 
     /// The number of attempts that failed in a time range. Only the last 240 minutes with failures are stored.

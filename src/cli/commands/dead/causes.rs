@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
+use crate::cli::flags::filter::NO_ERROR;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::table::format_paragraph;
 use crate::cli::output::text_format::group_digits;
@@ -28,7 +29,8 @@ const MAX_PAGE_SIZE: usize = 1000;
 
 /// Group the tasks in the dead-letter queue by error
 ///
-/// A cause is the text that similar errors have in common, with * in place of names, numbers, addresses and IDs. Causes
+/// A cause is the exception's type and location, if the worker reports them. Otherwise it is
+/// the text that similar errors have in common, with * in place of names, numbers, addresses and IDs. Causes
 /// are listed across all queues, most frequent first, with their task counts and the affected queues and metadata
 /// values. `corndogs dead requeue --cause TEXT` retries the tasks of one cause.
 #[derive(Debug, Args)]
@@ -210,9 +212,6 @@ fn aggregate_causes(causes: &[DeadCause]) -> ListCausesResponse {
     }
 }
 
-/// The placeholder cause for tasks without an error.
-const NO_ERROR: &str = "(no error)";
-
 /// Parses a cause in the form in which it is displayed.
 pub fn parse_cause(cause: &str) -> Result<String, Infallible> {
     Ok(match cause {
@@ -246,6 +245,10 @@ fn format_cause(cause: &Cause) -> String {
     let details: Vec<String> = [format_top_counts(queues, cause.queues.len() as i64), time]
         .into_iter()
         .chain(whom)
+        .chain(
+            (cause.last_error != cause.cause && !cause.last_error.is_empty())
+                .then(|| format!("last error: {:.200}", escape_control(&cause.last_error))),
+        )
         .collect();
     format!("{}: {text}\n", numbers.join(", ")) + &format_paragraph("  ", &details.join("; "))
 }

@@ -8,13 +8,11 @@ use corndogs_console::CommandError;
 use super::task::bulk::{self, queue_or_all};
 use super::task::bulk_operation::BulkOptions;
 use super::task::bulk_operation::BulkSelection;
-use super::task::list_and_history;
-use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
+use super::task::list_and_history::{self, check_cause_support};
+use crate::cli::connection::client::{ClientFlags, MutationFlags};
 use crate::cli::flags::filter::{AgeFlag, ContentFlags, DEAD};
 use crate::cli::output::command_result::CommandOutput;
-use crate::proto::v1alpha1::{
-    ListDeadCausesRequest, ListTasksRequest, RequeueTasksRequest, TaskFilter,
-};
+use crate::proto::v1alpha1::{ListTasksRequest, RequeueTasksRequest, TaskFilter};
 use causes::{ListCauses, parse_cause};
 
 verbs! {
@@ -41,30 +39,8 @@ fn dead_filter(
         current_state: DEAD.to_owned(),
         updated_before: age.updated_before(),
         last_error: cause.filter(|cause| cause.is_empty()).map(str::to_owned),
-        metadata: content.to_metadata()?,
-        ..TaskFilter::default()
+        ..bulk::strict_filter(content)?
     })
-}
-
-/// Fails if the server doesn't support causes. Such a server would ignore the cause in a list request, and list all
-/// dead tasks.
-async fn check_cause_support(
-    client: &ClientFlags,
-    queue: &str,
-    cause: Option<&str>,
-) -> Result<(), CommandError> {
-    if cause.is_none_or(str::is_empty) {
-        return Ok(());
-    }
-    let request = ListDeadCausesRequest {
-        queue: queue.to_owned(),
-        max_causes: 1,
-        ..ListDeadCausesRequest::default()
-    };
-    client
-        .read(request, TaskService::list_dead_causes)
-        .await
-        .map(drop)
 }
 
 /// Drops the idempotency key if a cause is given, because each call then covers different tasks and a key identifies
@@ -84,7 +60,7 @@ pub struct ListDead {
     /// Show only tasks in this queue [default: all].
     #[arg(short, long, default_value_t, hide_default_value = true)]
     queue: String,
-    /// Show only tasks with this cause, as printed by `corndogs dead causes`.
+    /// Show only tasks with this cause, as printed by `corndogs dead causes`, or with an error like this one.
     #[arg(long, value_name = "TEXT", value_parser = parse_cause)]
     cause: Option<String>,
     #[command(flatten)]
@@ -132,7 +108,7 @@ pub struct RequeueDead {
     /// Has no effect: all tasks that match the other flags are requeued anyway.
     #[arg(long, hide = true)]
     all: bool,
-    /// Requeue only tasks with this cause, as printed by `corndogs dead causes`. Cannot be combined with --max-tasks.
+    /// Requeue only tasks with this cause, as printed by `corndogs dead causes`, or with an error like this one. Cannot be combined with --max-tasks.
     #[arg(long, value_name = "TEXT", value_parser = parse_cause, conflicts_with_all = ["max_tasks", "page_token"])]
     cause: Option<String>,
     #[command(flatten)]
@@ -174,7 +150,7 @@ pub struct PurgeDead {
     /// Has no effect. This command was released without a confirmation prompt, and scripts rely on that.
     #[arg(short, long, hide = true)]
     yes: bool,
-    /// Purge only tasks with this cause, as printed by `corndogs dead causes`. Cannot be combined with --max-tasks.
+    /// Purge only tasks with this cause, as printed by `corndogs dead causes`, or with an error like this one. Cannot be combined with --max-tasks.
     #[arg(long, value_name = "TEXT", value_parser = parse_cause, conflicts_with_all = ["max_tasks", "page_token"])]
     cause: Option<String>,
     #[command(flatten)]

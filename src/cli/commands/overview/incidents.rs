@@ -52,6 +52,14 @@ fn format_incident(incident: &Incident) -> String {
     let causes = causes.filter(|cause| !is_told(cause));
     let mut told = format_paragraph("", &text);
     told.extend(causes.map(|cause| format_paragraph("  ", &format_cause(cause))));
+    if let [cause] = &incident.causes[..]
+        && !incident.text.contains(&cause.last_error)
+    {
+        told += &format_paragraph(
+            "  ",
+            &format!("last error: {:.200}", escape_control(&cause.last_error)),
+        );
+    }
     let others = incident.cause_count - MAX_CAUSES as i64;
     if others > 0 && !incident.causes.is_empty() {
         let others = group_digits(others.unsigned_abs());

@@ -12,8 +12,11 @@ use crate::cli::connection::client::{ClientFlags, ClusterService, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
-use crate::cli::output::table::{format_paragraph, format_table, header_row};
+use crate::cli::output::table::{
+    format_paragraph, format_table, header_row, optional_count, remove_empty_columns,
+};
 use crate::cli::output::text_format::{format_pairs, group_digits};
+use crate::cli::output::time_format::format_short_time;
 use crate::proto::cluster::StatusRequest;
 use crate::proto::v1alpha1::{
     ArchiveStatus, GetOverviewRequest, GetOverviewResponse, QueueOverview,
@@ -79,7 +82,14 @@ impl ShowOverview {
         let has_absent = status.nodes.iter().any(|node| node.role == "unreachable");
         let voters = status.nodes.iter().filter(|node| node.role != "learner");
         let is_impaired = voters.count() > 2 && !status.is_restart_safe;
-        (has_absent || is_impaired).then_some(status.outlook)
+        let since = status
+            .nodes
+            .iter()
+            .map(|node| node.unreachable_since)
+            .filter(|since| *since != 0)
+            .min();
+        let since = since.map(|since| format!("since {}: ", format_short_time(since)));
+        (has_absent || is_impaired).then(|| since.unwrap_or_default() + &status.outlook)
     }
 }
 
@@ -110,10 +120,16 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
         ("queues", response.queue_count),
         ("waiting", response.waiting),
         ("in flight", response.in_flight),
-        ("delayed", response.delayed),
+        ("delayed", response.delayed - response.blocked),
         ("dead", response.dead),
     ];
     let mut sums = sums.map(|(name, count)| (name, count.to_string())).to_vec();
+    for (name, count) in [
+        ("blocked", response.blocked),
+        ("suspended", response.suspended),
+    ] {
+        sums.extend((count > 0).then(|| (name, count.to_string())));
+    }
     let archived = response.archive.as_ref().filter(|status| status.tasks > 0);
     sums.extend(archived.map(|status| ("archived", format_archive(status))));
     let incidents = match cluster_warning {
@@ -135,10 +151,14 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
         "in flight",
         "delayed",
         "dead",
+        "blocked",
+        "suspended",
+        "workers",
         "attention",
     ]);
     let rows = response.queues.iter().map(queue_row);
-    let rows: Vec<_> = [titles].into_iter().chain(rows).collect();
+    let mut rows: Vec<_> = [titles].into_iter().chain(rows).collect();
+    remove_empty_columns(&mut rows, &["blocked", "suspended", "workers"]);
     let late = response.queues.iter().map(|queue| &queue.late);
     let is_told = |why: &str| response.incidents.iter().any(|one| one.text.contains(why));
     let late: String = late
@@ -150,12 +170,22 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
 }
 
 fn queue_row(queue: &QueueOverview) -> Vec<String> {
-    let counts = [queue.waiting, queue.in_flight, queue.delayed, queue.dead];
+    let counts = [
+        queue.waiting,
+        queue.in_flight,
+        queue.delayed - queue.blocked,
+        queue.dead,
+    ];
     let counts = counts.iter().map(i64::to_string);
     let needs = queue.needs.join(", ");
     [escape_name(&queue.queue)]
         .into_iter()
         .chain(counts)
+        .chain([queue.blocked, queue.suspended].map(optional_count))
+        .chain([queue
+            .workers
+            .map(|count| count.to_string())
+            .unwrap_or_default()])
         .chain([escape_control(&needs)])
         .collect()
 }

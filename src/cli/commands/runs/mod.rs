@@ -17,7 +17,7 @@ use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::output::command_result::CommandOutput;
-use crate::cli::output::table::{format_table, header_row};
+use crate::cli::output::table::{format_table, header_row, optional_count, remove_empty_columns};
 use crate::cli::output::text_format::{format_pairs, format_section};
 use crate::proto::v1alpha1::{CancelRunRequest, GetRunRequest, GetRunResponse, RunTask};
 use run_list::unknown_run_message;
@@ -133,12 +133,18 @@ fn format_run(response: &GetRunResponse) -> String {
             "live",
             "in_flight",
             "delayed",
+            "suspended",
         ])];
         rows.extend(response.lines.iter().map(|line| {
             let numbers = [line.live, line.in_flight, line.delayed].map(|count| count.to_string());
             let names = [escape_name(&line.queue), escape_name(&line.state)];
-            names.into_iter().chain(numbers).collect()
+            names
+                .into_iter()
+                .chain(numbers)
+                .chain([optional_count(line.suspended)])
+                .collect()
         }));
+        remove_empty_columns(&mut rows, &["suspended"]);
         text.push_str(&format_section("live tasks", &format_table(&rows)));
     }
     if !response.waits_for.is_empty() {
@@ -217,7 +223,12 @@ impl CancelRun {
             undo,
         };
         let response = self.client.mutate(request, TaskService::cancel_run).await?;
-        let answer = self.client.render(&response, |_| String::new())?;
+        let answer = self
+            .client
+            .render(&response, |response| match response.tasks {
+                0 => String::new(),
+                tasks => format_pairs(&[("tasks", tasks.to_string())]),
+            })?;
         Ok(match (response.is_known, response.others_left) {
             (true, _) if undo => {
                 answer.with_note("tasks submitted to the run from now on will not be canceled")

@@ -3,8 +3,9 @@
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::{format_relative, format_timestamp};
 
-use crate::cli::output::table::{format_table, header_row};
-use crate::cli::output::text_format::{format_pairs, format_section};
+use crate::cli::flags::request_fields::FUNCTION_KEY;
+use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
+use crate::cli::output::text_format::{format_pairs, format_payload, format_section};
 use crate::proto::v1alpha1::{ListSchedulesResponse, MissedTicks, Schedule};
 
 pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
@@ -18,6 +19,7 @@ pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
         "queue",
         "next_tick",
         "last_tick",
+        "function",
     ];
     let mut rows = vec![header_row(&titles)];
     rows.extend(response.schedules.iter().map(|schedule| {
@@ -34,9 +36,17 @@ pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
             queue.unwrap_or_default(),
             at(schedule.next_tick, none),
             at(schedule.last_tick, "none"),
+            function_of(schedule).unwrap_or_default(),
         ]
     }));
+    remove_empty_columns(&mut rows, &["function"]);
     format_table(&rows)
+}
+
+fn function_of(schedule: &Schedule) -> Option<String> {
+    Some(escape_control(
+        schedule.task.as_ref()?.metadata.get(FUNCTION_KEY)?,
+    ))
 }
 
 fn format_time_zone(schedule: &Schedule) -> String {
@@ -89,11 +99,12 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
             "" => task.current_state.clone(),
             target => format!("{} > {target}", task.current_state),
         };
-        let pairs = [
+        let mut pairs = vec![
             ("queue", escape_name(&task.queue)),
             ("states", escape_control(&states)),
             ("payload", format!("{} bytes", task.payload.len())),
         ];
+        pairs.extend(function_of(schedule).map(|name| ("function", name)));
         text.push_str(&format_section("task", &format_pairs(&pairs)));
     }
     text
@@ -105,4 +116,20 @@ fn missed_ticks_name(missed: MissedTicks) -> &'static str {
         MissedTicks::All => "all",
         MissedTicks::None => "none",
     }
+}
+
+/// Describes a schedule that was replaced, so that a mistake can be undone.
+pub fn describe_replaced(old: &Schedule) -> String {
+    let task = old.task.clone().unwrap_or_default();
+    let (encoding, payload) = format_payload(&task.payload);
+    format!(
+        "replaced the schedule, which had cron '{}', time zone {}, queue {}{} and {encoding} '{:.200}'; to change only some options, use `corndogs schedule update`",
+        escape_control(&old.cron),
+        format_time_zone(old),
+        escape_name(&task.queue),
+        function_of(old)
+            .map(|name| format!(", function {name}"))
+            .unwrap_or_default(),
+        escape_control(&payload),
+    )
 }

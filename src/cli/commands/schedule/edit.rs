@@ -152,7 +152,16 @@ pub struct SetSchedule {
 
 impl SetSchedule {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        save(&self.client, self.schedule.into_request()?).await
+        let request = self.schedule.into_request()?;
+        if self.client.client.format == OutputFormat::Json {
+            return save(&self.client, request).await;
+        }
+        let before = fetch_schedule(&self.client.client, &request.name, 0).await?;
+        let output = save(&self.client, request).await?;
+        Ok(match before.schedule {
+            Some(old) => output.with_note(&super::display::describe_replaced(&old)),
+            None => output.with_note("created the schedule"),
+        })
     }
 }
 

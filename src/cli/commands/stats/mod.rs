@@ -13,7 +13,7 @@ use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::request_fields::parse_past_time;
 use crate::cli::output::command_result::CommandOutput;
-use crate::cli::output::table::{format_table, header_row};
+use crate::cli::output::table::{format_table, header_row, optional_count, remove_empty_columns};
 use crate::cli::output::time_format::rfc3339;
 use crate::proto::v1alpha1::*;
 
@@ -23,15 +23,6 @@ verbs! {
         Queues(ShowQueueStats),
         History(ShowHistory),
         Annotate(annotate::Annotate),
-    }
-}
-
-verbs! {
-    /// Show the workers that process tasks
-    ///
-    /// To start a worker, use `corndogs work` or a client library.
-    WorkerCommand {
-        List(ShowWorkers),
     }
 }
 
@@ -168,9 +159,9 @@ impl ShowWorkers {
 
 /// Show throughput and failures per minute, hour or day
 ///
-/// Counts the submits, claims, completions and failures in each interval. For the total of all queues, it also shows
+/// Counts the submits, claims, completions and failures in each interval. Unless a state is given, it also shows
 /// the number of unfinished tasks at the end of the interval. Changes appear between the rows: deployments recorded
-/// with `corndogs stats annotate`, changed settings, pauses and new workers.
+/// with `corndogs stats annotate`, changed settings, pauses, new and lost workers, and unreachable nodes.
 #[derive(Debug, Args)]
 pub struct ShowHistory {
     /// Show only this queue [default: the total of all queues].
@@ -259,6 +250,8 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
         "waited_p99",
         "worked_p50",
         "worked_p99",
+        "suspended",
+        "throttled",
     ])];
     for line in &response.lines {
         let events = line.events.unwrap_or_default();
@@ -268,6 +261,10 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
         );
         let oldest = match line.oldest_submit_time {
             0 => "-".to_owned(),
+            _ if !line.is_oldest_exact => format!(
+                "at least {}",
+                durations::latency(line.oldest_age_ms.saturating_mul(1000))
+            ),
             _ => durations::latency(line.oldest_age_ms.saturating_mul(1000)),
         };
         let mut row = vec![escape_name(&line.queue), escape_name(&line.state)];
@@ -283,8 +280,10 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
                 }),
             );
         }
+        row.extend([line.suspended, events.throttled].map(optional_count));
         rows.push(row);
     }
+    remove_empty_columns(&mut rows, &["suspended", "throttled"]);
     format_window(response.window_start, response.window_end) + &format_table(&rows)
 }
 
@@ -337,6 +336,9 @@ fn format_history(response: &GetHistoryResponse) -> String {
         "worked_p50",
         "unfinished",
     ])];
+    let throttled = |step: &HistoryStep| step.events.unwrap_or_default().throttled;
+    let has_throttled = response.steps.iter().any(|step| throttled(step) > 0);
+    rows[0].extend(has_throttled.then(|| "throttled".to_owned()));
     let mut marks = response.marks.iter().peekable();
     let length_ns = response.step_length_s.saturating_mul(1_000_000_000);
     for step in &response.steps {
@@ -347,6 +349,7 @@ fn format_history(response: &GetHistoryResponse) -> String {
             step.unfinished
                 .map_or("-".into(), |tasks| tasks.to_string()),
         );
+        row.extend(has_throttled.then(|| throttled(step).to_string()));
         rows.push(row);
         let end = step.start.saturating_add(length_ns);
         while let Some(mark) = marks.next_if(|mark| mark.time < end) {

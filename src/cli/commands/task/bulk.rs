@@ -6,10 +6,11 @@ use corndogs_console::escape::escape_control;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
 use super::requeue::requeue_delayed;
+use super::steps::fetch_steps;
 use crate::cli::commands::audit::OperationKind;
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
-use crate::cli::flags::filter::{FilterFlags, describe_filter};
+use crate::cli::flags::filter::{ContentFlags, FilterFlags, describe_filter};
 use crate::cli::output::command_result::CommandOutput;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
@@ -44,7 +45,7 @@ impl SelectionFlags {
             return Err(empty_filter_error(flag));
         }
         let may_translate = self.all && self.filter.allows_state_synonym();
-        let extra = self.filter.content.to_extra_filter();
+        let extra = self.filter.to_extra_filter();
         let filter = self.filter.into_filter()?;
         if filter == TaskFilter::default() && extra.is_empty() && !self.everything {
             let reason = "no tasks selected\nhint: select tasks with --queue, --state or another filter, or all \
@@ -69,6 +70,14 @@ pub fn empty_filter_error(flag: &str) -> CommandError {
     CommandError::Usage(format!(
         "{flag} is empty or 0, which would select all tasks\nhint: omit the option if that is intended"
     ))
+}
+
+/// Builds the filter of a bulk operation, and rejects empty values.
+pub fn strict_filter(flags: &ContentFlags) -> Result<TaskFilter, CommandError> {
+    match flags.first_empty_flag() {
+        Some(flag) => Err(empty_filter_error(flag)),
+        None => flags.to_filter(),
+    }
 }
 
 /// Returns the queue that a bulk operation applies to. `None` means all queues; an empty name is an error.
@@ -146,16 +155,24 @@ pub struct RequeueTasks {
     /// State that the next claim moves the tasks to [default: the new state with the suffix -working].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     auto_target_state: String,
+    /// Discard this durable step and all later ones, so that they run again. Tasks without it are not changed.
+    #[arg(long, value_name = "STEP", value_parser = clap::builder::NonEmptyStringValueParser::new(), conflicts_with = "dry_run")]
+    from_step: Option<String>,
     #[command(flatten)]
     client: MutationFlags,
 }
 
 impl RequeueTasks {
     pub async fn run(mut self) -> Result<CommandOutput, CommandError> {
+        if self.from_step.is_some() {
+            // An older server would ignore the step and requeue the tasks. It rejects this call.
+            fetch_steps(&self.client.client, &uuid::Uuid::nil().to_string()).await?;
+        }
         let request = RequeueTasksRequest {
             target: None,
             new_state: self.new_state,
             auto_target_state: self.auto_target_state,
+            from_step: self.from_step.unwrap_or_default(),
         };
         let keeps_states = self.target.all && request == RequeueTasksRequest::default();
         // Without a filter, this requeues only the dead tasks, as `dead requeue` does.

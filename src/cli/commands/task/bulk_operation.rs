@@ -133,7 +133,7 @@ impl BulkSelection {
     pub async fn translate_state(&mut self, client: &ClientFlags) -> Result<(), CommandError> {
         let (queue, state) = (&self.filter.queue, &self.filter.current_state);
         if !state.is_empty() && !has_had_state(client, queue, state).await? {
-            self.extra.was_attempted = resolve_state(client, &mut self.filter, true).await;
+            resolve_state(client, &mut self.filter, &mut self.extra, true).await;
         }
         match self.filter.is_archived {
         Some(true) => Err(CommandError::Usage(
@@ -153,12 +153,13 @@ impl BulkSelection {
         let is_paged = self.reach.max_tasks != 0 || !self.reach.page_token.is_empty();
         if !self.extra.is_empty() && (is_paged || client.idempotency_key().is_some()) {
             return Err(CommandError::Usage(
-                "--max-tasks, --page-token and --idempotency-key cannot be combined with --error, or with the states scheduled and retrying".to_owned(),
+                "--max-tasks, --page-token and --idempotency-key cannot be combined with --error, --cause or --payload-contains, or with the states delayed, scheduled, retrying, blocked and suspended".to_owned(),
             ));
         }
         if self.reach.dry_run {
             let counts = self.count(&client.client, deed.spares_waiting).await?;
-            return Ok(render_report(client, &counts)?.with_note("dry run: nothing was changed"));
+            return Ok(render_report(client, &counts, "would change")?
+                .with_note("dry run: nothing was changed"));
         }
         let id = client.idempotency_key().map(str::to_owned);
         let act = Act {
@@ -210,7 +211,14 @@ impl BulkSelection {
         match queues.is_empty() {
             true => words,
             false => {
-                let error = describe_filter(&TaskFilter::default(), &self.cause);
+                let error = describe_filter(
+                    &TaskFilter {
+                        queue: String::new(),
+                        current_state: String::new(),
+                        ..self.filter.clone()
+                    },
+                    &self.cause,
+                );
                 format!("dead in {named}{more}, {error}")
             }
         }
@@ -365,7 +373,7 @@ impl BulkSelection {
         deed: OperationKind,
         is_over: bool,
     ) -> Result<CommandOutput, CommandError> {
-        let answer = render_report(client, sum)?;
+        let answer = render_report(client, sum, "changed")?;
         let tasks = group_digits(sum.changed.unsigned_abs());
         Ok(if !is_over {
             answer.with_failure(&format!(
@@ -403,11 +411,15 @@ impl BulkSelection {
     }
 }
 
-fn render_report(client: &MutationFlags, done: &BulkReport) -> Result<CommandOutput, CommandError> {
+fn render_report(
+    client: &MutationFlags,
+    done: &BulkReport,
+    verb: &str,
+) -> Result<CommandOutput, CommandError> {
     client.render(done, |done| {
         format_pairs(&[
             ("matched", done.matched.to_string()),
-            ("changed", done.changed.to_string()),
+            (verb, done.changed.to_string()),
         ])
     })
 }

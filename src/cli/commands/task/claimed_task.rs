@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use corndogs_console::CommandError;
+use corndogs_console::escape::escape_control;
+use corndogs_console::notice::print_note;
 use serde::Serialize;
 use tonic::{Request, Response, Status};
 
@@ -85,6 +87,9 @@ impl CompleteTask {
             .client
             .mutate(request, TaskService::complete_task)
             .await?;
+        for warning in &done.warnings {
+            print_note(&escape_control(warning));
+        }
         let answer = self.client.render(&done, format_completion)?;
         let answer =
             explain_if_unchanged(&self.client.client, answer, done.task.is_some(), &named).await;
@@ -145,9 +150,10 @@ pub struct FailTask {
     #[command(flatten)]
     target: TaskTarget,
     /// Delay before the retry: seconds, or a duration such as 10m. 0 uses the task's backoff. -1 disables the retry and
-    /// moves the task to the dead-letter queue (the state dead).
-    #[arg(long, value_name = "DURATION", value_parser = parse_seconds, default_value = "0", allow_negative_numbers = true)]
-    retry_after: i64,
+    /// moves the task to the dead-letter queue (the state dead). With --pause-limit, the delay is at least one second
+    /// [default: 0].
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds, allow_negative_numbers = true)]
+    retry_after: Option<i64>,
     /// Error message, stored as the task's last_error.
     #[arg(long, default_value_t, hide_default_value = true)]
     message: String,
@@ -166,14 +172,17 @@ pub struct FailTask {
 
 impl FailTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        if !self.pause_limits.is_empty() && self.retry_after <= 0 {
+        if !self.pause_limits.is_empty() && self.retry_after.is_none() {
             return Err(CommandError::Usage(
                 "--pause-limit requires --retry-after\nhint: set the duration of the pause, such as 30s".to_owned(),
             ));
         }
         let named = self.target.into_task_ref();
         let request = FailTaskRequest {
-            retry_after: self.retry_after,
+            retry_after: match self.retry_after.unwrap_or(0) {
+                ..=0 if !self.pause_limits.is_empty() => 1,
+                seconds => seconds,
+            },
             message: self.message,
             not_tried: self.not_tried,
             pause_limits: self.pause_limits.clone(),

@@ -5,22 +5,26 @@ use std::io::Write;
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
-use corndogs_console::timestamp::{format_relative, format_timestamp};
+use corndogs_console::timestamp::format_timestamp;
 use serde::Serialize;
 
 use super::state_names::resolve_state;
+use super::task_table::format_tasks;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
-use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
-use crate::cli::flags::request_fields::{FUNCTION_KEY, PageFlags};
+use crate::cli::flags::filter::{ExtraFilter, FilterFlags};
+use crate::cli::flags::request_fields::PageFlags;
 use crate::cli::flags::task_ref::TaskId;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
-use crate::cli::output::text_format::format_payload;
 use crate::proto::v1alpha1::{
-    GetTaskHistoryRequest, GetTaskHistoryResponse, ListTasksRequest, ListTasksResponse, ListedTask,
+    GetTaskHistoryRequest, GetTaskHistoryResponse, ListDeadCausesRequest, ListTasksRequest,
+    ListTasksResponse, TaskFilter,
 };
+
+/// How much of a payload the server searches.
+const SEARCHED_PAYLOAD_BYTES: i64 = 64 << 10;
 
 /// Show a task's state transitions, attempts and errors
 #[derive(Debug, Args)]
@@ -34,7 +38,7 @@ pub struct GetTaskHistory {
 impl GetTaskHistory {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let request = GetTaskHistoryRequest {
-            uuid: self.task.into_uuid(),
+            uuid: expand_uuid(&self.client, self.task.into_uuid()).await?,
         };
         let response = self
             .client
@@ -110,11 +114,11 @@ pub struct ListTasks {
 impl ListTasks {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let may_translate = self.filter.allows_state_synonym();
-        let mut extra = self.filter.content.to_extra_filter();
+        let mut extra = self.filter.to_extra_filter();
         let mut filter = self.filter.into_filter()?;
         filter.is_archived = self.archived.then_some(true);
         filter.or_archived = self.or_archived;
-        extra.was_attempted = resolve_state(&self.client, &mut filter, may_translate).await;
+        resolve_state(&self.client, &mut filter, &mut extra, may_translate).await;
         let request = ListTasksRequest {
             filter: Some(filter),
             page_size: self.page.page_size,
@@ -234,6 +238,55 @@ async fn with_no_match_note(
     answer.with_note(&unknown.unwrap_or_else(|| "no task matches".to_owned()))
 }
 
+/// Fails if the server doesn't support causes. Such a server would ignore the cause in a list request, and list all
+/// tasks.
+pub async fn check_cause_support(
+    client: &ClientFlags,
+    queue: &str,
+    cause: Option<&str>,
+) -> Result<(), CommandError> {
+    if cause.is_none_or(str::is_empty) {
+        return Ok(());
+    }
+    let request = ListDeadCausesRequest {
+        queue: queue.to_owned(),
+        max_causes: 1,
+        ..ListDeadCausesRequest::default()
+    };
+    client
+        .read(request, TaskService::list_dead_causes)
+        .await
+        .map(drop)
+}
+
+/// Expands a prefix of at least eight digits to the uuid of the only task that has it. Returns other texts unchanged.
+pub async fn expand_uuid(client: &ClientFlags, text: String) -> Result<String, CommandError> {
+    let digits = text.replace('-', "").to_lowercase();
+    if !(8..32).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(text);
+    }
+    let request = ListTasksRequest {
+        filter: Some(TaskFilter {
+            or_archived: true,
+            ..TaskFilter::default()
+        }),
+        uuid_prefix: digits.clone(),
+        page_size: 2,
+        ..ListTasksRequest::default()
+    };
+    let found = fetch_task_page(client, request).await?.tasks.into_iter();
+    let mut found = found
+        .filter_map(|listed| Some(listed.task?.uuid))
+        .filter(|uuid| uuid.replace('-', "").starts_with(&digits));
+    match (found.next(), found.next()) {
+        (Some(uuid), None) => Ok(uuid),
+        (Some(one), Some(other)) => Err(CommandError::Failed(format!(
+            "several tasks have this uuid prefix, such as {one} and {other}\nhint: give more digits"
+        ))),
+        _ => Err(CommandError::Failed("task not found".to_owned())),
+    }
+}
+
 /// Fetches one page of tasks.
 pub async fn fetch_task_page(
     client: &ClientFlags,
@@ -249,9 +302,25 @@ pub async fn fetch_matching(
     extra: &ExtraFilter,
 ) -> Result<ListTasksResponse, CommandError> {
     request.error_part.clone_from(&extra.error_part);
+    request.payload_part.clone_from(&extra.payload_part);
+    extra.status.clone_into(&mut request.status);
+    request.cause = request.cause.take().or_else(|| extra.cause.clone());
+    if request.page_token.is_empty() {
+        check_cause_support(client, &filter_queue(&request), extra.cause.as_deref()).await?;
+    }
+    let hides_payload = !request.with_payload && !extra.payload_part.is_empty();
+    if hides_payload {
+        (request.with_payload, request.max_payload_bytes) = (true, SEARCHED_PAYLOAD_BYTES);
+    }
     loop {
         let mut page = fetch_task_page(client, request.clone()).await?;
         page.tasks.retain(|listed| extra.matches(listed));
+        if hides_payload {
+            page.tasks
+                .iter_mut()
+                .flat_map(|listed| &mut listed.task)
+                .for_each(|task| task.payload.clear());
+        }
         if extra.is_empty() || !page.tasks.is_empty() || page.next_page_token.is_empty() {
             return Ok(page);
         }
@@ -269,51 +338,4 @@ fn format_json_lines(tasks: &[impl Serialize]) -> Result<String, CommandError> {
         text.push('\n');
     }
     Ok(text)
-}
-
-/// A header and a row for each task; empty if there are no tasks.
-fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
-    if tasks.is_empty() {
-        return String::new();
-    }
-    let optional = ["function", "next_run", "last_error"];
-    let mut titles = header_row(&["uuid", "queue", "state", "changed", "attempt", "status"]);
-    titles.extend(header_row(&optional));
-    titles.extend(with_payload.then(|| "payload".to_owned()));
-    let mut rows = vec![titles];
-    rows.extend(tasks.iter().filter_map(|one| task_row(one, with_payload)));
-    remove_empty_columns(&mut rows, &optional);
-    format_table(&rows)
-}
-
-fn task_row(listed: &ListedTask, with_payload: bool) -> Option<Vec<String>> {
-    let task = listed.task.as_ref()?;
-    let stands = [
-        (listed.is_archived, "archived"),
-        (task.current_state == DEAD, "dead"),
-        (listed.is_delayed, "delayed"),
-    ];
-    let stands = stands.iter().find(|(holds, _)| *holds);
-    let stands = match (listed.is_in_flight, task.worker.as_str()) {
-        (true, "") => "in flight".to_owned(),
-        (true, worker) => format!("in flight, {}", escape_name(worker)),
-        (false, _) => stands.map_or("waiting", |(_, word)| word).to_owned(),
-    };
-    let is_blocked = task.join.as_ref().is_some_and(|join| join.is_held_back);
-    let mut row = vec![
-        escape_control(&task.uuid),
-        escape_name(&task.queue),
-        escape_name(&task.current_state),
-        format_relative(task.update_time),
-        task.attempt.to_string(),
-        stands,
-        escape_control(task.metadata.get(FUNCTION_KEY).map_or("", String::as_str)),
-        match listed.is_delayed && task.not_before != 0 && !is_blocked {
-            true => format_relative(task.not_before),
-            false => String::new(),
-        },
-        escape_control(&task.last_error),
-    ];
-    row.extend(with_payload.then(|| escape_control(&format_payload(&task.payload).1)));
-    Some(row)
 }

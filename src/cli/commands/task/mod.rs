@@ -9,8 +9,10 @@ pub mod no_op_reasons;
 pub mod parts;
 mod requeue;
 mod state_names;
+mod steps;
 pub mod submit_get_claim;
 pub mod sweep_timeouts;
+mod task_table;
 pub mod update;
 pub mod wait_for_result;
 pub mod wait_reasons;
@@ -25,6 +27,8 @@ verbs! {
         Cancel(claimed_task::CancelTask),
         History(list_and_history::GetTaskHistory),
         Parts(parts::GetParts),
+        Steps(steps::ListSteps),
+        Signal(steps::SignalTask),
         Update(Box<update::UpdateTask>),
         Claim(Box<submit_get_claim::NextTask>),
         Extend(claimed_task::ExtendTask),

@@ -8,6 +8,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use super::list_and_history::fetch_task_page;
+use super::steps::check_step_exists;
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::flags::filter::DEAD;
 use crate::cli::flags::task_ref::TaskId;
@@ -29,6 +30,9 @@ pub struct RequeueTask {
     /// Requeue the task even if a worker is processing it. That worker loses its lease.
     #[arg(long)]
     include_in_flight: bool,
+    /// Discard this durable step and all later ones, so that they run again.
+    #[arg(long, value_name = "STEP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    from_step: Option<String>,
     /// Set if the command was spelled `dead requeue UUID`.
     #[arg(long, hide = true)]
     only_dead: bool,
@@ -65,7 +69,11 @@ impl RequeueTask {
             }
         }
         let request = build_request(listed, self.include_in_flight);
-        let request = request.map_err(CommandError::Failed)?;
+        let mut request = request.map_err(CommandError::Failed)?;
+        if let Some(step) = self.from_step {
+            check_step_exists(client, &uuid, &step).await?;
+            request.from_step = step;
+        }
         let response = self.client.mutate(request, TaskService::requeue_tasks);
         if response.await?.changed == 0 {
             return Err(CommandError::Failed(
@@ -164,6 +172,7 @@ pub async fn requeue_delayed(
             target: Some(target),
             new_state,
             auto_target_state,
+            from_step: String::new(),
         };
         let done = client.mutate(request, TaskService::requeue_tasks).await?;
         sum.matched += done.matched;

@@ -7,25 +7,25 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::cli::flags::filter::DEAD;
+use crate::cli::flags::filter::{DEAD, ExtraFilter};
 use crate::proto::v1alpha1::{GetQueueAndStateCountsRequest, TaskFilter};
 
 /// The most states that a note lists.
 const MAX_LISTED_STATES: usize = 10;
 
 /// If no live task has the filter's state, translates a common name (if `may_translate`) or prints the states in use.
-/// Returns whether the name also requires that tasks have been attempted, or that they have not.
 pub async fn resolve_state(
     client: &ClientFlags,
     filter: &mut TaskFilter,
+    extra: &mut ExtraFilter,
     may_translate: bool,
-) -> Option<bool> {
+) {
     if filter.current_state.is_empty() || filter.or_archived || filter.is_archived.is_some() {
-        return None;
+        return;
     }
     let request = GetQueueAndStateCountsRequest {};
     let counts = client.read(request, TaskService::get_queue_and_state_counts);
-    let counts = counts.await.ok()?;
+    let Ok(counts) = counts.await else { return };
     let queues = counts.queue_and_state_counts.into_iter();
     let queues = queues.filter(|(name, _)| filter.queue.is_empty() || filter.queue == *name);
     let states: BTreeSet<String> = queues
@@ -33,20 +33,23 @@ pub async fn resolve_state(
         .collect();
     let state = escape_name(&filter.current_state);
     if states.contains(&filter.current_state) || filter.current_state == DEAD {
-        return None;
+        return;
     }
     match translate(filter) {
         Some((translated, flags)) if may_translate => {
-            let was_attempted = match filter.current_state.to_lowercase().as_str() {
-                "scheduled" => Some(false),
-                "retry" | "retrying" => Some(true),
-                _ => None,
+            (extra.status, extra.was_attempted) = match filter.current_state.to_lowercase().as_str()
+            {
+                "scheduled" => ("delayed", Some(false)),
+                "retry" | "retrying" => ("delayed", Some(true)),
+                "delayed" => ("delayed", None),
+                "blocked" => ("blocked", None),
+                "suspended" => ("suspended", None),
+                _ => ("", None),
             };
-            if was_attempted.is_none() && translated.current_state != filter.current_state {
+            if extra.status.is_empty() && translated.current_state != filter.current_state {
                 print_note(&format!("--state {state} stands for {flags}"));
             }
             *filter = translated;
-            return was_attempted;
         }
         Some((_, flags)) => print_note(&format!("no live task has the state {state}; try {flags}")),
         None if states.is_empty() => {}
@@ -59,7 +62,6 @@ pub async fn resolve_state(
             ));
         }
     }
-    None
 }
 
 /// Returns the filter that a common name stands for, and the equivalent flags.
@@ -75,7 +77,7 @@ fn translate(filter: &TaskFilter) -> Option<(TaskFilter, &'static str)> {
             translated.is_in_flight = Some(true);
             ("", "--in-flight")
         }
-        "delayed" | "scheduled" | "retry" | "retrying" => {
+        "blocked" | "suspended" | "delayed" | "scheduled" | "retry" | "retrying" => {
             translated.is_delayed = Some(true);
             ("", "--delayed")
         }

@@ -8,6 +8,7 @@ use corndogs_console::escape::escape_control;
 use corndogs_console::escape::shell_quote;
 use corndogs_console::notice::print_note;
 
+use super::list_and_history::expand_uuid;
 use super::wait_for_result::{self, RESULT_NOT_KEPT, WaitFlags};
 use super::{no_op_reasons, wait_reasons};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService, parse_deadline};
@@ -20,7 +21,7 @@ use crate::cli::output::name_hints;
 use crate::cli::output::text_format;
 use crate::clock;
 use crate::proto::v1alpha1::{
-    GetTaskRequest, GetTaskResponse, SubmitTaskRequest, Task, UniqueMode,
+    ErrorDetails, GetTaskRequest, GetTaskResponse, SubmitTaskRequest, Task, UniqueMode,
 };
 
 /// Formats a task in human-readable form. Returns an empty string for `None`.
@@ -116,6 +117,8 @@ impl SubmitTask {
 }
 
 /// Show a live or archived task, or wait for its result
+///
+/// A unique prefix of the UUID, of at least eight digits, is sufficient.
 #[derive(Debug, Args)]
 pub struct GetTask {
     #[command(flatten)]
@@ -135,7 +138,7 @@ pub struct GetTask {
 
 impl GetTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let uuid = self.task.into_uuid();
+        let uuid = expand_uuid(&self.client, self.task.into_uuid()).await?;
         if let Some(limit) = self.wait.wait.into_iter().chain(self.timeout).min() {
             return wait_for_result::wait_for_task(&self.client, &uuid, limit).await;
         }
@@ -159,9 +162,17 @@ impl GetTask {
 
 /// Formats a task in human-readable form, including whether it is archived, delayed or in flight.
 fn format_task_details(response: &GetTaskResponse, why: Option<String>) -> String {
+    let is_blocked = response
+        .waiting
+        .as_ref()
+        .is_some_and(|it| it.parts_left > 0 || !it.behind_uuid.is_empty());
     let stands = [
         (response.is_archived, "is_archived"),
-        (response.is_delayed, "is_delayed"),
+        (
+            response.is_delayed && !response.is_suspended && !is_blocked,
+            "is_delayed",
+        ),
+        (response.is_suspended, "is_suspended"),
         (response.is_in_flight, "is_in_flight"),
     ];
     let stands = stands.iter().filter(|(holds, _)| *holds);
@@ -208,7 +219,33 @@ fn format_task_details(response: &GetTaskResponse, why: Option<String>) -> Strin
         (None, Some(why)) => Some(("waits", why)),
         _ => None,
     });
-    format_optional_task(response.task.as_ref()) + &text_format::format_pairs(&stands)
+    format_optional_task(response.task.as_ref())
+        + &text_format::format_pairs(&stands)
+        + &response
+            .error_details
+            .as_ref()
+            .map(format_error_details)
+            .unwrap_or_default()
+}
+
+fn format_error_details(details: &ErrorDetails) -> String {
+    let pairs = [
+        ("error_type", &details.error_type),
+        ("error_location", &details.location),
+    ];
+    let pairs = pairs.iter().filter(|(_, text)| !text.is_empty());
+    let pairs: Vec<_> = pairs
+        .map(|(name, text)| (name, escape_control(text)))
+        .collect();
+    let mut text = text_format::format_pairs(&pairs);
+    if !details.stack_trace.is_empty() {
+        let lines = details.stack_trace.lines();
+        let lines: Vec<_> = lines
+            .map(|line| escape_control(&line.replace('\t', "    ")))
+            .collect();
+        text += &text_format::format_section("stack_trace", &lines.join("\n"));
+    }
+    text
 }
 
 /// Claim the next available task

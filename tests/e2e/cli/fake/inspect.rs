@@ -83,6 +83,8 @@ pub fn list(request: ListTasksRequest) -> ListTasksResponse {
     task.metadata = filter.metadata;
     task.priority = request.page_size.into();
     let listed = ListedTask {
+        claim_time: 0,
+        is_suspended: false,
         task: Some(task),
         is_archived: filter.is_archived.unwrap_or(filter.or_archived),
         is_delayed: filter.is_delayed.unwrap_or(false),

@@ -146,7 +146,7 @@ fn batches_are_lines_on_stdin() {
     assert_eq!(ran.code, 1);
     assert_eq!(
         ran.json()["results"][1],
-        json!({"task": null, "next_task": null, "code": 0, "message": ""})
+        json!({"task": null, "next_task": null, "code": 0, "message": "", "warnings": []})
     );
     assert_eq!(ran.stderr, "corndogs: 1 of 2 did not match: none\n");
     assert_eq!(run_with("complete-tasks", "{\"uuid\":\"u\"}").code, 0);

@@ -194,7 +194,7 @@ fn fields_arrive() {
         "metadata": {"x": "y"}, "unique_key": "k", "claim_timeout": 3, "max_attempts": 4,
         "retry_backoff": {"initial": 60, "cap": 3600, "factor_percent": 150, "jitter_percent": 20},
         "last_error": "", "keep_result": false, "start_by": 0, "progress": null, "join": null, "run": "",
-        "costs": {"tokens": 5}, "used": {},
+        "costs": {"tokens": 5}, "used": {}, "failed_attempts": 0, "step_count": 0,
     }});
     assert_eq!(ran.json(), expected);
     expected["task"]["worker"] = json!("");
@@ -266,7 +266,7 @@ fn nothing_in_json_is_null() {
     let none = json!({
         "task": null, "is_archived": false, "is_delayed": false, "is_in_flight": false,
         "previous_uuid": "", "next_uuid": "", "waiting": null,
-        "result": null, "result_missing": "",
+        "result": null, "result_missing": "", "is_suspended": false, "error_details": null,
     });
     let shown: Value = serde_json::from_str(&ran.stdout).unwrap();
     assert_eq!((ran.code, shown), (1, none));

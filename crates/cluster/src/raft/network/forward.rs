@@ -19,6 +19,8 @@ use crate::raft::pending_batches::BatchFailure;
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A status request must end before the operator's command does, even if a node hangs.
 const MAX_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// More than a node's full list of workers takes.
+const MAX_PRESENCE_BYTES: usize = 16 << 20;
 /// The number of batches buffered for the connection.
 const BATCH_BUFFER: usize = 16;
 
@@ -119,6 +121,24 @@ impl Peers {
             })
             .await?;
         Ok(answer.into_inner())
+    }
+
+    /// Asks a node for the outages that it has observed and, optionally, for its workers.
+    ///
+    /// # Errors
+    /// If the node can't be reached, or its version is too old to support this call.
+    pub async fn presence(
+        &self,
+        member: MemberId,
+        with_workers: bool,
+    ) -> Result<peer::PresenceResponse, String> {
+        let response = self.call_with_purpose(ChannelPurpose::Status, member, async |client| {
+            let mut client = client.max_decoding_message_size(MAX_PRESENCE_BYTES);
+            client
+                .presence(peer::PresenceRequest { with_workers })
+                .await
+        });
+        response.await.map(Response::into_inner)
     }
 
     /// Asks the leader to change the cluster, and waits without a timeout.

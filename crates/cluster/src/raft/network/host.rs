@@ -62,6 +62,8 @@ pub trait PeerHost: Send + Sync {
     fn state_hashes(&self) -> PeerHashes;
     /// Receives workers' progress reports from another node.
     fn receive_progress(&self, said: Vec<peer::SaidProgress>);
+    /// The outages that the node has observed and, if requested, its workers.
+    fn presence(&self, with_workers: bool) -> peer::PresenceResponse;
     /// The node's own status.
     fn describe(&self) -> cluster::Node;
     /// Changes the cluster, if this node is the leader.

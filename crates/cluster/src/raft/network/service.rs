@@ -381,6 +381,14 @@ impl PeerService for PeerServer {
         Ok(Response::new(peer::TellProgressResponse {}))
     }
 
+    async fn presence(
+        &self,
+        request: Request<peer::PresenceRequest>,
+    ) -> Result<Response<peer::PresenceResponse>, Status> {
+        let host = self.running_node(&request)?.host.clone();
+        Ok(Response::new(host.presence(request.get_ref().with_workers)))
+    }
+
     async fn describe(
         &self,
         request: Request<peer::DescribeRequest>,

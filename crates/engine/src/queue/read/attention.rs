@@ -1,5 +1,6 @@
 //! Determines whether a queue needs attention, from its task counts and its recent activity.
 
+use super::backlog::BacklogChange;
 use super::queue_stats::EventTotals;
 use crate::queue::base::interned_names;
 use crate::store::counts::QueueCounts;
@@ -12,10 +13,8 @@ pub const MINUTES: usize = 20;
 const FAILING_RATIO: u64 = 20;
 /// How many minutes count as recent for failures. Older failures no longer need attention.
 const FAILING_MINUTES: usize = 5;
-/// A queue is growing if more tasks were submitted than finished in this many minutes.
-const GROWTH_MINUTES: usize = 5;
-/// The drain rate is estimated from this many minutes.
-const DRAIN_RATE_MINUTES: usize = 3;
+/// The trend is the median of this many complete minutes, so that a burst in one of them has no effect.
+const TREND_MINUTES: usize = 3;
 
 /// A queue's recent activity.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +23,8 @@ pub struct Activity {
     pub cell: StatsCell,
     /// Tasks submitted in each of the last minutes, and tasks that ended or died.
     pub minutes: [(u64, u64); MINUTES],
+    /// How the backlog changed in each of the last complete minutes, newest first.
+    pub changes: [BacklogChange; TREND_MINUTES],
     /// All events of the last few minutes.
     pub lately: EventTotals,
     /// The end of the last minute in which an attempt failed, nanoseconds since 1970; 0 if none did.
@@ -37,8 +38,10 @@ pub struct TaskCounts {
     pub waiting: u64,
     /// Held by a worker.
     pub in_flight: u64,
-    /// Not claimable yet.
+    /// Not claimable yet, and not suspended.
     pub delayed: u64,
+    /// Waiting for a signal, a child task or a timeout.
+    pub suspended: u64,
     /// How many of the delayed tasks are blocked by dependencies.
     pub held_back: u64,
     /// In the state `dead`.
@@ -46,13 +49,14 @@ pub struct TaskCounts {
 }
 
 impl TaskCounts {
-    pub(super) fn of(counts: &QueueCounts, held_back: u64) -> Self {
+    pub(super) fn of(counts: &QueueCounts, held_back: u64, suspended: u64) -> Self {
         let dead = counts.dead();
         let others = counts.in_flight + counts.delayed + dead;
         Self {
             waiting: counts.total.saturating_sub(others),
             in_flight: counts.in_flight,
-            delayed: counts.delayed,
+            delayed: counts.delayed.saturating_sub(suspended),
+            suspended,
             held_back,
             dead,
         }
@@ -63,6 +67,7 @@ impl TaskCounts {
         self.in_flight += more.in_flight;
         self.delayed += more.delayed;
         self.held_back += more.held_back;
+        self.suspended += more.suspended;
         self.dead += more.dead;
     }
 }
@@ -73,6 +78,12 @@ impl Activity {
         self.cell.merge(cell);
         if minutes_ago <= FAILING_MINUTES {
             self.lately.add(cell);
+        }
+        if let Some(change) = minutes_ago
+            .checked_sub(1)
+            .and_then(|at| self.changes.get_mut(at))
+        {
+            change.add(state, cell);
         }
         if let Some(minute) = (MINUTES - 1).checked_sub(minutes_ago) {
             let (submitted, ended) = &mut self.minutes[minute];
@@ -86,21 +97,15 @@ impl Activity {
         }
     }
 
-    /// The number of tasks by which the queue shrinks per minute. This is the median of the last complete minutes, so a
-    /// burst in one of them has no effect.
-    pub fn drain_rate(&self) -> u64 {
-        let over = &self.minutes[MINUTES - 1 - DRAIN_RATE_MINUTES..MINUTES - 1];
-        let less = over.iter().map(|(came, went)| went.saturating_sub(*came));
-        let mut less: Vec<u64> = less.collect();
-        less.sort_unstable();
-        less.get(DRAIN_RATE_MINUTES / 2).copied().unwrap_or(0)
-    }
-
-    /// The number of tasks by which the queue grew in the last complete minutes.
-    fn growth(&self) -> u64 {
-        let over = &self.minutes[MINUTES - 1 - GROWTH_MINUTES..MINUTES - 1];
-        let sum = |part: fn(&(u64, u64)) -> u64| over.iter().map(part).sum::<u64>();
-        sum(|minute| minute.0).saturating_sub(sum(|minute| minute.1))
+    /// How the backlog changes per minute.
+    pub fn trend(&self) -> BacklogChange {
+        let mut changes = self.changes;
+        changes.sort_by_key(|change| change.growth());
+        let (median, last) = (changes[TREND_MINUTES / 2], self.changes[0]);
+        // After a fix, a shrinking minute counts as soon as the current one confirms it.
+        let (submitted, ended) = self.minutes[MINUTES - 1];
+        let has_turned = median.growth() >= 0 && last.growth() < 0 && ended > submitted;
+        if has_turned { last } else { median }
     }
 }
 
@@ -150,10 +155,9 @@ pub fn evaluate(
     let claimed = activity.map_or(0, |activity| activity.cell.count(Event::Claimed));
     let lately = activity.map_or_else(EventTotals::default, |activity| activity.lately);
     let (tried, failed) = (lately.claimed, lately.failed + lately.timed_out);
-    let growth = activity.map_or(0, Activity::growth);
-    // A difference of a few tasks is not a trend, and the added tasks may have been processed by now.
-    let is_trend =
-        growth > GROWTH_MINUTES as u64 && growth * 10 > tasks.waiting && tasks.waiting >= growth;
+    let growth = activity.map_or(0, |activity| activity.trend().growth());
+    // The added tasks may be delayed, or may have been processed by now.
+    let is_trend = growth > 0 && tasks.waiting >= growth.unsigned_abs();
     [
         is_paused,
         !is_paused && tasks.waiting > 0 && claimed == 0,
@@ -175,23 +179,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn growth_is_what_the_last_full_minutes_say() {
-        let mut activity = Activity::default();
-        activity.minutes[MINUTES - 1] = (1000, 0);
-        assert_eq!(activity.growth(), 0);
-        activity.minutes[MINUTES - 2] = (30, 10);
-        assert_eq!(activity.growth(), 20);
-        activity.minutes[MINUTES - 3] = (5, 60);
-        activity.minutes[MINUTES - 4] = (5, 70);
-        assert_eq!(activity.drain_rate(), 55);
-        activity.minutes[MINUTES - 3] = (0, 0);
-        activity.minutes[MINUTES - 4] = (0, 0);
-        activity.cell.add(Event::Claimed);
+    fn trend_turns_once_the_current_minute_confirms_a_shrinking_one() {
+        let changes = [85, 6, 6].map(|finished| BacklogChange {
+            added: 60,
+            finished,
+        });
+        let mut activity = Activity {
+            changes,
+            ..Activity::default()
+        };
+        assert_eq!(activity.trend().growth(), 54);
+        activity.minutes[MINUTES - 1] = (20, 28);
+        assert_eq!(activity.trend().growth(), -25);
+    }
+
+    #[test]
+    fn trend_and_attention_follow_the_median_minute() {
         let tasks = TaskCounts {
-            waiting: 50,
+            waiting: 500,
             ..TaskCounts::default()
         };
-        let needs = evaluate(&tasks, Some(&activity), false);
-        assert_eq!(reason_names(needs), ["growing"]);
+        for (minutes, growth) in [
+            ([(60, 6), (60, 6), (60, 60)], 54),
+            ([(60, 85), (60, 85), (60, 6)], -25),
+            ([(1000, 60), (60, 60), (60, 60)], 0),
+            ([(101, 100), (102, 100), (99, 100)], 0),
+        ] {
+            let changes = minutes.map(|(added, finished)| BacklogChange { added, finished });
+            let mut activity = Activity {
+                changes,
+                ..Activity::default()
+            };
+            activity.cell.add(Event::Claimed);
+            assert_eq!(activity.trend().growth(), growth);
+            let needs = reason_names(evaluate(&tasks, Some(&activity), false));
+            assert_eq!(needs.contains(&GROWING), growth > 0);
+        }
     }
 }

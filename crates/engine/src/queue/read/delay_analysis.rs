@@ -1,12 +1,11 @@
-//! Analyzes why a queue is late: how many workers it has, whether they are busy, and since when processing has been
-//! slower.
+//! Analyzes a late queue: since when it has been late, and since when processing has been slower.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::queue::base::interned_names;
 use crate::store::View;
 use crate::store::rows::Name;
-use crate::store::stats::{Histogram, SlotKey, SubjectKind, Window};
+use crate::store::stats::{Histogram, Resolution, SlotKey, SubjectKind, Window};
 
 /// Processing counts as slower if it takes this many times as long as before.
 const SLOWDOWN_FACTOR: u64 = 3;
@@ -15,35 +14,16 @@ const MIN_DURATION_US: u64 = 10_000;
 /// The minimum number of samples, both before and after the start of a slowdown.
 const MIN_SAMPLES: u64 = 5;
 
-/// Worker utilization is computed from this many slots.
-const BUSY_SLOTS: usize = 3;
+/// A queue is late once a task has waited this long.
+pub const LATE_AFTER_NS: i64 = 60_000_000_000;
 
 /// The result of analyzing a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DelayAnalysis {
-    /// The number of workers that claimed tasks from the queue in the window.
-    pub workers: u64,
-    /// The average number of workers that were busy concurrently in the last complete minutes.
-    pub busy: u64,
+    /// Since when the queue has been late without interruption, in nanoseconds since 1970.
+    pub began_ns: i64,
     /// The slowdown in processing, if there is one.
     pub slower: Option<Slowdown>,
-}
-
-/// The main reason why a late queue's tasks are not claimed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DelayCause {
-    /// The queue is paused.
-    Paused,
-    /// No task was claimed in the last hour, and none is in flight.
-    NoClaims,
-    /// The queue has reached this `max_in_flight`.
-    InFlightLimit(u64),
-    /// Workers that specify no name claimed this many tasks in the last hour.
-    UnnamedWorkers(u64),
-    /// The queue has this many workers, and all of them are busy.
-    BusyWorkers(u64),
-    /// The queue has this many workers, and some of them are idle.
-    IdleWorkers(u64),
 }
 
 /// An increase in processing time.
@@ -57,55 +37,71 @@ pub struct Slowdown {
     pub now_us: u64,
 }
 
-/// Analyzes several queues in a single pass over the statistics.
+/// Analyzes several queues together, given the time since which each one's next task has waited.
 pub fn analyze(
     view: &dyn View,
     window: Window,
-    queues: &BTreeSet<Name>,
+    queues: &BTreeMap<Name, i64>,
 ) -> BTreeMap<Name, DelayAnalysis> {
-    let mut workers: BTreeMap<&Name, BTreeSet<&Name>> = BTreeMap::new();
+    let (dead, now_ns) = (interned_names::dead(), view.header().now.wall_ns);
+    let rows = |window| {
+        view.stats().rows_in(window).filter(|(_, subject, _)| {
+            subject.kind == SubjectKind::Lane
+                && subject.state != dead
+                && queues.contains_key(&subject.queue)
+        })
+    };
     let mut worked: BTreeMap<&Name, BTreeMap<SlotKey, Histogram>> = BTreeMap::new();
-    let dead = interned_names::dead();
-    for (slot, subject, cell) in view.stats().rows_in(window) {
-        if !queues.contains(&subject.queue) {
-            continue;
-        }
-        match subject.kind {
-            SubjectKind::Worker => {
-                let ours = workers.entry(&subject.queue).or_default();
-                ours.insert(&subject.worker);
-            }
-            SubjectKind::Lane if subject.state != dead => {
-                let slots = worked.entry(&subject.queue).or_default();
-                slots.entry(slot).or_default().merge(cell.work_times());
-            }
-            _ => {}
+    for (slot, subject, cell) in rows(window) {
+        let slots = worked.entry(&subject.queue).or_default();
+        slots.entry(slot).or_default().merge(cell.work_times());
+    }
+    let minutes = view
+        .stats()
+        .window(0, now_ns, now_ns, Some(Resolution::Minute));
+    let hours = view
+        .stats()
+        .window(0, minutes.begin_ns(), now_ns, Some(Resolution::Hour));
+    let mut waits: BTreeMap<&Name, Vec<_>> = BTreeMap::new();
+    for (slot, subject, cell) in rows(hours).chain(rows(minutes)) {
+        let longest_ns =
+            i64::try_from(cell.wait_times().max_us().saturating_mul(1000)).unwrap_or(0);
+        let end_ns = match slot.resolution {
+            Resolution::Minute => slot.end_ns().min(now_ns),
+            _ => slot.end_ns().min(minutes.begin_ns()),
+        };
+        if longest_ns >= LATE_AFTER_NS {
+            // The time of the claim within its minute is unknown.
+            let claimed_ns = (end_ns - LATE_AFTER_NS / 2).max(slot.begin_ns());
+            let began_ns = claimed_ns.saturating_sub(longest_ns).min(slot.begin_ns());
+            waits
+                .entry(&subject.queue)
+                .or_default()
+                .push((began_ns, end_ns));
         }
     }
-    let late = |queue: &Name| DelayAnalysis {
-        workers: workers.get(queue).map_or(0, |ours| ours.len() as u64),
-        busy: worked.get(queue).map_or(0, busy_workers),
-        slower: worked.get(queue).and_then(detect_slowdown),
-    };
-    queues
-        .iter()
-        .map(|queue| (queue.clone(), late(queue)))
-        .collect()
+    let late = queues.iter().map(|(queue, since_ns)| {
+        let analysis = DelayAnalysis {
+            began_ns: start_of_delay(*since_ns, waits.get(queue).map_or(&[], Vec::as_slice)),
+            slower: worked.get(queue).and_then(detect_slowdown),
+        };
+        (queue.clone(), analysis)
+    });
+    late.collect()
 }
 
-/// Estimates how many workers were busy in the last slots. The newest slot is skipped because it is incomplete.
-fn busy_workers(slots: &BTreeMap<SlotKey, Histogram>) -> u64 {
-    let last = slots.iter().rev().skip(1).take(BUSY_SLOTS);
-    let (mut worked_us, mut length_us) = (0u64, 0u64);
-    for (slot, worked) in last {
-        let sum_us = worked.mean_us().saturating_mul(worked.count());
-        worked_us = worked_us.saturating_add(sum_us);
-        length_us += slot.end_ns().abs_diff(slot.begin_ns()) / 1000;
-    }
-    // Add a margin, because a worker is briefly idle between two tasks.
-    (worked_us + length_us / 4)
-        .checked_div(length_us)
-        .unwrap_or(0)
+/// Extends the current wait backwards through the earlier long waits that overlap it, which are ordered by their end.
+/// Those are history, so the result stays the same while the queue's oldest tasks are claimed.
+fn start_of_delay(since_ns: i64, waits: &[(i64, i64)]) -> i64 {
+    waits
+        .iter()
+        .rev()
+        .fold(since_ns, |since_ns, (began_ns, end_ns)| {
+            match *end_ns >= since_ns {
+                true => since_ns.min(*began_ns),
+                false => since_ns,
+            }
+        })
 }
 
 /// Finds the point in time at which the mean increases most. The median must increase too, so that a few slow tasks
@@ -139,7 +135,6 @@ fn detect_slowdown(slots: &BTreeMap<SlotKey, Histogram>) -> Option<Slowdown> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::stats::Resolution;
 
     const MINUTE_NS: i64 = 60_000_000_000;
 
@@ -163,12 +158,12 @@ mod tests {
     }
 
     #[test]
-    fn work_tells_how_many_are_busy() {
-        // Ten tasks per minute keep one worker busy at 5.5 s each, and two workers at 11.5 s each.
-        assert_eq!(busy_workers(&worked(&[1, 5500, 5500, 5500, 1])), 1);
-        assert_eq!(busy_workers(&worked(&[11_500, 11_500, 1])), 2);
-        assert_eq!(busy_workers(&worked(&[2000, 2000, 1])), 0);
-        assert_eq!(busy_workers(&worked(&[60_000])), 0);
+    fn delay_keeps_its_start_while_old_tasks_are_claimed() {
+        let waits = [(1, 5), (10, 12), (11, 14), (13, 17)];
+        for (since, claimed) in [(10, 1), (11, 2), (13, 3), (15, 4)] {
+            assert_eq!(start_of_delay(since, &waits[..claimed]), 10);
+        }
+        assert_eq!(start_of_delay(18, &waits), 18);
     }
 
     #[test]

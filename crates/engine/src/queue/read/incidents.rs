@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::store::View;
-use crate::store::rows::Name;
+use crate::store::rows::{DEAD, Name};
 use crate::store::stats::{Event, Resolution, StatsCell, SubjectKind, Window};
 
 const MINUTE_NS: i64 = 60_000_000_000;
@@ -27,8 +27,6 @@ const HEALTHY_SUCCESS_RATIO: u64 = 4;
 const MIN_FAILURE_STREAK: u64 = 5;
 /// A minute belongs to the incident of its hour if its failures, multiplied by this, reach those of the worst minute.
 const SIGNIFICANCE_RATIO: u64 = 10;
-/// A worker that was healthy within this period before an incident is not its cause.
-const LOOKBACK_NS: i64 = 60 * MINUTE_NS;
 /// The number of minutes in a day.
 const MAX_SLOTS: usize = 24 * 60;
 
@@ -76,7 +74,12 @@ impl SlotCounts {
         self.failed += failure_count(cell);
         // Some attempts succeed with an update instead of a completion. Their tasks have also left the state.
         let left = cell.flows().iter().map(|flow| flow.count).sum::<u64>();
-        let otherwise = [Event::Claimed, Event::Canceled, Event::Expired];
+        let otherwise = [
+            Event::Claimed,
+            Event::Canceled,
+            Event::Expired,
+            Event::Throttled,
+        ];
         let otherwise = otherwise.map(|event| cell.count(event)).iter().sum::<u64>();
         let moved = left.saturating_sub(otherwise + failure_count(cell));
         self.went_well += moved.max(cell.count(Event::Completed));
@@ -84,12 +87,6 @@ impl SlotCounts {
         self.dead += cell.count(Event::Dead);
         self.submitted += cell.count(Event::Submitted);
         self.refused += cell.count(Event::Refused);
-    }
-
-    /// Adds a worker's events. Only completions count as successes, because its other attempts may still be running.
-    fn add_worker_cell(&mut self, cell: &StatsCell) {
-        self.failed += failure_count(cell);
-        self.went_well += cell.count(Event::Completed);
     }
 
     fn merge(&mut self, more: &Self) {
@@ -207,7 +204,13 @@ fn slots_by_queue(view: &dyn View, window: Window, only: Option<&str>) -> BTreeM
     for (slot, subject, cell) in lanes().filter(|(_, subject, _)| troubled.contains(&subject.queue))
     {
         let slots = queues.entry(subject.queue.clone()).or_default();
-        slots.entry(slot.number).or_default().add(cell);
+        let counts = slots.entry(slot.number).or_default();
+        let went_well = counts.went_well;
+        counts.add(cell);
+        if *subject.state == *DEAD {
+            // A task that leaves this state was requeued, and has not succeeded.
+            counts.went_well = went_well;
+        }
     }
     queues
 }
@@ -384,81 +387,6 @@ fn new_incident(
     }
 }
 
-/// For each incident, returns the workers whose attempts failed, provided that other workers succeeded in the same
-/// queue during the incident or in the hour before. Several workers of one version are reported as their common name
-/// prefix followed by `*`. The data covers the last two hours.
-pub fn faulty_workers(
-    view: &dyn View,
-    now_ns: i64,
-    episodes: &[QueueIncident],
-) -> Vec<Option<String>> {
-    let now_ns = now_ns.max(view.header().now.wall_ns);
-    let begin_ns = episodes.iter().map(|one| one.since_ns).min();
-    let mut workers: Vec<BTreeMap<&str, WorkerCounts>> = vec![BTreeMap::new(); episodes.len()];
-    let figures = view.stats();
-    let since_ns = begin_ns.unwrap_or(now_ns).saturating_sub(LOOKBACK_NS);
-    let window = figures.window(since_ns, now_ns, now_ns, Some(Resolution::Minute));
-    for (slot, subject, cell) in figures.rows_in(window) {
-        if subject.kind != SubjectKind::Worker || subject.worker.is_empty() {
-            continue;
-        }
-        let at_ns = slot.begin_ns();
-        for (one, workers) in episodes.iter().zip(&mut workers) {
-            let is_ours = one.queue == subject.queue
-                && one.since_ns.saturating_sub(LOOKBACK_NS) <= at_ns
-                && one.until_ns.is_none_or(|until_ns| at_ns < until_ns);
-            if is_ours {
-                let done = workers.entry(&subject.worker).or_default();
-                let done = match at_ns < one.since_ns {
-                    true => &mut done.before,
-                    false => &mut done.then,
-                };
-                done.add_worker_cell(cell);
-            }
-        }
-    }
-    workers.iter().map(faulty_worker_pattern).collect()
-}
-
-/// A worker's counts before and during an incident.
-#[derive(Clone, Copy, Default)]
-struct WorkerCounts {
-    before: SlotCounts,
-    then: SlotCounts,
-}
-
-impl WorkerCounts {
-    /// Whether the worker was healthy neither before nor during the incident.
-    fn is_faulty(&self) -> bool {
-        let does_well = |slot: &SlotCounts| slot.went_well >= slot.failed && slot.went_well > 0;
-        !does_well(&self.before) && !does_well(&self.then)
-    }
-}
-
-fn faulty_worker_pattern(workers: &BTreeMap<&str, WorkerCounts>) -> Option<String> {
-    let (bad, good): (Vec<_>, Vec<_>) = workers.iter().partition(|(_, done)| done.is_faulty());
-    let failed =
-        |of: &[(&&str, &WorkerCounts)]| of.iter().map(|(_, done)| done.then.failed).sum::<u64>();
-    if good.is_empty() || failed(&good) * SIGNIFICANCE_RATIO > failed(&bad) {
-        return None;
-    }
-    let mut names = bad.iter().map(|(name, _)| **name);
-    let first = names.next()?;
-    let common = names.clone().fold(first, |common, name| {
-        let same = common.char_indices().zip(name.chars());
-        let differs = same.clone().find(|((_, a), b)| a != b);
-        let end = differs.map_or(common.len().min(name.len()), |((at, _), _)| at);
-        common.get(..end).unwrap_or_default()
-    });
-    let has_fellows = names.next().is_some();
-    // The prefix must not match any healthy worker.
-    let tells = common.len() > 2 && !good.iter().any(|(name, _)| name.starts_with(common));
-    match has_fellows {
-        false => Some(first.to_owned()),
-        true => tells.then(|| format!("{common}*")),
-    }
-}
-
 /// Adds earlier incidents, newest first, and merges adjacent ones.
 fn merge_earlier(all: &mut Vec<QueueIncident>, earlier: Vec<QueueIncident>) {
     let gap_ns = i64::try_from(RECOVERY_MINUTES).unwrap_or(i64::MAX) * MINUTE_NS;
@@ -555,30 +483,6 @@ mod tests {
         assert_eq!(detect_in_minutes(&minutes[1..], 3).len(), 1);
         let close = [(5, 0), (0, 5), (0, 5), (5, 0)];
         assert_eq!(detect_in_minutes(&close, 9), [(0, Some(4), 10)]);
-    }
-
-    #[test]
-    fn a_version_that_fails_is_named() {
-        let done = |before: (u64, u64), then: (u64, u64)| {
-            let [before, then] = [before, then].map(|(failed, went_well)| SlotCounts {
-                failed,
-                went_well,
-                ..SlotCounts::default()
-            });
-            WorkerCounts { before, then }
-        };
-        let mut workers = BTreeMap::from([
-            ("hooks-1.9-a", done((0, 50), (0, 0))),
-            ("hooks-2.0-a", done((0, 0), (20, 0))),
-        ]);
-        assert_eq!(faulty_worker_pattern(&workers).unwrap(), "hooks-2.0-a");
-        workers.insert("hooks-2.0-b", done((0, 0), (30, 1)));
-        assert_eq!(faulty_worker_pattern(&workers).unwrap(), "hooks-2.0-*");
-        // If a previously healthy worker fails too, the cause is something else.
-        workers.insert("hooks-1.9-b", done((0, 50), (9, 0)));
-        assert_eq!(faulty_worker_pattern(&workers), None);
-        workers.retain(|name, _| name.starts_with("hooks-2"));
-        assert_eq!(faulty_worker_pattern(&workers), None);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub mod attention;
 pub mod autoscaling;
+pub mod backlog;
 pub mod blocking_limits;
 pub mod claims;
 pub mod delay_analysis;

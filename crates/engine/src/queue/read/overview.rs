@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::attention::{self, Activity, AttentionFlags, TaskCounts};
-use super::delay_analysis::{self, DelayAnalysis, DelayCause};
+use super::delay_analysis::{self, DelayAnalysis, LATE_AFTER_NS};
 use super::lane_heads;
 use super::queue_stats::{EventTotals, oldest_submit_time};
 use crate::proto::durable::QueueSettings;
@@ -29,6 +29,7 @@ type Ranked<'a> = (bool, u64, &'a Name, TaskCounts, AttentionFlags);
 pub struct OverviewSnapshot {
     queues: Queues,
     held_back: BlockedCounts,
+    suspended: BlockedCounts,
     activity: BTreeMap<Name, Activity>,
     paused: BTreeSet<Name>,
     configured: Vec<Name>,
@@ -79,31 +80,14 @@ pub struct QueueSummary {
     pub needs: Vec<&'static str>,
     /// When its oldest waiting task was submitted, nanoseconds since 1970.
     pub oldest_submit_ns: Option<i64>,
+    /// Whether the search for that task reached its limit.
+    pub may_be_older: bool,
+    /// The states in which its tasks wait.
+    pub waiting_states: Vec<Name>,
     /// Its settings.
     pub settings: Option<QueueSettings>,
     /// If its tasks have waited for a minute or longer: when they started waiting, and the analysis of the delay.
     pub late: Option<(i64, DelayAnalysis)>,
-}
-
-impl QueueSummary {
-    /// Why the queue is late, if it is.
-    pub fn delay_cause(&self) -> Option<DelayCause> {
-        let (_, analysis) = self.late.as_ref()?;
-        let settings = self.settings.as_ref();
-        let max_in_flight = settings.map_or(0, |settings| settings.max_in_flight);
-        let in_flight = self.tasks.in_flight;
-        let claimed = self.activity.cell.count(Event::Claimed);
-        Some(match analysis.workers {
-            _ if self.needs.contains(&"paused") => DelayCause::Paused,
-            _ if claimed == 0 && in_flight == 0 => DelayCause::NoClaims,
-            _ if max_in_flight > 0 && in_flight >= max_in_flight => {
-                DelayCause::InFlightLimit(max_in_flight)
-            }
-            0 => DelayCause::UnnamedWorkers(claimed),
-            workers if in_flight.max(analysis.busy) >= workers => DelayCause::BusyWorkers(workers),
-            workers => DelayCause::IdleWorkers(workers),
-        })
-    }
 }
 
 impl OverviewSnapshot {
@@ -156,6 +140,7 @@ impl OverviewSnapshot {
                 None => view.counts().queues().clone(),
             },
             held_back: view.counts().all_blocked().clone(),
+            suspended: view.counts().all_suspended().clone(),
             activity,
             paused: paused.map(|(name, _)| (*name).clone()).collect(),
             configured: controls.iter().map(|(name, _)| (*name).clone()).collect(),
@@ -168,6 +153,7 @@ impl OverviewSnapshot {
         let Self {
             queues,
             held_back,
+            suspended,
             mut activity,
             paused,
             configured,
@@ -178,7 +164,8 @@ impl OverviewSnapshot {
         let live = queues.iter();
         let live = live.map(|(name, counts)| {
             let held_back = held_back.get(name).map_or(0, |(_, count)| count.live);
-            (name, TaskCounts::of(counts, held_back))
+            let suspended = suspended.get(name).map_or(0, |(_, count)| count.live);
+            (name, TaskCounts::of(counts, held_back, suspended))
         });
         let idle = activity.keys().chain(&configured);
         let idle = idle.filter(|name| queues.get(name).is_none());
@@ -213,6 +200,8 @@ impl OverviewSnapshot {
             tasks,
             needs: attention::reason_names(needs),
             oldest_submit_ns: None,
+            may_be_older: false,
+            waiting_states: Vec::new(),
             settings: None,
             late: None,
         });
@@ -255,7 +244,7 @@ impl Overview {
     /// # Errors
     /// If the view can't be read.
     pub fn with_details(mut self, view: &dyn View, now_ns: i64) -> Result<Self, StoreError> {
-        let is_long_ago = |at_ns: i64| now_ns.saturating_sub(at_ns) >= MINUTE_NS;
+        let is_long_ago = |at_ns: i64| now_ns.saturating_sub(at_ns) >= LATE_AFTER_NS;
         for queue in &mut self.queues {
             let control = view.controls().get(&queue.name);
             queue.settings = control.map(|control| control.settings.clone());
@@ -265,11 +254,13 @@ impl Overview {
             let mut looks = lane_heads::MAX_PRIORITIES;
             let states = counts.states.iter().map(|(state, _)| state);
             for state in states.filter(|state| **state != interned_names::dead()) {
-                if let Some((submit_ns, _)) =
+                if let Some((submit_ns, is_exact)) =
                     oldest_submit_time(view, &queue.name, state, &mut looks)?
                 {
                     let oldest_ns = queue.oldest_submit_ns.unwrap_or(i64::MAX);
                     queue.oldest_submit_ns = Some(oldest_ns.min(submit_ns));
+                    queue.may_be_older |= !is_exact;
+                    queue.waiting_states.push(state.clone());
                 }
             }
             if queue.oldest_submit_ns.is_some_and(&is_long_ago) {
@@ -289,8 +280,11 @@ impl Overview {
 
     /// Adds the delay analysis to queues that are late.
     fn analyze_delays(&mut self, view: &dyn View, now_ns: i64) {
-        let late = self.queues.iter().filter(|queue| queue.late.is_some());
-        let late: BTreeSet<Name> = late.map(|queue| queue.name.clone()).collect();
+        let late = self
+            .queues
+            .iter()
+            .filter_map(|queue| Some((queue.name.clone(), queue.late.as_ref()?.0)));
+        let late: BTreeMap<Name, i64> = late.collect();
         if late.is_empty() {
             return;
         }
@@ -324,6 +318,7 @@ mod tests {
         }
         OverviewSnapshot {
             held_back: BlockedCounts::default(),
+            suspended: BlockedCounts::default(),
             queues: counts,
             activity,
             paused: BTreeSet::from(["paused".into()]),

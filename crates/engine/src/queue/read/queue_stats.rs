@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::backlog;
 use super::lane_heads::for_each_waiting_head;
-use crate::store::rows::{LaneCount, Name};
+use crate::store::rows::{Direction, LaneCount, Name, TaskList};
 use crate::store::stats::{Event, Histogram, SlotKey, StatsCell, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
@@ -23,6 +24,8 @@ pub struct LaneStats {
     pub state: Name,
     /// Its live tasks now.
     pub counts: LaneCount,
+    /// How many of its delayed tasks are suspended.
+    pub suspended: u64,
     /// The submit time of the oldest task that is neither delayed nor in flight, in nanoseconds since 1970.
     pub oldest_submit_ns: Option<i64>,
     /// False if the search reached its limit: an older task may exist.
@@ -80,20 +83,64 @@ pub fn lanes(
     keys.extend(totals.keys().filter(|key| is_after(key)));
     let has_more = keys.len() > limit;
     let mut looks = MAX_SCANNED_TASKS;
+    let mut suspended_looks = MAX_SCANNED_TASKS;
     let mut lines = Vec::new();
     for key in keys.into_iter().take(limit) {
         let (queue, state) = key;
         let oldest = oldest_submit_time(view, queue, state, &mut looks)?;
+        let counts = view.counts().lane(queue, state);
         lines.push(LaneStats {
             queue: queue.clone(),
             state: state.clone(),
-            counts: view.counts().lane(queue, state),
+            counts,
+            suspended: count_suspended(
+                view,
+                TaskList::State { queue, state },
+                (queue, state),
+                counts.delayed,
+                &mut suspended_looks,
+            )?,
             oldest_submit_ns: oldest.map(|(at_ns, _)| at_ns),
             is_oldest_exact: oldest.is_none_or(|(_, is_exact)| is_exact),
             cell: totals.remove(&key).unwrap_or_default(),
         });
     }
     Ok((lines, has_more))
+}
+
+/// Returns how many of the `delayed` tasks that a list has in a lane are suspended. Only queues keep that count, so if it
+/// doesn't settle the question, up to `looks` tasks are scanned, and the result is a lower bound.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn count_suspended(
+    view: &(impl View + ?Sized),
+    list: TaskList<'_>,
+    (queue, state): (&str, &str),
+    delayed: u64,
+    looks: &mut usize,
+) -> Result<u64, StoreError> {
+    let in_queue = view.counts().suspended(queue);
+    let all_delayed = view
+        .counts()
+        .queue(queue)
+        .map_or(0, |counts| counts.delayed);
+    let at_least = in_queue.saturating_sub(all_delayed.saturating_sub(delayed));
+    if at_least == in_queue.min(delayed) || *looks == 0 {
+        return Ok(at_least);
+    }
+    let mut found = 0;
+    for uuid in view
+        .list_page(list, None, Direction::Forward, *looks)?
+        .uuids
+    {
+        *looks = looks.saturating_sub(1);
+        let task = view.live(uuid)?.filter(|task| task.is_suspended());
+        found += u64::from(
+            task.is_some_and(|task| *task.queue == *queue && *task.current_state == *state),
+        );
+    }
+    Ok(at_least.max(found))
 }
 
 /// Returns the submit time of a lane's oldest task, and whether that time is exact. Only the first task of each
@@ -196,6 +243,12 @@ pub fn history(
         for (slot, step) in &mut steps {
             step.unfinished = view.stats().unfinished_at(*slot, now);
         }
+    } else if let (Some(queue), None) = (queue, state) {
+        for (slot, size) in backlog::sizes(view, window, queue) {
+            steps
+                .entry(slot)
+                .and_modify(|step| step.unfinished = Some(size));
+        }
     }
     steps
 }
@@ -223,6 +276,8 @@ pub struct EventTotals {
     pub first_failed: u64,
     /// Tasks that a full queue rejected.
     pub refused: u64,
+    /// Leases that a worker released without using an attempt.
+    pub throttled: u64,
 }
 
 impl EventTotals {
@@ -248,7 +303,7 @@ impl EventTotals {
         }
     }
 
-    fn counters_mut(&mut self) -> [(Event, &mut u64); 10] {
+    fn counters_mut(&mut self) -> [(Event, &mut u64); 11] {
         [
             (Event::Submitted, &mut self.submitted),
             (Event::Claimed, &mut self.claimed),
@@ -260,6 +315,7 @@ impl EventTotals {
             (Event::Expired, &mut self.expired),
             (Event::FirstFailed, &mut self.first_failed),
             (Event::Refused, &mut self.refused),
+            (Event::Throttled, &mut self.throttled),
         ]
     }
 }

@@ -1,10 +1,11 @@
 //! Finds stuck work: tasks held by workers that have been silent for a long time, and joins that wait for a dead part.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::joins::unfinished_parts;
 use crate::queue::TaskRow;
 use crate::queue::workflows::joins::PartStatus;
 use crate::queue::workflows::links::{join_links, linked_join};
@@ -18,6 +19,10 @@ const DAY_NS: i64 = 24 * 60 * MINUTE_NS;
 const MIN_SILENCE_NS: i64 = 5 * MINUTE_NS;
 /// The silence must also exceed this many times the queue's 99th percentile of processing time.
 const SILENCE_FACTOR: i64 = 3;
+/// The number of finished attempts from which a queue has a usual run time.
+const MIN_SAMPLES: u64 = 5;
+/// The maximum number of joins that are followed to find a dead task, and of parts for each.
+const MAX_FOLLOWED_JOINS: usize = 20;
 /// The maximum number of in-flight tasks that are scanned per queue and state.
 const MAX_SCANNED_IN_FLIGHT: usize = 200;
 /// The maximum number of a run's tasks that are scanned.
@@ -53,6 +58,20 @@ impl WorkerLiveness {
             }
         }
         signs
+    }
+
+    /// A queue's median run time in microseconds, and the run time in nanoseconds after which a task is overdue. `None`
+    /// if too few attempts have finished.
+    pub fn usual_run_time(&self, queue: &str) -> Option<(u64, i64)> {
+        let worked = self
+            .worked
+            .get(queue)
+            .filter(|worked| worked.count() >= MIN_SAMPLES)?;
+        let slow_ns = i64::try_from(worked.quantile_us(99).saturating_mul(1000)).ok()?;
+        Some((
+            worked.quantile_us(50),
+            slow_ns.saturating_mul(SILENCE_FACTOR).max(MINUTE_NS),
+        ))
     }
 
     /// If the worker that holds a task is unresponsive, returns when it was last seen.
@@ -164,12 +183,15 @@ pub fn find_run_blocker(
     if in_flight > 0 {
         return Ok(Some(RunBlocker::Missed));
     }
-    if dead == 0 {
+    let has_joins = counts
+        .lanes()
+        .any(|(queue, ..)| view.counts().all_blocked().get(queue).is_some());
+    if dead == 0 && !has_joins {
         return Ok(None);
     }
     let list = TaskList::Run { run };
     let page = view.list_page(list, None, Direction::Forward, MAX_SCANNED_RUN_TASKS)?;
-    let mut dead_part = None;
+    let (mut dead_part, mut joins) = (None, Vec::new());
     for uuid in page.uuids {
         let Some(task) = view.live(uuid)? else {
             continue;
@@ -182,8 +204,34 @@ pub fn find_run_blocker(
             {
                 dead_part = Some(RunBlocker::DeadPart(task));
             }
+            TaskCondition::HeldBack => joins.push(task),
             _ => {}
         }
     }
-    Ok(dead_part)
+    match dead_part {
+        None => Ok(find_dead_dependency(view, joins)?.map(RunBlocker::DeadPart)),
+        found => Ok(found),
+    }
+}
+
+/// Follows joins, also into other runs, to a dead task that they wait for.
+fn find_dead_dependency(
+    view: &dyn View,
+    mut joins: Vec<Arc<Task>>,
+) -> Result<Option<Arc<Task>>, StoreError> {
+    let mut followed = BTreeSet::new();
+    while followed.len() < MAX_FOLLOWED_JOINS
+        && let Some(join) = joins.pop()
+    {
+        if !followed.insert(join.uuid) {
+            continue;
+        }
+        for uuid in unfinished_parts(view, &join, MAX_FOLLOWED_JOINS)? {
+            match view.live(uuid)? {
+                Some(part) if part.is_dead() => return Ok(Some(part)),
+                part => joins.extend(part.filter(|part| part.blocked_join().is_some())),
+            }
+        }
+    }
+    Ok(None)
 }

@@ -61,6 +61,16 @@ impl FailedTask {
         transitions.find(|one| is_failure(one))
     }
 
+    /// The ends of its most recent attempts, newest first, for as long as those were expired leases.
+    pub fn expired_leases(&self) -> impl Iterator<Item = &Transition> {
+        let ends = self
+            .history
+            .newest_first()
+            .filter(|one| one.kind != TransitionKind::Claimed);
+        ends.take_while(|one| one.kind == TransitionKind::TimedOut)
+            .take(usize::try_from(self.extras.failures).unwrap_or(0))
+    }
+
     /// Whether the task is being retried after a failure. False if it has since been updated to another state.
     pub fn is_retried(&self) -> bool {
         if self.is_dead || self.extras.failures == 0 {

@@ -26,6 +26,7 @@ pub use crate::store::rows::stats::{
     hash,
 };
 use crate::version;
+pub(super) use record::is_throttled;
 pub use window::Window;
 
 use open_minute::{MAX_SUBJECTS, OpenMinute};
@@ -147,7 +148,7 @@ impl Stats {
 
     /// Records a change made at wall time `now_ns`, following the rules of this cluster version.
     pub fn record(&mut self, change: &Change, now_ns: i64, version: u32) {
-        record::record_change(&mut self.open, change, now_ns);
+        record::record_change(&mut self.open, change, now_ns, version);
         if version >= version::WITH_SHARING {
             record::record_first_failure(&mut self.open, change);
         }

@@ -11,12 +11,13 @@
 use super::open_minute::{OpenMinute, SubjectRef};
 use crate::store::change::Change;
 use crate::store::rows::stats::Event;
-use crate::store::rows::{EXPIRED, Name, Task};
+use crate::store::rows::{DEAD, EXPIRED, Name, Task};
+use crate::version;
 
 const NS_PER_US: i64 = 1000;
 
 /// Records a change made at wall time `now_ns`.
-pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64) {
+pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64, version: u32) {
     record_flow(open, change);
     match change {
         Change::Submit(task) => {
@@ -40,6 +41,10 @@ pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64)
             record_end(open, before, now_ns, None);
         }
         Change::TimeOut { before, after } => record_timeout(open, before, after),
+        Change::Fail { before, after } if is_throttled(before, after, version) => {
+            record_end(open, before, now_ns, Some(Event::Throttled));
+            record_worker_activity(open, before, &before.worker, now_ns, None);
+        }
         Change::Fail { before, after } => record_failure(open, before, after, now_ns),
         Change::Complete { before, .. } => {
             record_end(open, before, now_ns, Some(Event::Completed));
@@ -79,6 +84,13 @@ pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64)
         | Change::TakeOver { .. }
         | Change::Document { .. } => {}
     }
+}
+
+/// Whether a failure only released the task, without using an attempt.
+pub(in crate::store) fn is_throttled(before: &Task, after: &Task, version: u32) -> bool {
+    version >= version::WITH_STEPS
+        && after.extras.failures == before.extras.failures
+        && *after.current_state != *DEAD
 }
 
 /// Counts a task's first failure.

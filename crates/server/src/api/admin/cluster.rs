@@ -30,7 +30,13 @@ pub async fn get_status(
     _: Arc<Caller>,
 ) -> Result<StatusResponse, Status> {
     let node = &backend.node;
-    let nodes = node.nodes().await;
+    let (mut nodes, outages) = tokio::join!(node.nodes(), node.outages());
+    for absent in nodes.iter_mut().filter(|node| node.role == "unreachable") {
+        let ongoing = outages
+            .iter()
+            .find(|it| it.node_id == absent.id && it.until_ns == 0);
+        absent.unreachable_since = ongoing.map_or(0, |outage| outage.since_ns);
+    }
     let (leader, term) = match node.raft().leadership() {
         Leadership::Mine { term } => (node.status().id.id(), term),
         Leadership::Of { leader, term } => (leader.id(), term),
@@ -139,6 +145,7 @@ pub async fn list_audit_records(
         message: record.message,
         times: i64::try_from(record.times).unwrap_or(i64::MAX),
         act: record.act,
+        previous: record.previous,
         last_time: time.max(record.last_ns),
         left: left.map(|left| saturating_i64(left.live)),
         dead: left.map(|left| saturating_i64(left.dead)),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use tonic::Status;
 
-use super::incidents::formatting;
+use super::formatting;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::validate;
 use crate::api::request::authorization::{OPERATE, READ};
@@ -14,10 +14,11 @@ use crate::api::request::backend::Backend;
 use crate::api::request::origin::CallOrigin;
 use crate::proto::cluster::{MarkRequest, MarkResponse};
 use crate::proto::durable::AuditRecord;
-use crate::proto::v1alpha1::Mark;
+use crate::proto::peer::Outage;
+use crate::proto::v1alpha1::{GetHistoryResponse, Mark};
 use crate::queue::admin::audit;
 use crate::store::rows::Name;
-use crate::store::stats::{Resolution, SubjectKind, Window};
+use crate::store::stats::{Event, Resolution, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
 /// The maximum length of the text, in bytes.
@@ -60,13 +61,21 @@ pub fn list_in_window(
         let Some((kind, of, text)) = describe_record(&record) else {
             continue;
         };
-        let is_ours = match of.as_deref() {
-            None => record.call == "Mark" || caller.has_role(READ, RoleScope::AllQueues),
-            Some(of) => {
-                queue.is_none_or(|queue| *queue == *of)
-                    && caller.has_role(READ, RoleScope::Queue(of))
-            }
+        let affected = if of.is_some() {
+            of.as_slice()
+        } else {
+            &record.queues
         };
+        let may_read = match &*record.call {
+            "Mark" => true,
+            "SetQueue" | "SetLimit" | "PauseLimit" if !affected.is_empty() => affected
+                .iter()
+                .all(|queue| caller.has_role(READ, RoleScope::Queue(queue))),
+            _ => caller.has_role(READ, RoleScope::AllQueues),
+        };
+        let is_ours = may_read
+            && (affected.is_empty()
+                || queue.is_none_or(|queue| affected.iter().any(|name| name == queue)));
         if is_ours {
             let who = match &*record.caller {
                 "" => record.address,
@@ -81,9 +90,88 @@ pub fn list_in_window(
         }
     }
     marks.extend(new_worker_annotations(view, window, queue, caller));
+    marks.extend(lost_worker_annotations(view, window, queue, caller));
+    keep_newest(&mut marks);
+    for mark in &mut marks {
+        mark.text = formatting::escape_bidi(&mark.text);
+    }
+    Ok(marks)
+}
+
+fn keep_newest(marks: &mut Vec<Mark>) {
     marks.sort_by_key(|mark| mark.time);
     marks.drain(..marks.len().saturating_sub(MAX_ANNOTATIONS));
-    Ok(marks)
+}
+
+/// Annotates the starts and ends of the nodes' outages.
+pub fn add_outages(history: &mut GetHistoryResponse, outages: &[Outage]) {
+    let (Some(first), Some(last)) = (history.steps.first(), history.steps.last()) else {
+        return;
+    };
+    let window = first.start.max(1)
+        ..last
+            .start
+            .saturating_add(history.step_length_s * 1_000_000_000);
+    for outage in outages {
+        for (time, event) in [
+            (outage.since_ns, "became unreachable"),
+            (outage.until_ns, "is reachable again"),
+        ] {
+            history.marks.extend(window.contains(&time).then(|| Mark {
+                time,
+                kind: "node".to_owned(),
+                text: format!("node {} {event}", outage.node_id),
+                who: String::new(),
+            }));
+        }
+    }
+    keep_newest(&mut history.marks);
+}
+
+/// Annotates the workers whose leases expired, and that did nothing afterwards.
+fn lost_worker_annotations(
+    view: &dyn View,
+    window: Window,
+    queue: Option<&str>,
+    caller: &Caller,
+) -> Vec<Mark> {
+    let window = view.stats().window(
+        window.begin_ns(),
+        window.end_ns(),
+        view.header().now.wall_ns,
+        None,
+    );
+    let mut workers: BTreeMap<&str, (i64, Option<i64>)> = BTreeMap::new();
+    for (slot, subject, cell) in view.stats().rows_in(window) {
+        if subject.kind == SubjectKind::Worker
+            && queue.is_none_or(|queue| *subject.queue == *queue)
+            && caller.has_role(READ, RoleScope::Queue(&subject.queue))
+        {
+            let (seen_ns, expired) = workers.entry(&subject.worker).or_default();
+            *seen_ns = cell.last_seen_ns().max(*seen_ns);
+            if cell.count(Event::TimedOut) > 0 {
+                *expired = Some(slot.begin_ns());
+            }
+        }
+    }
+    let mut lost: BTreeMap<i64, Vec<&str>> = BTreeMap::new();
+    for (worker, (seen_ns, expired)) in workers {
+        if let Some(at_ns) =
+            expired.filter(|at_ns| seen_ns - at_ns < window.resolution().length_ns())
+        {
+            lost.entry(at_ns).or_default().push(worker);
+        }
+    }
+    let marks = lost.into_iter().map(|(time, workers)| Mark {
+        time,
+        kind: "lost".to_owned(),
+        text: format!(
+            "leases of {} expired",
+            formatting::format_list(workers.into_iter(), "worker")
+        ),
+        who: String::new(),
+    });
+    marks.collect()
 }
 
 /// Returns the kind, optional queue and text of a record's annotation; `None` if the record is neither an annotation
@@ -94,6 +182,7 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
     }
     let subject = &record.subject;
     let request = || serde_json::from_str::<Value>(subject).unwrap_or_default();
+    let previous = serde_json::from_str::<Value>(&record.previous).unwrap_or_default();
     let named = |request: &Value, field: &str| request.get(field)?.as_str().map(str::to_owned);
     Some(match &*record.call {
         "Mark" => ("mark", None, subject.clone()),
@@ -103,7 +192,7 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
             let (kind, what) = match request.get("paused").and_then(Value::as_bool) {
                 Some(true) => ("pause", "paused".to_owned()),
                 Some(false) => ("pause", "resumed".to_owned()),
-                None => ("settings", format_fields(&request, &["queue"])),
+                None => ("settings", format_fields(&request, &previous, &["queue"])),
             };
             let text = format!("{queue}: {what}");
             (kind, Some(queue), text)
@@ -114,7 +203,7 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
             let name = named(limit, "name").or_else(|| named(&request, "name"))?;
             let what = match request.get("remove").and_then(Value::as_bool) {
                 Some(true) => "removed".to_owned(),
-                _ => format_fields(limit, &["name"]),
+                _ => format_fields(limit, &previous, &["name"]),
             };
             ("settings", None, format!("limit {name}: {what}"))
         }
@@ -127,18 +216,29 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
             };
             ("pause", None, format!("limit {name}: {what}"))
         }
+        "PutSchedule" if previous.is_object() => (
+            "settings",
+            None,
+            format!("schedule {subject} (before: {})", format_value(&previous)),
+        ),
         "PutSchedule" => ("settings", None, format!("schedule {subject}")),
         "DeleteSchedule" => ("settings", None, format!("schedule {subject}: deleted")),
         _ => return None,
     })
 }
 
-/// Formats a request's fields as text, except those in `but`.
-fn format_fields(request: &Value, but: &[&str]) -> String {
+/// Formats a request's fields, except those in `but`, with the previous values of those that have changed.
+fn format_fields(request: &Value, previous: &Value, but: &[&str]) -> String {
     let fields = request.as_object().into_iter().flatten();
     let fields = fields.filter(|(field, _)| !but.contains(&&***field));
-    let told =
-        fields.map(|(field, value)| format!("{} {}", field.replace('_', " "), format_value(value)));
+    let told = fields.map(|(field, value)| {
+        let (name, new) = (field.replace('_', " "), format_value(value));
+        match previous.get(field).map(format_value) {
+            Some(old) if old.is_empty() => format!("{name} none → {new}"),
+            Some(old) if old != new => format!("{name} {old} → {new}"),
+            _ => format!("{name} {new}"),
+        }
+    });
     told.collect::<Vec<_>>().join(", ")
 }
 
@@ -150,7 +250,8 @@ fn format_value(value: &Value) -> String {
             .map(format_value)
             .collect::<Vec<_>>()
             .join(" and "),
-        Value::Object(_) => format_fields(value, &[]),
+        Value::Object(_) => format_fields(value, &Value::Null, &[]),
+        Value::Null => String::new(),
         value => value.to_string(),
     }
 }

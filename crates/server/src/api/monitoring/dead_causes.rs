@@ -97,8 +97,6 @@ struct DeadCauseGroups {
     all: HashMap<Name, HashMap<String, DeadCauseGroup>>,
     /// Their approximate size in a response.
     bytes: usize,
-    /// A reused buffer for the cause being looked up, because most tasks add no new cause.
-    cause: String,
 }
 
 /// The data for one [`DeadCause`].
@@ -114,25 +112,24 @@ struct DeadCauseGroup {
 impl DeadCauseGroups {
     fn add(&mut self, row: &TaskRow) {
         let error = &row.extras.last_error;
-        self.cause.clear();
-        error_causes::write_cause(error, &mut self.cause);
+        let cause = error_causes::cause_of(&row.extras);
         if !self.all.contains_key(&row.queue) {
             self.all.insert(row.queue.clone(), HashMap::new());
         }
         let Some(causes) = self.all.get_mut(&row.queue) else {
             return;
         };
-        let Some(group) = causes.get_mut(&self.cause) else {
-            self.bytes += row.queue.len() + self.cause.len() + error.len() + CAUSE_OVERHEAD_BYTES;
+        let Some(group) = causes.get_mut(&cause) else {
+            self.bytes += row.queue.len() + cause.len() + error.len() + CAUSE_OVERHEAD_BYTES;
             let group = DeadCauseGroup {
                 queue: row.queue.clone(),
-                cause: self.cause.clone(),
+                cause: cause.clone(),
                 tasks: 1,
                 last_time: row.update_time_ns,
                 last_error: error.to_string(),
                 last_uuid: row.uuid,
             };
-            causes.insert(self.cause.clone(), group);
+            causes.insert(cause, group);
             return;
         };
         group.tasks += 1;

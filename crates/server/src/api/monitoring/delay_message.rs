@@ -2,55 +2,186 @@
 
 use corndogs_clock::durations;
 
+use super::formatting::{escape_bidi, format_count, format_list, format_number};
+use crate::api::convert::responses::saturating_i64;
+use crate::proto::v1alpha1::BacklogTrend;
 use crate::queue::read::blocking_limits::BlockingLimit;
-use crate::queue::read::delay_analysis::{DelayAnalysis, DelayCause, Slowdown};
+use crate::queue::read::delay_analysis::{DelayAnalysis, Slowdown};
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::group_key;
+use crate::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 
-/// Explains why a queue's tasks have waited for a minute or longer; empty if they have not.
-pub fn describe(queue: &QueueSummary, blocking: &[BlockingLimit], now_ns: i64) -> String {
-    let (Some((since_ns, analysis)), Some(cause)) = (&queue.late, queue.delay_cause()) else {
-        return String::new();
-    };
-    let waited = durations::approximate(now_ns.saturating_sub(*since_ns));
-    let limits = match cause {
-        DelayCause::Paused => String::new(),
-        _ => describe_limits(queue),
-    };
-    format!(
-        "{} is late by {waited}: {}{}{limits}{}",
-        queue.name,
-        describe_cause(cause, queue.tasks.in_flight),
-        describe_slowdown(analysis, now_ns),
-        describe_blocking_limits(blocking)
-    )
+/// Why a queue is late; empty if it is not.
+#[derive(Default)]
+pub struct Delay {
+    /// The limits that block its next task.
+    pub limits: Vec<BlockingLimit>,
+    pub text: String,
 }
 
-fn describe_cause(cause: DelayCause, in_flight: u64) -> String {
-    match cause {
-        DelayCause::Paused => "the queue is paused".to_owned(),
-        DelayCause::NoClaims => "no worker has claimed a task in the last hour".to_owned(),
-        DelayCause::InFlightLimit(limit) => {
-            format!("its concurrency limit of {limit} is reached")
+/// The facts about all queues that explain the delay of one. They cover only what the caller may read.
+pub struct DelayContext<'a> {
+    pub roster: &'a Roster,
+    /// The queues that have workers, but have had no task lately.
+    pub unused_queues: Vec<&'a str>,
+    /// The queue and name of each active schedule.
+    pub schedules: Vec<(String, String)>,
+    pub now_ns: i64,
+}
+
+impl DelayContext<'_> {
+    /// Explains why a queue's tasks have waited for a minute or longer.
+    pub fn explain(&self, queue: &QueueSummary, limits: Vec<BlockingLimit>) -> Delay {
+        let Some((since_ns, analysis)) = &queue.late else {
+            return Delay::default();
+        };
+        let max_in_flight = queue.settings.as_ref().map_or(0, |it| it.max_in_flight);
+        let mut facts = Vec::new();
+        if queue.needs.contains(&"paused") {
+            facts.push("the queue is paused".to_owned());
+        } else {
+            facts.push(describe_blocking_limits(&limits));
+            if (1..=queue.tasks.in_flight).contains(&max_in_flight) {
+                facts.push(format!(
+                    "its concurrency limit of {max_in_flight} is reached"
+                ));
+            }
+            facts.extend([self.describe_workers(queue), describe_limits(queue)]);
         }
-        DelayCause::UnnamedWorkers(claimed) => {
-            let plural = if claimed == 1 { "" } else { "s" };
+        facts.push(describe_slowdown(analysis, self.now_ns));
+        let trend =
+            trend(queue, self.now_ns).filter(|it| it.added_per_minute + it.finished_per_minute > 0);
+        facts.extend(trend.map(|trend| format!("the backlog is {}", trend.text)));
+        let schedules = self
+            .schedules
+            .iter()
+            .filter(|(fed, _)| **fed == *queue.name);
+        let schedules = format_list(schedules.map(|(_, name)| &**name), "schedule");
+        facts.extend(
+            (!schedules.is_empty()).then(|| format!("it is fed by the schedule {schedules}")),
+        );
+        facts.retain(|fact| !fact.is_empty());
+        let waited = durations::approximate(self.now_ns.saturating_sub(*since_ns));
+        let text = escape_bidi(&format!(
+            "{} is late by {waited}: {}",
+            queue.name,
+            facts.join("; ")
+        ));
+        Delay { limits, text }
+    }
+
+    fn describe_workers(&self, queue: &QueueSummary) -> String {
+        let Some(workers) = self.roster.queues.get(&*queue.name) else {
+            return self.describe_absence(&queue.name);
+        };
+        let waiting = || queue.waiting_states.iter().map(|state| &**state);
+        if let Some(overdue) = &workers.overdue {
+            describe_overdue(overdue, self.roster.read_at)
+        } else if waiting().any(|state| workers.states.contains(state)) {
+            describe_load(workers)
+        } else {
+            let claimed = format_list(workers.states.iter().map(String::as_str), "state");
             format!(
-                "workers claimed {claimed} task{plural} in the last hour and have {in_flight} in flight now"
-            )
-        }
-        DelayCause::BusyWorkers(1) => "its only worker is busy".to_owned(),
-        DelayCause::BusyWorkers(2) => "both workers are busy".to_owned(),
-        DelayCause::BusyWorkers(workers) => format!("all {workers} workers are busy"),
-        DelayCause::IdleWorkers(1) => {
-            "its only worker claimed tasks in the last hour but has none in flight now".to_owned()
-        }
-        DelayCause::IdleWorkers(workers) => {
-            format!(
-                "{workers} workers claimed tasks in the last hour and have {in_flight} in flight now"
+                "its tasks wait in the state {}, but its workers claim from {claimed}",
+                format_list(waiting(), "state")
             )
         }
     }
+
+    fn describe_absence(&self, queue: &str) -> String {
+        let mut text = format!("no worker is connected to {queue}");
+        if !self.roster.is_complete() {
+            text += " (not all nodes have reported all their workers)";
+        }
+        let distances = self.unused_queues.iter().map(|other| {
+            (
+                strsim::osa_distance(&queue.to_lowercase(), &other.to_lowercase()),
+                *other,
+            )
+        });
+        if let Some((0..=2, similar)) = distances.min() {
+            text += &match self.roster.queues.get(similar).map_or(0, |it| it.connected) {
+                1 => format!("; one listens to {similar}"),
+                count => format!("; {count} listen to {similar}"),
+            };
+        }
+        text
+    }
+}
+
+fn describe_load(workers: &QueueWorkers) -> String {
+    match (workers.connected, workers.busy) {
+        (1, 1) => "its only worker is busy".to_owned(),
+        (1, _) => "its only worker has free slots".to_owned(),
+        (2, 2) => "both workers are busy".to_owned(),
+        (all, busy) if all == busy => format!("all {all} workers are busy"),
+        (all, busy) => format!("{} of its {all} workers could take more tasks", all - busy),
+    }
+}
+
+/// Describes the tasks that run for much longer than usual.
+pub fn describe_overdue(overdue: &OverdueTasks, now_ns: i64) -> String {
+    let who = match (overdue.worker.as_str(), overdue.workers) {
+        ("", 1) => "an unnamed worker has".to_owned(),
+        (name, 1) => format!("worker {name} has"),
+        (_, workers) => format!("{workers} workers have"),
+    };
+    format!(
+        "{who} held {} for {}{}; a task usually takes {}",
+        format_count(overdue.tasks, "task"),
+        if overdue.tasks > 1 { "up to " } else { "" },
+        durations::approximate(now_ns.saturating_sub(overdue.longest.claim_time)),
+        durations::approximate(overdue.longest.usual_us.saturating_mul(1000)),
+    )
+}
+
+/// How the backlog of a late queue develops.
+pub fn trend(queue: &QueueSummary, now_ns: i64) -> Option<BacklogTrend> {
+    let since = queue.late.as_ref()?.1.began_ns;
+    let (change, done_at) = (
+        queue.activity.trend(),
+        estimate_drain_time(&[queue], now_ns),
+    );
+    let direction = match change.growth() {
+        0 => "steady",
+        1.. => "growing",
+        _ => "shrinking",
+    };
+    let mut text = match change.growth().unsigned_abs() {
+        0 => direction.to_owned(),
+        rate => format!("{direction} by {} a minute", format_number(rate)),
+    };
+    if done_at != 0 {
+        text += &format!(
+            ", empty in about {}",
+            durations::approximate(done_at - now_ns)
+        );
+    }
+    Some(BacklogTrend {
+        direction: direction.to_owned(),
+        added_per_minute: saturating_i64(change.added),
+        finished_per_minute: saturating_i64(change.finished),
+        since,
+        done_at,
+        text,
+    })
+}
+
+/// Estimates when the queues' backlog will be drained at the rate of the last few minutes; 0 if it would not be drained
+/// within a week.
+pub fn estimate_drain_time(queues: &[&QueueSummary], now_ns: i64) -> i64 {
+    const MINUTE_NS: u64 = 60_000_000_000;
+    const MAX_ESTIMATE_MINUTES: u64 = 7 * 24 * 60;
+    let waiting: u64 = queues.iter().map(|queue| queue.tasks.waiting).sum();
+    let less: u64 = queues
+        .iter()
+        .map(|queue| queue.activity.trend().growth().min(0).unsigned_abs())
+        .sum();
+    if waiting == 0 || less == 0 || waiting / less > MAX_ESTIMATE_MINUTES {
+        return 0;
+    }
+    let left_ns = waiting.saturating_mul(MINUTE_NS) / less;
+    now_ns.saturating_add(i64::try_from(left_ns).unwrap_or(i64::MAX))
 }
 
 /// Describes the settings that may block tasks although workers are available. Which of them applies is known only at
@@ -72,11 +203,11 @@ fn describe_limits(queue: &QueueSummary) -> String {
                 true => ", and a dead task blocks later ones until it is requeued or purged",
                 false => "",
             };
-            format!("; tasks with the same {keys} run in order{dead}")
+            format!("tasks with the same {keys} run in order{dead}")
         }
         [] => String::new(),
         limits => format!(
-            "; its limit of {} may be delaying tasks",
+            "its limit of {} may be delaying tasks",
             limits.join(" and ")
         ),
     }
@@ -96,7 +227,7 @@ fn describe_slowdown(why: &DelayAnalysis, now_ns: i64) -> String {
     };
     let since = durations::approximate(now_ns.saturating_sub(since_ns));
     format!(
-        "; run time rose from {} to {} about {since} ago",
+        "run time rose from {} to {} about {since} ago",
         us(before_us),
         us(now_us)
     )
@@ -105,10 +236,10 @@ fn describe_slowdown(why: &DelayAnalysis, now_ns: i64) -> String {
 fn describe_blocking_limits(blocking: &[BlockingLimit]) -> String {
     let limits = blocking.iter().take(3).map(|blocking| {
         let of = if blocking.key.is_empty() { "" } else { " for " };
-        let state = if blocking.is_paused {
-            "paused"
-        } else {
-            "at capacity"
+        let state = match blocking.oversized {
+            Some(uuid) => format!("lower than the cost of task {uuid}: it can never fit, so raise the amount or cancel the task"),
+            None if blocking.is_paused => "paused".to_owned(),
+            None => "at capacity".to_owned(),
         };
         let (name, key) = (&*blocking.limit.name, group_key::to_text(&blocking.key));
         format!("{name:?}{of}{key}, which is {state}")
@@ -117,7 +248,7 @@ fn describe_blocking_limits(blocking: &[BlockingLimit]) -> String {
     match limits.is_empty() {
         true => String::new(),
         false => format!(
-            "; its next task is blocked by the limit {}",
+            "its next task is blocked by the limit {}",
             limits.join(", and by ")
         ),
     }
@@ -128,29 +259,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_has_a_message() {
-        for (cause, message) in [
-            (DelayCause::Paused, "the queue is paused"),
-            (
-                DelayCause::NoClaims,
-                "no worker has claimed a task in the last hour",
-            ),
-            (
-                DelayCause::InFlightLimit(2),
-                "its concurrency limit of 2 is reached",
-            ),
-            (
-                DelayCause::UnnamedWorkers(1),
-                "workers claimed 1 task in the last hour and have 0 in flight now",
-            ),
-            (DelayCause::BusyWorkers(1), "its only worker is busy"),
-            (DelayCause::BusyWorkers(2), "both workers are busy"),
-            (
-                DelayCause::IdleWorkers(1),
-                "its only worker claimed tasks in the last hour but has none in flight now",
-            ),
+    fn load_distinguishes_busy_workers_from_those_with_free_slots() {
+        for (connected, busy, message) in [
+            (1, 1, "its only worker is busy"),
+            (1, 0, "its only worker has free slots"),
+            (3, 3, "all 3 workers are busy"),
+            (3, 1, "2 of its 3 workers could take more tasks"),
         ] {
-            assert_eq!(describe_cause(cause, 0), message);
+            assert_eq!(
+                describe_load(&QueueWorkers {
+                    connected,
+                    busy,
+                    ..QueueWorkers::default()
+                }),
+                message
+            );
         }
     }
 
@@ -166,7 +289,7 @@ mod tests {
         };
         assert_eq!(
             describe_slowdown(&analysis, 61_000_000_000),
-            "; run time rose from 200 ms to 3.5 s about 1 min ago"
+            "run time rose from 200 ms to 3.5 s about 1 min ago"
         );
     }
 }

@@ -2,12 +2,15 @@
 
 pub(super) mod annotations;
 pub mod archive_status;
+pub(super) mod connected_workers;
 pub(super) mod dead_causes;
 mod delay_message;
+mod formatting;
 pub(crate) mod health;
 pub(super) mod incidents;
 pub(super) mod live_causes;
 pub(super) mod overview;
 pub(super) mod scaler;
+pub(super) mod setting_changes;
 pub(super) mod stats;
 pub(super) mod status_messages;

@@ -1,10 +1,11 @@
 //! `GetOverview`: a one-page summary of all queues.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tonic::Status;
 
-use super::delay_message;
+use super::delay_message::{self, Delay, DelayContext};
 use super::{archive_status, incidents, stats};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
@@ -17,11 +18,15 @@ use crate::blocking::SerialWorker;
 use crate::node::NodeError;
 use crate::now::Now;
 use crate::proto::v1alpha1::*;
-use crate::queue::read::blocking_limits::{self, BlockingLimit};
+use crate::queue::read::blocking_limits;
 use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection, QueueSummary};
 use crate::queue::read::queue_stats::EventTotals;
+use crate::queue::schedule;
+use crate::store::reserved;
 use crate::store::rows::Name;
+use crate::store::stats::Resolution;
 use crate::store::{StoreError, View};
+use crate::worker_roster::Roster;
 
 /// The dedicated thread that selects queues, because there can be very many.
 static OVERVIEW_THREAD: SerialWorker = SerialWorker::new("overview");
@@ -29,6 +34,8 @@ const DEFAULT_QUEUES: usize = 50;
 const MAX_QUEUES: i32 = 200;
 /// The maximum number of queues examined for incidents. Those that most need attention are chosen.
 const MAX_INCIDENT_QUEUES: usize = 200;
+/// The maximum number of names that are compared with that of a queue without workers.
+const MAX_UNUSED_QUEUES: usize = 50;
 const NS_PER_MS: i64 = 1_000_000;
 
 /// Handles `GetOverview`.
@@ -64,9 +71,19 @@ pub async fn get(
         },
         ..choice
     };
-    let seen = read_queues(backend, only, looked_at, &caller, now).await?;
+    let roster = super::connected_workers::roster(backend).await?;
+    let seen = read_queues(backend, only, looked_at, &roster, &caller, now).await?;
     let (mut incidents, counted_percent) = match request.with_incidents {
-        true => collect_incidents(backend, Some(&seen).filter(|_| is_whole), &caller, now).await?,
+        true => {
+            collect_incidents(
+                backend,
+                Some(&seen).filter(|_| is_whole),
+                &roster,
+                &caller,
+                now,
+            )
+            .await?
+        }
         false => (Vec::new(), 0),
     };
     let survey = caller
@@ -79,30 +96,38 @@ pub async fn get(
             survey.as_ref().and_then(archive_status::retention_incident),
         );
     }
-    let (mut overview, mut holds) = seen;
-    overview.has_more |= overview.queues.len() > limit;
-    overview.queues.truncate(limit);
-    holds.truncate(limit);
     Ok(GetOverviewResponse {
+        incidents,
+        counted_percent,
+        archive: survey.as_ref().map(archive_status::to_proto),
+        ..queues_to_proto(&seen, limit, &roster, now)
+    })
+}
+
+fn queues_to_proto(
+    (overview, delays): &SelectedQueues,
+    limit: usize,
+    roster: &Roster,
+    now: Now,
+) -> GetOverviewResponse {
+    let queues = overview.queues.iter().zip(delays).take(limit);
+    GetOverviewResponse {
         queue_count: saturating_i64(overview.queue_count),
         waiting: saturating_i64(overview.tasks.waiting),
         in_flight: saturating_i64(overview.tasks.in_flight),
         delayed: saturating_i64(overview.tasks.delayed),
+        blocked: saturating_i64(overview.tasks.held_back),
+        suspended: saturating_i64(overview.tasks.suspended),
         dead: saturating_i64(overview.tasks.dead),
         events: Some(stats::events_to_proto(&overview.events)),
-        queues: overview
-            .queues
-            .iter()
-            .zip(&holds)
-            .map(|(queue, holds)| queue_to_proto(queue, holds, now))
+        queues: queues
+            .map(|(queue, delay)| queue_to_proto(queue, delay, roster, now))
             .collect(),
-        has_more: overview.has_more,
-        incidents,
-        counted_percent,
+        has_more: overview.has_more || overview.queues.len() > limit,
         lately: Some(stats::events_to_proto(&overview.lately)),
         last_failure: overview.last_failed_ns,
-        archive: survey.as_ref().map(archive_status::to_proto),
-    })
+        ..GetOverviewResponse::default()
+    }
 }
 
 /// Collects the incidents of all queues, regardless of which queues were requested. `seen` holds the queues that most
@@ -110,6 +135,7 @@ pub async fn get(
 async fn collect_incidents(
     backend: &Backend,
     seen: Option<&SelectedQueues>,
+    roster: &Roster,
     caller: &Arc<Caller>,
     now: Now,
 ) -> Result<(Vec<Incident>, i32), Status> {
@@ -121,34 +147,34 @@ async fn collect_incidents(
                 limit: MAX_INCIDENT_QUEUES,
                 ..QueueSelection::default()
             };
-            looked = read_queues(backend, None, all, caller, now).await?;
+            looked = read_queues(backend, None, all, roster, caller, now).await?;
             &looked
         }
     };
-    let holds = holds.iter().map(Vec::as_slice);
     let queues: Vec<_> = overview.queues.iter().zip(holds).collect();
-    incidents::collect(backend, &queues, caller, now.wall_ns).await
+    incidents::collect(backend, &queues, roster, caller, now.wall_ns).await
 }
 
-/// The selected queues, each with the limits that block it.
-type SelectedQueues = (Overview, Vec<Vec<BlockingLimit>>);
+/// The selected queues, each with the reasons for its delay.
+type SelectedQueues = (Overview, Vec<Delay>);
 
 /// Selects queues and reads their summaries.
 async fn read_queues(
     backend: &Backend,
     only: Option<Name>,
     choice: QueueSelection,
+    roster: &Roster,
     caller: &Arc<Caller>,
     now: Now,
 ) -> Result<SelectedQueues, Status> {
-    let (node, now_ns, caller) = (&backend.node, now.wall_ns, caller.clone());
+    let (node, now_ns, reader) = (&backend.node, now.wall_ns, caller.clone());
     let looked = node
         .read(|view| Ok(OverviewSnapshot::last_hour(view, now_ns, only.as_ref())))
         .await
         .map_err(to_status)?;
     let choose = move || {
         looked.select(&choice, |queue| {
-            caller.has_role(READ, RoleScope::Queue(queue))
+            reader.has_role(READ, RoleScope::Queue(queue))
         })
     };
     let chosen = OVERVIEW_THREAD.run(choose).await;
@@ -162,12 +188,63 @@ async fn read_queues(
             None => Ok(Vec::new()),
         });
         let holds = holds.collect::<Result<Vec<_>, _>>()?;
-        Ok::<_, StoreError>((overview, holds))
+        let mut context = DelayContext {
+            roster,
+            unused_queues: Vec::new(),
+            schedules: Vec::new(),
+            now_ns,
+        };
+        if overview.queues.iter().any(|queue| queue.late.is_some()) {
+            context.unused_queues = unused_queues(view, roster, caller);
+            context.schedules = active_schedules(view, caller)?;
+        }
+        Ok::<_, StoreError>((overview, holds, context))
     };
-    node.read(look).await.map_err(to_status)
+    let (overview, limits, context) = node.read(look).await.map_err(to_status)?;
+    let delays = overview.queues.iter().zip(limits);
+    let delays = delays
+        .map(|(queue, limits)| context.explain(queue, limits))
+        .collect();
+    Ok((overview, delays))
 }
 
-fn queue_to_proto(queue: &QueueSummary, holds: &[BlockingLimit], now: Now) -> QueueOverview {
+/// Some of the queues that have workers, but have had no task today. Their names may be misspelt.
+fn unused_queues<'a>(view: &dyn View, roster: &'a Roster, caller: &Caller) -> Vec<&'a str> {
+    let now_ns = view.header().now.wall_ns;
+    let today = view
+        .stats()
+        .window(now_ns, now_ns, now_ns, Some(Resolution::Day));
+    let used: BTreeSet<&str> = view
+        .stats()
+        .rows_in(today)
+        .map(|(_, subject, _)| &*subject.queue)
+        .collect();
+    let unused = roster.queues.keys().map(String::as_str).filter(|queue| {
+        !used.contains(queue)
+            && view.counts().queue(queue).is_none()
+            && caller.has_role(READ, RoleScope::Queue(queue))
+    });
+    unused.take(MAX_UNUSED_QUEUES).collect()
+}
+
+/// The queue and name of each schedule that is not paused, if the caller may read schedules.
+fn active_schedules(view: &dyn View, caller: &Caller) -> Result<Vec<(String, String)>, StoreError> {
+    let mut active = Vec::new();
+    if caller.has_role(READ, RoleScope::AllQueues) {
+        for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
+            let schedule = schedule::decode(value)?;
+            let task = schedule.task.filter(|_| !schedule.is_paused);
+            active.extend(task.map(|task| (task.queue, name.to_string())));
+        }
+    }
+    Ok(active)
+}
+
+fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now) -> QueueOverview {
+    let workers = roster
+        .queues
+        .get(&*queue.name)
+        .map(|it| saturating_i64(it.connected));
     let now_ns = now.wall_ns;
     let cell = &queue.activity.cell;
     let age_ns = queue
@@ -197,7 +274,12 @@ fn queue_to_proto(queue: &QueueSummary, holds: &[BlockingLimit], now: Now) -> Qu
             .map(|minute| saturating_i64(minute.1))
             .collect(),
         settings: settings.map(|kept| settings::settings_to_proto(&queue.name, kept, now)),
-        late: delay_message::describe(queue, holds, now_ns),
+        late: delay.text.clone(),
+        trend: delay_message::trend(queue, now_ns),
+        workers: workers.or(roster.is_complete().then_some(0)),
+        blocked: saturating_i64(queue.tasks.held_back),
+        suspended: saturating_i64(queue.tasks.suspended),
+        may_be_older: queue.may_be_older,
         needs: queue.needs.iter().map(|need| (*need).to_owned()).collect(),
     }
 }

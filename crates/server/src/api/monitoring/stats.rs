@@ -114,7 +114,9 @@ pub async fn get_history(
     caller: Arc<Caller>,
 ) -> Result<GetHistoryResponse, Status> {
     let query = history_query(request, backend.node.clock().now().wall_ns, &caller)?;
-    backend.node.read(query).await.map_err(to_status)
+    let mut history = backend.node.read(query).await.map_err(to_status)?;
+    annotations::add_outages(&mut history, &backend.node.outages().await);
+    Ok(history)
 }
 
 /// Builds the query for `GetQueueFigures`.
@@ -273,7 +275,8 @@ fn lane_to_proto(line: &LaneStats, now_ns: i64, sees: &VisibilityFilter) -> Line
         live: saturating_i64(counts.live),
         waiting: saturating_i64(waiting),
         in_flight: saturating_i64(counts.in_flight),
-        delayed: saturating_i64(counts.delayed),
+        delayed: saturating_i64(counts.delayed.saturating_sub(line.suspended)),
+        suspended: saturating_i64(line.suspended),
         oldest_submit_time: oldest_ns.unwrap_or(0),
         oldest_age_ms: age_ns / NS_PER_MS,
         is_oldest_exact: line.is_oldest_exact,
@@ -331,6 +334,7 @@ pub(crate) fn events_to_proto(totals: &EventTotals) -> EventCounts {
         failed: saturating_i64(totals.failed),
         expired: saturating_i64(totals.expired),
         refused: saturating_i64(totals.refused),
+        throttled: saturating_i64(totals.throttled),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Status messages that explain whether a node can be restarted, and why a run is stuck.
 
 use crate::proto::cluster::{Node, StatusResponse};
+use crate::store::rows::Task;
 
 /// The role reported for an unreachable node.
 const UNREACHABLE_ROLE: &str = "unreachable";
@@ -111,10 +112,13 @@ fn describe_absent(absent: &[&Node], has_quorum: bool) -> String {
     sentences.join(" ")
 }
 
-/// Explains that a join or run is blocked by a dead part. `queue` is the part's queue, if the caller may read it.
-pub fn describe_dead_part(queue: Option<&str>) -> String {
-    let queue = queue.unwrap_or("another queue");
-    format!("it depends on a dead task in {queue}, which must be requeued and completed")
+/// Explains that a join or run is blocked by a dead part, which is given if the caller may read it.
+pub fn describe_dead_part(part: Option<&Task>) -> String {
+    let which = part.map_or_else(
+        || "another queue".to_owned(),
+        |part| format!("{} ({})", part.queue, part.uuid),
+    );
+    format!("it depends on a dead task in {which}, which must be requeued and completed")
 }
 
 /// Explains that a run is stuck because missing workers hold its tasks.

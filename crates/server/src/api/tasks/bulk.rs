@@ -157,7 +157,9 @@ pub fn translate_requeue(request: &api::RequeueTasksRequest) -> CheckResult<Act>
     if new_state.is_empty() && !given.is_empty() {
         return invalid("auto_target_state", "requires new_state");
     }
+    validate::name("from_step", &request.from_step)?;
     Ok(Act::Requeue(durable::Requeue {
+        from_step: request.from_step.clone(),
         new_state: new_state.clone(),
         auto_target_state: resolve_auto_target_state(new_state, given)?,
     }))

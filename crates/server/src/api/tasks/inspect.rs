@@ -25,14 +25,16 @@ use crate::queue::base::lookup;
 use crate::queue::read::list::{Scope, Search};
 use crate::queue::read::task_history::{self, HistoryEntry};
 use crate::queue::read::wait_reasons::{self, WaitReasons};
+use crate::queue::steps::rows::awaited;
 use crate::queue::workflows::results;
 use crate::queue::{BulkProgress, TaskRow};
-use crate::store::rows::{DEAD, Direction};
+use crate::store::rows::{DEAD, Direction, OpenWait};
 use crate::store::{StoreState, View};
 
 const LIST_TASKS: &str = "ListTasks";
 /// A separate token scope, because a page token is valid for only one sort order.
 const LIST_NEWEST: &str = "ListTasks, newest first";
+const MAX_AWAITED_NAMES: usize = 10;
 /// The default number of tasks on a page.
 const DEFAULT_PAGE_TASKS: usize = 100;
 
@@ -66,7 +68,7 @@ pub async fn get_task(
                 let caller = asker.caller().ok();
                 let limits =
                     limit_usage::blocking_limits_to_proto(view, limits, caller.as_deref())?;
-                Some(waiting_to_proto(waits, limits))
+                Some(waiting_to_proto(waits, limits, &awaited(view, task)?))
             }
             _ => None,
         };
@@ -98,18 +100,27 @@ pub async fn get_task(
         Some(found) => (None, found.missing),
         None => (None, String::new()),
     };
-    let named = |uuid: Option<Uuid>| uuid.map_or_else(String::new, |uuid| uuid.to_string());
     Ok(api::GetTaskResponse {
-        previous_uuid: named(row.extras.previous_task),
-        next_uuid: named(row.extras.next_task),
         waiting: waits,
-        task: Some(task_with_progress(node, &row)),
-        is_archived: is_archived(&row),
-        is_delayed: row.is_delayed,
-        is_in_flight: row.is_in_flight(),
         result,
         result_missing,
+        ..describe_task(node, &row)
     })
+}
+
+fn describe_task(node: &Node, row: &TaskRow) -> api::GetTaskResponse {
+    let named = |uuid: Option<Uuid>| uuid.map_or_else(String::new, |uuid| uuid.to_string());
+    api::GetTaskResponse {
+        previous_uuid: named(row.extras.previous_task),
+        next_uuid: named(row.extras.next_task),
+        task: Some(task_with_progress(node, row)),
+        is_archived: is_archived(row),
+        is_delayed: row.is_delayed,
+        is_in_flight: row.is_in_flight(),
+        is_suspended: row.is_suspended(),
+        error_details: responses::error_details_to_proto(row),
+        ..api::GetTaskResponse::default()
+    }
 }
 
 /// Handles `GetTaskStateByID`, the task lookup of the original Corndogs.
@@ -153,8 +164,14 @@ fn task_with_progress(node: &Node, row: &TaskRow) -> api::Task {
     }
 }
 
-fn waiting_to_proto(waits: WaitReasons, blocked_by: Vec<api::LimitUse>) -> api::Waiting {
+fn waiting_to_proto(
+    waits: WaitReasons,
+    blocked_by: Vec<api::LimitUse>,
+    awaited: &[OpenWait],
+) -> api::Waiting {
+    let awaited = awaited.iter().take(MAX_AWAITED_NAMES);
     api::Waiting {
+        awaited: awaited.map(|wait| wait.name.to_string()).collect(),
         delayed_until: waits.delayed_until_ns,
         limits: waits.limits.into_iter().map(str::to_owned).collect(),
         ahead: responses::saturating_i64(waits.ahead),
@@ -225,7 +242,7 @@ pub async fn list(
         (true, 0) => usize::MAX,
         (true, most) => usize::try_from(most).unwrap_or(usize::MAX),
     };
-    let finer = ListFilter::from_request(&request)?;
+    let finer = ListFilter::from_request(&request, is_known_cause(backend, &request).await?)?;
     let given = request.filter.unwrap_or_default();
     let (method, direction) = match request.newest_first {
         false => (LIST_TASKS, Direction::Forward),
@@ -279,11 +296,26 @@ pub async fn list(
     })
 }
 
+async fn is_known_cause(
+    backend: &Backend,
+    request: &api::ListTasksRequest,
+) -> Result<bool, Status> {
+    let Some(cause) = &request.cause else {
+        return Ok(false);
+    };
+    let is_known = backend
+        .tally
+        .read(|table| table.queues_with_cause(cause).next().is_some());
+    is_known.await.map_err(to_status)
+}
+
 fn to_listed_task(row: &TaskRow, payload_bytes: usize) -> api::ListedTask {
     let mut task = responses::task_to_proto(row);
     task.payload.truncate(payload_bytes);
     api::ListedTask {
         task: Some(task),
+        is_suspended: row.is_suspended(),
+        claim_time: row.claimed_ns,
         is_archived: is_archived(row),
         is_delayed: row.is_delayed,
         is_in_flight: row.is_in_flight(),

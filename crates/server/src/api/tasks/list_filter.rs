@@ -1,5 +1,5 @@
-//! Filters that only `ListTasks` supports: by uuid prefix, by metadata value under any key, by error substring, and by
-//! failure cause.
+//! Filters that only `ListTasks` supports: by uuid prefix, by metadata value under any key, by error or payload substring, by
+//! status, and by failure cause.
 
 use uuid::Uuid;
 
@@ -7,10 +7,20 @@ use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::error_causes;
 use crate::proto::v1alpha1::ListTasksRequest;
 use crate::queue::TaskRow;
-use crate::store::rows::{DEAD, Direction};
+use crate::store::rows::{DEAD, Direction, TaskCondition};
 
 /// The number of hex digits in a uuid.
 const UUID_DIGITS: usize = 32;
+/// How much of a payload is searched.
+const MAX_SEARCHED_BYTES: usize = 64 << 10;
+const STATUSES: [&str; 6] = [
+    "waiting",
+    "running",
+    "delayed",
+    "blocked",
+    "suspended",
+    "dead",
+];
 
 /// The conditions that a row must meet in addition to the task filter.
 pub struct ListFilter {
@@ -21,17 +31,35 @@ pub struct ListFilter {
     /// A substring of the last error, in lowercase.
     error_part: String,
     is_dead: Option<bool>,
+    /// The masked form of `cause`, in case that is the text of an error.
+    pasted_error: Option<String>,
+    payload_part: String,
+    status: String,
 }
 
 impl ListFilter {
-    /// Builds the filter from a request.
+    /// Builds the filter from a request. Unless its cause is a known one, it is also tried as the text of an error.
     ///
     /// # Errors
     /// If a field is invalid.
-    pub fn from_request(request: &ListTasksRequest) -> CheckResult<Self> {
+    pub fn from_request(request: &ListTasksRequest, is_known_cause: bool) -> CheckResult<Self> {
         validate::message("cause", request.cause.as_deref().unwrap_or_default())?;
         validate::message("error_part", &request.error_part)?;
+        validate::message("payload_part", &request.payload_part)?;
+        if !request.status.is_empty() && !STATUSES.contains(&&*request.status) {
+            return invalid(
+                "status",
+                format!("must be one of {}, or empty", STATUSES.join(", ")),
+            );
+        }
+        // Masking a cause a second time could turn it into another cause.
+        let error = request.cause.as_deref().filter(|_| !is_known_cause);
         Ok(Self {
+            pasted_error: error
+                .map(error_causes::extract_cause)
+                .filter(|masked| !masked.is_empty()),
+            payload_part: request.payload_part.clone(),
+            status: request.status.clone(),
             range: uuid_prefix_range(&request.uuid_prefix)?,
             metadata_value: request.metadata_value.clone(),
             cause: request.cause.clone(),
@@ -48,8 +76,12 @@ impl ListFilter {
             .is_dead
             .map(|is_dead| if is_dead { "dead" } else { "not dead" });
         let part = Some(&*self.error_part).filter(|part| !part.is_empty());
+        let method = match (&*self.payload_part, &*self.status) {
+            ("", "") => method.to_owned(),
+            words => format!("{method}{words:?}"),
+        };
         match [range.as_deref(), value, self.cause.as_deref(), dead, part] {
-            [None, None, None, None, None] => method.to_owned(),
+            [None, None, None, None, None] => method,
             words => format!("{method}{words:?}"),
         }
     }
@@ -89,10 +121,36 @@ impl ListFilter {
             && self
                 .is_dead
                 .is_none_or(|is_dead| (*row.current_state == *DEAD) == is_dead)
+            && (self.status.is_empty() || status_of(row) == self.status)
+            && (self.payload_part.is_empty() || self.has_payload_part(row))
             && self
                 .cause
                 .as_ref()
-                .is_none_or(|cause| error_causes::extract_cause(&row.extras.last_error) == *cause)
+                .is_none_or(|cause| self.has_cause(row, cause))
+    }
+
+    fn has_payload_part(&self, row: &TaskRow) -> bool {
+        let searched = &row.payload[..row.payload.len().min(MAX_SEARCHED_BYTES)];
+        String::from_utf8_lossy(searched).contains(&self.payload_part)
+    }
+
+    fn has_cause(&self, row: &TaskRow, cause: &str) -> bool {
+        let masked = error_causes::extract_cause(&row.extras.last_error);
+        error_causes::with_location(&row.extras, &masked) == cause
+            || self.pasted_error == Some(masked)
+    }
+}
+
+fn status_of(row: &TaskRow) -> &'static str {
+    match row.condition() {
+        _ if matches!(row, TaskRow::Archived(_)) => "archived",
+        _ if row.is_dead() => "dead",
+        _ if row.is_suspended() => "suspended",
+        TaskCondition::Claimable => "waiting",
+        TaskCondition::InFlight => "running",
+        TaskCondition::Delayed => "delayed",
+        TaskCondition::HeldBack | TaskCondition::Behind => "blocked",
+        TaskCondition::Dead => "dead",
     }
 }
 

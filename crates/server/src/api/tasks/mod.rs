@@ -6,4 +6,6 @@ pub(super) mod completions;
 pub(super) mod inspect;
 pub(super) mod lifecycle;
 pub(super) mod list_filter;
+pub(super) mod steps;
 pub(super) mod work;
+mod worker_identity;

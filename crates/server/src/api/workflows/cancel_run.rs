@@ -6,6 +6,7 @@ use tonic::Status;
 
 use super::get_run::validate_run_name;
 use crate::access::{Caller, RoleScope};
+use crate::api::convert::responses::saturating_i64;
 use crate::api::request::authorization::CANCEL;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
@@ -31,11 +32,26 @@ pub async fn cancel(
     let node = &backend.node;
     validate_run_name(&request.run)?;
     let caller = terms.caller.clone();
+    let count = node.read(|view| {
+        let counts = view
+            .counts()
+            .runs()
+            .get(&request.run)
+            .filter(|_| !request.undo);
+        let lanes = counts.into_iter().flat_map(RunCounts::lanes);
+        let own = lanes.filter(|(queue, ..)| {
+            caller
+                .as_ref()
+                .is_none_or(|caller| caller.has_role(CANCEL, RoleScope::Queue(queue)))
+        });
+        Ok(own.map(|(.., count)| count.live).sum())
+    });
+    let tasks = saturating_i64(count.await.map_err(to_status)?);
     let is_limited = caller.filter(|caller| !caller.has_role(CANCEL, RoleScope::AllQueues));
     if let Some(caller) = is_limited.filter(|_| !request.undo) {
         let version = node.read(|view| Ok(view.header().version)).await;
         if version.map_err(to_status)? < version::WITH_SHARING {
-            return cancel_current_tasks(node, &request.run, &caller, terms.operator).await;
+            return cancel_current_tasks(node, &request.run, &caller, terms.operator, tasks).await;
         }
     }
     let kind = Kind::CancelRun(durable::CancelRun {
@@ -53,6 +69,7 @@ pub async fn cancel(
         _ => return Err(unexpected_outcome()),
     };
     let response = api::CancelRunResponse {
+        tasks,
         is_known,
         others_left,
     };
@@ -66,6 +83,7 @@ async fn cancel_current_tasks(
     run: &str,
     caller: &Caller,
     operator: String,
+    tasks: i64,
 ) -> Result<(api::CancelRunResponse, i64), Status> {
     let queues = |view: &dyn View| {
         let counts = view.counts().runs().get(run);
@@ -76,6 +94,7 @@ async fn cancel_current_tasks(
     let is_own = |queue: &String| caller.has_role(CANCEL, RoleScope::Queue(queue));
     let (own, others): (Vec<String>, Vec<String>) = queues.into_iter().partition(is_own);
     let response = api::CancelRunResponse {
+        tasks,
         is_known: !own.is_empty(),
         others_left: !others.is_empty(),
     };

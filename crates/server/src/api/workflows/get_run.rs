@@ -10,7 +10,7 @@ use super::list_runs;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult};
-use crate::api::request::authorization::ANY_ROLE;
+use crate::api::request::authorization::{ANY_ROLE, WaitingCaller};
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
 use crate::api::wire::status::to_status;
@@ -22,9 +22,10 @@ use crate::queue::TaskRow;
 use crate::queue::base::lookup;
 use crate::queue::read::joins;
 use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::queue_stats::count_suspended;
 use crate::queue::workflows::cancel_run::is_canceled_in;
 use crate::queue::workflows::runs;
-use crate::store::rows::{DEAD, Direction, Task};
+use crate::store::rows::{DEAD, Direction, Task, TaskList};
 use crate::store::run_counts::{RunCounts, unfinished_in};
 use crate::store::{StoreError, StoreState, View};
 use crate::version;
@@ -57,18 +58,7 @@ pub async fn get(
     validate_run_name(&request.run)?;
     validate::wait_ms("wait_ms", request.wait_ms)?;
     let run = &*request.run;
-    let goes_on = |view: &dyn View| {
-        // Authenticate again, because the access rules may change while the call waits.
-        let Ok(caller) = asker.caller() else {
-            return Ok(false);
-        };
-        let counts = view.counts().runs().get(run);
-        let mut lines = counts.into_iter().flat_map(RunCounts::lanes);
-        let goes_on = |(queue, state, line)| {
-            unfinished_in(state, line) > 0 && caller.has_role(ANY_ROLE, RoleScope::Queue(queue))
-        };
-        Ok(lines.any(goes_on))
-    };
+    let goes_on = |view: &dyn View| Ok(is_unfinished(view, run, &asker));
     let end = |state: &mut StoreState| state.await_run(run);
     match longest.is_zero() {
         true => node.read(goes_on).await,
@@ -87,8 +77,8 @@ pub async fn get(
     let may_see = |queue: &str| sees_all || caller.has_role(ANY_ROLE, RoleScope::Queue(queue));
     let way = node.read_local(|view| joins::critical_path(view, &seen.sum.last_uuid, &may_see));
     let waits_for = oldest_pending_tasks(node, run, &seen.lines, sees_all).await?;
-    let stuck = match seen.sum.is_canceled {
-        true => String::new(),
+    let (stuck, stuck_on) = match seen.sum.is_canceled {
+        true => (String::new(), None),
         false => list_runs::read_stuck_reason(backend, run, &may_see).await?,
     };
     let goes_on = |line: &api::RunLine| line.state != DEAD || line.in_flight > 0;
@@ -116,7 +106,22 @@ pub async fn get(
             .collect(),
         canceled_queues: seen.canceled_queues,
         stuck,
+        stuck_on_uuid: stuck_on.map(String::from).unwrap_or_default(),
     })
+}
+
+/// Whether the run has unfinished tasks that the caller may read.
+fn is_unfinished(view: &dyn View, run: &str, asker: &WaitingCaller) -> bool {
+    // Authenticate again, because the access rules may change while the call waits.
+    let Ok(caller) = asker.caller() else {
+        return false;
+    };
+    let counts = view.counts().runs().get(run);
+    let mut lines = counts.into_iter().flat_map(RunCounts::lanes);
+    let goes_on = |(queue, state, line)| {
+        unfinished_in(state, line) > 0 && caller.has_role(ANY_ROLE, RoleScope::Queue(queue))
+    };
+    lines.any(goes_on)
 }
 
 /// The part of a run that a caller may read.
@@ -148,8 +153,7 @@ async fn read_visible_run(
 ) -> Result<Option<VisibleRun>, Status> {
     let may_see = |queue: &str| sees_all || caller.has_role(ANY_ROLE, RoleScope::Queue(queue));
     let look = |view: &dyn View| {
-        let counts = view.counts().runs().get(run);
-        let lines = counts.map_or_else(Vec::new, |counts| visible_lanes(counts, &may_see));
+        let lines = visible_lanes(view, run, &may_see)?;
         Ok((runs::get(view, run)?, lines, view.header().version))
     };
     let (known, lines, version) = node.read_local(look).map_err(to_status)?;
@@ -240,15 +244,37 @@ fn add_queue_totals(sum: &mut durable::Run, part: durable::Run) {
     }
 }
 
-fn visible_lanes(counts: &RunCounts, may_see: &dyn Fn(&str) -> bool) -> Vec<api::RunLine> {
-    let lines = counts.lanes().filter(|(queue, ..)| may_see(queue));
-    let lines = lines.map(|(queue, state, line)| api::RunLine {
-        queue: queue.to_owned(),
-        state: state.to_owned(),
-        live: saturating_i64(line.live),
-        in_flight: saturating_i64(line.in_flight),
-        delayed: saturating_i64(line.delayed),
-    });
+fn visible_lanes(
+    view: &dyn View,
+    run: &str,
+    may_see: &dyn Fn(&str) -> bool,
+) -> Result<Vec<api::RunLine>, StoreError> {
+    let lanes = view
+        .counts()
+        .runs()
+        .get(run)
+        .into_iter()
+        .flat_map(RunCounts::lanes);
+    let mut looks = MAX_COMPARED_TASKS;
+    let lines = lanes
+        .filter(|(queue, ..)| may_see(queue))
+        .map(|(queue, state, line)| {
+            let suspended = count_suspended(
+                view,
+                TaskList::Run { run },
+                (queue, state),
+                line.delayed,
+                &mut looks,
+            )?;
+            Ok(api::RunLine {
+                queue: queue.to_owned(),
+                state: state.to_owned(),
+                live: saturating_i64(line.live),
+                in_flight: saturating_i64(line.in_flight),
+                delayed: saturating_i64(line.delayed.saturating_sub(suspended)),
+                suspended: saturating_i64(suspended),
+            })
+        });
     lines.collect()
 }
 
@@ -260,7 +286,7 @@ async fn oldest_pending_tasks(
     sees_all: bool,
 ) -> Result<Vec<api::RunTask>, Status> {
     let may_go_on = |line: &&api::RunLine| {
-        line.in_flight > 0 || (line.state != DEAD && line.live > line.delayed)
+        line.in_flight > 0 || (line.state != DEAD && line.live > line.delayed + line.suspended)
     };
     let lines: Vec<&api::RunLine> = lines.iter().filter(may_go_on).collect();
     let filters = match lines.len() {

@@ -196,7 +196,7 @@ fn summarize(
     let is_canceled = sum.is_canceled
         || (!ours.is_empty() && ours.iter().all(|queue| is_canceled_in(&sum, queue)));
     let stuck = match unfinished > 0 && !is_canceled {
-        true => stuck_reason(view, &name, missed.get(&*name).copied().unwrap_or(0), &sees)?,
+        true => stuck_reason(view, &name, missed.get(&*name).copied().unwrap_or(0), &sees)?.0,
         false => String::new(),
     };
     let state = match (is_canceled, unfinished, dead) {
@@ -224,7 +224,8 @@ fn summarize(
     }))
 }
 
-/// Explains why a run is stuck; empty if it is not. `missed` is the number of its tasks held by missing workers.
+/// Explains why a run is stuck; empty if it is not. Also returns the dead task that it waits for. `missed` is the
+/// number of its tasks held by missing workers.
 ///
 /// # Errors
 /// If the view cannot be read.
@@ -233,12 +234,16 @@ pub fn stuck_reason(
     run: &str,
     missed: u64,
     sees: &dyn Fn(&str) -> bool,
-) -> Result<String, StoreError> {
+) -> Result<(String, Option<Uuid>), StoreError> {
     Ok(match stuck::find_run_blocker(view, run, missed)? {
-        None => String::new(),
-        Some(RunBlocker::Missed) => status_messages::describe_missing_workers(missed),
+        None => (String::new(), None),
+        Some(RunBlocker::Missed) => (status_messages::describe_missing_workers(missed), None),
         Some(RunBlocker::DeadPart(part)) => {
-            status_messages::describe_dead_part(Some(&*part.queue).filter(|queue| sees(queue)))
+            let part = Some(&*part).filter(|part| sees(&part.queue));
+            (
+                status_messages::describe_dead_part(part),
+                part.map(|part| part.uuid),
+            )
         }
     })
 }
@@ -251,7 +256,7 @@ pub async fn read_stuck_reason(
     backend: &Backend,
     run: &str,
     sees: &(dyn Fn(&str) -> bool + Sync),
-) -> Result<String, Status> {
+) -> Result<(String, Option<Uuid>), Status> {
     let missed = backend.tally.orphaned_tasks().await.map_err(to_status)?;
     let missed = count_by_run(&missed).get(run).copied().unwrap_or(0);
     let why = backend

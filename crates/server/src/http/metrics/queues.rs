@@ -85,7 +85,7 @@ impl QueueMetrics {
         let queues = &self.overview.queues;
         text.gauges(
             "corndogs_live_tasks",
-            "Live tasks in all queues: waiting, in_flight (claimed by a worker), delayed, held_back (blocked by dependencies) or dead",
+            "Live tasks in all queues: waiting, in_flight (claimed by a worker), delayed, held_back (blocked by dependencies), suspended (in a durable wait) or dead",
             by_condition(&self.overview.tasks).map(|(label, tasks)| ([label], tasks)),
         );
         text.gauges(
@@ -163,18 +163,19 @@ impl QueueMetrics {
 
 type Label = (&'static str, &'static str);
 
-fn by_condition(tasks: &TaskCounts) -> [(Label, u64); 5] {
+fn by_condition(tasks: &TaskCounts) -> [(Label, u64); 6] {
     [
         ("waiting", tasks.waiting),
         ("in_flight", tasks.in_flight),
         ("delayed", tasks.delayed.saturating_sub(tasks.held_back)),
         ("held_back", tasks.held_back),
+        ("suspended", tasks.suspended),
         ("dead", tasks.dead),
     ]
     .map(|(condition, tasks)| (("condition", condition), tasks))
 }
 
-fn by_event(totals: &EventTotals) -> [(Label, u64); 9] {
+fn by_event(totals: &EventTotals) -> [(Label, u64); 10] {
     [
         ("submitted", totals.submitted),
         ("claimed", totals.claimed),
@@ -185,6 +186,7 @@ fn by_event(totals: &EventTotals) -> [(Label, u64); 9] {
         ("dead", totals.dead),
         ("expired", totals.expired),
         ("refused", totals.refused),
+        ("throttled", totals.throttled),
     ]
     .map(|(event, count)| (("event", event), count))
 }

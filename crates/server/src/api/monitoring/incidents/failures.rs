@@ -1,15 +1,15 @@
 //! Incidents for unusual failure rates and for dead tasks.
 //!
-//! Incidents of several queues at about the same time are merged if their tasks failed with the same cause or on the
-//! same workers.
+//! Incidents of several queues at about the same time are merged if their tasks failed with the same cause.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::formatting::{format_count, format_list, format_number, quote};
+use super::failure_message;
 use crate::api::convert::responses::saturating_i64;
+use crate::api::monitoring::formatting::{format_count, format_list, quote};
 use crate::api::monitoring::live_causes;
-use crate::failure_counts::{CauseGroup, FailureTable, MetadataCounts, WORKER_KEY};
+use crate::failure_counts::{CauseGroup, FailureTable};
 use crate::proto::v1alpha1::{Cause, Incident};
 use crate::queue::read::incidents::QueueIncident;
 use crate::store::rows::Name;
@@ -29,8 +29,7 @@ const MERGE_GAP_NS: i64 = 180_000_000_000;
 pub struct FailureAnalysis<'a> {
     /// The queues' periods of unusual failures, restricted to the queues that the caller may read.
     pub episodes: &'a [QueueIncident],
-    /// The workers responsible for each period, if any were identified.
-    pub culprits: &'a [Option<String>],
+    pub now_ns: i64,
     pub book: &'a FailureTable,
     pub sees: &'a dyn Fn(&str) -> bool,
 }
@@ -42,7 +41,6 @@ type FailuresByCause<'a> = BTreeMap<&'a Name, u64>;
 #[derive(Default)]
 struct IncidentGroup<'a> {
     episodes: Vec<&'a QueueIncident>,
-    culprit: Option<&'a str>,
     causes: FailuresByCause<'a>,
 }
 
@@ -61,17 +59,13 @@ impl<'a> FailureAnalysis<'a> {
     }
 
     fn correlate(&self) -> Vec<IncidentGroup<'a>> {
-        let mut largest: Vec<usize> = (0..self.episodes.len()).collect();
-        largest.sort_by_key(|at| Reverse(self.episodes.get(*at).map(|one| one.tasks)));
+        let mut largest: Vec<_> = self.episodes.iter().collect();
+        largest.sort_by_key(|episode| Reverse(episode.tasks));
         largest.truncate(MAX_QUEUE_INCIDENTS);
         let mut together: Vec<IncidentGroup<'a>> = Vec::new();
-        for at in largest {
-            let Some(episode) = self.episodes.get(at) else {
-                continue;
-            };
+        for episode in largest {
             let mut new = IncidentGroup {
                 episodes: vec![episode],
-                culprit: self.culprits.get(at).and_then(Option::as_deref),
                 causes: self.causes_of(episode),
             };
             // The new incident may connect several existing groups.
@@ -112,8 +106,15 @@ impl<'a> FailureAnalysis<'a> {
     fn build_incident(&self, one: &IncidentGroup<'a>) -> Incident {
         let mut queues: BTreeMap<&str, u64> = BTreeMap::new();
         for episode in &one.episodes {
-            *queues.entry(&episode.queue).or_default() += episode.tasks;
+            let until_ns = episode.until_ns.unwrap_or(i64::MAX);
+            let repeats =
+                self.book
+                    .repeats
+                    .count_between(&episode.queue, episode.since_ns, until_ns);
+            *queues.entry(&episode.queue).or_default() +=
+                episode.tasks.saturating_sub(repeats).max(1);
         }
+        let tasks = saturating_i64(queues.values().sum());
         let mut queues: Vec<_> = queues.into_iter().collect();
         queues.sort_by_key(|(queue, tasks)| (Reverse(*tasks), *queue));
         let queues: Vec<&str> = queues.into_iter().map(|(queue, _)| queue).collect();
@@ -136,11 +137,10 @@ impl<'a> FailureAnalysis<'a> {
                 .min()
                 .unwrap_or(0),
             until: until.flatten().unwrap_or(0),
-            tasks: saturating_i64(one.episodes.iter().map(|one| one.tasks).sum()),
+            tasks,
             dead: saturating_i64(self.count_dead(one)),
             causes: shown.collect(),
             cause_count: saturating_i64(causes.len() as u64),
-            subject: one.culprit.unwrap_or_default().to_owned(),
             queues: queues
                 .iter()
                 .take(MAX_QUEUES)
@@ -148,7 +148,11 @@ impl<'a> FailureAnalysis<'a> {
                 .collect(),
             ..Incident::default()
         };
-        incident.text = self.describe(one, &incident, &queues, &causes);
+        let groups = causes
+            .iter()
+            .flat_map(|cause| self.cause_groups(one, cause));
+        let groups: Vec<_> = groups.map(|(_, group)| group).collect();
+        failure_message::describe(&mut incident, &queues, &groups, self.now_ns);
         incident
     }
 
@@ -160,76 +164,6 @@ impl<'a> FailureAnalysis<'a> {
             .flat_map(|cause| self.cause_groups(one, cause));
         let dead: u64 = groups.map(|(_, group)| group.dead).sum();
         dead.min(one.episodes.iter().map(|one| one.dead).sum())
-    }
-
-    fn describe(
-        &self,
-        one: &IncidentGroup<'a>,
-        incident: &Incident,
-        queues: &[&str],
-        causes: &[&Name],
-    ) -> String {
-        let tasks = incident.tasks.unsigned_abs();
-        let fail = match (incident.until, tasks) {
-            (0, 1) => "is failing",
-            (0, _) => "are failing",
-            _ => "failed",
-        };
-        let why = match causes {
-            [] => None,
-            [cause] if cause.is_empty() => Some("timed out or no error message".to_owned()),
-            [cause] => Some(quote(cause)),
-            causes => Some(format_count(causes.len() as u64, "cause")),
-        };
-        let by = one.culprit.map(|worker| match worker.ends_with('*') {
-            true => format!("all on workers {worker}"),
-            false => format!("all on worker {worker}"),
-        });
-        let groups = causes
-            .iter()
-            .flat_map(|cause| self.cause_groups(one, cause));
-        let whom = self.describe_affected(groups.map(|(_, group)| group), tasks);
-        let are_dead = match incident.dead {
-            0 => None,
-            1 => Some("1 is dead".to_owned()),
-            dead => Some(format!("{} are dead", format_number(dead.unsigned_abs()))),
-        };
-        let more: Vec<String> = [why, by, whom, are_dead].into_iter().flatten().collect();
-        let what = format!(
-            "{} {fail} in {}",
-            format_count(tasks, "task"),
-            format_list(queues.iter().copied(), "queue")
-        );
-        match &more[..] {
-            [] => what,
-            more => format!("{what}: {}", more.join("; ")),
-        }
-    }
-
-    /// Describes whom the tasks affect, using the metadata key with the most values. Keys that merely identify
-    /// individual tasks are ignored.
-    fn describe_affected<'g>(
-        &self,
-        groups: impl Iterator<Item = &'g CauseGroup>,
-        tasks: u64,
-    ) -> Option<String> {
-        let mut all = MetadataCounts::default();
-        groups.for_each(|group| all.merge(group.peak_values()));
-        let told = all.iter().filter(|(key, _)| *key != WORKER_KEY);
-        let told = told.filter_map(|(key, values)| Some((key, values?)));
-        let told =
-            told.filter(|(_, values)| !values.is_empty() && values.len() as u64 * 2 <= tasks);
-        let (key, values) = told.max_by_key(|(_, values)| values.len())?;
-        match values.keys().next() {
-            // Report it only if the key has other values elsewhere; otherwise, all tasks may share this value.
-            Some(only) if values.len() == 1 => {
-                (self.book.has_varying_values(key)).then(|| format!("all with {key} {only}"))
-            }
-            _ => Some(format!(
-                "{} affected",
-                format_count(values.len() as u64, key)
-            )),
-        }
     }
 
     /// The incident for dead tasks that no other incident covers.
@@ -302,49 +236,17 @@ impl<'a> IncidentGroup<'a> {
             .episodes
             .iter()
             .any(|a| other.episodes.iter().any(|b| is_near(a, b)));
-        let by_same = common_worker(self.culprit, other.culprit).is_some();
         are_near
-            && (by_same
-                || self
-                    .causes
-                    .keys()
-                    .any(|cause| other.causes.contains_key(cause)))
+            && self
+                .causes
+                .keys()
+                .any(|cause| other.causes.contains_key(cause))
     }
 
     fn merge(&mut self, other: Self) {
         self.episodes.extend(other.episodes);
-        self.culprit = common_worker(self.culprit, other.culprit);
         for (cause, failures) in other.causes {
             *self.causes.entry(cause).or_default() += failures;
         }
-    }
-}
-
-/// The worker or worker version that two incidents have in common. For `mailer-2.4-*` and `mailer-2.4-a`, it is the
-/// former.
-fn common_worker<'a>(one: Option<&'a str>, other: Option<&'a str>) -> Option<&'a str> {
-    let (one, other) = (one?, other?);
-    let has = |version: &str, worker: &str| match version.strip_suffix('*') {
-        Some(begin) => worker.starts_with(begin),
-        None => version == worker,
-    };
-    match (has(one, other), has(other, one)) {
-        (true, _) => Some(one),
-        (_, true) => Some(other),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::common_worker;
-
-    #[test]
-    fn a_worker_belongs_to_its_version() {
-        let common = |one, other| common_worker(Some(one), Some(other));
-        assert_eq!(common("mailer-2.4-a", "mailer-2.4-*"), Some("mailer-2.4-*"));
-        assert_eq!(common("mailer-2.4-*", "mailer-*"), Some("mailer-*"));
-        assert_eq!(common("mailer-2.4-a", "mailer-2.4-b"), None);
-        assert_eq!(common_worker(Some("a"), None), None);
     }
 }

@@ -1,8 +1,9 @@
 //! Incidents: current problems and those of the last day, with one message for each group of related problems.
 
+mod failure_message;
 mod failures;
-pub mod formatting;
 mod stalls;
+mod workers;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,13 +11,14 @@ use std::sync::Arc;
 
 use tonic::Status;
 
+use super::delay_message::{Delay, estimate_drain_time};
+use super::formatting;
 use crate::access::{Caller, RoleScope};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::durable::Schedule;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::blocking_limits::BlockingLimit;
 use crate::queue::read::incidents::{self, QueueIncident, QueueIncidents};
 use crate::queue::read::overview::QueueSummary;
 use crate::queue::read::{largest_group, stuck};
@@ -24,6 +26,7 @@ use crate::queue::schedule;
 use crate::store::reserved;
 use crate::store::rows::Task;
 use crate::store::{StoreError, View};
+use crate::worker_roster::Roster;
 use failures::FailureAnalysis;
 
 const DAY_NS: i64 = 24 * 3_600_000_000_000;
@@ -34,13 +37,14 @@ const MAX_SAMPLED_QUEUES: usize = 5;
 
 /// Returns the incidents, and the percentage of live tasks scanned so far. Ongoing incidents come first, ordered by the
 /// number of affected tasks, followed by resolved ones. `queues` are the queues that need attention, each with the
-/// limits that block it.
+/// reasons for its delay.
 ///
 /// # Errors
 /// If the node cannot serve the read.
 pub async fn collect(
     backend: &Backend,
-    queues: &[(&QueueSummary, &[BlockingLimit])],
+    queues: &[(&QueueSummary, &Delay)],
+    roster: &Roster,
     caller: &Caller,
     now_ns: i64,
 ) -> Result<(Vec<Incident>, i32), Status> {
@@ -51,40 +55,32 @@ pub async fn collect(
             let ours = all.into_iter().filter(|one| sees(&one.queue));
             ours.collect::<Vec<_>>()
         };
-        let failing = ours(failing);
-        let culprits = incidents::faulty_workers(view, now_ns, &failing);
         let skipped = match caller.has_role(READ, RoleScope::AllQueues) {
             true => skipped_schedules(view, now_ns)?,
             false => Vec::new(),
         };
-        Ok::<_, StoreError>((failing, culprits, ours(full), skipped))
+        Ok::<_, StoreError>((ours(failing), ours(full), skipped))
     };
-    let (failing, culprits, full, skipped) = backend.node.read_local(look).map_err(to_status)?;
+    let (failing, full, skipped) = backend.node.read_local(look).map_err(to_status)?;
     let told = backend.tally.read(|book| {
         let troubles = FailureAnalysis {
             episodes: &failing,
-            culprits: &culprits,
+            now_ns,
             book,
             sees: &sees,
         };
         let parts: Vec<_> = book.dead_parts().collect();
-        (troubles.incidents(), parts, book.percent)
+        let poison = book
+            .poison
+            .values()
+            .filter(|task| sees(&task.queue) && task.failed_ns > now_ns - DAY_NS);
+        let mut incidents = troubles.incidents();
+        incidents.extend(workers::poison_incidents(poison));
+        (incidents, parts, book.percent)
     });
     let (mut incidents, parts, percent) = told.await.map_err(to_status)?;
     add_backlogs(&mut incidents, queues, now_ns);
-    for late in incidents
-        .iter_mut()
-        .filter(|one| one.kind == "late")
-        .take(MAX_SAMPLED_QUEUES)
-    {
-        let most = backend.node.read_local(|view| match late.queues.first() {
-            Some(queue) => largest_group::find(view, queue),
-            None => Ok(None),
-        });
-        if let Some((key, value)) = most.map_err(to_status)? {
-            late.text = format!("{}; most of its tasks have {key} {value}", late.text);
-        }
-    }
+    add_largest_groups(backend, &mut incidents)?;
     let full = full.iter().map(stalls::full_queue_incident);
     let skipped = skipped
         .iter()
@@ -93,6 +89,7 @@ pub async fn collect(
     let mut missed = backend.tally.orphaned_tasks().await.map_err(to_status)?;
     missed.retain(|(task, _)| sees(&task.queue));
     incidents.extend(stalls::missing_worker_incidents(&missed));
+    workers::add_hung(&mut incidents, roster, &sees);
     let joins = backend
         .node
         .read_local(|view| blocked_joins(view, &parts))
@@ -107,27 +104,44 @@ pub async fn collect(
         (until, _) => (2, Reverse(until), Reverse(one.since)),
     });
     incidents.truncate(MAX_INCIDENTS);
+    for incident in &mut incidents {
+        incident.text = formatting::escape_bidi(&incident.text);
+    }
     Ok((incidents, i32::try_from(percent).unwrap_or(100)))
 }
 
+/// Adds the metadata value that most of a backlog's tasks have to its incident.
+fn add_largest_groups(backend: &Backend, incidents: &mut [Incident]) -> Result<(), Status> {
+    for late in incidents
+        .iter_mut()
+        .filter(|one| one.kind == "late")
+        .take(MAX_SAMPLED_QUEUES)
+    {
+        let most = backend.node.read_local(|view| match late.queues.first() {
+            Some(queue) => largest_group::find(view, queue),
+            None => Ok(None),
+        });
+        if let Some((key, value)) = most.map_err(to_status)? {
+            late.text = format!("{}; most of its tasks have {key} {value}", late.text);
+        }
+    }
+    Ok(())
+}
+
 /// Adds incidents for paused and late queues. The backlog of a queue with ongoing failures is part of that incident.
-fn add_backlogs(
-    incidents: &mut Vec<Incident>,
-    queues: &[(&QueueSummary, &[BlockingLimit])],
-    now_ns: i64,
-) {
+fn add_backlogs(incidents: &mut Vec<Incident>, queues: &[(&QueueSummary, &Delay)], now_ns: i64) {
     let mut failing = BTreeSet::new();
     for one in incidents.iter_mut().filter(|one| one.kind == "failing") {
         let theirs = queues.iter().map(|(queue, _)| *queue);
         let theirs = theirs.filter(|queue| one.queues.iter().any(|name| **name == *queue.name));
         let theirs: Vec<_> = theirs.filter(|queue| queue.late.is_some()).collect();
-        one.done_at = stalls::estimate_drain_time(&theirs, now_ns);
+        one.done_at = estimate_drain_time(&theirs, now_ns);
         if one.until == 0 {
             failing.extend(one.queues.iter().cloned());
         }
     }
-    for (queue, holds) in queues {
-        let found = stalls::backlog_incident(queue, holds, now_ns);
+    for (queue, delay) in queues {
+        let found = stalls::backlog_incident(queue, delay, now_ns);
         let is_told = |one: &Incident| one.kind == "late" && failing.contains(&*queue.name);
         incidents.extend(found.filter(|one| !is_told(one)));
     }

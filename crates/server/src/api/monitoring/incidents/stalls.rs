@@ -2,25 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::formatting::{format_count, format_limit_key, format_list, quote};
 use crate::api::convert::responses::saturating_i64;
-use crate::api::monitoring::delay_message;
+use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
+use crate::api::monitoring::formatting::{
+    format_count, format_limit_key, format_list, format_number, quote,
+};
 use crate::api::monitoring::status_messages;
 use crate::failure_counts::OrphanedTask;
 use crate::proto::durable::Schedule;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::blocking_limits::BlockingLimit;
 use crate::queue::read::incidents::QueueIncident;
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::Task;
 
 /// The incident for a queue that is paused, late, or blocked by a paused limit; `None` if its tasks are only being
 /// throttled normally.
-pub fn backlog_incident(
-    queue: &QueueSummary,
-    holds: &[BlockingLimit],
-    now_ns: i64,
-) -> Option<Incident> {
+pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Option<Incident> {
     let name = queue.name.to_string();
     let tasks = queue.tasks.waiting;
     let incident = |kind: &str, text: String, since| Incident {
@@ -42,7 +39,7 @@ pub fn backlog_incident(
         let text = format!("{name} is paused{why}: {wait}");
         return Some(incident("paused", text, settings.paused_since_ns));
     }
-    let (since_ns, _) = queue.late.as_ref()?;
+    let (since_ns, holds) = (queue.late.as_ref()?.1.began_ns, &delay.limits);
     if let Some(paused) = holds.iter().find(|hold| hold.is_paused) {
         let limit = quote(&paused.limit.name);
         let are = if tasks == 1 { "is" } else { "are" };
@@ -54,18 +51,18 @@ pub fn backlog_incident(
         let subject = paused.limit.name.to_string();
         return Some(Incident {
             subject,
-            ..incident("paused", text, *since_ns)
+            ..incident("paused", text, since_ns)
         });
     }
     // Limits are working as intended as long as tasks are being claimed and the backlog is not growing.
     let goes_on = queue.activity.lately.claimed > 0 && !queue.needs.contains(&"growing");
-    if !holds.is_empty() && goes_on {
+    if !holds.is_empty() && goes_on && holds.iter().all(|hold| hold.oversized.is_none()) {
         return None;
     }
-    let text = delay_message::describe(queue, holds, now_ns);
+    let text = delay.text.clone();
     Some(Incident {
         done_at: estimate_drain_time(&[queue], now_ns),
-        ..incident("late", text, *since_ns)
+        ..incident("late", text, since_ns)
     })
 }
 
@@ -76,26 +73,12 @@ fn format_reason(reason: &str) -> String {
     }
 }
 
-/// Estimates when the queues' backlog will be drained at the rate of the last few minutes; 0 if it would not be drained
-/// within a week.
-pub fn estimate_drain_time(queues: &[&QueueSummary], now_ns: i64) -> i64 {
-    const MINUTE_NS: u64 = 60_000_000_000;
-    const MAX_ESTIMATE_MINUTES: u64 = 7 * 24 * 60;
-    let waiting: u64 = queues.iter().map(|queue| queue.tasks.waiting).sum();
-    let less: u64 = queues.iter().map(|queue| queue.activity.drain_rate()).sum();
-    if waiting == 0 || less == 0 || waiting / less > MAX_ESTIMATE_MINUTES {
-        return 0;
-    }
-    let left_ns = waiting.saturating_mul(MINUTE_NS) / less;
-    now_ns.saturating_add(i64::try_from(left_ns).unwrap_or(i64::MAX))
-}
-
 /// The incident for a period in which a queue was full.
 pub fn full_queue_incident(episode: &QueueIncident) -> Incident {
     let queue = &episode.queue;
     let refused = format!(
         "{} of {}",
-        super::formatting::format_number(episode.tasks),
+        format_number(episode.tasks),
         format_count(episode.of, "task")
     );
     Incident {
@@ -200,7 +183,7 @@ pub fn stuck_join_incidents<'a>(
             kind: "stuck".to_owned(),
             text: format!(
                 "{what} is stuck: {}",
-                status_messages::describe_dead_part(Some(&*part.queue).filter(|queue| sees(queue)))
+                status_messages::describe_dead_part(Some(part).filter(|part| sees(&part.queue)))
             ),
             since: part.update_time_ns,
             queues: vec![join.queue.to_string()],

@@ -54,6 +54,8 @@ impl AccessControlled for WorkAct {
             Some(Act::Fail(act)) => act.check(needs),
             Some(Act::Extend(act)) => act.check(needs),
             Some(Act::Update(act)) => act.check(needs),
+            Some(Act::SaveStep(act)) => act.check(needs),
+            Some(Act::Suspend(act)) => act.check(needs),
             Some(Act::Cancel(act)) => act.check(needs),
             None => Ok(()),
         }

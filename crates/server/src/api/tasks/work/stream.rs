@@ -24,9 +24,10 @@ use crate::api::convert::validate;
 use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
 use crate::api::request::origin::CallOrigin;
+use crate::api::tasks::worker_identity;
 use crate::clock;
 use crate::node::health::Health;
-use crate::node::{Node, NodeError};
+use crate::node::{Node, NodeError, WorkerRegistration};
 use crate::proto::durable::Claim;
 use crate::proto::v1alpha1::{WorkAnswer, WorkHello, WorkRequest, WorkResponse};
 use crate::queue::base::response_size::response_bytes;
@@ -69,6 +70,8 @@ pub(super) struct WorkerStream {
     pub(super) known: ResolvedCaller,
     /// The stream's claim; `None` if the worker requests no tasks.
     pub(super) claim: Option<Claim>,
+    /// Lists the worker as connected, if it requests tasks.
+    registration: Option<WorkerRegistration>,
     pub(super) news: LeaseFeed,
     pub(super) leases: Leases,
     pub(super) acting: FuturesUnordered<StreamFuture<FinishedBatch>>,
@@ -133,6 +136,9 @@ impl WorkerStream {
         });
         let (leases, news) = session::resume(&backend, &known.caller, session, &held).await?;
         let mut stream = Self {
+            registration: claim
+                .as_ref()
+                .map(|claim| worker_identity::register(&backend.node, &origin, claim)),
             backend,
             origin,
             known,
@@ -256,6 +262,9 @@ impl WorkerStream {
         self.leases.grant_credit(request.credit)?;
         if request.drain && self.drained == StopNotice::No {
             self.drained = StopNotice::Due;
+            if let Some(registration) = &self.registration {
+                registration.mark_draining();
+            }
             self.stop = None;
         }
         let mut acts = request.acts.into_iter();

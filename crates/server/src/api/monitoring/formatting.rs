@@ -72,6 +72,22 @@ pub fn quote(text: &str) -> String {
     }
 }
 
+/// Escapes the characters with which users' text could reverse the rest of a message.
+pub fn escape_bidi(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            '\u{61c}'
+            | '\u{200e}'
+            | '\u{200f}'
+            | '\u{202a}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => safe.extend(c.escape_unicode()),
+            c => safe.push(c),
+        }
+    }
+    safe
+}
+
 /// Formats a limit key for display.
 pub fn format_limit_key(key: &str) -> String {
     match key {

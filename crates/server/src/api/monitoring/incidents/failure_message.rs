@@ -1,0 +1,86 @@
+//! The message of an incident of failing tasks: what fails, for whom, and whether it still does.
+
+use corndogs_clock::durations;
+
+use crate::api::monitoring::formatting::{format_count, format_list, format_number, quote};
+use crate::failure_counts::{CauseGroup, MetadataCounts, WORKER_KEY};
+use crate::proto::v1alpha1::Incident;
+
+/// An ongoing incident mentions its last failure once that is this long ago.
+const QUIET_NS: i64 = 60_000_000_000;
+
+/// Sets the incident's text and, if all failures occurred on one worker, its subject.
+pub fn describe(incident: &mut Incident, queues: &[&str], groups: &[&CauseGroup], now_ns: i64) {
+    let tasks = incident.tasks.unsigned_abs();
+    let mut facts = match &incident.causes[..] {
+        [] => Vec::new(),
+        [one] if one.cause.is_empty() => vec!["timed out or no error message".to_owned()],
+        [one] => vec![quote(&one.cause)],
+        _ => vec![format_count(incident.cause_count.unsigned_abs(), "cause")],
+    };
+    if groups
+        .iter()
+        .all(|group| group.series.after_ns < incident.since)
+    {
+        facts.extend(describe_affected(incident, groups));
+    }
+    match incident.dead.unsigned_abs() {
+        0 => {}
+        1 => facts.push("1 is dead".to_owned()),
+        dead => facts.push(format!("{} are dead", format_number(dead))),
+    }
+    let none_left = groups.iter().all(|group| group.task_count() == 0);
+    let quiet_ns = groups
+        .iter()
+        .map(|group| now_ns.saturating_sub(group.last_ns).max(0))
+        .min();
+    let verb = match quiet_ns {
+        _ if incident.until != 0 => "failed",
+        Some(quiet_ns) if none_left || quiet_ns >= QUIET_NS => {
+            let left = if none_left { ", none left" } else { "" };
+            facts.push(format!(
+                "last failure {} ago{left}",
+                durations::approximate(quiet_ns)
+            ));
+            "failed"
+        }
+        _ if tasks == 1 => "is failing",
+        _ => "are failing",
+    };
+    let queues = format_list(queues.iter().copied(), "queue");
+    let colon = if facts.is_empty() { "" } else { ": " };
+    incident.text = format!(
+        "{} {verb} in {queues}{colon}{}",
+        format_count(tasks, "task"),
+        facts.join("; ")
+    );
+}
+
+/// Names every label that all failures share, the label with the most values, and the workers.
+fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<String> {
+    let mut all = MetadataCounts::default();
+    groups
+        .iter()
+        .for_each(|group| all.merge(&group.series.values));
+    let failures: u64 = groups.iter().map(|group| group.series.failures).sum();
+    let (mut shared, mut widest, mut workers) = (Vec::new(), None, None);
+    for (key, values) in all.iter().filter_map(|(key, values)| Some((key, values?))) {
+        let only = values.iter().find(|(_, count)| **count == failures);
+        if key == WORKER_KEY {
+            incident.subject = only.map(|(name, _)| name.clone()).unwrap_or_default();
+            let plural = if values.len() == 1 { "" } else { "s" };
+            workers = Some(format!(
+                "on worker{plural} {}",
+                format_list(values.keys().map(String::as_str), "worker")
+            ));
+        } else if let Some((value, _)) = only {
+            shared.push(format!("{key} {value:.80}"));
+        } else if values.len() as u64 * 2 <= incident.tasks.unsigned_abs() {
+            // A key with more values identifies tasks, and not whom they affect.
+            widest = widest.max(Some((values.len() as u64, key)));
+        }
+    }
+    let shared = (!shared.is_empty()).then(|| format!("all with {}", shared.join(", ")));
+    let widest = widest.map(|(count, key)| format!("{} affected", format_count(count, key)));
+    [shared, widest, workers].into_iter().flatten().collect()
+}

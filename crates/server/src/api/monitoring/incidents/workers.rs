@@ -1,0 +1,72 @@
+//! Incidents of tasks that hang in their workers, or that keep losing them.
+
+use std::collections::BTreeMap;
+
+use crate::api::convert::responses::saturating_i64;
+use crate::api::monitoring::delay_message;
+use crate::api::monitoring::formatting::{format_count, format_list};
+use crate::failure_counts::FailureEntry;
+use crate::proto::v1alpha1::Incident;
+use crate::worker_roster::Roster;
+
+/// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause.
+pub fn add_hung(incidents: &mut Vec<Incident>, roster: &Roster, sees: &dyn Fn(&str) -> bool) {
+    for (queue, workers) in roster.queues.iter().filter(|(queue, _)| sees(queue)) {
+        let Some(overdue) = &workers.overdue else {
+            continue;
+        };
+        if incidents
+            .iter()
+            .any(|one| one.kind == "vanished" && one.subject == overdue.worker)
+        {
+            continue;
+        }
+        let text = delay_message::describe_overdue(overdue, roster.read_at);
+        let is_backlog = |one: &mut Incident| {
+            one.kind == "late" && one.queues.contains(queue) && one.text.contains(&text)
+        };
+        let backlog = incidents.extract_if(.., is_backlog).next();
+        incidents.push(Incident {
+            kind: "hung".to_owned(),
+            since: overdue.longest.claim_time,
+            tasks: saturating_i64(overdue.tasks) + backlog.as_ref().map_or(0, |late| late.tasks),
+            text: backlog.map_or_else(|| format!("{queue}: {text}"), |late| late.text),
+            queues: vec![queue.clone()],
+            subject: overdue.worker.clone(),
+            ..Incident::default()
+        });
+    }
+}
+
+/// One incident for each queue, which names the tasks whose leases have expired most often. A task that always ran
+/// beside the poison task cannot be told from it, so both are named.
+pub fn poison_incidents<'a>(tasks: impl Iterator<Item = &'a FailureEntry>) -> Vec<Incident> {
+    let mut queues: BTreeMap<&str, Vec<&FailureEntry>> = BTreeMap::new();
+    tasks.for_each(|task| queues.entry(&task.queue).or_default().push(task));
+    let incidents = queues.into_iter().filter_map(|(queue, mut tasks)| {
+        let times = tasks.iter().map(|task| task.expired_leases).max()?;
+        tasks.retain(|task| task.expired_leases == times);
+        let uuids: Vec<String> = tasks.iter().map(|task| task.uuid.to_string()).collect();
+        let names = format_list(uuids.iter().map(String::as_str), "task");
+        let (who, whose) = match tasks.len() {
+            1 => ("task", "its lease"),
+            _ => ("one of the tasks", "their leases"),
+        };
+        let mut text = format!("{who} {names} in {queue} may be crashing its workers: ");
+        text += &format!("{whose} expired {times} times in a row");
+        let dead = tasks.iter().filter(|task| task.is_dead).count() as u64;
+        if dead > 0 {
+            text += &format!("; {} dead", format_count(dead, "task"));
+        }
+        Some(Incident {
+            kind: "poison".to_owned(),
+            text,
+            since: tasks.first()?.first_expiry_ns,
+            tasks: saturating_i64(tasks.len() as u64),
+            queues: vec![queue.to_owned()],
+            subject: uuids.first()?.clone(),
+            ..Incident::default()
+        })
+    });
+    incidents.collect()
+}

@@ -1,0 +1,247 @@
+//! Combines the nodes' reports and the running tasks into one entry per worker.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use super::running_tasks::{Lease, RunningTasks};
+use crate::proto::peer::{PresenceResponse, WorkerPresence};
+use crate::proto::v1alpha1::{ConnectedWorker, RunningTask};
+
+const CONNECTED: &str = "connected";
+const DRAINING: &str = "draining";
+/// The status of a worker that has left.
+pub const DISCONNECTED: &str = "disconnected";
+/// How long a polling worker counts as connected after a claim.
+const POLLING_GRACE_NS: i64 = 30_000_000_000;
+
+/// The workers of the cluster.
+#[derive(Default)]
+pub struct Roster {
+    /// Ordered by name, instance and address; each with all of its tasks, longest running first.
+    pub workers: Vec<ConnectedWorker>,
+    /// The queues that have a connected worker.
+    pub queues: BTreeMap<String, QueueWorkers>,
+    pub missing_nodes: Vec<u64>,
+    pub is_truncated: bool,
+    pub read_at: i64,
+}
+
+/// A summary of a queue's connected workers.
+#[derive(Default)]
+pub struct QueueWorkers {
+    pub connected: u64,
+    /// How many of them have no free slot. A worker that doesn't report its slots is assumed to have one.
+    pub busy: u64,
+    /// The states that they claim from.
+    pub states: BTreeSet<String>,
+    pub overdue: Option<OverdueTasks>,
+}
+
+/// The tasks of a queue that have run for much longer than usual.
+#[derive(Default)]
+pub struct OverdueTasks {
+    pub tasks: u64,
+    pub workers: u64,
+    /// The task that has run longest, and the name of its worker.
+    pub longest: RunningTask,
+    pub worker: String,
+}
+
+/// The workers while they are collected, with their positions by each kind of key.
+#[derive(Default)]
+struct Workers {
+    all: Vec<ConnectedWorker>,
+    by_identity: HashMap<(String, String), usize>,
+    by_session: HashMap<String, usize>,
+    polling_by_name_and_queue: HashMap<(String, String), usize>,
+}
+
+impl Roster {
+    pub(super) fn assemble(
+        nodes: Vec<(u64, Option<PresenceResponse>)>,
+        mut tasks: RunningTasks,
+        now_ns: i64,
+    ) -> Self {
+        let mut roster = Self {
+            read_at: now_ns,
+            is_truncated: tasks.is_truncated,
+            ..Self::default()
+        };
+        let mut reports = Vec::new();
+        for (node_id, response) in nodes {
+            roster
+                .missing_nodes
+                .extend(response.is_none().then_some(node_id));
+            let response = response.unwrap_or_default();
+            roster.is_truncated |= response.is_truncated;
+            reports.extend(response.workers.into_iter().map(|report| (node_id, report)));
+        }
+        // A worker's first report describes it, so the most current one must come first.
+        reports.sort_by_key(|(_, report)| {
+            (
+                status_of(report, now_ns) == DISCONNECTED,
+                report.is_open && report.is_draining,
+                Reverse(report.last_seen_ns),
+            )
+        });
+        let mut workers = Workers::default();
+        for (node_id, report) in reports {
+            workers.add_report(node_id, report, now_ns);
+        }
+        tasks.leases.sort_by_key(|lease| lease.task.claim_time);
+        for lease in tasks.leases {
+            let may_be_unreported =
+                !roster.is_complete() && now_ns - lease.renewed_ns < POLLING_GRACE_NS;
+            workers.add_lease(lease, may_be_unreported);
+        }
+        for worker in &mut workers.all {
+            for names in [&mut worker.queues, &mut worker.states] {
+                names.sort_unstable();
+                names.dedup();
+            }
+            if worker.status != DISCONNECTED {
+                roster.count(worker);
+            }
+        }
+        roster.workers = workers.all;
+        roster
+            .workers
+            .sort_unstable_by(|a, b| Self::sort_key(a).cmp(&Self::sort_key(b)));
+        roster
+    }
+
+    /// A worker's position in the roster.
+    pub fn sort_key(worker: &ConnectedWorker) -> [&str; 3] {
+        [&worker.name, &worker.instance, &worker.address]
+    }
+
+    /// Whether no worker can be missing.
+    pub fn is_complete(&self) -> bool {
+        self.missing_nodes.is_empty() && !self.is_truncated
+    }
+
+    fn count(&mut self, worker: &ConnectedWorker) {
+        for queue in &worker.queues {
+            let sum = self.queues.entry(queue.clone()).or_default();
+            sum.connected += 1;
+            sum.busy +=
+                u64::from(worker.running >= worker.slots.max(1) || worker.status == DRAINING);
+            sum.states.extend(worker.states.iter().cloned());
+            let mut tasks = worker
+                .tasks
+                .iter()
+                .filter(|task| task.is_overdue && task.queue == *queue);
+            let Some(longest) = tasks.next() else {
+                continue;
+            };
+            let overdue = sum.overdue.get_or_insert_default();
+            if overdue.workers == 0 || longest.claim_time < overdue.longest.claim_time {
+                (overdue.longest, overdue.worker) = (longest.clone(), worker.name.clone());
+            }
+            overdue.workers += 1;
+            overdue.tasks += 1 + tasks.count() as u64;
+        }
+    }
+}
+
+fn status_of(report: &WorkerPresence, now_ns: i64) -> &'static str {
+    let is_polling = report
+        .worker
+        .as_ref()
+        .is_some_and(|it| it.session.is_empty());
+    match (report.is_open, report.is_draining) {
+        (true, true) => DRAINING,
+        (true, false) => CONNECTED,
+        _ if is_polling && now_ns.saturating_sub(report.last_seen_ns) < POLLING_GRACE_NS => {
+            CONNECTED
+        }
+        _ => DISCONNECTED,
+    }
+}
+
+impl Workers {
+    /// Returns the position of the worker with this identity, and adds it if it is new.
+    fn find_or_add(&mut self, worker: ConnectedWorker) -> usize {
+        let qualifier = if worker.instance.is_empty() {
+            &worker.address
+        } else {
+            &worker.instance
+        };
+        *self
+            .by_identity
+            .entry((worker.name.clone(), qualifier.clone()))
+            .or_insert_with(|| {
+                self.all.push(worker);
+                self.all.len() - 1
+            })
+    }
+
+    fn add_report(&mut self, node_id: u64, report: WorkerPresence, now_ns: i64) {
+        let status = status_of(&report, now_ns);
+        let described = report.worker.unwrap_or_default();
+        let at = self.find_or_add(ConnectedWorker {
+            name: described.name,
+            instance: described.instance,
+            client: described.client,
+            address: described.address,
+            slots: described.slots.into(),
+            status: status.to_owned(),
+            is_polling: described.session.is_empty(),
+            node_id,
+            since: report.since_ns,
+            last_seen: report.last_seen_ns,
+            ..ConnectedWorker::default()
+        });
+        let worker = &mut self.all[at];
+        worker.since = worker.since.min(report.since_ns);
+        if described.session.is_empty() {
+            for queue in &described.queues {
+                self.polling_by_name_and_queue
+                    .entry((worker.name.clone(), queue.clone()))
+                    .or_insert(at);
+            }
+        } else {
+            self.by_session.entry(described.session).or_insert(at);
+        }
+        // A process that was restarted under the same name no longer listens to its old queues.
+        if status != DISCONNECTED || worker.status == DISCONNECTED {
+            worker.queues.extend(described.queues);
+            worker.states.push(described.state);
+        }
+    }
+
+    /// Adds a task to its worker. If no node knows that worker, the task alone describes it.
+    fn add_lease(&mut self, lease: Lease, may_be_unreported: bool) {
+        let is_polling = lease.session.is_empty();
+        let known = match is_polling {
+            true => self
+                .polling_by_name_and_queue
+                .get(&(lease.worker.to_string(), lease.task.queue.clone())),
+            false => self.by_session.get(&*lease.session),
+        };
+        let at = known.copied().unwrap_or_else(|| {
+            self.find_or_add(ConnectedWorker {
+                name: lease.worker.to_string(),
+                status: if may_be_unreported {
+                    CONNECTED
+                } else {
+                    DISCONNECTED
+                }
+                .to_owned(),
+                is_polling,
+                since: lease.task.claim_time,
+                ..ConnectedWorker::default()
+            })
+        });
+        let worker = &mut self.all[at];
+        if is_polling {
+            // It makes no claim while it works, so only the end of its lease shows that it has left.
+            CONNECTED.clone_into(&mut worker.status);
+        }
+        worker.last_seen = worker.last_seen.max(lease.renewed_ns);
+        worker.queues.push(lease.task.queue.clone());
+        worker.states.push(lease.state.to_string());
+        worker.running += 1;
+        worker.tasks.push(lease.task);
+    }
+}

@@ -1,0 +1,114 @@
+use super::Roster;
+use super::running_tasks::{Lease, RunningTasks};
+use crate::proto::peer::{PresenceResponse, WorkerDescription, WorkerPresence};
+use crate::proto::v1alpha1::RunningTask;
+
+const SECOND: i64 = 1_000_000_000;
+
+/// Each report is an instance, a session, a queue, and the seconds since it was open; each comes from another node. A lease
+/// is given by its session.
+fn assemble(reports: &[(&str, &str, &str, i64)], leases: &[&str]) -> Vec<String> {
+    let nodes = (1..)
+        .zip(reports)
+        .map(|(node, &(instance, session, queue, ago))| {
+            let worker = WorkerDescription {
+                name: "w".into(),
+                instance: instance.into(),
+                session: session.into(),
+                queues: vec![queue.into()],
+                ..WorkerDescription::default()
+            };
+            let workers = vec![WorkerPresence {
+                worker: Some(worker),
+                is_open: ago == 0,
+                last_seen_ns: -ago * SECOND,
+                ..WorkerPresence::default()
+            }];
+            (
+                node,
+                Some(PresenceResponse {
+                    workers,
+                    ..PresenceResponse::default()
+                }),
+            )
+        });
+    let leases = leases.iter().map(|session| Lease {
+        task: RunningTask {
+            queue: "mail".into(),
+            ..RunningTask::default()
+        },
+        worker: "w".into(),
+        session: (*session).into(),
+        ..Lease::default()
+    });
+    let tasks = RunningTasks {
+        leases: leases.collect(),
+        is_truncated: false,
+    };
+    let workers = Roster::assemble(nodes.collect(), tasks, 0)
+        .workers
+        .into_iter();
+    workers
+        .map(|it| {
+            format!(
+                "{} node={} {} running={}",
+                it.status,
+                it.node_id,
+                it.queues.join("+"),
+                it.running
+            )
+        })
+        .collect()
+}
+
+#[test]
+fn worker_with_several_streams_or_nodes_is_listed_once() {
+    let reports = [
+        ("a", "s", "mail", 5),
+        ("a", "s", "mail", 0),
+        ("a", "t", "sms", 0),
+    ];
+    assert_eq!(
+        assemble(&reports, &["s"]),
+        ["connected node=2 mail+sms running=1"]
+    );
+}
+
+#[test]
+fn crashed_worker_keeps_its_tasks_apart_from_its_namesake() {
+    assert_eq!(
+        assemble(&[("a", "s", "mail", 1), ("b", "t", "mail", 0)], &["s"]),
+        [
+            "disconnected node=1 mail running=1",
+            "connected node=2 mail running=0"
+        ]
+    );
+    assert_eq!(
+        assemble(&[], &["s"]),
+        ["disconnected node=0 mail running=1"]
+    );
+}
+
+#[test]
+fn restarted_worker_without_instance_drops_its_old_queues() {
+    assert_eq!(
+        assemble(&[("", "s", "mail", 1), ("", "t", "mial", 0)], &[]),
+        ["connected node=2 mial running=0"]
+    );
+}
+
+#[test]
+fn polling_worker_is_connected_between_claims_and_while_it_holds_a_task() {
+    assert_eq!(
+        assemble(&[("", "", "mail", 29)], &[]),
+        ["connected node=1 mail running=0"]
+    );
+    assert_eq!(
+        assemble(&[("", "", "mail", 31)], &[]),
+        ["disconnected node=1 mail running=0"]
+    );
+    assert_eq!(
+        assemble(&[("", "", "mail", 600)], &[""]),
+        ["connected node=1 mail running=1"]
+    );
+}

@@ -1,0 +1,77 @@
+//! Formats a list of tasks as a table.
+
+use corndogs_clock::durations;
+use corndogs_console::escape::{escape_control, escape_name};
+use corndogs_console::timestamp::format_relative;
+
+use crate::cli::flags::filter::status_of;
+use crate::cli::flags::request_fields::FUNCTION_KEY;
+use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
+use crate::cli::output::text_format::format_payload;
+use crate::clock;
+use crate::proto::v1alpha1::{ListedTask, Task};
+
+/// Metadata that has its own column, or is not meant for people.
+const HIDDEN_KEYS: [&str; 4] = [FUNCTION_KEY, "traceparent", "tracestate", "corndogs.tick"];
+
+/// A header and a row for each task; empty if there are no tasks.
+pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
+    if tasks.is_empty() {
+        return String::new();
+    }
+    let optional = [
+        "running_for",
+        "function",
+        "labels",
+        "next_run",
+        "last_error",
+    ];
+    let mut titles = header_row(&["uuid", "queue", "state", "changed", "attempt", "status"]);
+    titles.extend(header_row(&optional));
+    titles.extend(with_payload.then(|| "payload".to_owned()));
+    let mut rows = vec![titles];
+    rows.extend(tasks.iter().filter_map(|one| task_row(one, with_payload)));
+    remove_empty_columns(&mut rows, &optional);
+    format_table(&rows)
+}
+
+fn task_row(listed: &ListedTask, with_payload: bool) -> Option<Vec<String>> {
+    let task = listed.task.as_ref()?;
+    let status = match (listed.is_in_flight, task.worker.as_str()) {
+        (false, _) | (_, "") => status_of(listed).to_owned(),
+        (true, worker) => format!("in flight, {}", escape_name(worker)),
+    };
+    let is_blocked = status == "blocked";
+    let mut row = vec![
+        escape_control(&task.uuid),
+        escape_name(&task.queue),
+        escape_name(&task.current_state),
+        format_relative(task.update_time),
+        task.attempt.to_string(),
+        status,
+        match listed.claim_time {
+            0 => String::new(),
+            since => durations::approximate(clock::wall_ns().saturating_sub(since).max(0)),
+        },
+        escape_control(task.metadata.get(FUNCTION_KEY).map_or("", String::as_str)),
+        format_labels(task),
+        match listed.is_delayed && task.not_before != 0 && !is_blocked {
+            true => format_relative(task.not_before),
+            false => String::new(),
+        },
+        escape_control(&task.last_error),
+    ];
+    row.extend(with_payload.then(|| escape_control(&format_payload(&task.payload).1)));
+    Some(row)
+}
+
+fn format_labels(task: &Task) -> String {
+    let labels = task
+        .metadata
+        .iter()
+        .filter(|(key, _)| !HIDDEN_KEYS.contains(&key.as_str()));
+    let labels: Vec<_> = labels
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    escape_control(&labels.join(","))
+}
