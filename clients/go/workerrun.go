@@ -104,8 +104,9 @@ func (r *workerRun) waitForTasks(timeout <-chan time.Time, hurry <-chan struct{}
 // work processes a task, and reports its outcome to the server.
 func (r *workerRun) work(held *link.HeldTask) {
 	task := held.Task
-	job := newJob(r.Worker, task, steps.New(link.StepStore{Held: held, Context: r.over}, task.StepCount > 0), held.Report)
-	job.held = held
+	store := &link.StepStore{Held: held, Context: r.over}
+	job := newJob(r.Worker, task, steps.New(store, task.StepCount > 0), held.Report)
+	job.held, store.Used = held, job.usedSoFar
 	switch known, err := r.handlerOf(task); {
 	case err != nil:
 		r.fail(job, failed(task, retryElsewhere(job.Task.Attempt, err)))

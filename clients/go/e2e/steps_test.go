@@ -81,3 +81,14 @@ func TestRequeueFromAStepRepeatsOnlyTheLaterSteps(t *testing.T) {
 	is(t, client.Wait(ctx, task.UUID), corndogs.ErrTaskFailed)
 	equal(t, []int32{first.Load(), second.Load()}, []int32{1, 2})
 }
+
+func TestASuspensionReportsTheUsageSoFar(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "tokens", Amount: 1000, Per: time.Hour, Unit: "tokens"}), nil)
+	workOnNotes(t, client, func(ctx context.Context, _ number) error {
+		corndogs.JobFrom(ctx).Used("tokens", 30)
+		return corndogs.Sleep(ctx, "nap", time.Hour)
+	})
+	must(note.Submit(ctx, client, number{}, corndogs.Cost("tokens", 500)))(t)
+	until(t, "the usage", func() bool { return must(client.GetLimitUse(ctx, "tokens", ""))(t).Spent == 30 })
+}

@@ -20,6 +20,8 @@ type StepStore struct {
 	Held *HeldTask
 	// Context outlasts the lease, because the server accepts a step until another attempt has begun.
 	Context context.Context
+	// Used returns the attempt's usage so far.
+	Used func() map[string]wire.Int
 }
 
 // Load implements steps.Store.
@@ -65,7 +67,7 @@ func (s StepStore) Save(name string, value []byte) (wire.Step, error) {
 // Suspend implements steps.Store. It waits while the queue of a child is full.
 func (s StepStore) Suspend(waits []wire.Wait, forAll bool) error {
 	for tries := 2; s.Held.Context.Err() == nil; tries++ {
-		result, err := s.apply(&wire.Suspend{Lease: s.Held.lease(), Waits: waits, WaitForAll: forAll})
+		result, err := s.apply(&wire.Suspend{Lease: s.Held.lease(), Waits: waits, WaitForAll: forAll, Used: s.Used()})
 		if result.Suspended {
 			return steps.ErrSuspended
 		}

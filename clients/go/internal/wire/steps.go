@@ -31,8 +31,9 @@ func (*SaveStep) Names() (field, method string) { return "saveStep", "SaveStep" 
 // Suspend is SuspendTaskRequest.
 type Suspend struct {
 	Lease
-	Waits      []Wait `json:"waits"`
-	WaitForAll bool   `json:"waitForAll,omitempty"`
+	Waits      []Wait         `json:"waits"`
+	WaitForAll bool           `json:"waitForAll,omitempty"`
+	Used       map[string]Int `json:"used,omitempty"`
 }
 
 // Names implements Operation.

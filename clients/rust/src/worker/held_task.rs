@@ -91,6 +91,7 @@ impl HeldTask {
             result = running.result() => self.handle_result(result).await,
             () = self.hold_lease() => self.end_without_lease(running).await,
             limit = sleep_if_set(self.settings.time_limit) => {
+                // The failure begins first: after the cancellation, a step would mark the attempt as lost.
                 let end = self.handle_result(Some(Err(Fault::time_limit(limit))));
                 let (end, ()) = tokio::join!(end, async { self.job.cancelled.cancel() });
                 self.halt.run_until_cancelled(running.task.abandon()).await;

@@ -13,7 +13,7 @@ use tonic::Code;
 
 use super::handler::Handler;
 use super::held_task::{HeldTask, StreamSlot, TaskSettings};
-use super::job::Job;
+use super::job::{Job, Usage};
 use super::step_store::ServerStore;
 use super::stream::{StreamEvent, StreamHandle};
 use super::summary::{Summary, TaskEnd};
@@ -229,14 +229,19 @@ impl Pool {
     fn new_held_task(&self, task: Task, lost: Option<CancellationToken>) -> HeldTask {
         let stream = self.stream.as_ref().zip(lost);
         let (task, cancelled) = (Arc::new(task), CancellationToken::new());
+        let used = Usage::default();
         let store = ServerStore {
             client: self.client.clone(),
             link: self.stream.as_ref().map(|(link, _)| link.clone()),
             task: task.clone(),
+            used: used.clone(),
         };
         let journal = Journal::new(store, task.step_count > 0, cancelled.clone());
         HeldTask {
-            job: Job::new(task.clone(), journal, cancelled, self.stopping.clone()),
+            job: Job {
+                used,
+                ..Job::new(task.clone(), journal, cancelled, self.stopping.clone())
+            },
             client: self.client.clone(),
             stream: stream.map(|((link, _), lost)| stream_slot(link, &task, lost)),
             task,

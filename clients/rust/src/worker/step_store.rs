@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 
+use super::job::Usage;
 use super::stream::{MAX_REQUEST_BYTES, StreamHandle};
 use crate::proto::work_act::Act;
 use crate::proto::{
@@ -22,6 +23,7 @@ pub struct ServerStore {
     pub client: Client,
     pub link: Option<StreamHandle>,
     pub task: Arc<Task>,
+    pub used: Usage,
 }
 
 impl ServerStore {
@@ -121,6 +123,7 @@ impl Store for ServerStore {
             attempt,
             waits,
             wait_for_all,
+            used: self.used.totals(),
             ..Default::default()
         };
         Box::pin(async move {

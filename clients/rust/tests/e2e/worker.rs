@@ -202,7 +202,7 @@ async fn tasks_go_on_to_the_next_queue_or_state() {
 }
 
 #[tokio::test]
-async fn an_end_that_the_server_refuses_is_a_failure() {
+async fn a_permanently_rejected_outcome_makes_the_task_dead() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     let submit = client.submit("work", &1).retry_backoff(None);
@@ -215,7 +215,7 @@ async fn an_end_that_the_server_refuses_is_a_failure() {
         })
     })
     .await;
-    assert_eq!((summary.given_back, summary.completed), (1, 1));
+    assert_eq!((summary.given_back, summary.dead), (0, 1));
 }
 
 #[tokio::test]
