@@ -95,7 +95,7 @@ async fn dead_tasks_are_shown_with_their_errors_and_purged_on_purpose() {
     assert_eq!(purge.code, Some(2));
     says(&purge, &["--all"]);
     let tried = done(&server, "dead purge --all --dry-run").await;
-    assert_eq!(tried.stdout, "matched: 1\nchanged: 1\n");
+    assert_eq!(tried.stdout, "matched:      1\nwould change: 1\n");
     assert_eq!(look(&mut api, &task).await.current_state, "dead");
     done(&server, "dead purge --all").await;
     assert_eq!(look(&mut api, &task).await.current_state, "canceled");
