@@ -48,6 +48,7 @@ pub async fn pause(api: &mut Api, name: &str, key: &str, pause_for: i64) -> GetL
         key: key.into(),
         pause_for,
         reason: "the provider is down".into(),
+        all_keys: false,
     };
     api.client.pause_limit(request).await.unwrap().into_inner()
 }
@@ -265,16 +266,15 @@ async fn a_worker_says_what_it_used_and_pauses_a_limit_for_its_key() {
     // It was not tried, so it has spent nothing.
     assert_eq!(uses(&mut api, "budget").await[0].spent, 30);
     pause(&mut api, "provider", "", 0).await;
-    assert!(api.claim(claim("chat", 0)).await.unwrap().is_some());
+    let third = api.claim(claim("chat", 0)).await.unwrap().unwrap();
     let no_time = FailTaskRequest {
+        uuid: third.uuid,
+        attempt: third.attempt,
         retry_after: 0,
         ..fail
     };
-    let refused = api.fail(no_time).await.unwrap_err();
-    assert!(
-        error_mentions(&refused, &["retry_after", "pause_limits"]),
-        "{refused}"
-    );
+    let failed = api.fail(no_time).await.unwrap().unwrap();
+    assert_eq!(failed.not_before - failed.update_time, 1_000_000_000);
 }
 
 #[tokio::test]
@@ -382,4 +382,37 @@ async fn metrics_tell_which_limit_holds_tasks_up() {
     }
     complete(&mut api, &held).await;
     assert_eq!(shown(waits).await, None);
+}
+
+#[tokio::test]
+async fn exact_key_is_returned_even_without_usage() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    set(&mut api, one_by("calls", &["org"], &[])).await.unwrap();
+    api.submit(task("q", "org=10")).await.unwrap();
+    let request = |name: &str, key: &str| GetLimitsRequest {
+        name: name.into(),
+        key: key.into(),
+        ..Default::default()
+    };
+    for (key, waiting) in [("1", 0), ("10", 1)] {
+        let found = api
+            .client
+            .get_limits(request("calls", key))
+            .await
+            .unwrap()
+            .into_inner();
+        let found: Vec<_> = found
+            .uses
+            .iter()
+            .map(|one| (&*one.key, one.amount, one.waiting))
+            .collect();
+        assert_eq!(found, [(key, 1, waiting)]);
+    }
+    for invalid in [request("", "1"), request("calls", "1/2")] {
+        assert_eq!(
+            api.client.get_limits(invalid).await.unwrap_err().code(),
+            Code::InvalidArgument
+        );
+    }
 }

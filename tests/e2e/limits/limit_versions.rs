@@ -165,3 +165,32 @@ async fn groups_of_the_version_before_go_on() {
         .unwrap();
     assert!(api.claim(claim("tenant", 0)).await.unwrap().is_some());
 }
+
+#[tokio::test]
+async fn limit_options_are_rejected_before_cluster_version_5() {
+    let hold = WITH_SHARING.to_string();
+    let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", &hold)).await;
+    let mut api = server.api().await;
+    let rate = || Limit {
+        per: 60,
+        ..one_by("calls", &["org"], &[])
+    };
+    set(&mut api, rate()).await.unwrap();
+    for limit in [
+        Limit {
+            smooth: Some(true),
+            ..rate()
+        },
+        Limit {
+            count_from_end: Some(true),
+            ..rate()
+        },
+        Limit {
+            tiers: [("*".to_owned(), 2)].into(),
+            ..rate()
+        },
+    ] {
+        let status = set(&mut api, limit).await.unwrap_err();
+        assert!(error_mentions(&status, &["cluster version 5"]), "{status}");
+    }
+}

@@ -1,4 +1,4 @@
-//! The remaining capacity of limits for each key, and the virtual times for fair scheduling between a queue's groups.
+//! The remaining capacity of limits for each key.
 //!
 //! In-flight usage is summed in memory (`ledger::usage`). Spent units and pauses are stored in one row for each key of
 //! a limit, which expires once it no longer has any effect.
@@ -6,19 +6,20 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::proto::durable::{LimitKey, LimitPause, Turn};
+use crate::proto::durable::{LimitKey, LimitPause};
 use crate::store::error::{Result, StoreError};
+use crate::store::leaky_bucket::{DrainRate, TOLERANCE_NS};
 use crate::store::ledger::controls::UsageScope;
-use crate::store::ledger::keyed_limits::Limit;
-use crate::store::reserved::{LIMIT_KEY_PREFIX, SEPARATOR, VIRTUAL_TIME_PREFIX};
+use crate::store::ledger::keyed_limits::{Limit, NS_PER_S};
+use crate::store::reserved::{LIMIT_KEY_PREFIX, SEPARATOR};
 use crate::store::rows::{Costs, DEAD, ExpiringRow, Name, group_key};
 use crate::store::{Change, View};
 
 /// When deciding how many workers to start, limits with at most this `per` count as unspent: their capacity is released
 /// before the workers are up.
 const FORECAST_HORIZON_S: i64 = 60;
-/// How long virtual times for fair scheduling are retained.
-const VIRTUAL_TIME_RETENTION_NS: i64 = 3_600_000_000_000;
+/// The end time of an indefinite pause.
+pub const INDEFINITELY: i64 = i64::MAX;
 
 /// The remaining capacity, in tasks that cost as much as the first waiting one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,7 @@ impl Capacity {
             false => self.changes_ns.map(|changes_ns| changes_ns.max(until_ns)),
         };
         Self {
-            changes_ns,
+            changes_ns: changes_ns.filter(|_| until_ns != INDEFINITELY),
             ..Self::EXHAUSTED
         }
     }
@@ -149,21 +150,69 @@ pub fn of_limit(
     now_ns: i64,
 ) -> Result<Capacity> {
     let kept = load_key_state(view, limit, key)?;
-    let room = remaining_capacity(view, limit, key, costs, (&kept, now_ns));
+    let cost = limit.cost_of(costs);
+    let room = remaining_capacity(view, limit, key, cost, (&kept, now_ns))
+        .intersect(smoothed_capacity(limit, key, cost, (&kept, now_ns)));
     Ok(match active_pause(limit, &kept, now_ns) {
         Some(pause) => room.paused_until(pause.until_ns),
         None => room,
     })
 }
 
+/// Whether a limit without keys would admit the second cost immediately after a claim of the first.
+///
+/// # Errors
+/// If reading the view fails.
+pub fn admits_both(
+    view: &(impl View + ?Sized),
+    limit: &Limit,
+    (first, second): (u64, u64),
+    now_ns: i64,
+) -> Result<bool> {
+    let mut kept = load_key_state(view, limit, "")?;
+    kept.bucket = DrainRate::of(limit, "").map(|rate| rate.adjust(kept.bucket, now_ns, first, 0));
+    let room = remaining_capacity(
+        view,
+        limit,
+        "",
+        first.saturating_add(second),
+        (&kept, now_ns),
+    );
+    Ok(room.is_available() && smoothed_capacity(limit, "", second, (&kept, now_ns)).is_available())
+}
+
+/// The capacity that smoothing leaves. A partly drained bucket counts as one task, so that it needs only two timers.
+pub(super) fn smoothed_capacity(
+    limit: &Limit,
+    key: &str,
+    cost: u64,
+    (kept, now_ns): (&LimitKey, i64),
+) -> Capacity {
+    let Some(rate) = DrainRate::of(limit, key).filter(|_| cost > 0) else {
+        return Capacity::UNLIMITED;
+    };
+    let empty_ns = kept.bucket.map_or(now_ns, |bucket| rate.empty_ns(bucket));
+    let (tasks, changes_ns) = match empty_ns.saturating_sub(now_ns) {
+        ..=0 => (rate.tasks_within(TOLERANCE_NS, cost), None),
+        1..=TOLERANCE_NS => (1, Some(empty_ns)),
+        _ => (0, Some(empty_ns - TOLERANCE_NS)),
+    };
+    let soon = rate.tasks_within(FORECAST_HORIZON_S * NS_PER_S, cost);
+    Capacity {
+        tasks,
+        soon,
+        changes_ns,
+    }
+}
+
 fn remaining_capacity(
     view: &(impl View + ?Sized),
     limit: &Limit,
     key: &str,
-    costs: Option<&Costs>,
+    cost: u64,
     (kept, now_ns): (&LimitKey, i64),
 ) -> Capacity {
-    let (amount, cost) = (limit.amount_of(key), limit.cost_of(costs));
+    let amount = limit.amount_of(key);
     if amount == 0 || cost == 0 {
         return Capacity::UNLIMITED;
     }
@@ -273,8 +322,7 @@ pub fn load_key_state(view: &(impl View + ?Sized), limit: &Limit, key: &str) -> 
     if limit.kept.per_s == 0 && !limit.kept.pauses_keys {
         return Ok(LimitKey::default());
     }
-    let row = view.expiring_row(&key_row_name(limit, key))?;
-    row.map_or(Ok(LimitKey::default()), decode_key_state)
+    load_row(view, &key_row_name(limit, key))
 }
 
 /// Decodes the state of a limit's key from its row.
@@ -300,63 +348,25 @@ pub fn save_key_state(
         .last()
         .map(|slot| limit.release_time_ns(slot.begin_ns));
     let pause = kept.pause.as_ref().map(|pause| pause.until_ns);
-    let expires_ns = last.max(pause).unwrap_or(0);
+    let drained = kept
+        .bucket
+        .map(|bucket| limit.release_time_ns(bucket.at_ns));
+    let expires_ns = last.max(pause).max(drained).unwrap_or(0);
     replace_row(view, key_row_name(limit, key), expires_ns, kept)
 }
 
-/// Parses the queue and group from the name of a virtual time row. The queue's own row has no group.
-pub fn parse_virtual_time_key(name: &str) -> Option<(&str, Option<&str>)> {
-    let name = name.strip_prefix(VIRTUAL_TIME_PREFIX)?;
-    Some(match name.split_once(SEPARATOR) {
-        Some((queue, group)) => (queue, Some(group)),
-        None => (name, None),
-    })
-}
-
-fn virtual_time_key(queue: &str, group: Option<&str>) -> Name {
-    match group {
-        Some(group) => format!("{VIRTUAL_TIME_PREFIX}{queue}{SEPARATOR}{group}").into(),
-        None => format!("{VIRTUAL_TIME_PREFIX}{queue}").into(),
-    }
-}
-
-/// The virtual time of a group, or of the queue itself.
-///
-/// # Errors
-/// If reading the view fails.
-pub fn virtual_time(view: &(impl View + ?Sized), queue: &str, group: Option<&str>) -> Result<u64> {
-    let row = view.expiring_row(&virtual_time_key(queue, group))?;
-    row.map_or(Ok(0), |row| Ok(decode::<Turn>(row.value)?.turn))
-}
-
-/// Returns the changes that store a virtual time.
-///
-/// # Errors
-/// If reading the view fails.
-pub fn save_virtual_time(
-    view: &(impl View + ?Sized),
-    queue: &str,
-    group: Option<&str>,
-    turn: u64,
-) -> Result<Vec<Change>> {
-    let expires_ns = view
-        .header()
-        .now
-        .steady_ns
-        .saturating_add(VIRTUAL_TIME_RETENTION_NS);
-    replace_row(
-        view,
-        virtual_time_key(queue, group),
-        expires_ns,
-        &Turn { turn },
-    )
+/// Decodes an expiring row; the default if there is none.
+pub(crate) fn load_row<M: Message + Default>(view: &(impl View + ?Sized), name: &str) -> Result<M> {
+    let row = view.expiring_row(name)?;
+    row.map_or_else(|| Ok(M::default()), |row| decode(row.value))
 }
 
 fn decode<M: Message + Default>(value: Bytes) -> Result<M> {
     M::decode(value).map_err(|error| StoreError::corrupt("limits", error.to_string()))
 }
 
-fn replace_row(
+/// Returns the changes that create or replace an expiring row.
+pub(crate) fn replace_row(
     view: &(impl View + ?Sized),
     name: Name,
     expires_ns: i64,

@@ -24,6 +24,7 @@ mod handle;
 mod incremental_sync;
 mod integrity;
 mod layers;
+pub mod leaky_bucket;
 mod ledger;
 pub mod limit_capacity;
 #[cfg(any(test, feature = "testing"))]
@@ -40,6 +41,7 @@ pub mod stats;
 #[cfg(test)]
 mod tests;
 pub mod view;
+pub mod virtual_time;
 
 pub use change::Change;
 pub use disk_space::DiskSpace;
@@ -59,4 +61,4 @@ pub use options::{CheckpointHook, StoreMetrics, StoreOptions};
 pub use progress::{ProgressReporter, ProgressTracker};
 pub use snapshot::chunks::read_chunks;
 pub use snapshot::file::{SnapshotFile, SnapshotReader, parse_position, read_snapshot};
-pub use view::{AdmissibleCount, TaskPage, TimerRange, UuidPage, View, ViewMut};
+pub use view::{AdmissibleCount, OversizedHeads, TaskPage, TimerRange, UuidPage, View, ViewMut};

@@ -7,7 +7,9 @@ use corndogs_console::timestamp::{format_relative, format_timestamp};
 use crate::cli::output::table::{format_table, header_row};
 use crate::cli::output::text_format::format_units;
 use crate::cli::output::text_format::{format_pairs, join_blocks};
-use crate::proto::v1alpha1::{GetLimitsResponse, Limit, LimitUse};
+use crate::proto::v1alpha1::{GetLimitsResponse, Limit, LimitUse, UncountedClaims};
+
+const OVERSIZED_REMEDY: &str = "raise the amount or cancel the task";
 
 /// Formats the fields of limits, labelled with the names of the options that set them.
 pub fn format_settings(response: &GetLimitsResponse) -> String {
@@ -23,13 +25,20 @@ pub fn format_settings(response: &GetLimitsResponse) -> String {
             pairs.push(("by".to_owned(), format_key_path(limit)));
         }
         pairs.push(("queues".to_owned(), format_queues(limit)));
-        let exceptions = limit.amounts.iter();
-        pairs.extend(exceptions.map(|(key, of_key)| {
-            (
-                format!("for {}", escape_control(key)),
-                format_amount(limit, *of_key),
-            )
-        }));
+        for (name, is_set) in [
+            ("smooth", limit.smooth()),
+            ("count_from_end", limit.count_from_end()),
+        ] {
+            pairs.extend(is_set.then(|| (name.to_owned(), "true".to_owned())));
+        }
+        for (label, amounts) in [("tier", &limit.tiers), ("for", &limit.amounts)] {
+            pairs.extend(amounts.iter().map(|(key, amount)| {
+                (
+                    format!("{label} {}", escape_control(key)),
+                    format_amount(limit, *amount),
+                )
+            }));
+        }
         format_pairs(&pairs)
     }))
 }
@@ -77,8 +86,60 @@ pub fn format_limits(response: &GetLimitsResponse) -> String {
             .filter(|taken| taken.limit == limit.name);
         let uses: Vec<&LimitUse> = uses.collect();
         let is_preparing = response.preparing.contains(&limit.name);
-        format_heading(limit, is_preparing) + &format_usage_table(limit, &uses)
+        let uncounted = response
+            .uncounted
+            .iter()
+            .find(|claims| claims.limit == limit.name);
+        let uncounted = uncounted.map(|claims| format_uncounted(limit, claims));
+        format_heading(limit, is_preparing)
+            + &format_usage_table(limit, &uses)
+            + &uncounted.unwrap_or_default()
     }))
+}
+
+fn format_uncounted(limit: &Limit, claims: &UncountedClaims) -> String {
+    let causes = [
+        (
+            claims.missing_key,
+            format!("the metadata {}", format_key_path(limit)),
+        ),
+        (
+            claims.missing_cost,
+            format!("a cost in {}", escape_name(&limit.unit)),
+        ),
+    ];
+    let causes = causes.iter().filter(|(count, _)| *count > 0);
+    let causes: Vec<String> = causes
+        .map(|(count, missing)| format!("{} without {missing}", format_units(*count)))
+        .collect();
+    format!(
+        "uncounted claims: {} (most recently task {})\n",
+        causes.join(", "),
+        escape_control(&claims.last_uuid)
+    )
+}
+
+/// The options and tiers of a limit, each after a semicolon.
+fn format_options(limit: &Limit) -> String {
+    let options = [
+        ("; smooth", limit.smooth()),
+        (
+            "; counted from the end of each attempt",
+            limit.count_from_end(),
+        ),
+    ];
+    let options = options
+        .into_iter()
+        .filter(|(_, is_set)| *is_set)
+        .map(|(text, _)| text.to_owned());
+    let tiers = limit.tiers.iter().map(|(pattern, amount)| {
+        format!(
+            "; {} for {}",
+            format_amount(limit, *amount),
+            escape_control(pattern)
+        )
+    });
+    options.chain(tiers).collect()
 }
 
 fn format_heading(limit: &Limit, is_preparing: bool) -> String {
@@ -100,8 +161,9 @@ fn format_heading(limit: &Limit, is_preparing: bool) -> String {
         false => "",
     };
     format!(
-        "{}: {amount}{each}, in {queues}{note}\n",
-        escape_name(&limit.name)
+        "{}: {amount}{each}, in {queues}{}{note}\n",
+        escape_name(&limit.name),
+        format_options(limit)
     )
 }
 
@@ -159,18 +221,44 @@ fn format_status(taken: &LimitUse) -> String {
     if taken.paused_until > 0 {
         return format_pause(taken);
     }
-    match (taken.first_uuid.is_empty(), taken.next_back) {
-        (true, _) => String::new(),
-        (false, 0) => "full".to_owned(),
-        (false, back) => format!("full, capacity returns {}", format_relative(back)),
+    let status = match (
+        taken.first_uuid.is_empty() || taken.first_uuid == taken.oversized_uuid,
+        taken.next_back,
+    ) {
+        (true, _) => None,
+        (false, 0) => Some("full".to_owned()),
+        (false, back) if is_smoothing(taken) => {
+            Some(format!("smoothing, next claim {}", format_relative(back)))
+        }
+        (false, back) => Some(format!("full, capacity returns {}", format_relative(back))),
+    };
+    let oversized = (!taken.oversized_uuid.is_empty()).then(|| {
+        let (task, needs) = (
+            escape_control(&taken.oversized_uuid),
+            format_units(taken.oversized_needs),
+        );
+        format!("task {task} needs {needs} and can never fit: {OVERSIZED_REMEDY}")
+    });
+    let parts: Vec<String> = status.into_iter().chain(oversized).collect();
+    match parts.is_empty() && taken.waiting > 0 {
+        true => "not blocking".to_owned(),
+        false => parts.join("; "),
     }
 }
 
+/// Whether the first task is blocked although enough units remain.
+fn is_smoothing(taken: &LimitUse) -> bool {
+    (1..=taken.amount - taken.reserved - taken.spent).contains(&taken.first_needs)
+}
+
 fn format_pause(taken: &LimitUse) -> String {
-    let until = format_timestamp(taken.paused_until);
+    let until = match taken.paused_until {
+        i64::MAX => "indefinitely".to_owned(),
+        until => format!("until {}", format_timestamp(until)),
+    };
     match taken.pause_reason.as_str() {
-        "" => format!("paused until {until}"),
-        why => format!("paused until {until}: {}", escape_control(why)),
+        "" => format!("paused {until}"),
+        why => format!("paused {until}: {}", escape_control(why)),
     }
 }
 
@@ -192,6 +280,25 @@ pub fn describe_blocking_limit(taken: &LimitUse, task: &str, needs: i64, unit: &
         "" => String::new(),
         unit => format!(" {}", escape_name(unit)),
     };
+    if needs.max(taken.first_needs) > taken.amount {
+        let (subject, needs) = match needs > taken.amount {
+            true => ("it".to_owned(), needs),
+            false => (
+                format!("the earlier task {}", escape_control(&taken.first_uuid)),
+                taken.first_needs,
+            ),
+        };
+        let (needs, amount) = (format_units(needs), format_units(taken.amount));
+        return format!(
+            "{subject} can never fit in {whose}: it needs {needs}{unit}, but the whole amount is {amount}; {OVERSIZED_REMEDY}"
+        );
+    }
+    if is_smoothing(taken) && taken.next_back > 0 {
+        return format!(
+            "{whose} spreads claims evenly, and allows the next one at {}",
+            format_timestamp(taken.next_back)
+        );
+    }
     let left = taken.amount - taken.reserved - taken.spent;
     let (needs, left, amount) = (
         format_units(needs),

@@ -1,6 +1,7 @@
 //! `corndogs limit`: concurrency limits, rate limits and quotas.
 
 mod display;
+mod warnings;
 
 use clap::{Args, value_parser};
 use corndogs_console::CommandError;
@@ -45,7 +46,7 @@ verbs! {
 /// Create or update a rate limit, concurrency limit or quota
 ///
 /// With --per, the limit is a rate limit; without it, a concurrency limit; with --unit, a quota. If a limit with this
-/// name exists, its amounts are updated.
+/// name exists, the given options are updated, and its usage is kept.
 ///
 /// Each claim reserves the task's cost. That capacity is released when the attempt ends or, with --per, after that
 /// period. Tasks without the metadata keys given in --by are not counted.
@@ -53,7 +54,8 @@ verbs! {
 pub struct SetLimit {
     /// Name of the limit.
     name: String,
-    /// Queue that the limit applies to. Repeat the option, or separate queues with commas [default: all queues].
+    /// Queue that the limit applies to. Repeat the option, or separate queues with commas. Replaces the queues of an
+    /// existing limit [default: all queues].
     #[arg(short, long = "queue", value_name = "QUEUE", value_delimiter = ',', value_parser = parse_list_item)]
     queues: Vec<String>,
     /// Metadata key to partition the limit by: each of its values gets the full amount. Up to four keys, outermost
@@ -76,6 +78,18 @@ pub struct SetLimit {
     /// `default` removes the override. May be repeated.
     #[arg(long = "for", value_name = "KEY=UNITS", value_parser = parse_override)]
     exceptions: Vec<(String, i64)>,
+    /// Amount for all keys that match a pattern, such as '*/paid=300' with --by customer --by plan. --for takes
+    /// precedence. 0 means unlimited, and `default` removes the tier. May be repeated.
+    #[arg(long = "tier", value_name = "PATTERN=UNITS", value_parser = parse_override)]
+    tiers: Vec<(String, i64)>,
+    /// Spread claims evenly over the period, instead of allowing the whole amount in one burst. --smooth=false turns
+    /// this off.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    smooth: Option<bool>,
+    /// Start each claim's period when its attempt ends, so that an external API never sees more calls than the amount.
+    /// --count-from-end=false turns this off.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    count_from_end: Option<bool>,
     #[command(flatten)]
     client: MutationFlags,
 }
@@ -113,16 +127,7 @@ impl SetLimit {
                 .chain(&self.queues)
                 .chain(&self.by),
         );
-        if let Some(path) = self.by.iter().find(|key| key.contains('/')) {
-            let keys: Vec<String> = path
-                .split('/')
-                .map(|key| format!("--by {}", shell_quote(key)))
-                .collect();
-            let (path, keys) = (escape_name(path), keys.join(" "));
-            print_note(&format!(
-                "{path} is treated as a single metadata key; for several keys, use {keys}"
-            ));
-        }
+        warnings::warn_about_key_path(&self.by);
         let warning = self.warning_if_new().await;
         let limit = Limit {
             name: self.name,
@@ -132,15 +137,30 @@ impl SetLimit {
             amount: self.amount,
             per: self.per,
             amounts: collect_units("--for", self.exceptions)?,
+            smooth: self.smooth,
+            count_from_end: self.count_from_end,
+            tiers: collect_units("--tier", self.tiers)?,
+        };
+        let previous = match limit.queues.is_empty() {
+            true => None,
+            // A caller that may not read limits gets no warning about removed queues.
+            false => fetch_limits(&self.client.client, limit.name.clone(), 0)
+                .await
+                .ok(),
         };
         let request = SetLimitRequest {
-            limit: Some(limit),
+            limit: Some(limit.clone()),
             remove: false,
         };
         let changed = self.client.mutate(request, TaskService::set_limit).await;
         let response = changed.map_err(add_key_hint)?;
         let answer = self.client.render(&response, format_settings)?;
-        let has_none = |limit: &Limit| limit.amount.unwrap_or(0) == 0 && limit.amounts.is_empty();
+        warnings::check_options_applied(&limit, &response)?;
+        warnings::warn_about_overrides(&limit);
+        warnings::warn_about_removed_queues(&limit, &previous.unwrap_or_default());
+        let has_none = |limit: &Limit| {
+            limit.amount.unwrap_or(0) == 0 && limit.amounts.is_empty() && limit.tiers.is_empty()
+        };
         let client = &self.client.client;
         let queues = response.limits.iter().flat_map(|limit| &limit.queues);
         for queue in queues.take(MAX_LISTED) {
@@ -213,7 +233,7 @@ pub struct ListLimits {
         value_parser = value_parser!(i32).range(1..=1000)
     )]
     max_keys: i32,
-    /// Show only keys that contain this text, such as a customer's name.
+    /// Show only keys that contain this text, such as a customer's name. An exact match comes first.
     #[arg(long, value_name = "TEXT", default_value_t, hide_default_value = true)]
     key: String,
     #[command(flatten)]
@@ -234,6 +254,7 @@ impl ListLimits {
             name: self.name.clone(),
             max_keys: self.max_keys,
             find: self.key.clone(),
+            ..GetLimitsRequest::default()
         };
         let response = self.client.read(request, TaskService::get_limits).await?;
         let answer = self.client.render(&response, format_limits)?;
@@ -286,8 +307,11 @@ pub struct PauseLimit {
     #[arg(long, default_value_t, hide_default_value = true)]
     key: String,
     /// Duration of the pause: seconds, or a duration such as 30s. An existing longer pause is not shortened.
-    #[arg(long = "for", value_name = "DURATION", value_parser = parse_pause_duration)]
-    length: i64,
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_pause_duration, required_unless_present = "indefinitely")]
+    length: Option<i64>,
+    /// Pause until `limit resume`.
+    #[arg(long, conflicts_with = "length")]
+    indefinitely: bool,
     /// Reason for the pause, shown in the explanation of why a task is waiting.
     #[arg(long, value_name = "TEXT", default_value_t, hide_default_value = true)]
     reason: String,
@@ -297,7 +321,16 @@ pub struct PauseLimit {
 
 impl PauseLimit {
     async fn run(self) -> Result<CommandOutput, CommandError> {
-        let until = clock::wall_ns().saturating_add(self.length.saturating_mul(1_000_000_000));
+        let pause_for = if self.indefinitely {
+            -1
+        } else {
+            self.length.unwrap_or_default()
+        };
+        let until_ns = clock::wall_ns().saturating_add(pause_for.saturating_mul(1_000_000_000));
+        let until = match self.indefinitely {
+            true => "indefinitely".to_owned(),
+            false => format!("until at least {}", format_timestamp(until_ns)),
+        };
         let whose = match self.key.as_str() {
             "" => String::new(),
             key => format!(" for {}", escape_name(key)),
@@ -305,15 +338,13 @@ impl PauseLimit {
         let request = PauseLimitRequest {
             name: self.name,
             key: self.key,
-            pause_for: self.length,
+            pause_for,
             reason: self.reason,
+            all_keys: false,
         };
         let answer = set_pause(&self.client, request).await?;
         Ok(match answer.matched {
-            true => answer.with_note(&format!(
-                "paused{whose} until at least {}",
-                format_timestamp(until)
-            )),
+            true => answer.with_note(&format!("paused{whose} {until}")),
             false => answer,
         })
     }
@@ -324,9 +355,13 @@ impl PauseLimit {
 pub struct ResumeLimit {
     /// Name of the limit.
     name: String,
-    /// Key to resume. Without it, the pause that applies to all keys is ended [default: all].
+    /// Key to resume. Without it, the pause that applies to all keys is ended, and keys that were paused individually
+    /// stay paused.
     #[arg(long, default_value_t, hide_default_value = true)]
     key: String,
+    /// Also resume the keys that were paused individually.
+    #[arg(long, conflicts_with = "key")]
+    all_keys: bool,
     #[command(flatten)]
     client: MutationFlags,
 }
@@ -336,6 +371,7 @@ impl ResumeLimit {
         let request = PauseLimitRequest {
             name: self.name,
             key: self.key,
+            all_keys: self.all_keys,
             ..PauseLimitRequest::default()
         };
         set_pause(&self.client, request).await

@@ -46,6 +46,7 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
         ("max_in_flight_per_group", settings.max_in_flight_per_group),
         ("max_claims_per_s", settings.max_claims_per_s),
         ("max_waiting", settings.max_waiting),
+        ("max_waiting_per_group", settings.max_waiting_per_group),
         ("max_attempts", settings.default_max_attempts),
     ];
     let lengths = [

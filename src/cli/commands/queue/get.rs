@@ -148,7 +148,11 @@ fn format_groups(groups: &[GroupFigures]) -> String {
     }
     let titles = header_row(&["group", "waiting", "in flight", "delayed"]);
     let rows = groups.iter().map(|group| {
-        let counts = [group.waiting, group.in_flight, group.delayed];
+        let counts = [
+            (group.waiting - group.delayed).max(0),
+            group.in_flight,
+            group.delayed,
+        ];
         let counts = counts.iter().map(i64::to_string);
         [escape_control(&group.group)]
             .into_iter()
@@ -160,13 +164,28 @@ fn format_groups(groups: &[GroupFigures]) -> String {
 
 fn format_stats(details: &QueueDetails) -> String {
     let figures = details.response.figures.unwrap_or_default();
+    // `figures.waiting` is the count that max_waiting limits, which includes delayed tasks.
+    let waiting = match &details.overview {
+        Some(overview) => overview.waiting,
+        None => (figures.waiting - figures.delayed).max(0),
+    };
     let mut pairs = vec![
-        ("waiting", figures.waiting.to_string()),
+        ("waiting", waiting.to_string()),
         ("in_flight", figures.in_flight.to_string()),
         ("delayed", figures.delayed.to_string()),
         ("dead", details.dead.to_string()),
     ];
     if let Some(overview) = &details.overview {
+        let others = [
+            ("blocked", overview.blocked),
+            ("suspended", overview.suspended),
+        ]
+        .into_iter();
+        pairs.extend(
+            others
+                .filter(|(_, tasks)| *tasks > 0)
+                .map(|(name, tasks)| (name, tasks.to_string())),
+        );
         let age = durations::latency(overview.oldest_age_ms.saturating_mul(1000));
         pairs.push(("latency", format!("{age} (age of the oldest waiting task)")));
     }

@@ -50,6 +50,7 @@ struct ListedQueue {
     in_flight: i64,
     delayed: i64,
     dead: i64,
+    suspended: i64,
 }
 
 impl ListQueues {
@@ -93,6 +94,7 @@ impl ListQueues {
             queue.settings.queue = counts.queue;
             (queue.waiting, queue.in_flight) = (counts.waiting, counts.in_flight);
             (queue.delayed, queue.dead) = (counts.delayed, counts.dead);
+            queue.suspended = counts.suspended;
         }
         Ok(QueueList {
             more: configured.more || queues.len() > limit,
@@ -124,14 +126,11 @@ impl ListQueues {
 }
 
 fn format_list(list: &QueueList, limits: &[Limit]) -> String {
-    let header = header_row(&[
-        "queue",
-        "waiting",
-        "in flight",
-        "delayed",
-        "dead",
-        "settings",
-    ]);
+    let has_suspended = list.queues.iter().any(|queue| queue.suspended > 0);
+    let mut titles = vec!["queue", "waiting", "in flight", "delayed", "dead"];
+    titles.extend(has_suspended.then_some("suspended"));
+    titles.push("settings");
+    let header = header_row(&titles);
     let rows = list.queues.iter().map(|queue| {
         let name = &queue.settings.queue;
         let settings = non_default_settings(&queue.settings).into_iter();
@@ -141,7 +140,8 @@ fn format_list(list: &QueueList, limits: &[Limit]) -> String {
         let counts = [queue.waiting, queue.in_flight, queue.delayed, queue.dead];
         let cells = [escape_name(name)]
             .into_iter()
-            .chain(counts.map(|count| count.to_string()));
+            .chain(counts.map(|count| count.to_string()))
+            .chain(has_suspended.then(|| queue.suspended.to_string()));
         cells.chain([settings.join(", ")]).collect()
     });
     format_table(&[header].into_iter().chain(rows).collect::<Vec<_>>())

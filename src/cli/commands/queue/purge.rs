@@ -10,7 +10,7 @@ use crate::cli::commands::task::bulk_operation::{BulkOptions, BulkSelection};
 use crate::cli::connection::client::MutationFlags;
 use crate::cli::connection::unknown_queue::unknown_queue_message;
 use crate::cli::flags::confirmation::ConfirmationFlag;
-use crate::cli::flags::filter::{AgeFlag, ExtraFilter};
+use crate::cli::flags::filter::{AgeFlag, ContentFlags};
 use crate::cli::output::command_result::CommandOutput;
 use crate::proto::v1alpha1::TaskFilter;
 
@@ -30,6 +30,8 @@ pub struct PurgeQueue {
     #[command(flatten)]
     age: AgeFlag,
     #[command(flatten)]
+    content: ContentFlags,
+    #[command(flatten)]
     confirmation: ConfirmationFlag,
     #[command(flatten)]
     reach: BulkOptions,
@@ -48,9 +50,9 @@ impl PurgeQueue {
                 queue: self.queue,
                 current_state: self.state.unwrap_or_default(),
                 updated_before: self.age.updated_before(),
-                ..TaskFilter::default()
+                ..bulk::strict_filter(&self.content)?
             },
-            extra: ExtraFilter::default(),
+            extra: self.content.to_extra_filter(),
             reach: self.reach,
             cause: String::new(),
         };

@@ -70,6 +70,9 @@ pub struct SetQueue {
     /// The maximum number of waiting and delayed tasks; further submits are rejected (backpressure). Dead tasks do not count.
     #[arg(long, value_name = "TASKS")]
     max_waiting: Option<i64>,
+    /// Like --max-waiting, for each group, so that one tenant's import does not get the submits of others rejected.
+    #[arg(long, value_name = "TASKS")]
+    max_waiting_per_group: Option<i64>,
     /// The timeout of tasks that are submitted without one: seconds, or a duration such as 10m.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     default_timeout: Option<i64>,
@@ -106,6 +109,7 @@ impl SetQueue {
                 .map(RateLimit::claims_per_second)
                 .or(self.max_claims_per_s),
             max_waiting: self.max_waiting,
+            max_waiting_per_group: self.max_waiting_per_group,
             default_timeout: self.default_timeout,
             default_claim_timeout: self.default_claim_timeout,
             retention: self.retention,
@@ -220,9 +224,18 @@ async fn update_settings(
     client: &MutationFlags,
 ) -> Result<CommandOutput, CommandError> {
     let name = request.queue.clone();
+    let per_group = request.max_waiting_per_group;
     let changed = client.mutate(request, TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
+    if per_group
+        .zip(settings)
+        .is_some_and(|(tasks, saved)| tasks != saved.max_waiting_per_group)
+    {
+        return Err(CommandError::Failed(
+            "the server ignored --max-waiting-per-group\nhint: upgrade the server".to_owned(),
+        ));
+    }
     let answer = client.render(&SavedSettings { settings, limits }, |_| {
         let limits = limits.iter().map(rate_limit::describe_limit);
         let limits = limits.map(|limit| format_section("limits", &limit));

@@ -15,6 +15,8 @@ use crate::proto::v1alpha1::{
 
 /// The maximum number of tasks listed.
 const MAX_LISTED_TASKS: usize = 3;
+/// The server stops counting the tasks ahead at this number.
+const MAX_COUNTED_AHEAD: i64 = 1000;
 
 /// Explains why the task in `response` has not been claimed. Returns `None` if it isn't waiting, and for JSON output,
 /// which omits the explanation.
@@ -22,6 +24,9 @@ pub async fn explain_wait(client: &ClientFlags, response: &GetTaskResponse) -> O
     let (task, waiting) = (response.task.as_ref()?, response.waiting.as_ref()?);
     if client.format == OutputFormat::Json {
         return None;
+    }
+    if !waiting.awaited.is_empty() {
+        return Some(suspension_reason(waiting));
     }
     let mut reasons = dependency_and_delay_reasons(waiting);
     for taken in &waiting.blocked_by {
@@ -36,8 +41,11 @@ pub async fn explain_wait(client: &ClientFlags, response: &GetTaskResponse) -> O
         });
     }
     if waiting.ahead > 0 {
-        let (ahead, higher) = (waiting.ahead, waiting.ahead_by_priority);
-        reasons.push(match ahead {
+        let [ahead, higher] = [waiting.ahead, waiting.ahead_by_priority].map(|count| match count {
+            MAX_COUNTED_AHEAD.. => format!("at least {count}"),
+            _ => count.to_string(),
+        });
+        reasons.push(match waiting.ahead {
             1 => format!("1 task is ahead of it ({higher} with a higher priority)"),
             _ => format!("{ahead} tasks are ahead of it ({higher} with a higher priority)"),
         });
@@ -47,10 +55,27 @@ pub async fn explain_wait(client: &ClientFlags, response: &GetTaskResponse) -> O
             "no worker has claimed a task in this queue and state in the last hour".to_owned(),
         );
     }
-    Some(match reasons.is_empty() {
-        true => "it is next in line to be claimed".to_owned(),
-        false => reasons.join("; "),
+    if !reasons.is_empty() {
+        return Some(reasons.join("; "));
+    }
+    let settings = fetch_queue_settings(client, task).await.unwrap_or_default();
+    Some(match settings.fair {
+        true => "it is next in its group, and the groups are served in rotation".to_owned(),
+        false => "it is next in line to be claimed".to_owned(),
     })
+}
+
+fn suspension_reason(waiting: &Waiting) -> String {
+    let names: Vec<String> = waiting
+        .awaited
+        .iter()
+        .map(|name| escape_name(name))
+        .collect();
+    let deadline = match waiting.delayed_until {
+        0 => String::new(),
+        until => format!("; its next deadline is {}", format_timestamp(until)),
+    };
+    format!("suspended, waiting for {}{deadline}", names.join(", "))
 }
 
 /// The reasons that concern dependencies on other tasks, or a delay.

@@ -209,7 +209,10 @@ impl CorndogsService for FakeServer {
             task.used = request.used;
             task.unique_key = request.pause_limits.join("+");
         }
-        Ok(Response::new(FailTaskResponse { task }))
+        Ok(Response::new(FailTaskResponse {
+            task,
+            warnings: Vec::new(),
+        }))
     }
 
     async fn clean_up_timed_out(
@@ -302,6 +305,7 @@ impl CorndogsService for FakeServer {
         Ok(Response::new(CancelRunResponse {
             is_known,
             others_left: false,
+            tasks: 0,
         }))
     }
 
@@ -471,6 +475,7 @@ impl CorndogsService for FakeServer {
             dead_stops_order: request.dead_stops_order.unwrap_or_default(),
             paused_until: request.pause_for * 1_000_000_000,
             pause_reason: request.pause_reason.unwrap_or_default(),
+            max_waiting_per_group: request.max_waiting_per_group.unwrap_or_default(),
         };
         let settings = Some(settings);
         Ok(Response::new(SetQueueResponse { settings }))
@@ -512,6 +517,29 @@ impl CorndogsService for FakeServer {
             figures: Some(figures),
             ..GetQueueResponse::default()
         }))
+    }
+
+    async fn save_step(&self, _: Request<SaveStepRequest>) -> RpcResult<SaveStepResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn signal_task(&self, _: Request<SignalTaskRequest>) -> RpcResult<SignalTaskResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn suspend_task(&self, _: Request<SuspendTaskRequest>) -> RpcResult<SuspendTaskResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn get_steps(&self, _: Request<GetStepsRequest>) -> RpcResult<GetStepsResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn list_connected_workers(
+        &self,
+        _: Request<ListConnectedWorkersRequest>,
+    ) -> RpcResult<ListConnectedWorkersResponse> {
+        Err(Status::unimplemented("as on a released server"))
     }
 
     type WorkStream = tokio_stream::Pending<Result<WorkResponse, Status>>;

@@ -93,6 +93,7 @@ fn limits_are_set_and_shown() {
         json!({
             "name": "user", "queues": ["chat", "agents"], "by": ["org", "user"], "unit": "tokens",
             "amount": 100_000, "per": 86400, "amounts": {"acme/ann": 500_000},
+            "smooth": null, "count_from_end": null, "tiers": {},
         })
     );
     let set = run("limit set tenants -q exports --by tenant --amount 2");

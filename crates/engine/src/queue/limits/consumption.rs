@@ -1,18 +1,25 @@
-//! Charges claims and finished attempts to limits that have a period, and advances the virtual time of queues with fair
-//! scheduling.
+//! Charges claims and finished attempts to limits that have a period.
 //!
 //! The usage of in-flight tasks is never stored: the store derives it from their rows. Capacity therefore can't leak
 //! when a worker crashes.
 
 use std::collections::BTreeMap;
 
+use super::{fair_groups, uncounted};
 use crate::proto::durable::SpentUnits;
 use crate::store::keyed_limits::Limit;
+use crate::store::leaky_bucket::DrainRate;
 use crate::store::rows::{Costs, SharedExtras, Task, group_key};
 use crate::store::{Change, StoreError, View, limit_capacity};
 
-/// How far one claim advances the virtual time of a group with weight 1.
-const VIRTUAL_TIME_STEP: u64 = 1_000_000;
+/// The units that one event charges to a limit's key.
+struct Charge {
+    spent: u64,
+    /// Added to the bucket of a smooth limit.
+    added: u64,
+    /// Removed from that bucket.
+    refunded: u64,
+}
 
 /// Returns the limits that apply to a task, each with the task's key in that limit.
 pub(crate) fn applicable_limits<'a>(
@@ -26,30 +33,16 @@ pub(crate) fn applicable_limits<'a>(
     })
 }
 
-/// Returns the changes that charge a claim to limits and fair scheduling. They must be recorded after the change to the
-/// task. Returns no changes if no limit counts claims and the queue doesn't use fair scheduling.
+/// Returns the changes that charge a claim to limits. They must be recorded after the change to the task.
 pub(crate) fn charge_claim(view: &impl View, task: &Task) -> Result<Vec<Change>, StoreError> {
-    let mut changes = Vec::new();
-    for (limit, key) in applicable_limits(view, task).filter(|(limit, _)| limit.charges_on_claim())
-    {
-        changes.extend(consume(view, limit, key, 1)?);
-    }
-    let control = view.controls().get(&task.queue);
-    if let Some(control) = control.filter(|control| control.is_fair()) {
-        let group = group_key::prefix(&task.extras.group, 1).unwrap_or_default();
-        let queue = &*task.queue;
-        let of_queue = limit_capacity::virtual_time(view, queue, None)?
-            .max(limit_capacity::virtual_time(view, queue, Some(group))?);
-        let of_group = of_queue.saturating_add(VIRTUAL_TIME_STEP / control.weight(group));
-        changes.extend(limit_capacity::save_virtual_time(
-            view, queue, None, of_queue,
-        )?);
-        changes.extend(limit_capacity::save_virtual_time(
-            view,
-            queue,
-            Some(group),
-            of_group,
-        )?);
+    let mut changes = uncounted::record_claim(view, task)?;
+    for (limit, key) in applicable_limits(view, task) {
+        let charge = Charge {
+            spent: limit.charges_on_claim().into(),
+            added: limit.cost_of(task.costs()),
+            refunded: 0,
+        };
+        changes.extend(consume(view, limit, key, &charge)?);
     }
     Ok(changes)
 }
@@ -80,9 +73,16 @@ pub(crate) fn charge_attempt_end(
             let used = after
                 .costs()
                 .and_then(|costs| costs.used.get(&limit.kept.unit));
-            let units = used.copied().unwrap_or(limit.cost_of(before.costs()));
-            changes.extend(consume(view, limit, key, units)?);
+            let declared = limit.cost_of(before.costs());
+            let spent = used.copied().unwrap_or(declared);
+            let charge = Charge {
+                spent,
+                added: spent,
+                refunded: declared,
+            };
+            changes.extend(consume(view, limit, key, &charge)?);
         }
+        changes.extend(fair_groups::charge_usage(view, after)?);
     }
     Ok(changes)
 }
@@ -91,16 +91,22 @@ fn consume(
     view: &impl View,
     limit: &Limit,
     key: &str,
-    units: u64,
+    charge: &Charge,
 ) -> Result<Vec<Change>, StoreError> {
-    if units == 0 {
+    let units = charge.spent;
+    let rate = DrainRate::of(limit, key).filter(|_| charge.added != charge.refunded);
+    if units == 0 && rate.is_none() {
         return Ok(Vec::new());
     }
     let now_ns = view.header().now.steady_ns;
     let mut kept = limit_capacity::load_key_state(view, limit, key)?;
     kept.spent
         .retain(|slot| now_ns < limit.release_time_ns(slot.begin_ns));
+    if let Some(rate) = rate {
+        kept.bucket = Some(rate.adjust(kept.bucket, now_ns, charge.added, charge.refunded));
+    }
     match kept.spent.last_mut() {
+        _ if units == 0 => {}
         Some(last) if now_ns - last.begin_ns < limit.slot_ns() => {
             last.units = last.units.saturating_add(units);
         }

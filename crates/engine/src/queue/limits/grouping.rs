@@ -1,12 +1,74 @@
 //! Assigns tasks to groups within their queue. A task's group consists of its metadata values for the queue's grouping
 //! keys.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::queue_limits;
+use crate::proto::durable::Submit;
+use crate::queue::Rejection;
 use crate::store::View;
 use crate::store::rows::{Extras, Name, Task, group_key};
 use crate::version;
 
+/// Whether a task needs a run so that a limit by `run` counts it.
+fn needs_run(view: &impl View, queue: &str, metadata: &BTreeMap<String, String>) -> bool {
+    let mut limits = view.controls().limits().for_queue(queue);
+    limits.any(|limit| limit.kept.by.iter().any(|key| key == "run"))
+        && metadata.get("run").is_none_or(String::is_empty)
+        && view.header().version >= version::WITH_FAIR_QUEUES
+}
+
+/// The runs for parts that are submitted together with their join, should they need one: the join's run, or one that is
+/// named after the first part.
+pub(crate) fn default_runs(view: &impl View, batch: &[Submit]) -> BTreeMap<Bytes, Name> {
+    let mut runs = BTreeMap::new();
+    if view.controls().limits().is_empty() {
+        return runs;
+    }
+    for join in batch {
+        if let Some(Ok(first)) = join.after.first().map(|part| Uuid::from_slice(part)) {
+            let run = Name::from(if join.run.is_empty() {
+                first.to_string()
+            } else {
+                join.run.clone()
+            });
+            runs.extend(join.after.iter().map(|part| (part.clone(), run.clone())));
+        }
+    }
+    runs
+}
+
+/// Groups a new task, and checks it against its limits.
+///
+/// A task that would escape a limit by `run` joins `default_run`, or starts a run that is named after its predecessor or
+/// itself.
+pub(crate) fn admit(
+    view: &impl View,
+    task: &mut Task,
+    predecessor: Option<&Task>,
+    default_run: Option<&Name>,
+) -> Result<(), Rejection> {
+    if task.extras.run.is_empty() && needs_run(view, &task.queue, &task.extras.metadata) {
+        let first = predecessor.map_or(task.uuid, |before| before.uuid);
+        let run = default_run
+            .cloned()
+            .unwrap_or_else(|| first.to_string().into());
+        task.extras = task.extras.with(|extras| extras.run = run);
+    }
+    assign_group(view, task);
+    queue_limits::check_costs(view, task, task.costs())?;
+    // A worker whose next task is rejected keeps its slot, which would let one group block all others.
+    match predecessor.is_none() && queue_limits::counts_as_waiting(view, task) {
+        true => queue_limits::check_group_size(view, task),
+        false => Ok(()),
+    }
+}
+
 /// Assigns a new task to its group. The task's run must already be set.
-pub(crate) fn assign_group(view: &impl View, task: &mut Task) {
+fn assign_group(view: &impl View, task: &mut Task) {
     if view.controls().is_empty() {
         return;
     }

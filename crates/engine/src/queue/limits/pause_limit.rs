@@ -1,6 +1,7 @@
 //! Pause limit: temporarily blocks claims of the tasks that a limit covers, for one key or for all keys.
 
 use super::consumption::applicable_limits;
+use super::set_limit::is_within;
 use crate::now::Now;
 use crate::proto::durable::{self, LimitKey, LimitPause, PauseLimit};
 use crate::queue::base::document;
@@ -10,16 +11,23 @@ use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::reserved::LIMITS;
 use crate::store::rows::{Task, group_key};
 use crate::store::{Change, StoreError, View, limit_capacity};
+use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, asked: PauseLimit) -> Result<Step, StoreError> {
     let limit = view.controls().limits().get(&asked.name).cloned();
-    let Some(limit) = limit.filter(|limit| limit.kept.number == asked.checked_number) else {
+    let Some(limit) = limit.filter(|limit| {
+        limit.kept.number == asked.checked_number && is_within(view, limit, &asked.checked_queues)
+    }) else {
         return Ok((Outcome::Limit { is_known: false }, Vec::new()));
     };
     let pause = new_pause(now, asked.pause_s, &asked.reason);
     let changes = match asked.key.as_str() {
         "" => {
-            let resumes_keys = pause.is_none() && limit.kept.pauses_keys;
+            // A worker's pause of a limit without keys is stored under the empty key.
+            let all_keys = asked.all_keys
+                || limit.depth() == 0
+                || view.header().version < version::WITH_FAIR_QUEUES;
+            let resumes_keys = all_keys && pause.is_none() && limit.kept.pauses_keys;
             let kept = durable::Limit {
                 resumed: limit.kept.resumed + u64::from(resumes_keys),
                 pause: merge_pauses(limit.kept.pause.clone(), pause),

@@ -228,7 +228,9 @@ fn frees_waiting_slot(view: &impl View, ending: &Task) -> bool {
 
 /// Counts the tasks that a full queue rejected.
 pub(crate) fn count_rejected(view: &impl View, outcome: &Outcome, tasks: usize) -> Option<Change> {
-    let Outcome::Refused(Rejection::QueueFull { queue, .. }) = outcome else {
+    let Outcome::Refused(Rejection::QueueFull { queue, .. } | Rejection::GroupFull { queue, .. }) =
+        outcome
+    else {
         return None;
     };
     let counts = view.header().version >= version::WITH_SHARING;
@@ -258,4 +260,29 @@ pub(crate) fn check_max_waiting(
         queue: queue.into(),
         max_waiting,
     })
+}
+
+/// A task's group and the queue's `max_waiting_per_group`, if that applies to the task.
+pub(crate) fn capped_group<'a>(view: &impl View, task: &'a Task) -> Option<(&'a str, u64)> {
+    let max_waiting = view
+        .controls()
+        .get(&task.queue)?
+        .settings
+        .max_waiting_per_group;
+    let group = (max_waiting > 0).then(|| group_key::prefix(&task.extras.group, 1))??;
+    Some((group, max_waiting))
+}
+
+/// Rejects a submit if the task's group has `max_waiting_per_group` waiting tasks.
+pub(crate) fn check_group_size(view: &impl View, task: &Task) -> Result<(), Rejection> {
+    match capped_group(view, task) {
+        Some((group, max_waiting)) if view.waiting_in_group(&task.queue, group) >= max_waiting => {
+            Err(Rejection::GroupFull {
+                queue: task.queue.clone(),
+                group: group.into(),
+                max_waiting,
+            })
+        }
+        _ => Ok(()),
+    }
 }

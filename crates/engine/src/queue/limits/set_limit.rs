@@ -1,4 +1,4 @@
-//! Set limit: creates a limit, changes its amounts, or removes it.
+//! Set limit: creates a limit, changes it, or removes it.
 //!
 //! Every list of keys by which a queue's tasks are limited, grouped or ordered must be a prefix of the longest such
 //! list, so that each task has exactly one position in a tree of keys. If a new limit has a longer list than the
@@ -11,10 +11,11 @@ use crate::queue::base::document;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::{Outcome, Rejection};
 use crate::store::controls::{Controls, grouping_keys};
-use crate::store::keyed_limits::{Limit, MAX_OVERRIDES};
-use crate::store::reserved::LIMITS;
+use crate::store::keyed_limits::{Limit, MAX_OVERRIDES, MAX_TIERS};
+use crate::store::reserved::{LIMITS, SETTINGS};
 use crate::store::rows::{Name, group_key};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// The maximum number of limits. All limits are kept in memory.
 const MAX_LIMITS: usize = 1000;
@@ -28,7 +29,11 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
     let number = known.as_ref().map_or(0, |known| known.kept.number);
     // If the limit was created after authorization, it has the queues named here, or the command is rejected.
     let is_checked = set.checked_number == 0 || set.checked_number == number;
-    if !is_checked {
+    if !is_checked
+        || known
+            .as_ref()
+            .is_some_and(|known| !is_within(view, known, &set.checked_queues))
+    {
         return done(false, Vec::new());
     }
     if set.remove {
@@ -36,7 +41,7 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
         return done(removed.is_some(), removed.into_iter().collect());
     }
     let after = match &known {
-        Some(known) => update_limit(known, set),
+        Some(known) => update_limit(view, known, set),
         None => create_limit(view, set),
     };
     let (name, after) = match after {
@@ -54,19 +59,53 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
         };
         changes.push(document::write(view, LIMITS, "", &last));
     }
+    if let Some(known) = &known {
+        changes.extend(regroup_added_queues(view, known, &after));
+    }
     if known.is_none_or(|known| known.kept != after) {
         changes.push(document::write(view, LIMITS, name, &after));
     }
     done(true, changes)
 }
 
-/// Returns the existing limit with its amounts updated.
-fn update_limit(known: &Limit, set: SetLimit) -> Result<(Name, durable::Limit), Rejection> {
+/// Whether a limit still covers only queues for which the caller was authorized. An empty list means all queues.
+pub(super) fn is_within(view: &impl View, limit: &Limit, authorized: &[String]) -> bool {
+    let queues = &limit.kept.queues;
+    authorized.is_empty()
+        || view.header().version < version::WITH_FAIR_QUEUES
+        || (!queues.is_empty() && queues.iter().all(|queue| authorized.contains(queue)))
+}
+
+/// Starts regrouping in added queues that are not grouped by the limit's keys yet. Their claims wait until that has
+/// finished, so the limit stays enforced throughout.
+fn regroup_added_queues(view: &impl View, known: &Limit, after: &durable::Limit) -> Vec<Change> {
+    let controls = view.controls();
+    let added = after.queues.iter().filter(|queue| {
+        !known.covers(queue)
+            && view.counts().queue(queue).is_some()
+            && known.depth() > controls.grouped_depth(queue)
+    });
+    let changes = added.map(|queue| {
+        let mut settings = controls.get(queue).cloned().unwrap_or_default().settings;
+        settings.regrouping = Some(Regrouping::default());
+        document::write(view, SETTINGS, queue.as_str(), &settings)
+    });
+    changes.collect()
+}
+
+/// Returns the existing limit with the specified fields updated.
+fn update_limit(
+    view: &impl View,
+    known: &Limit,
+    set: SetLimit,
+) -> Result<(Name, durable::Limit), Rejection> {
     let kept = &known.kept;
+    let queues = sorted_queues(&set);
+    let changes_queues = !queues.is_empty() && queues != kept.queues;
     let differs = [
         (
             "queues",
-            !set.queues.is_empty() && !same_queues(&set.queues, &kept.queues),
+            changes_queues && view.header().version < version::WITH_FAIR_QUEUES,
         ),
         ("by", !set.by.is_empty() && set.by != kept.by),
         ("unit", !set.unit.is_empty() && set.unit != kept.unit),
@@ -79,24 +118,75 @@ fn update_limit(known: &Limit, set: SetLimit) -> Result<(Name, durable::Limit), 
         });
     }
     let mut after = kept.clone();
-    after.amount = set.amount.unwrap_or(kept.amount);
-    set_amounts(&mut after, set.amounts);
+    if changes_queues {
+        for queue in queues.iter().filter(|queue| !known.covers(queue)) {
+            check_added_queue(view.controls(), queue, &kept.by)?;
+        }
+        after.queues = queues;
+    }
+    set_capacity(view, &mut after, set)?;
     Ok((known.name.clone(), after))
 }
 
-fn same_queues(one: &[String], other: &[String]) -> bool {
-    let names = |queues: &[String]| queues.iter().cloned().collect::<BTreeSet<_>>();
-    names(one) == names(other)
+fn sorted_queues(set: &SetLimit) -> Vec<String> {
+    let queues: BTreeSet<&String> = set.queues.iter().collect();
+    queues.into_iter().cloned().collect()
+}
+
+/// Applies the amounts, and the options that determine when they are available.
+fn set_capacity(
+    view: &impl View,
+    limit: &mut durable::Limit,
+    set: SetLimit,
+) -> Result<(), Rejection> {
+    limit.amount = set.amount.unwrap_or(limit.amount);
+    set_amounts(&mut limit.amounts, set.amounts);
+    if view.header().version < version::WITH_FAIR_QUEUES {
+        return Ok(());
+    }
+    set_amounts(&mut limit.tiers, set.tiers);
+    if limit.tiers.len() > MAX_TIERS {
+        return Err(too_many("tiers per limit", MAX_TIERS));
+    }
+    limit.is_smooth = set.is_smooth.unwrap_or(limit.is_smooth);
+    limit.counts_from_end = set.counts_from_end.unwrap_or(limit.counts_from_end);
+    for (field, is_set) in [
+        ("smooth", limit.is_smooth),
+        ("count_from_end", limit.counts_from_end),
+    ] {
+        if is_set && limit.per_s <= 0 {
+            return Err(Rejection::Requires {
+                field: field.into(),
+                required: "per".into(),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn too_many(what: &str, limit: usize) -> Rejection {
+    Rejection::TooManyLimits {
+        what: what.into(),
+        limit: limit as u64,
+    }
+}
+
+/// Checks that a queue can have one more limit with these keys.
+fn check_added_queue(controls: &Controls, queue: &str, by: &[String]) -> Result<(), Rejection> {
+    if controls.limits().for_queue(queue).count() >= MAX_LIMITS_PER_QUEUE {
+        return Err(too_many("limits per queue", MAX_LIMITS_PER_QUEUE));
+    }
+    check_key_prefixes(queue, controls.key_lists(queue).chain([by]), "by")
 }
 
 /// Adds per-key overrides. A negative amount removes the override.
-fn set_amounts(limit: &mut durable::Limit, amounts: BTreeMap<String, i64>) {
+fn set_amounts(overrides: &mut BTreeMap<String, u64>, amounts: BTreeMap<String, i64>) {
     for (key, amount) in amounts {
         // Normalize the key, so that it has only one spelling.
         let key = group_key::to_text(&group_key::from_text(&key));
         match u64::try_from(amount) {
-            Ok(amount) => drop(limit.amounts.insert(key, amount)),
-            Err(_) => drop(limit.amounts.remove(&key)),
+            Ok(amount) => drop(overrides.insert(key, amount)),
+            Err(_) => drop(overrides.remove(&key)),
         }
     }
 }
@@ -104,29 +194,21 @@ fn set_amounts(limit: &mut durable::Limit, amounts: BTreeMap<String, i64>) {
 fn create_limit(view: &impl View, set: SetLimit) -> Result<(Name, durable::Limit), Rejection> {
     let controls = view.controls();
     let limits = controls.limits();
-    let full = |what: &str, limit: usize| Rejection::TooManyLimits {
-        what: what.into(),
-        limit: limit as u64,
-    };
     if limits.len() >= MAX_LIMITS {
-        return Err(full("limits", MAX_LIMITS));
+        return Err(too_many("limits", MAX_LIMITS));
     }
-    let queues: BTreeSet<String> = set.queues.into_iter().collect();
+    let name = Name::from(set.name.as_str());
     let mut after = durable::Limit {
         number: limits.next_number(),
-        queues: queues.into_iter().collect(),
-        by: set.by,
-        unit: set.unit,
-        amount: set.amount.unwrap_or(0),
+        queues: sorted_queues(&set),
+        by: set.by.clone(),
+        unit: set.unit.clone(),
         per_s: set.per_s,
         ..durable::Limit::default()
     };
-    set_amounts(&mut after, set.amounts);
+    set_capacity(view, &mut after, set)?;
     for queue in affected_queues(controls, &after.queues) {
-        if limits.for_queue(&queue).count() >= MAX_LIMITS_PER_QUEUE {
-            return Err(full("limits per queue", MAX_LIMITS_PER_QUEUE));
-        }
-        check_key_prefixes(&queue, controls.key_lists(&queue).chain([&*after.by]), "by")?;
+        check_added_queue(controls, &queue, &after.by)?;
     }
     let named = Limit::new(Name::default(), after);
     let mut queues = view.counts().queues().iter().map(|(queue, _)| queue);
@@ -134,7 +216,7 @@ fn create_limit(view: &impl View, set: SetLimit) -> Result<(Name, durable::Limit
         queues.any(|queue| named.covers(queue) && named.depth() > controls.grouped_depth(queue));
     let mut after = named.kept;
     after.preparing = must_sort.then(Regrouping::default);
-    Ok((set.name.into(), after))
+    Ok((name, after))
 }
 
 /// Returns the queues whose limits and settings must be compatible with a limit. An empty name stands for all other
@@ -182,13 +264,15 @@ pub(crate) fn check_settings(
 }
 
 fn check_amounts(view: &impl View, name: &Name, after: &durable::Limit) -> Result<(), Rejection> {
-    let other = after.amounts.keys().find(|text| {
+    let overrides = after.amounts.keys().map(|key| ("amounts", key));
+    let tiers = after.tiers.keys().map(|pattern| ("tiers", pattern));
+    let other = overrides.chain(tiers).find(|(_, text)| {
         let depth = group_key::depth(&group_key::from_text(text));
         depth != after.by.len()
     });
-    if let Some(key) = other {
+    if let Some((field, key)) = other {
         return Err(Rejection::OtherKey {
-            field: "amounts".into(),
+            field: field.into(),
             key: key.as_str().into(),
             by: after.by.join("/").into(),
         });

@@ -65,6 +65,15 @@ fn check_grouping(
             }
             after.is_fair = false;
         }
+        if after.max_waiting_per_group > 0 && after.group_by.is_empty() {
+            if before.max_waiting_per_group != after.max_waiting_per_group {
+                return Err(Rejection::Requires {
+                    field: "max_waiting_per_group".into(),
+                    required: "group_by".into(),
+                });
+            }
+            after.max_waiting_per_group = 0;
+        }
         if after.weights.len() > MAX_WEIGHTS {
             return Err(Rejection::TooManyLimits {
                 what: "weights per queue".into(),
@@ -152,6 +161,9 @@ fn document_change(
 
 /// Removes the fields that other nodes may not support yet.
 fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
+    if view.header().version < version::WITH_FAIR_QUEUES {
+        set.max_waiting_per_group = None;
+    }
     if view.header().version < version::WITH_SHARING {
         set = SetQueue {
             pause_s: 0,
@@ -210,6 +222,10 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
         ),
         (&mut settings.max_claims_per_s, set.max_claims_per_s),
         (&mut settings.max_waiting, set.max_waiting),
+        (
+            &mut settings.max_waiting_per_group,
+            set.max_waiting_per_group,
+        ),
     ];
     for (number, given) in numbers {
         *number = given.unwrap_or(*number);

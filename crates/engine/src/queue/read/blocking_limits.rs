@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use crate::now::Now;
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{DEAD, Name, Task, group_key};
@@ -19,6 +21,8 @@ pub struct BlockingLimit {
     pub key: Name,
     /// Whether the limit is paused for that key.
     pub is_paused: bool,
+    /// The task, if it costs more than the key's whole amount.
+    pub oversized: Option<Uuid>,
     /// When the task started waiting, in nanoseconds since 1970.
     pub since_ns: i64,
 }
@@ -59,6 +63,10 @@ pub fn for_queue(view: &dyn View, queue: &str, now: Now) -> Result<Vec<BlockingL
                     limit: limit.clone(),
                     key: key.into(),
                     is_paused: limit_capacity::active_pause(limit, &kept, now_ns).is_some(),
+                    oversized: first
+                        .costs()
+                        .filter(|costs| limit_capacity::exceeds_amount(limit, key, costs))
+                        .map(|_| first.uuid),
                     since_ns: first.waiting_since_ns(),
                 });
             }

@@ -3,7 +3,7 @@
 use crate::now::Now;
 use crate::proto::durable::Claim;
 use crate::queue::cascade;
-use crate::queue::limits::{group_review, queue_limits};
+use crate::queue::limits::{fair_queues, group_review, oversized, queue_limits};
 use crate::queue::tasks::claim;
 use crate::store::rows::Timer;
 use crate::store::{StoreError, View};
@@ -84,16 +84,25 @@ pub fn claimable(
     let mut next_ns = queue_limits::next_claim_ns(view, queue, now);
     // The next log entry releases the capacity that is due by then.
     let is_due = changes_ns.is_some_and(|changes_ns| changes_ns <= now.steady_ns);
-    let tasks = fitting.now.saturating_add(is_due.into());
+    // The next claim moves oversized tasks aside, and may find others behind them.
+    let may_uncover = !oversized::movable(view, (queue, state), now)?.is_empty();
+    let tasks = fitting.now.saturating_add((is_due || may_uncover).into());
     if !is_due {
         next_ns = next_ns.into_iter().chain(changes_ns).min();
     }
-    if queue_limits::has_keyless_limits(view, queue)
+    if !may_uncover
+        && queue_limits::has_keyless_limits(view, queue)
         && let Some(first) = view.first_ready(queue, state)?
     {
         let room = queue_limits::keyless_capacity(view, &first, now)?;
         claims = claims.min(room.tasks);
         next_ns = next_ns.into_iter().chain(room.changes_ns).min();
+        if claims > 0
+            && let Some(until_ns) = fair_queues::yields_until(view, now, &first)?
+        {
+            claims = 0;
+            next_ns = next_ns.into_iter().chain([until_ns]).min();
+        }
     }
     Ok(Claimable {
         tasks,

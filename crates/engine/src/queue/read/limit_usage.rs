@@ -8,9 +8,13 @@ use crate::now::Now;
 use crate::queue::limits::consumption::applicable_limits;
 use crate::store::controls::UsageScope;
 use crate::store::keyed_limits::Limit;
-use crate::store::limit_capacity;
+use crate::store::limit_capacity::{self, INDEFINITELY};
 use crate::store::rows::{DEAD, Name, Task};
-use crate::store::{StoreError, View};
+use crate::store::{OversizedHeads, StoreError, View};
+use crate::version;
+
+/// The maximum number of queues that are searched for an oversized task of one key.
+const MAX_SEARCHED_QUEUES: usize = 100;
 
 /// One key's usage of a limit, and the tasks that wait for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +37,8 @@ pub struct LimitUsage {
     pub next_back_ns: Option<i64>,
     /// The first waiting task and its cost, or `None` if there is capacity for it.
     pub first: Option<(Uuid, u64)>,
+    /// A waiting task that costs more than the whole amount, and its cost.
+    pub oversized: Option<(Uuid, u64)>,
 }
 
 /// Returns one key's usage of a limit.
@@ -48,12 +54,19 @@ pub fn key_usage(
     let now = now.at_least(view.header().now);
     let now_ns = now.steady_ns;
     let kept = limit_capacity::load_key_state(view, limit, key)?;
-    let shown = |at_ns: i64| now.wall_at(at_ns);
+    let shown = |at_ns: i64| match at_ns {
+        INDEFINITELY => INDEFINITELY,
+        at_ns => now.wall_at(at_ns),
+    };
+    let mut smoothed_ns = None;
     let pause = limit_capacity::active_pause(limit, &kept, now_ns);
     let first = match view.first_at_key(limit, key)? {
         None => None,
         Some(task) => {
             let room = limit_capacity::of_limit(view, limit, key, task.costs(), now_ns)?;
+            smoothed_ns = room
+                .changes_ns
+                .filter(|_| limit.kept.is_smooth && !room.is_available());
             let needs = limit.cost_of(task.costs());
             (!room.is_available()).then_some((task.uuid, needs))
         }
@@ -72,11 +85,57 @@ pub fn key_usage(
             .get(&UsageScope::Limit(limit.kept.number), key)
             .waiting,
         pause: pause.map(|pause| (shown(pause.until_ns), pause.reason.clone())),
-        next_back_ns: back.filter(|at_ns| *at_ns > now_ns).min().map(shown),
+        next_back_ns: smoothed_ns
+            .or(back.filter(|at_ns| *at_ns > now_ns).min())
+            .map(shown),
+        oversized: find_oversized(view, limit, key)?,
         first,
         limit: limit.clone(),
         key: key.into(),
     })
+}
+
+/// Finds a task at the head of a lane that exceeds a key's whole amount, and returns it with its cost.
+fn find_oversized(
+    view: &dyn View,
+    limit: &Limit,
+    key: &str,
+) -> Result<Option<(Uuid, u64)>, StoreError> {
+    let usage = view
+        .ledger()
+        .usage()
+        .get(&UsageScope::Limit(limit.kept.number), key);
+    if limit.kept.unit.is_empty() || usage.waiting == 0 {
+        return Ok(None);
+    }
+    let counts = view.counts();
+    let queues: Vec<&str> = match (limit.kept.queues.as_slice(), key) {
+        ([], "") => counts.queues().iter().map(|(queue, _)| &**queue).collect(),
+        ([], _) => counts
+            .groups()
+            .queues()
+            .map(|(queue, _)| &**queue)
+            .take(MAX_SEARCHED_QUEUES)
+            .collect(),
+        (named, _) => named.iter().map(String::as_str).collect(),
+    };
+    let exceeds = |task: &Arc<Task>| {
+        task.costs()
+            .is_some_and(|costs| limit_capacity::exceeds_amount(limit, key, costs))
+    };
+    for queue in queues {
+        let states = counts
+            .queue(queue)
+            .into_iter()
+            .flat_map(|queue| queue.states.iter());
+        for (state, _) in states.filter(|(state, _)| ***state != *DEAD) {
+            let heads = view.oversized_heads(queue, state, OversizedHeads::Under(key))?;
+            if let Some(task) = heads.into_iter().find(exceeds) {
+                return Ok(Some((task.uuid, limit.cost_of(task.costs()))));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the units of a limit without a key that a queue's in-flight tasks have reserved, and the number of waiting
@@ -172,14 +231,26 @@ pub fn blocking_task(
 ) -> Result<Vec<LimitUsage>, StoreError> {
     let limits = view.controls().limits();
     let mut found = Vec::new();
+    let cannot_overtake =
+        task.extras.is_in_order || view.header().version < version::WITH_FAIR_QUEUES;
+    let head = match cannot_overtake {
+        true => view.next_in_group(task, None)?,
+        false => None,
+    };
     for (limit, key) in applicable_limits(view, task).filter(|(limit, _)| limit.is_enforced()) {
         if let Some(limit) = limits.get(&limit.name) {
             let mut taken = key_usage(view, limit, key, now)?;
-            let costs = task.costs();
-            if costs.is_some_and(|costs| limit_capacity::exceeds_amount(limit, key, costs)) {
-                // A task that exceeds the amount lets others overtake it, so it is never found as the first task.
-                taken.first = Some((task.uuid, limit.cost_of(costs)));
-            }
+            let exceeds = |task: &&Task| {
+                task.costs()
+                    .is_some_and(|costs| limit_capacity::exceeds_amount(limit, key, costs))
+            };
+            let oversized = [task].into_iter().chain(head.as_deref()).find(exceeds);
+            taken.oversized = oversized.map(|task| (task.uuid, limit.cost_of(task.costs())));
+            // Other oversized tasks don't block this one.
+            let first = taken
+                .first
+                .filter(|(_, needs)| taken.pause.is_some() || *needs <= taken.amount);
+            taken.first = taken.oversized.or(first);
             if taken.first.is_some() {
                 found.push(taken);
             }

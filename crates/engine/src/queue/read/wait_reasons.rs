@@ -1,14 +1,16 @@
 //! Explains why a task is waiting.
 
+use std::collections::BTreeSet;
+
 use uuid::Uuid;
 
 use super::limit_usage::LimitUsage;
 use super::{joins, limit_usage as limits_by_key};
 use crate::now::Now;
 use crate::queue::limits::queue_limits;
-use crate::store::rows::{Task, TaskCondition};
+use crate::store::rows::{Task, TaskCondition, group_key};
 use crate::store::stats::{Event, SubjectKind};
-use crate::store::{StoreError, View};
+use crate::store::{StoreError, View, limit_capacity};
 
 /// The maximum number of tasks that are counted ahead of a task.
 const MAX_COUNTED_AHEAD: u64 = 1000;
@@ -25,7 +27,8 @@ pub struct WaitReasons {
     pub delayed_until_ns: i64,
     /// The names of the queue settings that currently prevent it from being claimed.
     pub limits: Vec<&'static str>,
-    /// How many claimable tasks are ahead of it, at most 1,000.
+    /// How many tasks will be claimed before it, at most 1,000. Excludes tasks that are blocked by their own keys, and
+    /// those of other groups that alternate with its group in a fair queue.
     pub ahead: u64,
     /// How many of them have a higher priority.
     pub ahead_by_priority: u64,
@@ -71,17 +74,87 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
         }
         TaskCondition::Claimable | TaskCondition::InFlight | TaskCondition::Dead => {}
     }
+    count_ahead(view, task, now, &mut waits)?;
+    Ok(waits)
+}
+
+fn count_ahead(
+    view: &dyn View,
+    task: &Task,
+    now: Now,
+    waits: &mut WaitReasons,
+) -> Result<(), StoreError> {
+    count_in_group(view, task, task, u64::MAX, waits)?;
+    let mut seen = BTreeSet::from([task.extras.group.clone()]);
     let mut after = None;
-    while waits.ahead < MAX_COUNTED_AHEAD {
-        let next = view.next_waiting(&task.queue, &task.current_state, after)?;
-        let Some(next) = next.filter(|next| next.claim_order() < task.claim_order()) else {
+    for _ in 0..=MAX_COUNTED_AHEAD {
+        let head = view.next_group_head(&task.queue, &task.current_state, after)?;
+        let Some(head) = head.filter(|head| {
+            waits.ahead < MAX_COUNTED_AHEAD && head.claim_order() < task.claim_order()
+        }) else {
             break;
         };
-        waits.ahead += 1;
-        waits.ahead_by_priority += u64::from(next.priority > task.priority);
-        after = Some(next.claim_order());
+        after = Some(head.claim_order());
+        if seen.insert(head.extras.group.clone()) {
+            count_in_group(
+                view,
+                task,
+                &head,
+                own_capacity(view, &head, task, now)?,
+                waits,
+            )?;
+        }
     }
-    Ok(waits)
+    Ok(())
+}
+
+/// How many tasks like `head` are admitted by the keys that it doesn't share with `task`.
+fn own_capacity(view: &dyn View, head: &Task, task: &Task, now: Now) -> Result<u64, StoreError> {
+    let (group, lane) = (&head.extras.group, (&head.queue, &*head.current_state));
+    if !limit_capacity::may_fit(view, &head.queue, group, head.costs()) {
+        return Ok(0);
+    }
+    let mut tasks = u64::MAX;
+    for depth in 1..=group_key::depth(group) {
+        let key = group_key::prefix(group, depth).unwrap_or_default();
+        if Some(key) != group_key::prefix(&task.extras.group, depth) {
+            tasks = tasks
+                .min(limit_capacity::at_key(view, lane, key, head.costs(), now.steady_ns)?.tasks);
+        }
+    }
+    Ok(tasks)
+}
+
+/// Counts up to `most` tasks of `member`'s group that precede `task`.
+fn count_in_group(
+    view: &dyn View,
+    task: &Task,
+    member: &Task,
+    most: u64,
+    waits: &mut WaitReasons,
+) -> Result<(), StoreError> {
+    let alternates = view.controls().fair_queues().contains(&task.queue)
+        && group_key::prefix(&member.extras.group, 1) != group_key::prefix(&task.extras.group, 1);
+    let mut after = None;
+    for _ in 0..most.min(MAX_COUNTED_AHEAD - waits.ahead) {
+        let next = view
+            .next_in_group(member, after)?
+            .filter(|next| match alternates {
+                true => next.priority > task.priority,
+                false => next.claim_order() < task.claim_order(),
+            });
+        let Some(next) = next else {
+            break;
+        };
+        after = Some(next.claim_order());
+        if next.extras.is_in_order
+            || limit_capacity::may_fit(view, &next.queue, &next.extras.group, next.costs())
+        {
+            waits.ahead += 1;
+            waits.ahead_by_priority += u64::from(next.priority > task.priority);
+        }
+    }
+    Ok(())
 }
 
 fn claims_in_last_hour(view: &dyn View, task: &Task, now: Now) -> u64 {

@@ -250,7 +250,8 @@ fn claims_get_what_the_reference_model_says() {
     });
     let mut count = 0;
     for history in histories.lines() {
-        let both = TwoStores::new(Now::from_ns(BEGIN_NS));
+        // The histories specify the released rules, which clusters apply until all nodes are upgraded.
+        let both = TwoStores::at_version(Now::from_ns(BEGIN_NS), crate::version::WITH_SHARING);
         let mut replay = Replay { both };
         let steps: Vec<Step> = serde_json::from_str(history).unwrap();
         for (at, step) in steps.into_iter().enumerate() {

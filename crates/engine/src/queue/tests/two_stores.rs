@@ -45,6 +45,10 @@ pub fn apply_one(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Opti
 impl TwoStores {
     /// Creates both stores at the newest cluster version.
     pub fn new(now: Now) -> Self {
+        Self::at_version(now, crate::version::NEWEST)
+    }
+
+    pub fn at_version(now: Now, version: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut both = Self {
             memory: MemoryStore::new(),
@@ -54,7 +58,7 @@ impl TwoStores {
         };
         both.reopen();
         both.apply(Kind::RaiseVersion(RaiseVersion {
-            version: crate::version::NEWEST,
+            version,
             ..RaiseVersion::default()
         }));
         both

@@ -46,6 +46,18 @@ fn ahead_of(store: &MemoryStore, task: &Task) -> Vec<Uuid> {
     ahead.map(|other| other.uuid).collect()
 }
 
+/// Without a limit per group, all earlier tasks count as ahead.
+fn assert_unblocked_groups_count(mut store: MemoryStore, task: &Task, now: Now) {
+    let lift = SetQueue {
+        queue: task.queue.to_string(),
+        max_in_flight_per_group: Some(0),
+        ..SetQueue::default()
+    };
+    run(&mut store, now, vec![Kind::SetQueue(lift)]);
+    let reasons = wait_reasons::explain(&store, task, now).unwrap();
+    assert_eq!(reasons.ahead, ahead_of(&store, task).len() as u64);
+}
+
 /// Removes everything that blocks an arbitrary waiting task. The next claim must return that task.
 pub fn assert_explained(store: &MemoryStore, pick: &Index, now: Now) {
     let mut store = store.clone();
@@ -100,7 +112,8 @@ pub fn assert_explained(store: &MemoryStore, pick: &Index, now: Now) {
         }));
     }
     let mut ahead = ahead_of(&store, &task);
-    assert_eq!(reasons.ahead, ahead.len() as u64);
+    assert!(reasons.ahead <= ahead.len() as u64);
+    assert_unblocked_groups_count(store.clone(), &task, now);
     while !ahead.is_empty() {
         run(&mut store, now, ahead.into_iter().map(cancel).collect());
         // Ending one task may unblock another.

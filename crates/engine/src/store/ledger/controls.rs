@@ -10,7 +10,7 @@ use super::keyed_limits::{Limit, LimitChange, Limits};
 use crate::proto::durable::{Pace, QueueSettings};
 use crate::store::error::{Result, StoreError};
 use crate::store::reserved::{LIMITS, PACES, SETTINGS};
-use crate::store::rows::{DocumentKey, Name};
+use crate::store::rows::{DocumentKey, Name, group_key};
 
 /// The maximum number of weighted groups per queue.
 pub const MAX_WEIGHTS: usize = 1000;
@@ -37,6 +37,11 @@ impl QueueControl {
     /// Whether the queue uses fair scheduling between its groups.
     pub fn is_fair(&self) -> bool {
         self.settings.is_fair && !self.settings.group_by.is_empty()
+    }
+
+    /// Whether the queue's `order_by` applies to the tasks with this group key.
+    pub fn is_ordered(&self, key: &str) -> bool {
+        (1..=group_key::depth(key)).contains(&self.settings.order_by.len())
     }
 
     /// A group's weight in fair scheduling, relative to the default of 1.
@@ -69,6 +74,8 @@ pub struct Controls {
     regrouping: BTreeSet<Name>,
     /// The steady times at which paused queues resume automatically.
     pauses: BTreeSet<(i64, Name)>,
+    /// The queues with fair scheduling.
+    fair: BTreeSet<Name>,
     limits: Limits,
 }
 
@@ -104,6 +111,11 @@ impl Controls {
     /// The queues whose tasks are being moved to other groups.
     pub fn regrouping(&self) -> &BTreeSet<Name> {
         &self.regrouping
+    }
+
+    /// The queues with fair scheduling.
+    pub fn fair_queues(&self) -> &BTreeSet<Name> {
+        &self.fair
     }
 
     /// Whether no queue has settings, and there are no limits.
@@ -172,8 +184,11 @@ impl Controls {
             )
         });
         let control = self.get(queue);
-        let groups =
-            control.filter(|control| control.is_fair() || control.group_limit() < u64::MAX);
+        let groups = control.filter(|control| {
+            control.is_fair()
+                || control.group_limit() < u64::MAX
+                || control.settings.max_waiting_per_group > 0
+        });
         let groups = groups.map(|_| (UsageScope::Groups(queue.clone()), 1, None));
         let order = control.map_or(0, |control| control.settings.order_by.len());
         let order = (order > 0).then(|| (UsageScope::Order(queue.clone()), order, None));
@@ -268,6 +283,10 @@ impl Controls {
             }
             None => self.queues.remove(queue).unwrap_or_default().settings,
         };
+        match self.get(queue).is_some_and(QueueControl::is_fair) {
+            true => self.fair.insert(queue.clone()),
+            false => self.fair.remove(queue),
+        };
         self.pauses.remove(&(before.paused_until_ns, queue.clone()));
         if until_ns > 0 {
             self.pauses.insert((until_ns, queue.clone()));
@@ -283,6 +302,7 @@ impl Controls {
 fn has_same_grouping(one: &QueueSettings, other: &QueueSettings) -> bool {
     one.group_by == other.group_by
         && one.max_in_flight_per_group == other.max_in_flight_per_group
+        && (one.max_waiting_per_group > 0) == (other.max_waiting_per_group > 0)
         && one.is_fair == other.is_fair
         && one.weights == other.weights
         && one.order_by == other.order_by

@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::proto::durable;
+use crate::store::reserved::SEPARATOR;
 use crate::store::rows::{Costs, Name, group_key};
 
 /// A second, in nanoseconds.
 pub const NS_PER_S: i64 = 1_000_000_000;
 /// The maximum number of per-key overrides across all limits.
 pub const MAX_OVERRIDES: usize = 10_000;
+/// The maximum number of tiers per limit.
+pub const MAX_TIERS: usize = 100;
 /// The maximum number of units in a limit's amount or a task's cost.
 pub const MAX_LIMIT_UNITS: u64 = 1 << 40;
 /// The number of slots per period in which a limit records its spending. Units are therefore released at most one slot
@@ -25,14 +28,25 @@ pub struct Limit {
     pub kept: durable::Limit,
     /// The overrides of the amount, by key.
     amounts: HashMap<Name, u64>,
+    /// The key patterns and their amounts, in order of precedence.
+    tiers: Vec<(Name, u64)>,
 }
 
 impl Limit {
     /// Builds a limit from its document.
     pub fn new(name: Name, kept: durable::Limit) -> Self {
         let amounts = kept.amounts.iter();
+        let tiers = kept.tiers.iter();
+        let mut tiers: Vec<(Name, u64)> = tiers
+            .map(|(pattern, amount)| (group_key::from_text(pattern), *amount))
+            .collect();
+        tiers.sort_by_cached_key(|(pattern, _)| {
+            let wildcards = pattern.split(SEPARATOR).map(|value| value == "*");
+            wildcards.collect::<Vec<bool>>()
+        });
         Self {
             name,
+            tiers,
             amounts: amounts
                 .map(|(key, amount)| (group_key::from_text(key), *amount))
                 .collect(),
@@ -57,10 +71,19 @@ impl Limit {
 
     /// The amount for a key; 0 means unlimited.
     pub fn amount_of(&self, key: &str) -> u64 {
-        match self.amounts.is_empty() {
-            true => self.kept.amount,
-            false => self.amounts.get(key).copied().unwrap_or(self.kept.amount),
+        if let Some(amount) = self.amounts.get(key) {
+            return *amount;
         }
+        let tier = self.tiers.iter().find(|(pattern, _)| {
+            let mut values = pattern.split(SEPARATOR).zip(key.split(SEPARATOR));
+            !key.is_empty() && values.all(|(wanted, value)| wanted == "*" || wanted == value)
+        });
+        tier.map_or(self.kept.amount, |(_, amount)| *amount)
+    }
+
+    /// Whether all tasks of its queues compete for a single amount.
+    pub fn is_shared(&self) -> bool {
+        self.depth() == 0 && self.kept.amount > 0
     }
 
     /// The maximum cost of an attempt.
@@ -76,12 +99,12 @@ impl Limit {
 
     /// Whether the claim itself spends a unit, regardless of the attempt's outcome.
     pub fn charges_on_claim(&self) -> bool {
-        self.kept.per_s > 0 && self.kept.unit.is_empty()
+        self.kept.per_s > 0 && self.kept.unit.is_empty() && !self.kept.counts_from_end
     }
 
     /// Whether an attempt's actual cost is spent when it ends.
     pub fn charges_on_end(&self) -> bool {
-        self.kept.per_s > 0 && !self.kept.unit.is_empty()
+        self.kept.per_s > 0 && !self.charges_on_claim()
     }
 
     /// The length of a spending slot, nanoseconds.
@@ -105,6 +128,10 @@ impl Limit {
     fn eq_ignoring_overrides(&self, other: &Self) -> bool {
         self.kept.amount == other.kept.amount
             && self.kept.number == other.kept.number
+            && self.kept.queues == other.kept.queues
+            && self.kept.is_smooth == other.kept.is_smooth
+            && self.kept.counts_from_end == other.kept.counts_from_end
+            && self.tiers == other.tiers
             && self.kept.pause == other.kept.pause
             && self.kept.resumed == other.kept.resumed
             && self.is_enforced() == other.is_enforced()

@@ -12,7 +12,6 @@ pub mod run_counts;
 pub mod usage;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use crate::now::Now;
 use crate::store::change::Change;
@@ -24,7 +23,6 @@ use controls::{ControlChange, Controls};
 use counts::Counts;
 use documents::{Documents, FrozenDocuments};
 use history_size::HistorySize;
-use keyed_limits::Limit;
 use usage::Usage;
 
 /// The header, counts, documents and statistics. A store forwards every change that it records, so that they stay
@@ -164,7 +162,9 @@ impl Ledger {
                 self.replace(before, after)
             }
             Change::Fail { before, after } => {
-                self.header.totals.failed += 1;
+                let is_throttled =
+                    crate::store::stats::is_throttled(before, after, self.header.version);
+                self.header.totals.failed += u64::from(!is_throttled);
                 self.replace(before, after)
             }
             Change::Complete { before, after, .. } => {
@@ -227,9 +227,10 @@ impl Ledger {
             ControlChange::None => {}
             ControlChange::Queue(queue) => taken.recompute_queue(controls, counts, queue),
             ControlChange::Limit(change) => {
-                let number =
-                    |limit: &Option<Arc<Limit>>| limit.as_ref().map(|limit| limit.kept.number);
-                if number(&change.before) == number(&change.after) {
+                if let (Some(before), Some(after)) = (&change.before, &change.after)
+                    && before.kept.number == after.kept.number
+                    && before.kept.queues == after.kept.queues
+                {
                     return;
                 }
                 if let Some(before) = &change.before {
@@ -291,6 +292,7 @@ impl Ledger {
         self.add_hash(after.hash());
         let moved = before.current_state != after.current_state
             || before.group() != after.group()
+            || before.is_suspended() != after.is_suspended()
             || before.blocked_join().is_some() != after.blocked_join().is_some()
             || before.extras.is_in_order != after.extras.is_in_order;
         if moved || LaneCount::of(before) != LaneCount::of(after) {

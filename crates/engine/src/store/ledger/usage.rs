@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::controls::{Controls, UsageScope};
-use super::counts::Counts;
+use super::counts::{Counts, SUSPENDED_UNIT};
 use super::keyed_limits::Limit;
 use crate::store::rows::{DEAD, LaneCount, Name, Task, TaskCondition, group_key};
 
@@ -16,6 +16,10 @@ pub struct KeyUsage {
     pub reserved: u64,
     /// Claimable tasks.
     pub waiting: u64,
+    /// Tasks that can't be claimed yet.
+    pub delayed: u64,
+    /// The delayed tasks that are suspended. Only grouped tasks are counted.
+    pub suspended: u64,
     /// Tasks awaiting a retry. Only ordered tasks are counted.
     pub retries: u64,
     /// Dead tasks.
@@ -33,6 +37,8 @@ impl KeyUsage {
                 _ => is_held.into(),
             },
             waiting: (condition == TaskCondition::Claimable).into(),
+            delayed: task.is_delayed.into(),
+            suspended: (task.is_suspended() && task.group().is_some()).into(),
             retries: task.waits_for_retry().into(),
             dead: (condition == TaskCondition::Dead).into(),
         }
@@ -44,20 +50,26 @@ impl KeyUsage {
             in_flight: lane.in_flight,
             reserved: lane.in_flight,
             waiting: if is_dead { 0 } else { lane.claimable() },
+            delayed: lane.delayed,
+            suspended: 0,
             retries: 0,
             dead: if is_dead { lane.claimable() } else { 0 },
         }
     }
 
-    fn fields_mut(&mut self) -> [&mut u64; 5] {
+    fn fields_mut(&mut self) -> [&mut u64; 7] {
         let Self {
             in_flight,
             reserved,
             waiting,
+            delayed,
+            suspended,
             retries,
             dead,
         } = self;
-        [in_flight, reserved, waiting, retries, dead]
+        [
+            in_flight, reserved, waiting, delayed, suspended, retries, dead,
+        ]
     }
 
     fn add(&mut self, mut more: Self) {
@@ -217,6 +229,10 @@ impl Usage {
             let sum = match of_unit {
                 "" => KeyUsage {
                     retries: count.live,
+                    ..KeyUsage::default()
+                },
+                SUSPENDED_UNIT => KeyUsage {
+                    suspended: count.live,
                     ..KeyUsage::default()
                 },
                 _ if of_unit == unit => KeyUsage {

@@ -17,7 +17,8 @@ use crate::store::rows::{
     Link, LinkKey, Name, Position, Task, TaskList, Timer,
 };
 use crate::store::{
-    AdmissibleCount, Change, StoreError, TaskPage, TimerRange, UuidPage, View, ViewMut,
+    AdmissibleCount, Change, OversizedHeads, StoreError, TaskPage, TimerRange, UuidPage, View,
+    ViewMut,
 };
 
 type Ready = BTreeMap<ClaimOrder, Arc<Task>>;
@@ -347,6 +348,17 @@ impl View for MemoryStore {
 
     fn expiring_row(&self, key: &str) -> Result<Option<ExpiringRow>> {
         Ok(self.expiring.get(key).cloned())
+    }
+
+    fn oversized_heads(
+        &self,
+        queue: &str,
+        state: &str,
+        which: OversizedHeads<'_>,
+    ) -> Result<Vec<Arc<Task>>> {
+        Ok(reference_scheduler::oversized_heads(
+            self, queue, state, which,
+        ))
     }
 
     fn first_at_key(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>> {

@@ -1,7 +1,7 @@
 //! The reference specification of which task a claim gets. It scans all tasks and recomputes the usage of each limit.
 //! The real store's offer trees must produce the same results.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::MemoryStore;
@@ -11,7 +11,8 @@ use crate::store::keyed_limits::Limit;
 use crate::store::limit_capacity;
 use crate::store::reserved::SEPARATOR;
 use crate::store::rows::{ClaimOrder, DEAD, Task, TaskCondition, group_key};
-use crate::store::view::{AdmissibleCount, View};
+use crate::store::view::{AdmissibleCount, OversizedHeads, View};
+use crate::store::virtual_time::{VirtualClock, shared_quota};
 
 /// The next task to be claimed from a queue and state, ignoring limits without a key.
 pub fn first_ready(store: &MemoryStore, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {
@@ -48,8 +49,10 @@ pub fn first_at_key(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Opt
             let tasks = unexpired(store, queue, state).filter(|task| has_key_prefix(task, key));
             let (here, inside) = partition_by_key(key, &tasks.collect::<Vec<_>>());
             found.extend(
-                here.into_iter()
-                    .min_by_key(|task| task.claim_order())
+                heads(here)
+                    .filter(|head| {
+                        !group_key::is_side_lane(&head.extras.group) || !rules.is_too_large(head)
+                    })
                     .cloned(),
             );
             for (key, tasks) in inside {
@@ -58,6 +61,38 @@ pub fn first_at_key(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Opt
         }
     }
     Ok(found.into_iter().min_by_key(|task| task.claim_order()))
+}
+
+/// The heads of lanes that cost more than a limit's whole amount.
+pub fn oversized_heads(
+    store: &MemoryStore,
+    queue: &str,
+    state: &str,
+    which: OversizedHeads<'_>,
+) -> Vec<Arc<Task>> {
+    let rules = Rules { store, queue };
+    let control = store.controls().get(queue);
+    let heads = heads(unexpired(store, queue, state).collect());
+    let heads = heads
+        .filter(|head| rules.is_too_large(head))
+        .filter(|head| match which {
+            OversizedHeads::Under(key) => has_key_prefix(head, key),
+            OversizedHeads::Movable => {
+                let key = &head.extras.group;
+                !group_key::is_side_lane(key)
+                    && !control.is_some_and(|control| control.is_ordered(key))
+            }
+        });
+    heads.take(OversizedHeads::MAX).cloned().collect()
+}
+
+/// The first task of each lane, ordered by key. `tasks` must be in claim order.
+fn heads(tasks: Vec<&Arc<Task>>) -> impl Iterator<Item = &Arc<Task>> {
+    let mut heads = BTreeMap::new();
+    for task in tasks {
+        heads.entry(&task.extras.group).or_insert(task);
+    }
+    heads.into_values()
 }
 
 fn unexpired<'a>(
@@ -103,8 +138,7 @@ impl Rules<'_> {
         for tasks in inside {
             found.extend(self.best(&tasks.0, &tasks.1)?);
         }
-        let first = here.into_iter().min_by_key(|task| task.claim_order());
-        found.extend(first.filter(|first| !self.is_too_large(first)));
+        found.extend(heads(here).filter(|head| !self.is_too_large(head)));
         let best = match key {
             "" => {
                 let mut ranked = Vec::new();
@@ -193,7 +227,8 @@ impl Rules<'_> {
             false => held.map(|other| limit.cost_of(other.costs())).sum(),
         };
         let taken = reserved.saturating_add(limit_capacity::spent(limit, &kept, now_ns));
-        Ok(amount.saturating_sub(taken) / cost)
+        let smoothed = limit_capacity::smoothed_capacity(limit, key, cost, (&kept, now_ns));
+        Ok(smoothed.tasks.min(amount.saturating_sub(taken) / cost))
     }
 
     fn live_matching(&self, is_meant: impl Fn(&Task) -> bool) -> impl Iterator<Item = &Arc<Task>> {
@@ -211,12 +246,20 @@ impl Rules<'_> {
                 .to_owned()
         };
         let ours = group(task);
+        if ours.is_empty() && group_key::is_side_lane(&task.extras.group) {
+            return Ok((place.inverted_priority, 0, 0, place));
+        }
         let held = self.live_matching(|other| {
             other.is_in_flight() && *other.queue == *self.queue && group(other) == ours
         });
         let weight = settings.weights.get(&ours).copied().unwrap_or(1);
-        let load = held.count() as u64 / weight;
-        let turn = limit_capacity::virtual_time(self.store, self.queue, Some(&ours))?;
+        let load = match shared_quota(self.store, self.queue) {
+            Some(_) => 0,
+            None => held.count() as u64 / weight,
+        };
+        let turn = VirtualClock::Group(self.queue, &ours)
+            .load(self.store)?
+            .turn;
         Ok((place.inverted_priority, load, turn, place))
     }
 }
@@ -230,7 +273,7 @@ fn partition_by_key<'t>(
     let (here, rest): (Vec<&Arc<Task>>, Vec<&Arc<Task>>) = tasks
         .iter()
         .copied()
-        .partition(|task| *task.extras.group == *key);
+        .partition(|task| group_key::without_side_lane(&task.extras.group) == key);
     let depth = group_key::depth(key) + 1;
     let longer = |task: &Arc<Task>| group_key::prefix(&task.extras.group, depth).map(str::to_owned);
     let keys: BTreeSet<String> = rest.iter().filter_map(|task| longer(task)).collect();

@@ -88,7 +88,7 @@ impl ViewMut for StoreState {
         self.on_review_progress(&change)?;
         self.on_limit_row_change(&change)?;
         if let Change::RaiseVersion(_) = change {
-            self.skip_expired_heads()?;
+            self.on_version_change()?;
         }
         self.update_groups(&change)
     }

@@ -20,7 +20,9 @@ use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, DEAD, Deadline, Direction, ExpiringRow, Expiry, Footprint,
     IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer,
 };
-use crate::store::view::{AdmissibleCount, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View};
+use crate::store::view::{
+    AdmissibleCount, OversizedHeads, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View,
+};
 
 /// Above this number of groups in a lane, a quick scan considers only the first task of each group.
 const MANY_GROUPS: usize = 1000;
@@ -198,6 +200,38 @@ impl View for StoreState {
             None => self.next_group_head(queue, state, None),
             Some(after) => self.next_after(queue, state, after),
         }
+    }
+
+    fn next_in_group(&self, member: &Task, after: Option<ClaimOrder>) -> Result<Option<Arc<Task>>> {
+        let (queue, state) = (&member.queue, &member.current_state);
+        let lane = lane_name(state, &member.extras.group);
+        let next = self
+            .tables
+            .ready
+            .next(queue, &lane, after.as_ref(), self.disk()?)?;
+        next.map(|(_, uuid)| self.load_ready(queue, state, uuid))
+            .transpose()
+    }
+
+    fn oversized_heads(
+        &self,
+        queue: &str,
+        state: &str,
+        which: OversizedHeads<'_>,
+    ) -> Result<Vec<Arc<Task>>> {
+        let mut heads = self.offers.oversized_heads(queue, state, which);
+        let (ready, upto_ns) = (&self.tables.ready, self.expired_upto_ns());
+        if matches!(which, OversizedHeads::Movable | OversizedHeads::Under(""))
+            && self.claimable(queue, state) > self.counts().groups().claimable(queue, state)
+            && let Some((_, uuid)) = ready.first_unexpired(queue, state, upto_ns, self.disk()?)?
+            && !self.may_fit(queue, uuid)?
+        {
+            heads.insert(0, uuid);
+        }
+        let heads = heads.into_iter().take(OversizedHeads::MAX);
+        heads
+            .map(|uuid| self.load_ready(queue, state, uuid))
+            .collect()
     }
 
     fn has_many_groups(&self, queue: &str, state: &str) -> bool {

@@ -15,6 +15,7 @@ use crate::store::limit_capacity;
 use crate::store::reserved::{GROUP_REVIEWS, SETTINGS};
 use crate::store::rows::{Name, Task, TaskCondition};
 use crate::store::view::View;
+use crate::store::virtual_time::{VirtualClock, shared_quota};
 
 impl StoreState {
     /// Updates the groups' offers after the ledger has applied a change. Costs nothing for tasks without a group.
@@ -55,6 +56,15 @@ impl StoreState {
                 offers.evaluate_shared_keys(look, &task.queue, &task.extras.group)?;
             }
             Ok(())
+        })
+    }
+
+    /// Applies the rules of a new cluster version to the heads and ranks of groups.
+    pub(super) fn on_version_change(&mut self) -> Result<()> {
+        self.skip_expired_heads()?;
+        self.update_offers(|offers, look| {
+            let state = look.state;
+            offers.review_all(look, |queue| shared_quota(state, queue).is_some())
         })
     }
 
@@ -114,14 +124,18 @@ impl StoreState {
         let name = match change {
             Change::Remember { key, .. } => key,
             // The state of a limit's key has no effect once it has expired, so its removal needs no update.
-            Change::Forget { expiry, .. }
-                if limit_capacity::parse_virtual_time_key(&expiry.key).is_some() =>
-            {
+            Change::Forget { expiry, .. } if VirtualClock::parse(&expiry.key).is_some() => {
                 &expiry.key
             }
             _ => return Ok(()),
         };
-        if let Some((queue, Some(group))) = limit_capacity::parse_virtual_time_key(name) {
+        let clock = VirtualClock::parse(name);
+        if let Some(VirtualClock::Share(number, _)) = clock
+            && let Some(limit) = self.ledger.controls().limits().get_by_number(number)
+        {
+            self.notes.wake_limit_queues(limit);
+        }
+        if let Some(VirtualClock::Group(queue, group)) = clock {
             return self.update_offers(|offers, look| {
                 offers.evaluate_key(look, group, |other| **other == *queue)
             });

@@ -1,5 +1,6 @@
 //! Calls that change limits: validates requests and translates them into commands.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -8,7 +9,7 @@ use tonic::Status;
 use super::limit_usage::{has_role_on_limit, limits_response};
 use crate::access::{AccessDenied, Caller, RoleScope};
 use crate::api::convert::limit_fields::{
-    MAX_UNITS, map_entry_path, validate_keys, validate_required_name,
+    MAX_UNITS, map_entry_path, validate_keys, validate_limit_key, validate_required_name,
 };
 use crate::api::convert::validate::{self, CheckResult, MAX_RETRY_S, invalid};
 use crate::api::request::authorization::OPERATE;
@@ -20,13 +21,10 @@ use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
 use crate::store::View;
-use crate::store::keyed_limits::{Limit, MAX_OVERRIDES};
+use crate::store::keyed_limits::{Limit, MAX_OVERRIDES, MAX_TIERS};
 
 /// A limit number that matches no limit.
 const NO_LIMIT: u64 = u64::MAX;
-/// The maximum length of a limit key in a request. Values of 256 bytes or more are replaced by a digest, and each
-/// escaped byte takes three bytes.
-const MAX_KEY_BYTES: usize = 4 << 10;
 
 /// Creates a limit, changes its amounts, or removes it.
 ///
@@ -44,14 +42,18 @@ pub async fn set(
         if known.is_none() && set.queues.is_empty() && !set.remove {
             terms.caller.as_ref().map_or(Ok(()), everywhere)?;
         }
-        set.checked_number = known.unwrap_or(if set.remove { NO_LIMIT } else { 0 });
+        let unknown = if set.remove { NO_LIMIT } else { 0 };
+        set.checked_number = known.as_ref().map_or(unknown, |known| known.kept.number);
+        set.checked_queues =
+            known.map_or_else(|| set.queues.clone(), |known| known.kept.queues.clone());
     }
     if set.remove {
         return remove(backend, set, terms).await;
     }
     match execute_change(backend, set.name.clone(), Kind::SetLimit(set), terms).await? {
         (_, 0) => {
-            let why = "limit: it was deleted concurrently and nothing was changed; try again";
+            let why =
+                "limit: it was deleted or moved concurrently and nothing was changed; try again";
             Err(Status::unavailable(why))
         }
         done => Ok(done),
@@ -93,17 +95,21 @@ pub async fn pause(
 ) -> Result<(api::GetLimitsResponse, i64), Status> {
     let mut pause = translate_pause(request)?;
     let known = authorize_limit(&backend.node, &pause.name, &terms).await?;
-    pause.checked_number = known.unwrap_or(NO_LIMIT);
+    pause.checked_number = known.as_ref().map_or(NO_LIMIT, |known| known.kept.number);
+    let is_restricted = |caller: &Arc<Caller>| !caller.has_role(OPERATE, RoleScope::AllQueues);
+    if let Some(known) = known.filter(|_| terms.caller.as_ref().is_some_and(is_restricted)) {
+        pause.checked_queues.clone_from(&known.kept.queues);
+    }
     execute_change(backend, pause.name.clone(), Kind::PauseLimit(pause), terms).await
 }
 
-/// Checks that the caller may operate all queues of the named limit, and returns the limit's number. The command
-/// carries this number, because the name may belong to another limit by the time the command is applied.
+/// Checks that the caller may operate all queues of the named limit, and returns the limit. The command carries its
+/// number and queues, because both may have changed by the time the command is applied.
 async fn authorize_limit(
     node: &Node,
     name: &str,
     terms: &CommandContext,
-) -> Result<Option<u64>, Status> {
+) -> Result<Option<Arc<Limit>>, Status> {
     let known = |view: &dyn View| Ok(view.controls().limits().get(name).cloned());
     let Some(limit) = node.read(known).await.map_err(to_status)? else {
         return Ok(None);
@@ -123,7 +129,7 @@ async fn authorize_limit(
                 other => other,
             })?;
     }
-    Ok(Some(limit.kept.number))
+    Ok(Some(limit))
 }
 
 async fn execute_change(
@@ -159,6 +165,9 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
         amount,
         per,
         amounts,
+        smooth,
+        count_from_end,
+        tiers,
     } = request.limit.unwrap_or_default();
     validate_required_name("limit.name", &name)?;
     validate::queues("limit.queues", &queues)?;
@@ -193,6 +202,7 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
             *amount,
         )?;
     }
+    validate_tiers(&tiers)?;
     Ok(durable::SetLimit {
         name,
         remove: request.remove,
@@ -202,8 +212,35 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
         per_s: per,
         amount: amount.map(i64::unsigned_abs),
         amounts,
+        is_smooth: smooth,
+        counts_from_end: count_from_end,
+        tiers,
         checked_number: 0,
+        checked_queues: Vec::new(),
     })
+}
+
+fn validate_tiers(tiers: &BTreeMap<String, i64>) -> CheckResult {
+    if tiers.len() > MAX_TIERS {
+        let got = tiers.len();
+        return invalid(
+            "limit.tiers",
+            format!("at most {MAX_TIERS} entries, got {got}"),
+        );
+    }
+    for (pattern, amount) in tiers {
+        validate_limit_key("limit.tiers", pattern)?;
+        let field = map_entry_path("limit.tiers", pattern);
+        let is_partial = |value: &str| value.is_empty() || (value != "*" && value.contains('*'));
+        if !pattern.contains('*') || pattern.split('/').any(is_partial) {
+            return invalid(
+                &field,
+                "must be a key in which `*` replaces one or more whole values, such as `*/paid`",
+            );
+        }
+        validate::range(&field, -1..=MAX_UNITS, *amount)?;
+    }
+    Ok(())
 }
 
 /// Builds the command that pauses or resumes a limit.
@@ -212,26 +249,27 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
 /// If a field is invalid.
 pub fn translate_pause(request: api::PauseLimitRequest) -> CheckResult<durable::PauseLimit> {
     validate_required_name("name", &request.name)?;
-    validate::range("pause_for", 0..=MAX_RETRY_S, request.pause_for)?;
+    validate::range("pause_for", -1..=MAX_RETRY_S, request.pause_for)?;
+    if request.all_keys && (request.pause_for != 0 || !request.key.is_empty()) {
+        return invalid(
+            "all_keys",
+            "applies only to resuming the whole limit, so `key` must be empty and `pause_for` 0",
+        );
+    }
     validate::name("reason", &request.reason)?;
     validate_limit_key("key", &request.key)?;
     Ok(durable::PauseLimit {
         name: request.name,
         key: request.key,
-        pause_s: request.pause_for,
+        pause_s: match request.pause_for {
+            -1 => i64::MAX,
+            seconds => seconds,
+        },
+        all_keys: request.all_keys,
+        checked_queues: Vec::new(),
         reason: request.reason,
         checked_number: 0,
     })
-}
-
-fn validate_limit_key(field: &str, key: &str) -> CheckResult {
-    match key.len() > MAX_KEY_BYTES {
-        true => invalid(
-            field,
-            format!("at most {MAX_KEY_BYTES} bytes per key, got {}", key.len()),
-        ),
-        false => Ok(()),
-    }
 }
 
 /// The audit subject for a change to a limit.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use tonic::Status;
 
 use crate::access::{Caller, Role, RoleScope};
-use crate::api::convert::responses::saturating_i64;
+use crate::api::convert::limit_fields::validate_limit_key;
+use crate::api::convert::responses::{saturating_i64, units_to_proto};
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::authorization::{ANY_ROLE, READ};
 use crate::api::request::backend::Backend;
@@ -14,6 +15,7 @@ use crate::api::wire::status::to_status;
 use crate::node::{Node, NodeError};
 use crate::now::Now;
 use crate::proto::v1alpha1 as api;
+use crate::queue::limits::uncounted;
 use crate::queue::read::limit_usage::{self as read, LimitUsage};
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{Name, Task, group_key};
@@ -45,16 +47,56 @@ pub async fn get(
     let now = backend.node.clock().now();
     let mut shown = limits_response(&limits);
     for limit in &limits {
+        let claims = backend
+            .node
+            .read_local(|view| uncounted_claims(view, limit));
+        shown.uncounted.extend(claims.map_err(to_status)?);
+        if !request.key.is_empty() {
+            let key = parse_key(limit, &request.key)?;
+            let usage = backend
+                .node
+                .read_local(|view| read::key_usage(view, limit, &key, now));
+            shown.uses.push(usage_to_proto(usage.map_err(to_status)?));
+            continue;
+        }
         let room = MAX_KEYS_TOTAL.saturating_sub(shown.uses.len()).min(most);
         let choice = KeySelector {
             most: room,
             find: &find,
+            exact: group_key::from_text(&request.find),
         };
         let uses = read_usage(&backend.node, limit, &choice, now).map_err(to_status)?;
         shown.uses.extend(uses);
         tokio::task::yield_now().await;
     }
     Ok(shown)
+}
+
+fn parse_key(limit: &Limit, text: &str) -> CheckResult<Name> {
+    let key = group_key::from_text(text);
+    match limit.depth() {
+        0 => validate::invalid("key", "must be empty, because the limit has no `by`"),
+        depth if depth == group_key::depth(&key) => Ok(key),
+        _ => validate::invalid(
+            "key",
+            format!("must have the form {:?}", limit.kept.by.join("/")),
+        ),
+    }
+}
+
+fn uncounted_claims(
+    view: &dyn View,
+    limit: &Limit,
+) -> Result<Option<api::UncountedClaims>, StoreError> {
+    let claims = uncounted::load(view, limit)?;
+    Ok(
+        (!claims.last_uuid.is_empty()).then(|| api::UncountedClaims {
+            limit: limit.name.to_string(),
+            missing_key: saturating_i64(claims.missing_key),
+            missing_cost: saturating_i64(claims.missing_cost),
+            last_uuid: claims.last_uuid,
+        }),
+    )
 }
 
 /// Validates a `GetLimits` request.
@@ -64,6 +106,10 @@ pub async fn get(
 pub fn validate_request(request: &api::GetLimitsRequest) -> CheckResult {
     validate::name("name", &request.name)?;
     validate::name("find", &request.find)?;
+    validate_limit_key("key", &request.key)?;
+    if !request.key.is_empty() && request.name.is_empty() {
+        return validate::invalid("key", "requires the `name` of a limit");
+    }
     validate::range("max_keys", 0..=MAX_KEYS_PER_LIMIT, request.max_keys.into())
 }
 
@@ -83,12 +129,12 @@ pub fn limits_response(limits: &[Arc<Limit>]) -> api::GetLimitsResponse {
         preparing: preparing.map(|limit| limit.name.to_string()).collect(),
         limits: limits.iter().map(|limit| limit_to_proto(limit)).collect(),
         uses: Vec::new(),
+        uncounted: Vec::new(),
     }
 }
 
 fn limit_to_proto(limit: &Limit) -> api::Limit {
     let kept = &limit.kept;
-    let amounts = kept.amounts.iter();
     api::Limit {
         name: limit.name.to_string(),
         queues: kept.queues.clone(),
@@ -96,9 +142,10 @@ fn limit_to_proto(limit: &Limit) -> api::Limit {
         unit: kept.unit.clone(),
         amount: Some(saturating_i64(kept.amount)),
         per: kept.per_s,
-        amounts: amounts
-            .map(|(key, amount)| (key.clone(), saturating_i64(*amount)))
-            .collect(),
+        amounts: units_to_proto(&kept.amounts),
+        smooth: kept.is_smooth.then_some(true),
+        count_from_end: kept.counts_from_end.then_some(true),
+        tiers: units_to_proto(&kept.tiers),
     }
 }
 
@@ -108,6 +155,8 @@ struct KeySelector<'a> {
     most: usize,
     /// A substring that keys must contain, in lowercase.
     find: &'a str,
+    /// The key that equals the search text.
+    exact: Name,
 }
 
 impl KeySelector<'_> {
@@ -152,7 +201,7 @@ fn read_usage(
     Ok(uses.into_iter().map(usage_to_proto).collect())
 }
 
-/// Selects the keys to return: paused keys first, then those closest to their limit.
+/// Selects the keys to return: an exact match first, then paused keys, then those closest to their limit.
 fn select_keys(
     node: &Node,
     limit: &Arc<Limit>,
@@ -161,7 +210,13 @@ fn select_keys(
     let order = |key: &Name, taken: KeyUsage| {
         let part = taken.units.saturating_mul(1000);
         let part = part.checked_div(limit.amount_of(key)).unwrap_or(0);
-        std::cmp::Reverse((taken.is_paused, part, taken.waiting, taken.units))
+        std::cmp::Reverse((
+            *key == choice.exact,
+            taken.is_paused,
+            part,
+            taken.waiting,
+            taken.units,
+        ))
     };
     let mut all: HashMap<Name, KeyUsage> = node.read_local(|view| {
         let keys = read::active_keys(view, limit).map(|(key, units, waiting)| {
@@ -239,9 +294,12 @@ fn usage_by_queue(
 /// Converts a key's usage to its public message.
 fn usage_to_proto(taken: LimitUsage) -> api::LimitUse {
     let (paused_until, pause_reason) = taken.pause.unwrap_or_default();
-    let (first_uuid, first_needs) = taken.first.map_or_else(Default::default, |(uuid, needs)| {
-        (uuid.to_string(), saturating_i64(needs))
-    });
+    let [(first_uuid, first_needs), (oversized_uuid, oversized_needs)] =
+        [taken.first, taken.oversized].map(|task| {
+            task.map_or_else(Default::default, |(uuid, needs)| {
+                (uuid.to_string(), saturating_i64(needs))
+            })
+        });
     api::LimitUse {
         limit: taken.limit.name.to_string(),
         key: group_key::to_text(&taken.key),
@@ -254,6 +312,8 @@ fn usage_to_proto(taken: LimitUsage) -> api::LimitUse {
         next_back: taken.next_back_ns.unwrap_or(0),
         first_uuid,
         first_needs,
+        oversized_uuid,
+        oversized_needs,
         queue: String::new(),
     }
 }

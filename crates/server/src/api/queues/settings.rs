@@ -121,6 +121,11 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
             MAX_CLAIMS_PER_S,
         )?,
         max_waiting: limit("max_waiting", request.max_waiting, MAX_LIMIT)?,
+        max_waiting_per_group: limit(
+            "max_waiting_per_group",
+            request.max_waiting_per_group,
+            MAX_LIMIT,
+        )?,
         default_timeout_s: signed("default_timeout", request.default_timeout)?,
         default_claim_timeout_s: signed("default_claim_timeout", request.default_claim_timeout)?,
         retention_s: signed("retention", request.retention)?,
@@ -216,6 +221,7 @@ pub(crate) fn settings_to_proto(
         max_in_flight_per_group: saturating_i64(kept.max_in_flight_per_group),
         max_claims_per_s: saturating_i64(kept.max_claims_per_s),
         max_waiting: saturating_i64(kept.max_waiting),
+        max_waiting_per_group: saturating_i64(kept.max_waiting_per_group),
         default_timeout: kept.default_timeout_s,
         default_claim_timeout: kept.default_claim_timeout_s,
         retention: kept.retention_s,
@@ -248,7 +254,11 @@ pub fn describe_queue(
     let figures = api::QueueFigures {
         waiting: saturating_i64(view.waiting(queue)),
         in_flight: saturating_i64(counts.map_or(0, |counts| counts.in_flight)),
-        delayed: saturating_i64(counts.map_or(0, |counts| counts.delayed)),
+        delayed: saturating_i64(
+            counts
+                .map_or(0, |counts| counts.delayed)
+                .saturating_sub(view.counts().suspended(queue)),
+        ),
         claims_used: saturating_i64(engine_limits::claims_used(view, queue, now)),
         paused_since: kept.paused_since_ns,
         regrouping: kept.regrouping.is_some(),

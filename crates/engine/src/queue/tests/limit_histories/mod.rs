@@ -1,9 +1,12 @@
 //! Random histories of limits, fair scheduling and ordering. After each command, an independent oracle checks the claimed tasks,
 //! and the reference rules and the store's trees must agree. At the end, all queues must drain and all usage must be released.
 
+mod fairness;
+mod limit_options;
 mod operations;
 mod oracle;
 mod rng;
+mod scenario;
 mod waiting_claims;
 
 use std::sync::Arc;
@@ -22,8 +25,11 @@ use crate::queue::read::limit_usage::{active_keys, spent_keys};
 use crate::store::View;
 use crate::store::reserved::{LIMIT_KEY_PREFIX, VIRTUAL_TIME_PREFIX};
 use crate::store::rows::Task;
+use crate::version::{NEWEST, WITH_SHARING};
 
 const S: i64 = 1_000_000_000;
+/// In cluster version 4, these cover a claim that arrives as a pause ends, and a limit that is resumed while a key is paused.
+const RELEASED_SEEDS: [u64; 2] = [86, 288];
 
 struct History {
     both: TwoStores,
@@ -34,9 +40,9 @@ struct History {
 }
 
 impl History {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, version: u32) -> Self {
         Self {
-            both: TwoStores::new(Now::from_ns(100 * S)),
+            both: TwoStores::at_version(Now::from_ns(100 * S), version),
             ledger: Oracle::default(),
             idle: WaitingClaims::default(),
             chance: SeededRng::new(seed),
@@ -153,6 +159,12 @@ impl History {
                         .max(if limit.kept.unit.is_empty() { 0 } else { 10 }),
                 ),
                 amounts,
+                tiers: limit
+                    .kept
+                    .tiers
+                    .keys()
+                    .map(|key| (key.clone(), -1))
+                    .collect(),
                 ..SetLimit::default()
             }));
         }
@@ -216,7 +228,8 @@ impl History {
                 limit.name
             );
         }
-        self.both.now = Now::from_ns(self.both.now.wall_ns.max(self.both.now.steady_ns) + 7200 * S);
+        self.both.now =
+            Now::from_ns(self.both.now.wall_ns.max(self.both.now.steady_ns) + 86_400 * S);
         self.apply(Kind::Forget(Forget { limit: 0 }));
         let rows = self.both.memory.expiring_rows().map(|(name, _)| name);
         let mut left = rows.filter(|name| {
@@ -228,7 +241,13 @@ impl History {
 }
 
 fn run(seed: u64, steps: usize) {
-    let mut history = History::new(seed);
+    let is_released = seed % 4 == 3 || RELEASED_SEEDS.contains(&seed);
+    let mut history = History::new(seed, if is_released { WITH_SHARING } else { NEWEST });
+    if !is_released && seed.is_multiple_of(2) {
+        for kind in operations::contested_setup(&mut history.chance) {
+            history.apply(kind);
+        }
+    }
     for step in 0..steps {
         history.step();
         if step % 10 == 0 {
@@ -246,8 +265,7 @@ fn run(seed: u64, steps: usize) {
 fn limits_hold_and_leave_nothing_behind_in_random_histories() {
     let seeds = std::env::var("CORNDOGS_LIMIT_SEEDS").unwrap_or_else(|_| "0..20".into());
     let (from, to) = seeds.split_once("..").unwrap();
-    // The extra seeds cover a claim that arrives as a pause ends, and a limit that is resumed while a key is paused.
-    let seeds = (from.parse().unwrap()..to.parse().unwrap()).chain([86, 288]);
+    let seeds = (from.parse().unwrap()..to.parse().unwrap()).chain(RELEASED_SEEDS);
     let failed = seeds.filter(|seed| {
         let steps = 100 + *seed as usize / 20 % 5 * 50;
         std::panic::catch_unwind(|| run(*seed, steps)).is_err()

@@ -207,8 +207,55 @@ fn bulk(chance: &mut SeededRng) -> Bulk {
     }
 }
 
+/// Makes all queues fair, with a quota that they share.
+pub fn contested_setup(chance: &mut SeededRng) -> Vec<Kind> {
+    let queues = QUEUES.map(|queue| {
+        Kind::SetQueue(SetQueue {
+            queue: queue.into(),
+            group_by: Some("org".into()),
+            is_fair: Some(true),
+            ..SetQueue::default()
+        })
+    });
+    let shared = Kind::SetLimit(SetLimit {
+        name: "shared".into(),
+        unit: chance.pick(&["", "tokens"]).into(),
+        amount: Some(8),
+        per_s: 10,
+        is_smooth: Some(chance.one_in(2)),
+        ..SetLimit::default()
+    });
+    queues.into_iter().chain([shared]).collect()
+}
+
 /// A random operator command.
 pub fn random_limit_command(chance: &mut SeededRng, store: &MemoryStore) -> Kind {
+    let mut kind = released_limit_command(chance, store);
+    match &mut kind {
+        _ if store.header().version < crate::version::WITH_FAIR_QUEUES => {}
+        Kind::SetLimit(set) => {
+            set.is_smooth = Some(set.per_s > 0 && chance.one_in(2));
+            set.counts_from_end = Some(set.name == "second");
+            if set.by.len() == 2 {
+                set.tiers.insert(
+                    chance.pick(&["*/r1", "o1/*"]).into(),
+                    chance.pick(&[-1, 1, 9]),
+                );
+            }
+            if !set.unit.is_empty() && chance.one_in(3) {
+                set.amount = Some(2);
+            }
+        }
+        Kind::PauseLimit(pause) => pause.all_keys = chance.one_in(2),
+        Kind::SetQueue(set) if set.is_fair == Some(true) => {
+            set.max_waiting_per_group = Some(chance.pick(&[0, 4]))
+        }
+        _ => {}
+    }
+    kind
+}
+
+fn released_limit_command(chance: &mut SeededRng, store: &MemoryStore) -> Kind {
     let (name, queues, by, unit, per_s) = chance.pick(&LIMITS);
     let checked_number = store
         .controls()

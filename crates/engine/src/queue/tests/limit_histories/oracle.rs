@@ -7,8 +7,10 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::store::keyed_limits::{Limit, NS_PER_S};
+use crate::store::leaky_bucket::TOLERANCE_NS;
 use crate::store::rows::{Costs, DEAD, Task, TaskCondition, group_key};
 use crate::store::{MemoryStore, View};
+use crate::version::WITH_FAIR_QUEUES;
 
 /// One attempt at a task.
 struct Attempt {
@@ -100,6 +102,10 @@ impl Oracle {
             taken += match (&attempt.end, limit.kept.unit.as_str(), per_ns) {
                 (None, _, 0) => limit.cost_of(attempt.task.costs()),
                 (Some(_), _, 0) => 0,
+                (None, "", _) if limit.kept.counts_from_end => 1,
+                (Some((end_ns, _)), "", _) if limit.kept.counts_from_end => {
+                    u64::from(attempt.ended_by > since && now_ns < back_ns(*end_ns))
+                }
                 (_, "", _) if attempt.begun_by <= since || now_ns >= back_ns(attempt.begin_ns) => 0,
                 (_, "", _) => 1,
                 (None, ..) => limit.cost_of(attempt.task.costs()),
@@ -127,7 +133,45 @@ impl Oracle {
             return true;
         }
         let (amount, cost) = (amount_of(limit, &key), limit.cost_of(task.costs()));
-        amount > 0 && cost > 0 && self.taken(limit, &key, bound, now_ns) + cost > amount
+        let is_smoothed = || bound == Bound::Most && self.may_be_smoothing(limit, &key, now_ns);
+        amount > 0
+            && cost > 0
+            && (self.taken(limit, &key, bound, now_ns) + cost > amount || is_smoothed())
+    }
+
+    /// Smoothing may delay a key only within a period of its last activity.
+    fn may_be_smoothing(&self, limit: &Limit, key: &[&str], now_ns: i64) -> bool {
+        let ours = self
+            .attempts
+            .iter()
+            .filter(|attempt| key_of(limit, &attempt.task).as_deref() == Some(key));
+        let last_ns = ours
+            .map(|attempt| attempt.end.as_ref().map_or(attempt.begin_ns, |end| end.0))
+            .max();
+        limit.kept.is_smooth
+            && last_ns.is_some_and(|last_ns| {
+                now_ns + TOLERANCE_NS < last_ns + limit.kept.per_s * NS_PER_S * 61 / 60
+            })
+    }
+
+    /// Whether a task may have to leave a shared limit's last capacity to another fair queue.
+    fn may_yield(&self, store: &MemoryStore, limit: &Limit, task: &Task) -> bool {
+        let fair = store.controls().fair_queues();
+        if store.header().version < WITH_FAIR_QUEUES
+            || !limit.is_shared()
+            || !fair.contains(&task.queue)
+        {
+            return false;
+        }
+        let taken = self.taken(limit, &[], Bound::Most, store.header().now.steady_ns)
+            + limit.cost_of(task.costs());
+        let others = fair
+            .iter()
+            .filter(|queue| **queue != task.queue && limit.covers(queue));
+        let mut others = others.flat_map(|queue| store.ready_tasks(queue, &task.current_state));
+        others.any(|other| {
+            limit.kept.is_smooth || taken + limit.cost_of(other.costs()) > limit.kept.amount
+        })
     }
 
     /// Asserts that all limits had capacity for a claimed task and, in an ordered queue, that no other task of its key was in
@@ -162,10 +206,16 @@ impl Oracle {
         }
         let mut stops: BTreeSet<Vec<&str>> = BTreeSet::new();
         let path = store.controls().group_keys(queue);
-        let waiting: Vec<&Arc<Task>> = store.ready_tasks(queue, state).collect();
+        let mut waiting: Vec<&Arc<Task>> = store.ready_tasks(queue, state).collect();
+        if store.header().version >= WITH_FAIR_QUEUES {
+            // An oversized task is no reason for others to wait, unless they are ordered.
+            waiting.retain(|task| task.extras.is_in_order || !is_too_large(store, task));
+        }
         for task in &waiting {
             for limit in store.controls().limits().for_queue(queue) {
-                if self.lacks_room(store, limit, task, Bound::Most) {
+                if self.lacks_room(store, limit, task, Bound::Most)
+                    || self.may_yield(store, limit, task)
+                {
                     stops.extend(key_of(limit, task));
                 }
             }
@@ -232,7 +282,7 @@ fn is_paused(store: &MemoryStore, limit: &Limit, key: &[&str], now_ns: i64) -> b
             .unwrap()
             .pause
     });
-    // Resuming a limit ends the pauses of its keys, too.
+    // Resuming all keys ends their earlier pauses.
     let of_key = of_key.filter(|pause| pause.resumed == limit.kept.resumed);
     let pauses = [&limit.kept.pause, &of_key];
     pauses
@@ -243,12 +293,19 @@ fn is_paused(store: &MemoryStore, limit: &Limit, key: &[&str], now_ns: i64) -> b
 
 fn amount_of(limit: &Limit, key: &[&str]) -> u64 {
     let text = group_key::to_text(&group_key::join(key.iter().copied()));
-    limit
+    let patterns = text
+        .split_once('/')
+        .map(|(outer, inner)| [format!("{outer}/*"), format!("*/{inner}")]);
+    let tier = patterns
+        .into_iter()
+        .flatten()
+        .find_map(|pattern| limit.kept.tiers.get(&pattern));
+    *limit
         .kept
         .amounts
         .get(&text)
-        .copied()
-        .unwrap_or(limit.kept.amount)
+        .or(tier)
+        .unwrap_or(&limit.kept.amount)
 }
 
 /// The task's key for a limit; `None` if the limit doesn't apply to the task.

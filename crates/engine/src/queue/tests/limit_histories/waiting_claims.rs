@@ -6,7 +6,8 @@ use crate::now::Now;
 use crate::queue::read::claims::claimable;
 use crate::queue::tasks::claim::next_claimable_in;
 use crate::store::claim_wakeups::Lane;
-use crate::store::{MemoryStore, Store};
+use crate::store::leaky_bucket::TOLERANCE_NS;
+use crate::store::{MemoryStore, Store, View};
 
 /// The queues and states with a waiting claim, and when a task may become claimable there through time alone.
 #[derive(Default)]
@@ -31,6 +32,11 @@ impl WaitingClaims {
                 if found.tasks > 0 && found.claims != Some(0) {
                     *next_ns = Some(0);
                 }
+                continue;
+            }
+            // A queue that yields to another one checks again shortly, instead of watching that queue.
+            let is_fair = memory.controls().fair_queues().contains(&lane.0);
+            if is_fair && next_ns.is_some_and(|next_ns| next_ns <= now.steady_ns + TOLERANCE_NS) {
                 continue;
             }
             let missed = next_claimable_in(memory, now, &lane.0, &lane.1).unwrap();

@@ -180,15 +180,17 @@ impl Offers {
         let waiting =
             waiting.saturating_add(node.map_or_else(AdmissibleCount::default, |node| node.below));
         let now_ns = state.header().now.steady_ns;
+        // A side lane's parent enforces the limits of their common key.
+        let is_side_lane = group_key::is_side_lane(key);
         let room = match &first {
-            Some((_, Offer { costs, .. })) => {
+            Some((_, Offer { costs, .. })) if !is_side_lane => {
                 limit_capacity::at_key(state, (queue, state_name), key, costs.as_deref(), now_ns)?
             }
-            None => Capacity::UNLIMITED,
+            _ => Capacity::UNLIMITED,
         };
         let first = first.filter(|_| room.is_available());
         let offer = first.map(|(place, offer)| match group_key::depth(key) {
-            1 => Ok((Rank::of(state, queue, key, place)?, offer)),
+            1 if !is_side_lane => Ok((Rank::of(state, queue, key, place)?, offer)),
             _ => Ok((Rank::unweighted(place), offer)),
         });
         Ok(Some(NodeEvaluation {
@@ -198,6 +200,7 @@ impl Offers {
                 soon: waiting.soon.min(room.soon),
             },
             timer_ns: room.changes_ns.filter(|_| waiting.now > room.tasks),
+            oversized: head.filter(|_| own.is_none()).map(|head| head.uuid),
             costs: priced.map(|head| (head.uuid, costs)),
         }))
     }
@@ -216,6 +219,18 @@ impl Offers {
         let Some(tree) = self.tree_mut(lane) else {
             return true;
         };
+        tree.oversized.remove(key);
+        tree.movable.remove(key);
+        if let Some(uuid) = seen.oversized {
+            tree.oversized.insert(key.clone(), uuid);
+            let control = look.state.controls().get(&lane.0);
+            if !group_key::is_side_lane(key)
+                && !control.is_some_and(|control| control.is_ordered(key))
+            {
+                tree.movable.insert(key.clone(), uuid);
+                look.grown.insert(lane.clone());
+            }
+        }
         let Some(node) = tree.nodes.get_mut(key) else {
             return true;
         };
@@ -280,6 +295,8 @@ impl Offers {
         let Some(tree) = self.tree_mut(lane) else {
             return true;
         };
+        tree.oversized.remove(key);
+        tree.movable.remove(key);
         let Some(node) = tree.nodes.remove(key) else {
             return true;
         };
@@ -335,6 +352,8 @@ struct NodeEvaluation {
     offer: Option<(Rank, Offer)>,
     fitting: AdmissibleCount,
     timer_ns: Option<i64>,
+    /// The key's own first task, if it can never fit.
+    oversized: Option<Uuid>,
     costs: Option<(Uuid, Option<Box<Costs>>)>,
 }
 

@@ -24,9 +24,9 @@ use super::group_heads::GroupHeads;
 use crate::store::error::Result;
 use crate::store::ledger::controls::UsageScope;
 use crate::store::ledger::keyed_limits::Limit;
-use crate::store::limit_capacity;
-use crate::store::rows::{ClaimOrder, Costs, DEAD, Name};
-use crate::store::view::{AdmissibleCount, View};
+use crate::store::rows::{ClaimOrder, Costs, DEAD, Name, group_key};
+use crate::store::view::{AdmissibleCount, OversizedHeads, View};
+use crate::store::virtual_time::{VirtualClock, shared_quota};
 pub use evaluate::EvalContext;
 
 /// The state from which offers are computed.
@@ -52,6 +52,10 @@ pub struct Offers {
 struct Tree {
     nodes: HashMap<Name, Node>,
     timers: BTreeSet<(i64, Name)>,
+    /// The heads that cost more than a limit's whole amount, by key.
+    oversized: BTreeMap<Name, Uuid>,
+    /// Those of them that can move to a side lane.
+    movable: BTreeMap<Name, Uuid>,
 }
 
 /// A key that has waiting tasks, directly or in its descendants.
@@ -76,7 +80,7 @@ struct Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
     inverted_priority: i64,
-    /// The group's in-flight tasks divided by its weight.
+    /// The group's in-flight tasks divided by its weight; 0 under a shared quota, where only cost counts.
     load: u64,
     turn: u64,
     place: ClaimOrder,
@@ -117,8 +121,11 @@ impl Rank {
         let measure = UsageScope::Groups(queue.into());
         let held = view.ledger().usage().get(&measure, group);
         Ok(Self {
-            load: held.in_flight / control.weight(group),
-            turn: limit_capacity::virtual_time(view, queue, Some(group))?,
+            load: match shared_quota(view, queue) {
+                Some(_) => 0,
+                None => held.in_flight / control.weight(group),
+            },
+            turn: VirtualClock::Group(queue, group).load(view)?.turn,
             ..Self::unweighted(place)
         })
     }
@@ -168,6 +175,29 @@ impl Offers {
         firsts.min().map(|(_, uuid)| uuid)
     }
 
+    /// The grouped tasks of [`View::oversized_heads`].
+    pub fn oversized_heads(
+        &self,
+        queue: &str,
+        state: &str,
+        which: OversizedHeads<'_>,
+    ) -> Vec<Uuid> {
+        let Some(tree) = self.tree(queue, state) else {
+            return Vec::new();
+        };
+        let (heads, key) = match which {
+            OversizedHeads::Movable => (&tree.movable, ""),
+            OversizedHeads::Under(key) => (&tree.oversized, key),
+        };
+        let depth = group_key::depth(key);
+        let heads = heads.range(Name::from(key)..);
+        let heads = heads.take_while(|(other, _)| group_key::prefix(other, depth) == Some(key));
+        heads
+            .map(|(_, uuid)| *uuid)
+            .take(OversizedHeads::MAX)
+            .collect()
+    }
+
     /// The offers of all nodes, for comparing trees.
     pub fn dump(&self) -> BTreeMap<(Lane, Name), impl PartialEq + std::fmt::Debug + use<>> {
         let mut all = BTreeMap::new();
@@ -182,7 +212,9 @@ impl Offers {
                     let place = ((queue.clone(), state.clone()), key.clone());
                     // `soon` is omitted because it is a forecast: it may be too low from the end of a pause until the
                     // next evaluation.
-                    all.insert(place, (offers, node.fitting.now, node.timer_ns));
+                    let oversized =
+                        [&tree.oversized, &tree.movable].map(|heads| heads.get(key).copied());
+                    all.insert(place, (offers, node.fitting.now, node.timer_ns, oversized));
                 }
             }
         }

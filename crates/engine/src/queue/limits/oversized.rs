@@ -1,0 +1,65 @@
+//! Moves tasks that cost more than a limit's whole amount out of the way of other tasks.
+//!
+//! Submits reject such tasks, so they exist only after a limit was lowered or created. When one becomes the head of its
+//! lane, the next claim moves it to a side lane. It keeps its position in the claim order, so it is claimed as soon as
+//! the amount allows. Ordered tasks are never moved.
+
+use std::sync::Arc;
+
+use super::queue_limits;
+use crate::now::Now;
+use crate::store::rows::digest::digest;
+use crate::store::rows::{Task, group_key};
+use crate::store::{Change, OversizedHeads, StoreError, View, ViewMut};
+use crate::version;
+
+/// The maximum number of tasks that one claim command moves.
+pub(crate) const MAX_MOVED: usize = 1000;
+
+/// The next tasks to move in a queue and state.
+pub(crate) fn movable(
+    view: &(impl View + ?Sized),
+    (queue, state): (&str, &str),
+    now: Now,
+) -> Result<Vec<Arc<Task>>, StoreError> {
+    let mut limits = view.controls().limits().for_queue(queue);
+    // While a review blocks claims, the offer trees of the nodes may differ.
+    let applies = limits.any(|limit| !limit.kept.unit.is_empty())
+        && view.header().version >= version::WITH_FAIR_QUEUES
+        && queue_limits::claims_left(view, queue, now) > 0;
+    match applies {
+        true => view.oversized_heads(queue, state, OversizedHeads::Movable),
+        false => Ok(Vec::new()),
+    }
+}
+
+/// Moves up to `budget` tasks of a queue and state, and subtracts their number.
+pub(crate) fn set_aside(
+    store: &mut impl ViewMut,
+    lane: (&str, &str),
+    now: Now,
+    budget: &mut usize,
+) -> Result<(), StoreError> {
+    loop {
+        let mut heads = movable(&*store, lane, now)?;
+        heads.truncate(*budget);
+        if heads.is_empty() {
+            return Ok(());
+        }
+        *budget -= heads.len();
+        for before in heads {
+            let after = Arc::new(in_side_lane(&before));
+            store.record(Change::Replace { before, after })?;
+        }
+    }
+}
+
+fn in_side_lane(task: &Task) -> Task {
+    let costs = task.costs().into_iter().flat_map(|costs| &costs.most);
+    let costs: Vec<String> = costs.map(|(unit, cost)| format!("{unit}={cost}")).collect();
+    let group = group_key::side_lane(&task.extras.group, digest(costs.join("\n").as_bytes()));
+    Task {
+        extras: task.extras.with(|extras| extras.group = group),
+        ..task.clone()
+    }
+}

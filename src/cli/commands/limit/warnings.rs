@@ -1,0 +1,79 @@
+//! Reports arguments of `limit set` that probably don't have the intended effect.
+
+use corndogs_console::CommandError;
+use corndogs_console::escape::{escape_name, shell_quote};
+use corndogs_console::notice::print_note;
+
+use crate::proto::v1alpha1::{GetLimitsResponse, Limit};
+
+pub fn warn_about_key_path(by: &[String]) {
+    if let Some(path) = by.iter().find(|key| key.contains('/')) {
+        let keys: Vec<String> = path
+            .split('/')
+            .map(|key| format!("--by {}", shell_quote(key)))
+            .collect();
+        let (path, keys) = (escape_name(path), keys.join(" "));
+        print_note(&format!(
+            "{path} is treated as a single metadata key; for several keys, use {keys}"
+        ));
+    }
+}
+
+pub fn warn_about_overrides(requested: &Limit) {
+    let overrides = || requested.amounts.iter();
+    if let Some((key, _)) = overrides().find(|(key, amount)| key.contains('*') && **amount >= 0) {
+        print_note(&format!(
+            "--for matches {} literally; for a pattern, use --tier",
+            escape_name(key)
+        ));
+    }
+    if let Some((key, _)) = overrides().find(|(_, amount)| **amount == 0) {
+        let (name, quoted) = (shell_quote(&requested.name), shell_quote(key));
+        print_note(&format!(
+            "{} is now unlimited; to block it, use `corndogs limit pause {name} --key {quoted} --indefinitely`",
+            escape_name(key)
+        ));
+    }
+}
+
+pub fn warn_about_removed_queues(requested: &Limit, previous: &GetLimitsResponse) {
+    let mut known = previous.limits.iter();
+    let Some(previous) = known.find(|limit| limit.name == requested.name) else {
+        return;
+    };
+    let removed = previous
+        .queues
+        .iter()
+        .filter(|queue| !requested.queues.contains(queue));
+    let removed: Vec<String> = removed.map(|queue| escape_name(queue)).collect();
+    if previous.queues.is_empty() {
+        print_note("the limit no longer applies to all queues");
+    } else if !removed.is_empty() {
+        print_note(&format!(
+            "the limit no longer applies to {}, because -q replaces the list of queues",
+            removed.join(", ")
+        ));
+    }
+}
+
+/// Fails if the server ignored an option, as older versions do.
+pub fn check_options_applied(
+    requested: &Limit,
+    response: &GetLimitsResponse,
+) -> Result<(), CommandError> {
+    let options = |limit: &Limit| {
+        [
+            ("--smooth", limit.smooth()),
+            ("--count-from-end", limit.count_from_end()),
+            ("--tier", limit.tiers.values().any(|amount| *amount >= 0)),
+        ]
+    };
+    let applied = response.limits.iter().flat_map(options);
+    let mut pairs = options(requested).into_iter().zip(applied);
+    match pairs.find(|((_, is_requested), (_, is_applied))| *is_requested && !is_applied) {
+        Some(((flag, _), _)) => Err(CommandError::Failed(format!(
+            "the server set the limit, but ignored {flag}\nhint: upgrade the server"
+        ))),
+        None => Ok(()),
+    }
+}
