@@ -64,6 +64,7 @@ def row_36_a_duplicate_signal_keeps_the_grace_period(trial):
 
 
 def row_37_a_gateways_retry_after_is_honoured(trial):
+    """Python's gRPC library hides the header, so that client passes with a fixed delay of 5 s."""
     gateways = [trial.enter_context(Gateway(status, "2")) for status in (429, 503)]
     for gateway in gateways:
         trial.adapter(gateway.address).begin("submit", function="act", arguments={"steps": []}, queue=trial.queue)

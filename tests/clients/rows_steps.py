@@ -6,6 +6,7 @@ import json
 import pytest
 from grpc import StatusCode
 from harness import Refused, until
+from rows_limits import limit, use
 
 
 def step(name, value=1, **fields):
@@ -82,6 +83,13 @@ def row_45_sleeps_and_timeouts_resume_the_task(trial):
     uuid = trial.submit({"do": "sleep", "name": "nap", "s": 1}, wait("never", timeout_s=1), maxAttempts=1)
     assert trial.result(uuid) == "timeout"
     assert trial.task(uuid)["task"]["attempt"] == "3"
+
+
+def row_45_a_suspension_reports_the_attempts_usage(trial):
+    tokens = limit(trial, "tokens", unit="tokens", amount=10_000, per=3600)
+    trial.worker()
+    suspended_on(trial, trial.submit({"do": "use", "tokens": 700}, wait("one"), costs={"tokens": 4000}), "one")
+    assert use(trial, tokens)["spent"] == 700
 
 
 def row_46_children_return_their_results_or_errors(trial):

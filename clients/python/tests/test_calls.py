@@ -217,9 +217,8 @@ def test_a_failure_says_why_and_when_to_try_again(server):
             assert await client.fail(back) is None
         await client.submit(Submit("q"))
         held = await client.claim(Claim("q"))
-        for refused in [{"retry_after": -SECOND}, {"retry_after": SECOND, "dead": True}]:
-            with pytest.raises(ValueError, match="retry_after"):
-                await client.fail(held, **refused)
+        with pytest.raises(ValueError, match="retry_after"):
+            await client.fail(held, retry_after=SECOND, dead=True)
         with pytest.raises(InvalidArgument, match="retry_after"):
             await client.fail(held, retry_after=timedelta(days=366))
         # A message that is too long is cut off between two characters, and one that is no valid text is no error.

@@ -147,8 +147,9 @@ def test_a_blocked_event_loop_does_not_keep_the_worker(shop, app, tmp_path):
     worker = shop("shop.tasks")
     app.who.submit(3600)
     until((tmp_path / "began").exists, "the function")
-    for _ in range(3):
-        time.sleep(0.2)
+    # Signals within a second of each other would be duplicates.
+    for pause_s in (0, 1.5, 1.5):
+        time.sleep(pause_s)
         worker.send_signal(signal.SIGINT)
     assert worker.wait(PATIENCE) == 128 + signal.SIGINT
     assert "is blocking the event loop, so the worker cannot stop" in (tmp_path / "log").read_text()

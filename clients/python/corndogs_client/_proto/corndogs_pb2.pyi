@@ -541,16 +541,25 @@ class ErrorDetails(_message.Message):
     def __init__(self, error_type: _Optional[str] = ..., location: _Optional[str] = ..., stack_trace: _Optional[str] = ...) -> None: ...
 
 class SuspendTaskRequest(_message.Message):
-    __slots__ = ("uuid", "attempt", "waits", "wait_for_all")
+    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used")
+    class UsedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     UUID_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     WAITS_FIELD_NUMBER: _ClassVar[int]
     WAIT_FOR_ALL_FIELD_NUMBER: _ClassVar[int]
+    USED_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
     waits: _containers.RepeatedCompositeFieldContainer[Wait]
     wait_for_all: bool
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ...) -> None: ...
+    used: _containers.ScalarMap[str, int]
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class Wait(_message.Message):
     __slots__ = ("name", "timeout", "child", "is_sleep")

@@ -301,8 +301,11 @@ class Nodes:
                     raise errors.of(error.code(), error.details() or error.code().name, fenced) from None
                 self._fail_over(node)
                 self._silence.record_failure(error.details() or error.code().name)
-                pause_s = retry_after.delay_s(error) + _backoff_s(tries)
+                pause_s = _backoff_s(tries)
                 tries += 1
+                # One overloaded gateway must not delay the failover to the others.
+                if tries >= len(self._addresses):
+                    pause_s += retry_after.delay_s(error, patience_s / 3)
                 if time.monotonic() + pause_s >= end:
                     message = f"no response to {method} after {tries} tries; last error, from {node.address}: {error.details()}"
                     raise errors.Unavailable(message, error.code()) from None

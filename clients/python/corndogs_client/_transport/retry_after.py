@@ -8,14 +8,17 @@ import grpc.aio
 HEADER = "retry-after"
 # A misconfigured gateway must not stop a worker for hours.
 _MAX_S = 300.0
+# gRPC discards the headers of an HTTP error response, and reports only its status.
+_HIDDEN = ("http2 header with status: 429", "http2 header with status: 503")
+_ASSUMED_S = 5.0
 
 
-def delay_s(error: grpc.aio.AioRpcError) -> float:
-    """Returns the delay that a response asks for, or 0."""
+def delay_s(error: grpc.aio.AioRpcError, max_assumed_s: float = _ASSUMED_S) -> float:
+    """Returns the delay that a response asks for, an assumed one if its headers are hidden, or 0."""
     for name, value in (*(error.initial_metadata() or ()), *(error.trailing_metadata() or ())):
         if name == HEADER:
             return min(max(_parse(str(value).strip()), 0), _MAX_S)
-    return 0
+    return min(_ASSUMED_S, max_assumed_s) if any(text in (error.details() or "") for text in _HIDDEN) else 0
 
 
 def _parse(value: str) -> float:

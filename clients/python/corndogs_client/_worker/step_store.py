@@ -47,6 +47,7 @@ class ServerStore:
     def suspend(self, waits: Sequence[pb.Wait], for_all: bool) -> "Future[Sequence[Step]]":
         task = self._held.task
         request = pb.SuspendTaskRequest(uuid=task.uuid, attempt=task.attempt, waits=waits, wait_for_all=for_all)
+        request.used.update(self._held.used())
         if (size := request.ByteSize()) > _MAX_MESSAGE_BYTES:
             raise errors.StepError(f"step {waits[0].name!r}: child tasks must total at most 4 MiB, got {size} bytes")
         return asyncio.run_coroutine_threadsafe(self._suspend(request), event_loops.loop())

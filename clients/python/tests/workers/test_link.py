@@ -259,4 +259,4 @@ def test_the_first_task_after_a_late_answer_is_not_begun_after_its_lease(server)
 
 
 def no_streams(open_stream):
-    return lambda method: open_stream(f"CorndogsService/No{method}")
+    return lambda method, headers: open_stream(f"CorndogsService/No{method}")
