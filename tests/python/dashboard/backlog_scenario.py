@@ -17,7 +17,7 @@ from scenario import Scenario
 from servers import BINARY, Cluster, environment
 
 # Mails are in time for so long at least, then late for so long: the dashboard says why after a minute.
-CALM_S, LATE_S = 15, 70
+CALM_S, LATE_S = 15, 125
 TICK_S = 0.5
 SLOW_S = 3.5
 
@@ -113,6 +113,7 @@ class MailBacklog(Scenario):
         self.suspend_refund()
         backup = [BINARY, "backup", "--out", str(home / "backup"), "-a", cluster.addresses[0]]
         subprocess.run(backup, env=environment(), check=True, capture_output=True)
+        # A trend needs two complete minutes.
         self.wait(LATE_S)
 
     def screenshots(self) -> dict[str, str]:

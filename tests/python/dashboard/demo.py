@@ -32,10 +32,11 @@ def main() -> None:
     for kind in (signal.SIGINT, signal.SIGTERM):
         signal.signal(kind, lambda *_: setattr(day, "is_over", True))
     with tempfile.TemporaryDirectory(prefix="corndogs-day-") as home:
-        cluster = Cluster(Path(home), "--access", str(access_file(Path(home))))
+        # On a busy machine, the default timeout would add elections to the scenario.
+        cluster = Cluster(Path(home), "--election-timeout", "2s", "--access", str(access_file(Path(home))))
         day.node.http_port = cluster.http_ports[0]
         try:
-            print("The day takes about three minutes.", flush=True)
+            print("The day takes about four minutes.", flush=True)
             day.pass_by(cluster, Path(home))
             if options.screenshots:
                 take_screenshots(cluster, options.screenshots, options.files, day)

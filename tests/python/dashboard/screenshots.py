@@ -17,7 +17,7 @@ except ImportError:
     Image = None
 
 DESK, PHONE = {"width": 1280, "height": 960}, {"width": 390, "height": 800}
-COLORS = 128
+COLORS = 256
 LOOKS: dict[str, dict[str, Any]] = {"": {}, "-dark": {"color_scheme": "dark"}, "-phone": {"viewport": PHONE}}
 
 
@@ -39,12 +39,15 @@ def take(browser: Browser, address: str, screenshot: Path, files: Path | None, w
     # Pages without a table get a screenshot, too.
     with contextlib.suppress(TimeoutError):
         page.locator("main tbody tr, main :text('unreachable')").first.wait_for(timeout=10_000)
+    if "#/queue/" in address:
+        page.get_by_label("Time range").select_option("15 minutes")
+        page.locator(".sums").wait_for()
     # A page makes several requests; wait for the slowest.
-    page.wait_for_timeout(1500)
+    page.wait_for_timeout(3000)
     page.screenshot(path=screenshot)
     page.close()
     if Image:
-        Image.open(screenshot).convert("RGB").quantize(COLORS).save(screenshot, optimize=True)
+        Image.open(screenshot).convert("RGB").quantize(COLORS, Image.Quantize.MAXCOVERAGE, kmeans=1).save(screenshot, optimize=True)
 
 
 def take_screenshots(cluster: Cluster, directory: Path, files: Path | None, day: Scenario) -> None:

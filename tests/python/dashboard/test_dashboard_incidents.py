@@ -49,6 +49,8 @@ def incidents():
         {"kind": "skipped", "text": "nightly skipped 6 ticks", "subject": "nightly", "queues": ["orders"]},
         {"kind": "vanished", "text": "The worker gpu-7 vanished with 3 tasks", "subject": "gpu-7"},
         {"kind": "stuck", "text": "The run weekly waits for a dead task", "subject": "weekly"},
+        {"kind": "hung", "text": "gpu-8 has held 4 tasks for 9 min", "subject": "gpu-8", "queues": ["video"]},
+        {"kind": "poison", "text": "Task 01a2 may be crashing its workers", "subject": "01a2", "queues": ["video"]},
         {"kind": "haunted", "text": "Something else goes wrong"},
         *late,
     ]
@@ -89,6 +91,8 @@ def test_each_incident_suggests_an_action(start, open_page, screen):
         ("Show queue for orders", "#/queue/orders"),
         ("Show schedule for nightly", "#/schedules/nightly"),
         ("Show tasks for gpu-7", "#/tasks?worker=gpu-7&stands=in+flight"),
+        ("Show worker for gpu-8", "#/workers?find=gpu-8"),
+        ("Show suspects for 01a2", "#/tasks?queue=video&error=lease+expired&order=oldest+first"),
         ("Show run for weekly", "#/run/weekly"),
     ]:
         expect(wrong.get_by_role("link", name=name).first).to_have_attribute("href", place)

@@ -45,7 +45,8 @@ def test_rows_and_buttons_are_named_in_words(start, open_page, screen):
     for title, figure in [("Waiting", "2"), ("Dead", "1"), ("Failure rate", "50%")]:
         # On a desktop, the titles are in the table's header.
         name = f"{title} {figure}" if screen is PHONE else figure
-        expect(mail.get_by_role("cell", name=name, exact=True)).to_be_visible()
+        column = mail.locator(f'[data-title="{title}"]')
+        expect(mail.get_by_role("cell", name=name, exact=True).and_(column)).to_be_visible()
     expect(mail.get_by_role("img", name=re.compile(r"^\d+ submitted, \d+ finished in the last 20 minutes$"))).to_be_visible()
     expect(page.get_by_role("button", name="Resume: video", exact=True)).to_be_visible()
 

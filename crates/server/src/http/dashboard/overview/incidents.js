@@ -54,6 +54,8 @@ function SuggestedAction({ incident, may, again }) {
   const { kind, queues = [], tasks } = incident;
   const show = (what, to) => html`<a href=${to} aria-label=${`Show ${what} for ${nameOf(incident)}`}>Show ${what}</a>`;
   if (["failing", "dead"].includes(kind)) return show("errors", link("dead", "", { queue: queues.length === 1 ? queues[0] : "" }));
+  // Tasks that run beside a poison task lose their leases too, so the user must compare them.
+  if (kind === "poison") return show("suspects", link("tasks", "", { queue: queues[0], error: "lease expired", order: "oldest first" }));
   if (kind === "paused" && !incident.subject && queues.length) {
     const resume = async () => { for (const queue of queues) await call("SetQueue", { queue, paused: false }); };
     return html`<${ActionButton} run=${resume} ask=${confirmResume(queues.join(", "), () => tasks)} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>`;
@@ -117,9 +119,10 @@ export function Incidents({ found: { data, error, again }, ends, may, done }) {
     <${CountingNotice} percent=${data.countedPercent} /></section>`;
 }
 
-/** A queue's active incidents, except for delays and pauses, which its page reports separately. */
-export function QueueIncidents({ queue, may }) {
+/** A queue's active incidents, except for delays, pauses and dead tasks, which its page reports separately. */
+export function QueueIncidents({ queue, isLate, may }) {
+  const reported = ["late", "paused", "dead", isLate && "hung"];
   const { data, again } = useIncidents();
-  const all = (data?.incidents ?? []).filter(one => one.queues?.includes(queue) && !number(one.until) && !["late", "paused"].includes(one.kind));
+  const all = (data?.incidents ?? []).filter(one => one.queues?.includes(queue) && !number(one.until) && !reported.includes(one.kind));
   return all.length > 0 && html`<section class="card" aria-label="Incidents"><${Lines} all=${all} most=${MAX_ACTIVE} name="incidents" may=${may} again=${again} /></section>`;
 }

@@ -31,7 +31,7 @@ function failing({ lately, lastFailure, events }) {
 }
 
 /** Whether a backlog is growing or shrinking, and when it will be gone. */
-export const Trend = ({ trend: { direction, text, doneAt } }) => html`<span class=${`trend ${direction}`}>Backlog ${text}${number(doneAt) > 0 && ` (${shortTime(doneAt)})`}</span>`;
+const Trend = ({ trend: { direction, text, doneAt } }) => html`<span class=${`trend ${direction}`}>Backlog ${text}${number(doneAt) > 0 && ` (${shortTime(doneAt)})`}</span>`;
 
 /** The age of a queue's oldest waiting task. */
 export const oldestAge = ({ oldestAgeMs, mayBeOlder }) => `${mayBeOlder ? "≥ " : ""}${duration(number(oldestAgeMs))}`;

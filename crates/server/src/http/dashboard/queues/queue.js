@@ -10,7 +10,7 @@ import { QueueWorkers } from "../cluster/workers.js";
 import { LimitTable } from "../limits/limits.js";
 import { Pause, confirmResume, fetchOverview, pausedUntil } from "../limits/throttling.js";
 import { QueueIncidents } from "../overview/incidents.js";
-import { Trend, oldestAge } from "../overview/overview.js";
+import { oldestAge } from "../overview/overview.js";
 import { Groups } from "./groups.js";
 
 const LIMITS = [
@@ -77,9 +77,9 @@ function States({ queue, lines }) {
 
 /** Explains why tasks are waiting, and how the backlog is developing. */
 function Delay({ late, held, trend }) {
-  return html`<div class="bar"><p>${late}</p>
+  return html`<div class="bar"><p>${late}.</p>
     ${held && html`<p>This queue is throttled by limits, such as <a href=${link("limits", held.limit)}>${held.limit}</a>.</p>`}
-    ${trend && html`<p><${Trend} trend=${trend} />: ${count(trend.addedPerMinute)} added and ${count(trend.finishedPerMinute)} finished per minute. Late since ${shortTime(trend.since)}.</p>`}</div>`;
+    ${trend && html`<p>${count(trend.addedPerMinute)} added and ${count(trend.finishedPerMinute)} finished per minute. Late since ${shortTime(trend.since)}.</p>`}</div>`;
 }
 
 /** A queue's counts, each linked to its tasks. */
@@ -116,7 +116,7 @@ export function Queue({ name, may }) {
     <${ErrorBanner} error=${about.error} />${summary.data?.late && !settings.paused && html`<${Delay} ...${summary.data} />`}
     ${isUnknown && html`<p class="bar">The queue ${name} does not exist: it has no tasks or settings, and has had no tasks in recent months. <${SimilarNames} page="queue" name=${name} /></p>`}
     ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
-    <${QueueIncidents} queue=${name} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
+    <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
       <a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
     ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}
