@@ -262,6 +262,20 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.deepEqual([sizes, (await client.get(invalid))?.failedAttempts], [[3, 1, 1, 1], 0]);
   });
 
+  test("reports usage with a suspension", async (t) => {
+    const agent = defineTask("agent", { queue: "suspended-usage" });
+    working(
+      t,
+      new Worker(client).handle(agent, (_, { used, wait }) => {
+        used({ tokens: 7 });
+        return wait("approved");
+      }),
+    );
+    const { uuid } = await client.submit(agent);
+    await until(async () => (await client.get(uuid))?.used.tokens === 7);
+    assert.equal((await client.call("GetTask", { uuid })).isSuspended, true);
+  });
+
   test("rejects a signal in place of a step, until a requeue discards it", async (t) => {
     const pay = defineTask<void, number>("pay", { queue: "forged", unique: "pay", keepResult: true });
     const task = await client.submit(pay);

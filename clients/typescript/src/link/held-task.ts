@@ -118,7 +118,8 @@ export class HeldTask {
   async step({ kind, ...fields }: StepOperation): Promise<wire.Answer> {
     if (kind === "load") return { steps: await this.#loadSteps() };
     const answer: wire.Answer = {};
-    const send = () => this.#act(kind, { ...fields, queue: undefined, currentState: undefined }, undefined, answer);
+    const used = kind === "suspend" ? this.used : undefined;
+    const send = () => this.#act(kind, { ...fields, used, queue: undefined, currentState: undefined }, undefined, answer);
     this.#isSuspending = kind === "suspend";
     const refusal = await (kind === "suspend" ? this.#whileQueueIsFull(send) : send());
     this.#isSuspending = false;
