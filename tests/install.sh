@@ -15,7 +15,7 @@ python_packages() {
     cp "tests/python/$1" "$installed"
 }
 
-# Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL and GORM for the relay, and jq for the manual: PyPI has none of them.
+# Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay, and jq for the manual: PyPI has none of them.
 system_packages() {
     local missing=()
     command -v jq >/dev/null || missing+=(jq)
@@ -23,6 +23,9 @@ system_packages() {
     command -v promtool >/dev/null || missing+=(prometheus)
     command -v strace >/dev/null || missing+=(strace)
     command -v initdb >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
+    for proxy in pgbouncer nginx haproxy; do
+        PATH=$PATH:/usr/sbin command -v $proxy >/dev/null || missing+=("$proxy")
+    done
     [ -d /usr/share/gocode/src/github.com/jinzhu/gorm ] || missing+=(golang-github-jinzhu-gorm-dev)
     [ ${#missing[@]} = 0 ] && return
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then

@@ -85,6 +85,8 @@ guides/bulk-operations/#submitting-a-batch: [enqueue many jobs at once, bulk ins
 guides/bulk-operations/#listing-and-filtering-tasks: [list jobs, search for tasks, filter or find jobs by metadata or tag, which jobs are currently running, list completed jobs, view the tasks in a queue]
 guides/bulk-operations/#updating-canceling-and-requeuing-by-filter: [cancel many jobs at once, bulk cancel or update, cancel all tasks of a customer, change the priority of existing or queued jobs]
 guides/bulk-operations/#claiming-and-completing-a-batch: [process jobs in batches, claim or fetch multiple tasks at once]
+guides/postgres-connections/: [PostgreSQL sslmode, rotate the PostgreSQL password]
+operations/proxies/: [HAProxy configuration, load balancer]
 guides/outbox/: [enqueue in a database transaction, submit only if the transaction commits, transactional outbox, enqueue atomically with Postgres]
 guides/http-api/: [is there a REST API, submit a job over HTTP, enqueue with curl, call the JSON API]
 
@@ -152,6 +154,9 @@ python/#defining-submitting-and-running-tasks: [use it from Python, define a tas
 python/#retries-and-error-handling: [retry a task in Python, handle exceptions in Python]
 python/#testing-tasks: [test tasks with pytest, unit tests in Python]
 python/django/: [use it with Django, Django integration]
+guides/durable-steps/: [durable execution, resume a long task after a crash, wait for a signal]
+guides/batch-handlers/: [handle many tasks in one function call]
+guides/http-push/: [push tasks to an HTTP endpoint, serverless worker, signed webhooks]
 python/flask/: [use it with Flask]
 python/fastapi/: [use it with FastAPI]
 python/celery/: [migrate from Celery, switch from or replace Celery]

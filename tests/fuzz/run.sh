@@ -31,7 +31,7 @@ host=$(rustc -vV | sed -n 's/^host: //p')
 flags="--cfg fuzzing --cfg fuzzing_libfuzzer -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4"
 flags+=" -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table"
 flags+=" -Cllvm-args=-sanitizer-coverage-trace-compares -Cllvm-args=-sanitizer-coverage-stack-depth"
-built=$(RUSTFLAGS="$flags" cargo test --locked --package corndogs --package corndogs-engine --package corndogs-log --package corndogs-cluster --package corndogs-server --lib --no-run --profile fuzz \
+built=$(RUSTFLAGS="$flags" cargo test --locked --package corndogs --package corndogs-engine --package corndogs-log --package corndogs-cluster --package corndogs-server --package corndogs-postgres --lib --no-run --profile fuzz \
     --target "$host" --target-dir "$out" --message-format json-render-diagnostics)
 mapfile -t binaries < <(python3 -c 'import json, sys
 for line in sys.stdin:

@@ -6,9 +6,6 @@ use corndogs_protocol::proto::v1alpha1::SubmitTaskRequest;
 use prost::Message;
 use uuid::Uuid;
 
-/// The size limit of a call. The task that reaches it is the last one in the call.
-const MAX_CALL_BYTES: usize = 1 << 20;
-
 /// The outcome of submitting a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowOutcome {
@@ -44,26 +41,31 @@ impl Batch {
         self.tasks.iter().flat_map(task_references).collect()
     }
 
-    /// Returns the indexes of up to `most` untried tasks for one call. Tasks that it skips because they can't be
-    /// submitted yet are marked as waiting.
-    pub fn select_for_call(&mut self, most: usize, is_full: impl Fn(&str) -> bool) -> Vec<usize> {
+    /// Returns the indexes of up to `most` untried tasks for one call. Only a single task may exceed `max_bytes`. Tasks
+    /// that it skips because they can't be submitted yet are marked as waiting.
+    pub fn select_for_call(
+        &mut self,
+        most: usize,
+        max_bytes: usize,
+        is_full: impl Fn(&SubmitTaskRequest) -> bool,
+    ) -> Vec<usize> {
         let (mut picked, mut uuids, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
         for (at, (task, fate)) in self.tasks.iter().zip(&mut self.fates).enumerate() {
             if *fate != RowOutcome::Untried {
                 continue;
             }
             let lacks = |uuid: String| self.still_rows.contains(&uuid) && !uuids.contains(&uuid);
-            if is_full(&task.queue) || task_references(task).any(lacks) {
+            if is_full(task) || task_references(task).any(lacks) {
                 *fate = RowOutcome::Waits;
                 continue;
             }
-            if may_replace(task) && !picked.is_empty() {
+            bytes += task.encoded_len();
+            if (may_replace(task) || bytes > max_bytes) && !picked.is_empty() {
                 break;
             }
             picked.push(at);
             uuids.insert(&task.uuid);
-            bytes += task.encoded_len();
-            if may_replace(task) || picked.len() >= most || bytes >= MAX_CALL_BYTES {
+            if may_replace(task) || picked.len() >= most {
                 break;
             }
         }
@@ -133,6 +135,14 @@ mod tests {
     }
 
     #[test]
+    fn only_a_single_task_exceeds_the_size_limit() {
+        let mut batch = Batch::new((0..4).map(|number| task(number, "a", &[])).collect());
+        let bytes = batch.tasks[0].encoded_len();
+        assert_eq!(batch.select_for_call(9, 3 * bytes - 1, |_| false), [0, 1]);
+        assert_eq!(batch.select_for_call(9, 1, |_| false), [0]);
+    }
+
+    #[test]
     fn a_join_goes_with_its_part_or_waits_with_it() {
         let mut batch = Batch::new(vec![
             task(0, "a", &[]),
@@ -140,8 +150,11 @@ mod tests {
             task(2, "b", &[]),
         ]);
         batch.still_rows = batch.referenced_uuids().into_iter().collect();
-        assert_eq!(batch.select_for_call(9, |_| false), [0, 1, 2]);
-        assert_eq!(batch.select_for_call(9, |queue| queue == "a"), [2]);
+        assert_eq!(batch.select_for_call(9, 1000, |_| false), [0, 1, 2]);
+        assert_eq!(
+            batch.select_for_call(9, 1000, |task| task.queue == "a"),
+            [2]
+        );
         assert_eq!(
             batch.fates,
             [RowOutcome::Waits, RowOutcome::Waits, RowOutcome::Untried]

@@ -12,10 +12,10 @@ use super::batch::{Batch, RowOutcome};
 pub use super::legacy_table::STAGING_STATE;
 use super::legacy_table::{LegacyTable, RemainingRows, TABLE};
 use super::peer_error::PeerError;
-use super::runner::{NextStep, Transfer, TransferRunner};
 use super::session::Session;
+use super::settings::DatabaseConfig;
 use super::submitter::{ServerConnection, Submitter};
-use super::url::DatabaseConfig;
+use super::transfer_loop::{NextStep, Transfer, TransferLoop};
 
 /// The interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub async fn run(
         told: None,
         next_word: clock::monotonic() + PROGRESS_INTERVAL,
     };
-    let is_complete = TransferRunner::new(database, server)
+    let is_complete = TransferLoop::new(database, server)
         .run(&mut importer)
         .await?;
     Ok(ImportCounts {
@@ -95,7 +95,7 @@ impl Transfer for Importer {
     ) -> Result<NextStep, PeerError> {
         let table = &self.table.clone();
         let original = LegacyTable { session, table };
-        let mut batch = Batch::new(original.lock_staged(&sender.full_queues()).await?);
+        let mut batch = Batch::new(original.lock_staged(&sender.full.queues()).await?);
         let sent = sender.submit_batch(&mut batch).await;
         self.commit_batch(&original, &batch).await?;
         sent?;
@@ -109,7 +109,7 @@ impl Transfer for Importer {
             .stage_rows(
                 self.from_ns,
                 &self.states,
-                &sender.full_queues(),
+                &sender.full.queues(),
                 &self.refused,
             )
             .await?;
@@ -123,10 +123,10 @@ impl Transfer for Importer {
         if left.is_empty() {
             return Ok(NextStep::Done);
         }
-        self.report_remaining(&left, &sender.full_queues());
-        let next_try = sender.next_retry_at();
-        sender.expire_full_queues();
-        Ok(match sender.next_retry_at() == next_try {
+        self.report_remaining(&left, &sender.full.queues());
+        let next_try = sender.full.next_retry_at();
+        sender.full.expire(clock::monotonic());
+        Ok(match sender.full.next_retry_at() == next_try {
             true => NextStep::Rest {
                 at_least: Duration::ZERO,
             },

@@ -141,10 +141,17 @@ impl LegacyTable<'_> {
             self.table
         );
         for (statement, uuids) in [(self.delete_sql(), submitted), (put_back, refused)] {
-            if !uuids.is_empty() {
-                self.session
-                    .query(&statement, &[(&uuids, Type::TEXT_ARRAY)])
-                    .await?;
+            if !uuids.is_empty()
+                && self
+                    .session
+                    .modify(&statement, &[(&uuids, Type::TEXT_ARRAY)])
+                    .await?
+                    < uuids.len()
+            {
+                let why = format!(
+                    "row-level security or a trigger prevents deleting or updating rows of {TABLE}"
+                );
+                return Err(self.session.permanent_error(&why));
             }
         }
         self.session.commit().await

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 
 use super::peer_error::Peer;
-use super::runner::{POLL_INTERVAL, PeerStatus, PeerStatuses};
+use super::transfer_loop::{POLL_INTERVAL, PeerStatus, PeerStatuses};
 
 #[derive(Default)]
 pub struct RelayStats {

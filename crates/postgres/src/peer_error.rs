@@ -16,6 +16,8 @@ pub struct PeerError {
     pub why: String,
     /// Whether the error is permanent, like a wrong password: an operator must fix it, and retries won't help.
     pub is_lasting: bool,
+    /// Whether the database could not process a value, in a row that it doesn't identify.
+    pub is_data_error: bool,
 }
 
 impl From<PeerError> for CommandError {

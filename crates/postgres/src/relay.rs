@@ -20,16 +20,19 @@ use super::batch::{Batch, RowOutcome, canonical_uuid};
 use super::metrics::{self, RelayStats};
 use super::outbox::{self, LockedRows, MAX_TASK_BYTES, Outbox, OutboxRow, TABLE};
 use super::peer_error::PeerError;
-use super::runner::{NextStep, POLL_INTERVAL, Transfer, TransferRunner};
+use super::pooler::shares_server_connections;
 use super::session::Session;
+use super::settings::DatabaseConfig;
 use super::submitter::{ServerConnection, Submitter};
-use super::url::DatabaseConfig;
+use super::transfer_loop::{NextStep, POLL_INTERVAL, Transfer, TransferLoop};
 
 /// While queues are full, each pass has to skip their rows. The relay then sleeps for this multiple of the time spent
 /// reading.
 const THROTTLE_FACTOR: u32 = 4;
 /// The delay after a poll that found no rows. It is needed because each notification wakes all relays.
 const EMPTY_POLL_DELAY: Duration = Duration::from_millis(10);
+const NOT_DELETED: &str = "the task was submitted, but row-level security or a trigger prevented deleting the row; \
+    allow the relay to delete rows, and delete this one";
 
 /// Parses a row's JSON. Relative times in it count from the second argument, in nanoseconds since 1970.
 pub type TaskParser = fn(&str, i64) -> Result<SubmitTaskRequest, String>;
@@ -47,20 +50,21 @@ pub async fn run(
     let mut relay = OutboxRelay {
         table: database.qualified_table(TABLE),
         parse_task,
+        is_pooled: database.is_pooled,
         figures: Arc::default(),
         next_look: Duration::ZERO,
         pass: ScanCursor::START,
         reading: Duration::ZERO,
     };
     relay.figures.lock().looked = clock::monotonic();
-    let runner = TransferRunner::new(database, server);
+    let transfer = TransferLoop::new(database, server);
     if let Some(address) = metrics_address {
-        metrics::serve(address, relay.figures.clone(), runner.contacts.clone()).await?;
+        metrics::serve(address, relay.figures.clone(), transfer.contacts.clone()).await?;
     }
     make_output_nonblocking()?;
     systemd::notify("READY=1");
     background::spawn(systemd::feed_watchdog());
-    runner.run(&mut relay).await?;
+    transfer.run(&mut relay).await?;
     let stats = relay.figures.lock();
     Ok((stats.submitted, stats.refused))
 }
@@ -87,6 +91,8 @@ pub async fn create_outbox(
 struct OutboxRelay {
     parse_task: TaskParser,
     table: String,
+    /// The setting `pgbouncer`.
+    is_pooled: Option<bool>,
     figures: Arc<Mutex<RelayStats>>,
     /// The time of the next statistics update, by the monotonic clock.
     next_look: Duration,
@@ -141,7 +147,14 @@ impl Transfer for OutboxRelay {
         flaws
             .iter()
             .for_each(|flaw| print_note(&format!("{TABLE} {flaw}")));
-        session.execute(&format!("LISTEN {TABLE}")).await
+        if self.is_pooled.is_none() && shares_server_connections(session).await? {
+            print_note(
+                "detected a connection pooler in transaction mode; polling every second, without LISTEN",
+            );
+        } else if self.is_pooled != Some(true) {
+            session.execute(&format!("LISTEN {TABLE}")).await?;
+        }
+        Ok(())
     }
 
     async fn before_step(&mut self, session: &Session) -> Result<(), PeerError> {
@@ -163,23 +176,23 @@ impl Transfer for OutboxRelay {
         // After an error, a new pass begins.
         let mut pass = std::mem::replace(&mut self.pass, ScanCursor::START);
         if pass.began_s.is_none() {
-            sender.expire_full_queues();
+            sender.full.expire(clock::monotonic());
             self.reading = Duration::ZERO;
         }
         let began = clock::monotonic();
         let taken = self
             .outbox(session)
-            .lock_rows(pass.from_s, &pass.passed, &sender.full_queues())
+            .lock_rows(pass.from_s, &pass.passed, &sender.full)
             .await?;
         self.reading += clock::monotonic() - began;
-        let batch = self.submit_rows(session, &taken.rows, sender).await?;
-        if batch.fates.contains(&RowOutcome::Untried) {
+        let batch = self.submit_rows(session, &taken, sender).await?;
+        if batch.fates.contains(&RowOutcome::Untried) || !taken.unreadable.is_empty() {
             self.pass = pass;
             return Ok(NextStep::AtOnce);
         }
         let waiting = batch.uuids_with_outcome(&RowOutcome::Waits);
         if !taken.is_full {
-            let at_least = match sender.full_queues().is_empty() {
+            let at_least = match sender.full.next_retry_at().is_none() {
                 false => self.reading * THROTTLE_FACTOR,
                 true if taken.rows.is_empty() => EMPTY_POLL_DELAY,
                 true => Duration::ZERO,
@@ -207,11 +220,14 @@ impl OutboxRelay {
     async fn submit_rows(
         &self,
         session: &Session,
-        rows: &[OutboxRow],
+        locked: &LockedRows,
         sender: &mut Submitter,
     ) -> Result<Batch, PeerError> {
         let (mut tasks, mut refused) = (Vec::new(), Vec::new());
-        for row in rows {
+        for (uuid, why) in &locked.unreadable {
+            refused.push((&**uuid, truncate_reason(why)));
+        }
+        for row in &locked.rows {
             match row_to_request(row, self.parse_task) {
                 Ok(task) => tasks.push(task),
                 Err(why) => refused.push((&*row.uuid, truncate_reason(&why))),
@@ -230,8 +246,11 @@ impl OutboxRelay {
                 .into_iter()
                 .map(|(uuid, why)| (uuid, truncate_reason(why))),
         );
-        let submitted = batch.uuids_with_outcome(&RowOutcome::Submitted);
-        outbox.commit_batch(&submitted, &refused).await?;
+        let mut submitted = batch.uuids_with_outcome(&RowOutcome::Submitted);
+        let kept = outbox.delete(&submitted).await?;
+        submitted.retain(|uuid| !kept.contains(*uuid));
+        refused.extend(kept.iter().map(|uuid| (&**uuid, NOT_DELETED.to_owned())));
+        outbox.reject_and_commit(&refused).await?;
         self.record_outcomes(&submitted, &refused);
         sent.map(|()| batch)
     }

@@ -1,26 +1,29 @@
 //! A connection to PostgreSQL. It uses no prepared statements and only transaction-local settings, so it works through
 //! PgBouncer.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use corndogs_clock::{background, blocking};
-use corndogs_console::escape::escape_control;
+use corndogs_clock::background;
 use corndogs_console::rpc_error::format_error_chain;
+use futures::TryStreamExt;
 use futures::future::poll_fn;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_postgres::types::{FromSql, ToSql, Type};
 use tokio_postgres::{AsyncMessage, Client, Error, Row};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::MAX_BATCH_ROWS;
-use super::peer_error::{Peer, PeerError};
-use super::url::DatabaseConfig;
+use super::connector::{self, Connected, Endpoint};
+use super::database_error::DatabaseError;
+use super::peer_error::PeerError;
+use super::settings::DatabaseConfig;
 
-/// The number of rows per fetch. It is small so that a batch of large rows doesn't exceed `MAX_BATCH_BYTES` by much.
-const FETCH_ROWS: usize = 50;
+const MAX_FETCH_ROWS: usize = 50;
+/// The row that reaches this size is the last one of its batch.
 const MAX_BATCH_BYTES: usize = 8 << 20;
 /// How much longer than the call deadline a transaction may be idle before the database releases its row locks.
 const IDLE_MARGIN: Duration = Duration::from_secs(20);
@@ -32,10 +35,15 @@ pub struct Session {
     driver: JoinHandle<()>,
     name: String,
     deadline: Duration,
+    endpoint: Endpoint,
+    /// The number of rows in the next fetch. It doubles while rows are small.
+    fetch_rows: AtomicUsize,
 }
 
 /// The first rows of a query.
+#[derive(Default)]
 pub struct FetchedRows {
+    bytes: usize,
     pub rows: Vec<Row>,
     /// Whether more rows may follow.
     pub is_full: bool,
@@ -49,13 +57,29 @@ impl Session {
         woken: Arc<Notify>,
     ) -> Result<Self, PeerError> {
         let name = database.display_name();
-        // Reload the files for each connection, because certificates may have been renewed.
-        let files = database.tls.clone();
-        let tls = blocking::run(move || files.load_config()).await;
-        let tls = tls.map_err(|error| postgres_error(&name, &error.to_string(), false))?;
-        let tls = tls.map_err(|error| postgres_error(&name, &error.to_string(), true))?;
-        let connecting = database.config.connect(MakeRustlsConnect::new(tls));
-        let (client, mut connection) = with_deadline(&name, deadline, connecting).await?;
+        match connector::connect(database, deadline).await {
+            Ok(connected) => Ok(Self::start(connected, name, deadline, woken)),
+            Err(error) => Err(error.into_peer_error(&name)),
+        }
+    }
+
+    /// Opens a second connection to the same address.
+    pub async fn open_another(&self) -> Result<Self, PeerError> {
+        let connected = self.with_deadline(self.endpoint.connect()).await?;
+        Ok(Self::start(
+            connected,
+            self.name.clone(),
+            self.deadline,
+            Arc::default(),
+        ))
+    }
+
+    fn start(connected: Connected, name: String, deadline: Duration, woken: Arc<Notify>) -> Self {
+        let Connected {
+            client,
+            mut connection,
+            endpoint,
+        } = connected;
         let driver = background::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await
             {
@@ -65,12 +89,14 @@ impl Session {
             }
             woken.notify_one();
         });
-        Ok(Self {
+        Self {
             client,
             driver,
             name,
             deadline,
-        })
+            endpoint,
+            fetch_rows: AtomicUsize::new(1),
+        }
     }
 
     /// Begins a transaction with explicit settings, independent of the database's defaults.
@@ -95,7 +121,7 @@ impl Session {
 
     /// Runs statements that have neither parameters nor rows.
     pub async fn execute(&self, sql: &str) -> Result<(), PeerError> {
-        with_deadline(&self.name, self.deadline, self.client.batch_execute(sql)).await
+        self.with_deadline(self.client.batch_execute(sql)).await
     }
 
     pub async fn query(
@@ -103,12 +129,17 @@ impl Session {
         sql: &str,
         parameters: Parameters<'_>,
     ) -> Result<Vec<Row>, PeerError> {
-        with_deadline(
-            &self.name,
-            self.deadline,
-            self.client.query_typed(sql, parameters),
-        )
-        .await
+        self.with_deadline(self.client.query_typed(sql, parameters))
+            .await
+    }
+
+    /// Runs an `UPDATE` or `DELETE`, and returns the number of affected rows. Row-level security and triggers can skip
+    /// rows without an error.
+    pub async fn modify(&self, sql: &str, parameters: Parameters<'_>) -> Result<usize, PeerError> {
+        let rows = self
+            .with_deadline(self.client.execute_typed(sql, parameters))
+            .await?;
+        Ok(usize::try_from(rows).unwrap_or(usize::MAX))
     }
 
     /// Runs a query in its own transaction.
@@ -128,21 +159,43 @@ impl Session {
         parameters: Parameters<'_>,
     ) -> Result<FetchedRows, PeerError> {
         let declare = format!("DECLARE batch NO SCROLL CURSOR FOR {select}");
-        let fetch = format!("FETCH {FETCH_ROWS} FROM batch");
+        let mut batch = FetchedRows::default();
         // The three statements are pipelined.
         let declared = self.query(&declare, parameters);
-        let ((), _, mut fetched) =
-            futures::try_join!(self.begin(), declared, self.query(&fetch, &[]))?;
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        loop {
-            let is_full = fetched.len() == FETCH_ROWS;
-            bytes += fetched.iter().map(Row::raw_size_bytes).sum::<usize>();
-            rows.append(&mut fetched);
-            if !is_full || rows.len() >= MAX_BATCH_ROWS || bytes >= MAX_BATCH_BYTES {
-                return Ok(FetchedRows { rows, is_full });
-            }
-            fetched = self.query(&fetch, &[]).await?;
+        futures::try_join!(
+            self.begin(),
+            declared,
+            self.with_deadline(self.fetch(&mut batch))
+        )?;
+        while batch.is_full && batch.rows.len() < MAX_BATCH_ROWS && batch.bytes < MAX_BATCH_BYTES {
+            self.with_deadline(self.fetch(&mut batch)).await?;
         }
+        Ok(batch)
+    }
+
+    /// Sizes are unknown until the rows arrive, so rows beyond the size limit are dropped. The next batch reads them
+    /// again.
+    async fn fetch(&self, batch: &mut FetchedRows) -> Result<(), Error> {
+        let planned = self.fetch_rows.load(Ordering::Relaxed);
+        let wanted = planned.min(MAX_BATCH_ROWS - batch.rows.len());
+        let (fetch, parameters) = (
+            format!("FETCH {wanted} FROM batch"),
+            std::iter::empty::<(i32, Type)>(),
+        );
+        let mut rows = pin!(self.client.query_typed_raw(&fetch, parameters).await?);
+        let (mut received, mut largest) = (0, 1);
+        while let Some(row) = rows.try_next().await? {
+            received += 1;
+            largest = row.raw_size_bytes().max(largest);
+            if batch.bytes < MAX_BATCH_BYTES {
+                batch.bytes += row.raw_size_bytes();
+                batch.rows.push(row);
+            }
+        }
+        batch.is_full = received == wanted || batch.bytes >= MAX_BATCH_BYTES;
+        let next = (MAX_BATCH_BYTES / largest).clamp(1, MAX_FETCH_ROWS.min(2 * planned));
+        self.fetch_rows.store(next, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns the value of a column in `row`.
@@ -152,13 +205,31 @@ impl Session {
         column: &str,
     ) -> Result<T, PeerError> {
         let wrong = |error: Error| {
-            postgres_error(
-                &self.name,
-                &format!("{column}: {}", format_error_chain(&error)),
-                true,
-            )
+            self.permanent_error(&format!("{column}: {}", format_error_chain(&error)))
         };
         row.try_get(column).map_err(wrong)
+    }
+
+    pub fn permanent_error(&self, why: &str) -> PeerError {
+        DatabaseError::permanent(why).into_peer_error(&self.name)
+    }
+
+    async fn with_deadline<T>(
+        &self,
+        response: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, PeerError> {
+        // The extra second lets the database report the cause of a timeout, if it can.
+        let error = match timeout(
+            self.deadline.saturating_add(Duration::from_secs(1)),
+            response,
+        )
+        .await
+        {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(error)) => DatabaseError::from(error),
+            Err(_) => DatabaseError::timed_out(self.deadline),
+        };
+        Err(error.into_peer_error(&self.name))
     }
 }
 
@@ -166,46 +237,5 @@ impl Drop for Session {
     /// Closes the connection. The database rolls back any open transaction.
     fn drop(&mut self) {
         self.driver.abort();
-    }
-}
-
-async fn with_deadline<T>(
-    name: &str,
-    deadline: Duration,
-    answer: impl Future<Output = Result<T, Error>>,
-) -> Result<T, PeerError> {
-    // The extra second lets the database report the cause of a timeout, if it can.
-    let answer = timeout(deadline.saturating_add(Duration::from_secs(1)), answer).await;
-    let late = |_| postgres_error(name, &format!("no response within {deadline:?}"), false);
-    answer
-        .map_err(late)?
-        .map_err(|error| match error.as_db_error() {
-            Some(refusal) => {
-                // The SQLSTATE classes for passwords, database names, schema names, and tables and privileges.
-                let classes = ["28", "3D", "3F", "42"];
-                let is_lasting = classes
-                    .iter()
-                    .any(|class| refusal.code().code().starts_with(class));
-                postgres_error(name, refusal.message(), is_lasting)
-            }
-            None => {
-                let why = format_error_chain(&error);
-                // The driver distinguishes kinds of errors only by their text.
-                let signs = [
-                    "certificate",
-                    "support TLS",
-                    "invalid configuration",
-                    "authentication",
-                ];
-                postgres_error(name, &why, signs.iter().any(|sign| why.contains(sign)))
-            }
-        })
-}
-
-fn postgres_error(name: &str, why: &str, is_lasting: bool) -> PeerError {
-    PeerError {
-        peer: Peer::Postgres,
-        why: format!("{name}: {}", escape_control(why)),
-        is_lasting,
     }
 }

@@ -21,8 +21,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::batch::{Batch, RowOutcome, may_replace};
+use super::full_queues::FullQueues;
 use super::peer_error::{Peer, PeerError};
+use super::proxy_error::{self, CONTENT_TOO_LARGE, http_status};
 
+/// The total size of a call's tasks. With their framing, they stay below nginx's default limit of 1 MiB.
+const MAX_CALL_BYTES: usize = 1_000_000;
 /// No further call for a batch starts after this time, so that the database doesn't treat the transaction as abandoned.
 const BATCH_TIME_LIMIT: Duration = Duration::from_secs(10);
 /// The delay before a full queue is retried: the first if it has just accepted rows, otherwise the second.
@@ -51,13 +55,14 @@ pub struct Submitter {
     token: TokenInterceptor,
     pub target: String,
     pub deadline: Duration,
-    /// Full queues, each with the time of its next retry.
-    full: BTreeMap<String, Duration>,
+    pub full: FullQueues,
     /// Queues that have received tasks, and whether their retention has been checked.
     used: BTreeMap<String, bool>,
     /// Queues that have already been logged as full.
     told_full: BTreeSet<String>,
     used_since: Duration,
+    /// Reduced whenever a proxy rejects a call as too large.
+    max_call_bytes: usize,
 }
 
 impl Submitter {
@@ -67,10 +72,11 @@ impl Submitter {
             token: server.token,
             target: server.target,
             deadline: server.deadline,
-            full: BTreeMap::new(),
+            full: FullQueues::default(),
             used: BTreeMap::new(),
             told_full: BTreeSet::new(),
             used_since: clock::monotonic(),
+            max_call_bytes: MAX_CALL_BYTES,
         }
     }
 
@@ -86,30 +92,14 @@ impl Submitter {
         }
     }
 
-    /// The full queues, whose rows must wait.
-    pub fn full_queues(&self) -> Vec<&str> {
-        self.full.keys().map(String::as_str).collect()
-    }
-
-    /// The time of the next retry of a full queue, by the monotonic clock.
-    pub fn next_retry_at(&self) -> Option<Duration> {
-        self.full.values().min().copied()
-    }
-
-    /// Allows retries of the full queues whose delay has expired. Call it only when their oldest rows are read next;
-    /// otherwise newer rows would overtake them.
-    pub fn expire_full_queues(&mut self) {
-        let now = clock::monotonic();
-        self.full.retain(|_, until| *until > now);
-    }
-
     /// Submits the batch and records each task's outcome. Stops early if the time limit expires or an error occurs.
     pub async fn submit_batch(&mut self, batch: &mut Batch) -> Result<(), PeerError> {
         let until = clock::monotonic() + BATCH_TIME_LIMIT;
         let mut had_room = BTreeSet::new();
         let mut most = batch.tasks.len();
         while clock::monotonic() < until {
-            let picked = batch.select_for_call(most, |queue| self.full.contains_key(queue));
+            let picked =
+                batch.select_for_call(most, self.max_call_bytes, |task| self.full.blocks(task));
             let tasks: Vec<_> = picked.iter().map(|&at| &batch.tasks[at]).collect();
             let fate = match (&tasks[..], self.submit(&tasks).await) {
                 ([], _) => break,
@@ -122,11 +112,16 @@ impl Submitter {
                     RowOutcome::Submitted
                 }
                 ([one], Err(status)) => {
-                    self.handle_rejection(&one.queue, had_room.contains(&one.queue), &status)
+                    self.handle_rejection(one, had_room.contains(&one.queue), &status)
                         .await?
                 }
                 (_, Err(status)) if classify_rejection(&status).is_none() => {
                     return Err(self.to_peer_error(&status));
+                }
+                (many, Err(status)) if http_status(&status) == Some(CONTENT_TOO_LARGE) => {
+                    self.max_call_bytes =
+                        many.iter().map(|task| task.encoded_len()).sum::<usize>() / 2;
+                    continue;
                 }
                 (many, Err(_)) => {
                     most = many.len() / 2;
@@ -141,7 +136,7 @@ impl Submitter {
     /// Handles the rejection of a single task, and returns the row's outcome.
     async fn handle_rejection(
         &mut self,
-        queue: &str,
+        task: &SubmitTaskRequest,
         had_room: bool,
         status: &Status,
     ) -> Result<RowOutcome, PeerError> {
@@ -151,7 +146,7 @@ impl Submitter {
         }
         let fate = classify_rejection(status).ok_or_else(|| self.to_peer_error(status))?;
         if fate == RowOutcome::Waits {
-            if self.told_full.insert(queue.to_owned()) {
+            if self.told_full.insert(task.queue.clone()) {
                 print_note(&format!(
                     "{}; rows for this queue remain pending",
                     escape_control(status.message())
@@ -163,7 +158,7 @@ impl Submitter {
                 FULL_QUEUE_DELAYS.1
             };
             self.full
-                .insert(queue.to_owned(), clock::monotonic() + pause);
+                .insert(task, status.message(), clock::monotonic() + pause);
         }
         Ok(fate)
     }
@@ -246,10 +241,11 @@ impl Submitter {
             peer: Peer::Corndogs,
             why: format!(
                 "{target}: {}{}",
-                format_status(status),
+                http_status(status).map_or_else(|| format_status(status), proxy_error::explain),
                 start_server_hint(status, target)
             ),
             is_lasting: lasting.contains(&status.code()),
+            is_data_error: false,
         }
     }
 }
@@ -267,6 +263,9 @@ fn with_idempotency_key(task: &SubmitTaskRequest) -> Request<SubmitTaskRequest> 
 /// Maps a rejection to the row's outcome, or to `None` if the error is not specific to the task. Some codes have two
 /// meanings, which only the message distinguishes.
 fn classify_rejection(status: &Status) -> Option<RowOutcome> {
+    if http_status(status) == Some(CONTENT_TOO_LARGE) {
+        return Some(RowOutcome::Refused(proxy_error::explain(CONTENT_TOO_LARGE)));
+    }
     let says = |words: &str| status.message().contains(words);
     Some(match status.code() {
         Code::ResourceExhausted if says("is full: max_waiting") => RowOutcome::Waits,

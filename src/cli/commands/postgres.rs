@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
+use corndogs_console::notice::print_note;
 use corndogs_postgres::import::{self, ImportCounts, MAX_REJECTED, STAGING_STATE};
-use corndogs_postgres::url::{DatabaseConfig, EXAMPLE_URL};
+use corndogs_postgres::settings::{DatabaseConfig, EXAMPLE_URL};
 use corndogs_postgres::{ServerConnection, relay};
 
 use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
@@ -136,7 +137,11 @@ impl DatabaseFlag {
         };
         let database = DatabaseConfig::parse(&text, variable);
         let wrong = |why: String| CommandError::Usage(format!("{origin}: {why}"));
-        database.map(Some).map_err(wrong)
+        let database = database.map_err(wrong)?;
+        if let Some(warning) = database.warning {
+            print_note(warning);
+        }
+        Ok(Some(database))
     }
 
     fn require(&self) -> Result<DatabaseConfig, CommandError> {

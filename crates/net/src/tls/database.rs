@@ -4,18 +4,23 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::version::{TLS12, TLS13};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+use webpki::RawPublicKeyEntity;
 
 use super::pem;
 use crate::reload::NamedFile;
 
 /// How a server's certificate is verified.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum VerifyMode {
     /// No verification. The connection is protected against eavesdropping, but not against a man in the middle.
+    #[default]
     Nothing,
     /// Verifies that a trusted CA signed the certificate.
     Ca,
@@ -23,8 +28,20 @@ pub enum VerifyMode {
     CaAndName,
 }
 
-/// The files for connections to a database.
-#[derive(Debug, Clone)]
+/// The protocol versions that a connection may use.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum TlsVersions {
+    /// TLS 1.2 and 1.3.
+    #[default]
+    Both,
+    /// TLS 1.2.
+    Only12,
+    /// TLS 1.3.
+    Only13,
+}
+
+/// The files and options for connections to a database.
+#[derive(Debug, Clone, Default)]
 pub struct DatabaseTlsFiles {
     /// How the server's certificate is verified.
     pub check: VerifyMode,
@@ -32,6 +49,10 @@ pub struct DatabaseTlsFiles {
     pub ca: Option<NamedFile>,
     /// The client's own certificate and its key.
     pub identity: Option<(NamedFile, NamedFile)>,
+    /// The allowed protocol versions.
+    pub versions: TlsVersions,
+    /// Disables server name indication (SNI).
+    pub omits_server_name: bool,
 }
 
 impl DatabaseTlsFiles {
@@ -59,8 +80,13 @@ impl DatabaseTlsFiles {
                 Arc::make_mut(&mut verifier.roots).add_parsable_certificates(system);
             }
         }
+        let versions = match self.versions {
+            TlsVersions::Both => vec![&TLS13, &TLS12],
+            TlsVersions::Only12 => vec![&TLS12],
+            TlsVersions::Only13 => vec![&TLS13],
+        };
         let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
+            .with_protocol_versions(&versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match &self.identity {
@@ -71,6 +97,7 @@ impl DatabaseTlsFiles {
             }
         };
         config.alpn_protocols = vec![b"postgresql".to_vec()];
+        config.enable_sni = !self.omits_server_name;
         Ok(config)
     }
 }
@@ -123,7 +150,23 @@ impl ServerCertVerifier for Verifier {
         shown: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, shown, signature, &self.algorithms)
+        let key = public_key(shown)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        // In TLS 1.2, a scheme doesn't determine the curve, so it can have several algorithms.
+        let schemes = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signature.scheme);
+        for algorithm in schemes.flat_map(|(_, algorithms)| *algorithms) {
+            if key
+                .verify_signature(*algorithm, message, signature.signature())
+                .is_ok()
+            {
+                return Ok(HandshakeSignatureValid::assertion());
+            }
+        }
+        Err(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -132,10 +175,25 @@ impl ServerCertVerifier for Verifier {
         shown: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, shown, signature, &self.algorithms)
+        verify_tls13_signature_with_raw_key(
+            message,
+            &public_key(shown)?,
+            signature,
+            &self.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+/// Extracts a certificate's key, without trusting it. PostgreSQL's manual creates version 1 certificates, which only
+/// webpki's parser for trust anchors can read.
+fn public_key(
+    certificate: &CertificateDer<'_>,
+) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
+    let parsed =
+        webpki::anchor_from_trusted_cert(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(webpki::spki_for_anchor(&parsed))
 }

@@ -24,7 +24,7 @@ mod x509;
 
 pub use client::ClientTls;
 pub use connector::Connector;
-pub use database::{DatabaseTlsFiles, VerifyMode};
+pub use database::{DatabaseTlsFiles, TlsVersions, VerifyMode};
 pub use files::{ClientFiles, NodeFiles, PeerFiles, ServerFiles};
 pub use local_certificate::CA_CERTIFICATE_HINT;
 pub use peer::PeerTls;

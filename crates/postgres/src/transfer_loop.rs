@@ -1,5 +1,5 @@
-//! Repeats the steps of a transfer until it finishes or a signal arrives, and retries during outages of the database
-//! and the server.
+//! The main loop of the relay and the import. It repeats the steps of a transfer until it finishes or a signal arrives,
+//! and retries during outages of the database and the server.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use tokio::time::{sleep, timeout};
 
 use super::peer_error::{Peer, PeerError};
 use super::session::Session;
+use super::settings::DatabaseConfig;
 use super::submitter::{ServerConnection, Submitter};
-use super::url::DatabaseConfig;
 
 /// The interval at which a table is polled, and at which an unreachable peer is retried.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the current step may continue after a signal. Abandoning a step is safe.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
-/// The work that the runner repeats: a relay or an import.
+/// The work that the loop repeats: a relay or an import.
 pub trait Transfer {
     /// Prepares a new connection. Fails if a table or a privilege is missing.
     async fn prepare(&mut self, session: &Session) -> Result<(), PeerError>;
@@ -41,7 +41,7 @@ pub trait Transfer {
     ) -> Result<NextStep, PeerError>;
 }
 
-/// The runner's next action after a step.
+/// The loop's next action after a step.
 pub enum NextStep {
     AtOnce,
     /// Pause. A notification ends the pause, but not before `at_least` has passed.
@@ -64,7 +64,7 @@ pub enum PeerStatus {
 /// The statuses of both peers, indexed by `Peer`.
 pub type PeerStatuses = Arc<Mutex<[PeerStatus; 2]>>;
 
-pub struct TransferRunner {
+pub struct TransferLoop {
     database: DatabaseConfig,
     session: Option<Session>,
     sender: Submitter,
@@ -74,7 +74,7 @@ pub struct TransferRunner {
     has_begun: bool,
 }
 
-impl TransferRunner {
+impl TransferLoop {
     pub fn new(database: DatabaseConfig, server: ServerConnection) -> Self {
         Self {
             database,
@@ -164,7 +164,11 @@ impl TransferRunner {
 
     async fn wait_for_work(&self, at_least: Duration) {
         let now = clock::monotonic();
-        let until_try = self.sender.next_retry_at().map(|at| at.saturating_sub(now));
+        let until_try = self
+            .sender
+            .full
+            .next_retry_at()
+            .map(|at| at.saturating_sub(now));
         let at_most = until_try.map_or(POLL_INTERVAL, |time| time.min(POLL_INTERVAL));
         if !at_least.is_zero() {
             sleep(at_least.min(POLL_INTERVAL)).await;
