@@ -28,11 +28,17 @@ pub struct WebHandler {
     pub pages: Router,
 }
 
-/// Whether a request is a gRPC request. Browsers can't send these, and no client can over HTTP/1.
+/// Whether a request is gRPC with protobuf messages. Browsers can't send these, and no client can over HTTP/1.
+/// gRPC-Web doesn't count: its call would take effect, but its client couldn't read the response.
 pub fn is_grpc<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
+    let kind = kind.and_then(|kind| kind.as_bytes().split(|byte| *byte == b';').next());
+    let suffix = kind.and_then(|kind| kind.trim_ascii().strip_prefix(b"application/grpc"));
+    // Custom protobuf codecs have their own names, such as `+vtproto`.
     request.version() == Version::HTTP_2
-        && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+        && suffix.is_some_and(|suffix| {
+            suffix.is_empty() || suffix.starts_with(b"+") && suffix != b"+json"
+        })
 }
 
 impl WebHandler {
@@ -181,6 +187,23 @@ fn is_localhost_or_ip(host: &str) -> bool {
 mod tests {
     use super::*;
     use crate::access::AuthRequirement;
+
+    #[test]
+    fn grpc_web_and_grpc_json_are_not_grpc() {
+        for (suffix, expected) in [
+            ("", true),
+            ("+proto", true),
+            ("; charset=utf-8", true),
+            ("+json", false),
+            ("-web", false),
+            ("-web+proto", false),
+            ("-web-text", false),
+        ] {
+            let request = Request::post("/").version(Version::HTTP_2);
+            let request = request.header(header::CONTENT_TYPE, format!("application/grpc{suffix}"));
+            assert_eq!(is_grpc(&request.body(()).unwrap()), expected, "{suffix}");
+        }
+    }
 
     #[test]
     fn other_sites_are_refused() {

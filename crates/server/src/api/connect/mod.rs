@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use prost_reflect::MethodDescriptor;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, header};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, Version, header};
 use tonic::codegen::{Body as HttpBody, StdError};
 use tonic::{Code, Status};
 
@@ -95,10 +95,12 @@ impl ConnectAdapter {
         }
         let codec = |format| Codec::new(method.clone(), format, self.limits.clone());
         if method.is_client_streaming() || method.is_server_streaming() {
-            let format = match streams::negotiate_format(method, &request) {
-                Ok(format) => format,
-                Err(status) => return error_response(&status),
+            let Some(format) = MessageFormat::from_stream_headers(request.headers()) else {
+                return streams::reject_content_type(request.headers());
             };
+            if method.is_client_streaming() && request.version() != Version::HTTP_2 {
+                return streams::reject_http_1(codec(format));
+            }
             let count = self.request_checker(request.uri().path());
             return streams::call(request.map(Body::new), codec(format), count, serve).await;
         }

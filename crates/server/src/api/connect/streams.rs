@@ -5,15 +5,14 @@ use bytes::Bytes;
 use futures::stream::{try_unfold, unfold};
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
-use prost_reflect::MethodDescriptor;
 use serde_json::json;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderName, Request, Response, Version, header};
+use tonic::codegen::http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
 use tonic::{Code, Status};
 
 use super::codec::Codec;
-use super::errors::code_name;
-use super::format::{MessageFormat, encode_frame};
+use super::errors::{code_name, error_response};
+use super::format::encode_frame;
 use super::frames::FrameReader;
 use super::headers::convert_to_grpc;
 use crate::api::wire::gzip;
@@ -24,20 +23,25 @@ const ENCODING_HEADER: HeaderName = HeaderName::from_static("connect-content-enc
 /// The flag of the frame that ends a stream.
 pub(super) const FLAG_END_STREAM: u8 = 2;
 
-/// Determines a stream's message format. Workers that receive `unimplemented` fall back to unary calls.
-pub(super) fn negotiate_format<B>(
-    method: &MethodDescriptor,
-    request: &Request<B>,
-) -> Result<MessageFormat, Status> {
-    if method.is_client_streaming() && request.version() != Version::HTTP_2 {
-        let why = "this method is a bidirectional stream, which requires HTTP/2";
-        return Err(Status::unimplemented(why));
+/// The response to a streaming call that doesn't have a stream's content type.
+pub(super) fn reject_content_type(headers: &HeaderMap) -> Response<Body> {
+    let why =
+        "this is a streaming method; use gRPC, or send content-type: application/connect+json";
+    let mut response = error_response(&Status::unimplemented(why));
+    let kind = headers
+        .get(header::CONTENT_TYPE)
+        .map_or(&[][..], |kind| kind.as_bytes());
+    if kind.starts_with(b"application/grpc-web") || kind.starts_with(b"application/grpc+json") {
+        *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     }
-    MessageFormat::from_stream_headers(request.headers()).ok_or_else(|| {
-        let why =
-            "this is a streaming method; use gRPC, or send content-type: application/connect+json";
-        Status::unimplemented(why)
-    })
+    response
+}
+
+/// Rejects a bidirectional stream over HTTP/1. Connect clients read a stream's error only from its last frame. Workers
+/// that receive `unimplemented` fall back to unary calls.
+pub(super) fn reject_http_1(codec: Codec) -> Response<Body> {
+    let why = "this method is a bidirectional stream, which requires HTTP/2";
+    from_grpc_response(Status::unimplemented(why).into_http(), codec)
 }
 
 /// Handles a streaming call. `serve` handles the translated gRPC call.

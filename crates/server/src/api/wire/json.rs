@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 20] = [
+    const NON_TIME_FIELDS: [&str; 21] = [
         "amount",
         "attempt",
         "before",
@@ -152,6 +152,7 @@ mod tests {
         "max_payload_bytes",
         "max_tasks",
         "max_waiting",
+        "max_waiting_per_group",
         "priority",
         "total",
         "value",

@@ -2,7 +2,7 @@ use corndogs_fuzzing::{Input, fuzz_target};
 use futures::executor::block_on;
 use http_body_util::BodyExt;
 use prost::Message;
-use tonic::codegen::http::HeaderMap;
+use tonic::codegen::http::Version;
 
 use super::*;
 use crate::api::connect::ConnectAdapter;
@@ -179,8 +179,10 @@ async fn a_worker_by_http_1_is_sent_to_single_calls() {
     let response = ConnectAdapter::new(100)
         .call(request.body(Body::empty()).unwrap(), never)
         .await;
-    assert_eq!(response.status(), 501);
+    assert_eq!(response.status(), 200);
     let why = response.into_body().collect().await.unwrap().to_bytes();
+    assert_eq!(why[0], FLAG_END_STREAM);
+    assert!(String::from_utf8_lossy(&why).contains("unimplemented"));
     assert!(String::from_utf8_lossy(&why).contains("requires HTTP/2"));
 }
 
