@@ -6,7 +6,7 @@ use crate::proto::peer::Outage;
 
 const MAX_OUTAGES: usize = 200;
 /// A shorter silence, such as the one after an election, is not an outage.
-const MIN_OUTAGE_NS: i64 = 2_000_000_000;
+const MIN_OUTAGE_NS: i64 = 5_000_000_000;
 
 /// What a node has observed as the leader.
 #[derive(Default)]
@@ -70,19 +70,19 @@ pub fn merge(mut events: Vec<Outage>) -> Vec<Outage> {
 mod tests {
     use super::*;
 
-    const SECOND: i64 = 1_000_000_000;
+    const TICK: i64 = MIN_OUTAGE_NS / 2;
 
     #[test]
     fn outage_keeps_its_start_across_leaders_and_short_silence_is_ignored() {
         let mut leaders: [OutageLog; 3] = Default::default();
-        for second in 1..30 {
-            let responds = !matches!(second, 2 | 5..20 | 25..);
-            leaders[second as usize / 10].observe(&[(3, responds)], second * SECOND);
+        for tick in 1..30 {
+            let responds = !matches!(tick, 2 | 5..20 | 25..);
+            leaders[tick as usize / 10].observe(&[(3, responds)], tick * TICK);
         }
         let outages = merge(leaders.iter().flat_map(OutageLog::report).collect());
         let periods = outages
             .iter()
-            .map(|one| (one.since_ns / SECOND, one.until_ns / SECOND));
+            .map(|one| (one.since_ns / TICK, one.until_ns / TICK));
         assert_eq!(periods.collect::<Vec<_>>(), [(5, 20), (25, 0)]);
     }
 }

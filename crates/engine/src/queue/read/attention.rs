@@ -102,9 +102,11 @@ impl Activity {
         let mut changes = self.changes;
         changes.sort_by_key(|change| change.growth());
         let (median, last) = (changes[TREND_MINUTES / 2], self.changes[0]);
-        // After a fix, a shrinking minute counts as soon as the current one confirms it.
+        // A change of direction counts as soon as the current minute confirms the last one.
         let (submitted, ended) = self.minutes[MINUTES - 1];
-        let has_turned = median.growth() >= 0 && last.growth() < 0 && ended > submitted;
+        let direction = last.growth().cmp(&0);
+        let is_confirmed = direction.is_ne() && direction == submitted.cmp(&ended);
+        let has_turned = is_confirmed && direction != median.growth().cmp(&0);
         if has_turned { last } else { median }
     }
 }
@@ -179,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trend_turns_once_the_current_minute_confirms_a_shrinking_one() {
+    fn trend_turns_once_the_current_minute_confirms_the_last() {
         let changes = [85, 6, 6].map(|finished| BacklogChange {
             added: 60,
             finished,
@@ -191,6 +193,9 @@ mod tests {
         assert_eq!(activity.trend().growth(), 54);
         activity.minutes[MINUTES - 1] = (20, 28);
         assert_eq!(activity.trend().growth(), -25);
+        activity.changes = [150, 0, 0].map(|added| BacklogChange { added, finished: 0 });
+        activity.minutes[MINUTES - 1] = (20, 0);
+        assert_eq!(activity.trend().growth(), 150);
     }
 
     #[test]
