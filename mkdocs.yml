@@ -65,12 +65,16 @@ nav:
       - guides/unique-tasks.md
       - guides/results.md
       - guides/workflows.md
+      - guides/durable-steps.md
+      - guides/batch-handlers.md
+      - guides/http-push.md
       - guides/rate-limits.md
       - guides/fair-scheduling.md
       - guides/queues.md
       - guides/bulk-operations.md
       - guides/outbox.md
       - guides/outbox-orms.md
+      - guides/postgres-connections.md
       - guides/http-api.md
       - guides/worker-protocol.md
   - Python:
@@ -85,10 +89,12 @@ nav:
       - Python client library: clients/python/README.md
   - TypeScript:
       - typescript/README.md
+      - typescript/steps-and-batches.md
       - typescript/bullmq.md
       - TypeScript client library: clients/typescript/README.md
   - Go:
       - go/README.md
+      - go/steps-and-batches.md
       - go/limits.md
       - go/production.md
       - go/river-and-asynq.md
@@ -112,6 +118,7 @@ nav:
       - operations/authentication.md
       - operations/audit-log.md
       - operations/tls.md
+      - operations/proxies.md
       - operations/backups.md
       - operations/disaster-recovery.md
       - operations/upgrades.md

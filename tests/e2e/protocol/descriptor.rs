@@ -295,6 +295,7 @@ fn type_name(field: &FieldDescriptorProto, message: &DescriptorProto) -> String 
         Type::String => "string".to_owned(),
         Type::Bytes => "bytes".to_owned(),
         Type::Int64 => "int64".to_owned(),
+        Type::Uint64 => "uint64".to_owned(),
         Type::Int32 => "int32".to_owned(),
         Type::Bool => "bool".to_owned(),
         Type::Double => "double".to_owned(),

@@ -100,7 +100,7 @@ fn record_skip(view: &impl View, schedule: &mut Schedule, tick_ns: i64, reason: 
 
 fn skip_reason(refusal: &Rejection) -> &'static str {
     match refusal {
-        Rejection::QueueFull { .. } => "its queue was full",
+        Rejection::QueueFull { .. } | Rejection::GroupFull { .. } => "its queue was full",
         _ => "its task was refused",
     }
 }

@@ -18,7 +18,7 @@ verbs! {
         Set(Box<settings::SetQueue>),
         Pause(settings::PauseQueue),
         Resume(settings::ResumeQueue),
-        Purge(purge::PurgeQueue),
+        Purge(Box<purge::PurgeQueue>),
         Names(counts::GetQueues),
         Counts(counts::CountTasks),
     }

@@ -107,9 +107,12 @@ pub fn to_status(error: impl GrpcError) -> Status {
 impl GrpcError for Rejection {
     fn code(&self) -> Code {
         match self {
-            Rejection::StaleAttempt { .. } => Code::FailedPrecondition,
+            Rejection::StaleAttempt { .. }
+            | Rejection::LeaseEnded { .. }
+            | Rejection::AcceptsNoSignal { .. } => Code::FailedPrecondition,
             Rejection::UuidTaken { .. } | Rejection::KeyTaken { .. } => Code::AlreadyExists,
             Rejection::QueueFull { .. }
+            | Rejection::GroupFull { .. }
             | Rejection::TooManyQueues { .. }
             | Rejection::TooManyLimits { .. }
             | Rejection::TooManySchedules { .. } => Code::ResourceExhausted,
@@ -117,12 +120,16 @@ impl GrpcError for Rejection {
             Rejection::NoPart { .. } => Code::NotFound,
             Rejection::TooManyLinks { .. } => Code::ResourceExhausted,
             Rejection::WaitsElsewhere { .. }
+            | Rejection::TooManySteps { .. }
+            | Rejection::StepsTooLarge { .. }
+            | Rejection::InvalidChild { .. }
             | Rejection::KeyReused
             | Rejection::NeverFits { .. }
             | Rejection::NeverHas { .. }
             | Rejection::OtherLimit { .. }
             | Rejection::KeysCross { .. }
             | Rejection::OtherKey { .. }
+            | Rejection::Requires { .. }
             | Rejection::NoGroups { .. } => Code::InvalidArgument,
             Rejection::Malformed { .. } => Code::Internal,
         }

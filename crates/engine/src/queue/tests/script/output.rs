@@ -258,10 +258,8 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
             format!("{tasks} became claimable{more}")
         }
         Outcome::Forgotten { answers, more } => {
-            format!(
-                "{answers} answers forgotten{}",
-                only_if(*more, ", there are more")
-            )
+            let more = only_if(*more, ", there are more");
+            format!("{answers} answers forgotten{more}")
         }
         Outcome::Bulk { .. } => queries::print_bulk(outcome),
         Outcome::Regrouped { tasks, more } => {

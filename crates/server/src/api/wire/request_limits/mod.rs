@@ -22,7 +22,7 @@ use crate::api::wire::entry_counts::{
 };
 use crate::proto::{PUBLIC_DESCRIPTORS, SCALER_DESCRIPTORS};
 use crate::store::controls::MAX_WEIGHTS;
-use crate::store::keyed_limits::MAX_OVERRIDES;
+use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
 
 /// After a disconnect, a worker lists all tasks that it holds, and resends all operations that got no response.
 const MAX_WORKER_ENTRIES: usize = 100_000;
@@ -30,7 +30,9 @@ const MAX_WORKER_ENTRIES: usize = 100_000;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 21] = [
+const ENTRY_LIMITS: [(&str, usize); 24] = [
+    ("SuspendTaskRequest.used", MAX_COSTS),
+    ("SuspendTaskRequest.waits", MAX_BATCH_TASKS),
     ("SubmitTasksRequest.tasks", MAX_BATCH_TASKS),
     ("CompleteTasksRequest.tasks", MAX_BATCH_TASKS),
     ("CompleteTaskRequest.further_tasks", MAX_FURTHER_TASKS),
@@ -49,6 +51,7 @@ const ENTRY_LIMITS: [(&str, usize); 21] = [
     ("Limit.queues", MAX_QUEUES),
     ("Limit.by", MAX_KEYS),
     ("Limit.amounts", MAX_OVERRIDES),
+    ("Limit.tiers", MAX_TIERS),
     ("WorkRequest.acts", MAX_WORKER_ENTRIES),
     ("WorkHello.held", MAX_WORKER_ENTRIES),
     ("ScaledObjectRef.scalerMetadata", MAX_TRIGGER_ENTRIES),
