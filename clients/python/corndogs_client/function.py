@@ -144,8 +144,9 @@ class TaskFunction(Generic[P, R]):
         payload = self.arguments.encode(given)
         known = {**self.arguments.defaults, **given}
         key = self._unique(*args, **kwargs) if callable(self._unique) else self._unique.format(**known)
-        values = {label: make(*(known[name] for name in names)) for label, (names, make) in self._labels.items()}
-        labels = {label: _label(value) for label, value in values.items() if value is not None}
+        labels = {
+            label: _label(make(*(known[name] for name in names))) for label, (names, make) in self._labels.items()
+        }
         tracing.scope().unsubmitted = self.name
         return replace(
             self._options,
@@ -247,7 +248,7 @@ def _labels(given: Labels) -> dict[str, tuple[Sequence[str], Callable[..., objec
     """Maps each label to the names of its arguments and the function that computes it."""
     if isinstance(given, Mapping):
         return {label: (tuple(inspect.signature(make).parameters), make) for label, make in given.items()}
-    return {name: ((name,), lambda value: value) for name in _texts("labels", given)}
+    return {name: ((name,), _label) for name in _texts("labels", given)}
 
 
 def _label(value: object) -> str:

@@ -61,7 +61,7 @@ def test_a_dict_for_a_model_gets_its_defaults_at_the_submit_and_drops_unknown_ke
 
     task = buy.task({"name": "a", "password": "secret"})
     assert json.loads(task.payload)["item"].keys() == {"name", "key"}
-    assert "customer" not in task.metadata
+    assert task.metadata["customer"] == "None"
 
 
 @pytest.mark.parametrize("kind", [dict, dict[str, float]])

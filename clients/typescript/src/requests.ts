@@ -112,9 +112,8 @@ function labelsOf(
   args: Record<string, unknown>,
 ): Record<string, string> {
   const pairs = typeof labels === "function" ? Object.entries(labels(args)) : labels.map((name) => [name, args[name]] as const);
-  const shown = pairs.flatMap(([name, value = null]) => {
-    if (value === null) return [];
-    if (typeof value !== "object") return [[name, String(value)]];
+  const shown = pairs.map(([name, value = null]) => {
+    if (value === null || typeof value !== "object") return [name, String(value)];
     throw new InvalidValue(`labels: ${name} is an object; pass a function as \`labels\` to select a part of it`);
   });
   return Object.fromEntries(shown);

@@ -62,13 +62,13 @@ test("a permissive schema doesn't let values change", async () => {
   );
 });
 
-test("with() takes a snapshot, and missing labels are omitted", async () => {
+test("with() takes a snapshot, and missing labels share one key", async () => {
   const [input, metadata] = [{ pages: [1] }, { by: "ann" }];
   const submission = defineTask<{ pages: number[]; org?: string }>("task", { labels: ["org"] }).with(input, { metadata });
   input.pages.push(2);
   metadata.by = "bob";
   const row = JSON.parse((await submission.row()).task);
-  assert.deepEqual([row.payload_text, row.metadata], ['{"pages":[1]}', { by: "ann", function: "task" }]);
+  assert.deepEqual([row.payload_text, row.metadata], ['{"pages":[1]}', { by: "ann", function: "task", org: "null" }]);
 });
 
 test("rounding and forgotten tasks are logged once", async () => {

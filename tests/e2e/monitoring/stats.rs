@@ -233,7 +233,7 @@ async fn the_sum_over_all_tells_how_many_tasks_are_unfinished() {
         ..Default::default()
     };
     client.complete_task(complete).await.unwrap();
-    for (queue, unfinished) in [("", Some(2)), ("a", None)] {
+    for (queue, unfinished) in [("", Some(2)), ("a", Some(1))] {
         for step_length_s in [0, 60, 3600, 86_400] {
             let request = GetHistoryRequest {
                 queue: queue.into(),

@@ -40,7 +40,8 @@ async fn by_themselves() {
     };
     let claimed = api.claim(claim).await.unwrap().unwrap();
     let patient = api.submit(submit("patient", 3600)).await.unwrap();
-    for (before, state) in [(waiting, "dead"), (claimed, "submitted")] {
+    let expired = "lease expired: worker lost or not responding";
+    for (before, state, error) in [(waiting, "dead", ""), (claimed, "submitted", expired)] {
         let after = wait_until("the timeout", async || {
             let task = api.get(&before.uuid).await.unwrap().unwrap();
             (task.current_state == state).then_some(task)
@@ -52,6 +53,8 @@ async fn by_themselves() {
             timeout: 0,
             expires_at: 0,
             update_time: after.update_time,
+            failed_attempts: before.attempt,
+            last_error: error.into(),
             ..before.clone()
         };
         assert_eq!(after, expected);

@@ -31,6 +31,8 @@ pub enum Event {
     Canceled,
     TimedOut,
     Failed,
+    /// Released without using an attempt.
+    Throttled,
     Expired,
     /// Rejected because the queue was full.
     Refused,
@@ -796,8 +798,12 @@ impl Model {
         let row = &mut self.tasks[at].row;
         row.go_back(self.clock, self.steady, fail.retry_after_s, is_tried);
         row.error = fail.message.clone();
-        self.failed += 1;
+        let is_throttled = !is_tried && row.state != "dead" && self.version >= version::WITH_STEPS;
         self.note_held(at, "failed", &before);
+        match is_throttled {
+            true => self.happened.last_mut().unwrap().what = Event::Throttled,
+            false => self.failed += 1,
+        }
         self.end_outdated(at, &before, &fail.message);
         ModelResponse::Task(Some(self.tasks[at].row.clone()))
     }

@@ -193,7 +193,7 @@ mod tests {
     use crate::now::Now;
     use crate::queue::base::response_size::response_bytes;
     use crate::store::rows::{
-        Backoff, Costs, Extras, IfPartFails, Join, Predecessor, Progress, Task,
+        Backoff, Costs, Extras, IfPartFails, Join, Predecessor, Progress, StepTotals, Task,
     };
 
     /// Checks the computed size, and collects the fields that are set in the response.
@@ -281,6 +281,11 @@ mod tests {
             metadata: metadata(&name),
             backoff: Some(Backoff::from([number, number, 200, number])),
             last_error: name.as_str().into(),
+            failures: number,
+            steps: Some(Box::new(StepTotals {
+                values: len as u32,
+                ..StepTotals::default()
+            })),
             keeps_result: true,
             start_by: Some(Now::from_ns(number)),
             progress: Some(Progress {
