@@ -208,7 +208,7 @@ const SCALER_CALLS: &str = "
 
 const CALLS: &str = "SubmitTask GetTaskStateByID GetNextTask UpdateTask CompleteTask CancelTask CleanUpTimedOut \
                      GetQueues GetQueueTaskCounts GetTaskStateCounts GetQueueAndStateCounts \
-                     ExtendTask SubmitTasks GetNextTasks CompleteTasks FailTask Work \
+                     ExtendTask SubmitTasks SubmitEach GetNextTasks CompleteTasks FailTask Work \
                      GetTask GetTaskHistory GetParts GetRun ListRuns CancelRun ListTasks ListDeadCauses ListCauses CancelTasks RequeueTasks UpdateTasks \
                      GetOverview GetQueueFigures GetWorkers GetHistory \
                      SetQueue GetQueue ListQueueSettings SetLimit GetLimits PauseLimit \
@@ -217,6 +217,10 @@ const CALLS: &str = "SubmitTask GetTaskStateByID GetNextTask UpdateTask Complete
 /// The messages and fields that came with cluster version 5.
 const VERSION_5_FIELDS: &str = "
 Task: failed_attempts 27 int64, step_count 28 int64
+SubmitEachRequest: submits 1 repeated KeyedSubmit
+KeyedSubmit: task 1 SubmitTaskRequest, key 2
+SubmitEachResponse: results 1 repeated SubmitResult
+SubmitResult: task 1 Task, existing 2 bool, code 3 int32, message 4
 CompleteTaskResponse: warnings 5 repeated string
 FailTaskRequest: error_details 10 ErrorDetails
 ErrorDetails: error_type 1, location 2, stack_trace 3

@@ -15,6 +15,7 @@ pub mod multi_queue_claims;
 pub mod not_before;
 pub mod original_suite;
 pub mod retries;
+pub mod submit_each;
 pub mod task_fields;
 pub mod timeouts;
 pub mod unique_keys;

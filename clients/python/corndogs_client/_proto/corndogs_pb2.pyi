@@ -473,6 +473,38 @@ class SubmitTasksResponse(_message.Message):
     tasks: _containers.RepeatedCompositeFieldContainer[Task]
     def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ...) -> None: ...
 
+class SubmitEachRequest(_message.Message):
+    __slots__ = ("submits",)
+    SUBMITS_FIELD_NUMBER: _ClassVar[int]
+    submits: _containers.RepeatedCompositeFieldContainer[KeyedSubmit]
+    def __init__(self, submits: _Optional[_Iterable[_Union[KeyedSubmit, _Mapping]]] = ...) -> None: ...
+
+class KeyedSubmit(_message.Message):
+    __slots__ = ("task", "key")
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    task: SubmitTaskRequest
+    key: str
+    def __init__(self, task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
+
+class SubmitEachResponse(_message.Message):
+    __slots__ = ("results",)
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[SubmitResult]
+    def __init__(self, results: _Optional[_Iterable[_Union[SubmitResult, _Mapping]]] = ...) -> None: ...
+
+class SubmitResult(_message.Message):
+    __slots__ = ("task", "existing", "code", "message")
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    EXISTING_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    task: Task
+    existing: bool
+    code: int
+    message: str
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ..., code: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+
 class GetNextTasksRequest(_message.Message):
     __slots__ = ("next", "max_tasks")
     NEXT_FIELD_NUMBER: _ClassVar[int]

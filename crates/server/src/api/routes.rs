@@ -18,7 +18,7 @@ use super::request::authorization::{
 };
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
-use super::tasks::{bulk, completions, inspect, lifecycle, steps};
+use super::tasks::{bulk, completions, inspect, lifecycle, steps, submit_each};
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
@@ -109,6 +109,9 @@ calls! {
                 needs.require(SUBMIT, RoleScope::AnyQueue)?;
                 r.tasks.iter().try_for_each(|task| task.check(needs))
             };
+        // Each submit is authorized separately.
+        SubmitEach: delegate(submit_each::submit),
+            SubmitEachRequest: |_, needs| needs.require(SUBMIT, RoleScope::AnyQueue);
         GetNextTask: delegate(lifecycle::claim),
             GetNextTaskRequest: |r, needs| {
                 if r.queues.is_empty() || !r.queue.is_empty() {

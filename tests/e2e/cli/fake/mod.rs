@@ -370,6 +370,10 @@ impl CorndogsService for FakeServer {
         Ok(Response::new(ExtendTaskResponse { task }))
     }
 
+    async fn submit_each(&self, _: Request<SubmitEachRequest>) -> RpcResult<SubmitEachResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
     async fn submit_tasks(
         &self,
         request: Request<SubmitTasksRequest>,

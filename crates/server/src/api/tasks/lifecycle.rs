@@ -31,7 +31,10 @@ pub async fn submit(
     let submit = backend
         .translator
         .submit(request, backend.uuid_generator())?;
-    let outcome = backend.execute(Kind::Submit(submit), terms).await?;
+    submit_response(backend.execute(Kind::Submit(submit), terms).await?)
+}
+
+pub(super) fn submit_response(outcome: Outcome) -> Result<SubmitTaskResponse, Status> {
     Ok(SubmitTaskResponse {
         existing: matches!(outcome, Outcome::Held(_)),
         task: task_from_outcome(outcome)?,

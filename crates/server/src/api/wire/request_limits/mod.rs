@@ -30,10 +30,11 @@ const MAX_WORKER_ENTRIES: usize = 100_000;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 24] = [
+const ENTRY_LIMITS: [(&str, usize); 25] = [
     ("SuspendTaskRequest.used", MAX_COSTS),
     ("SuspendTaskRequest.waits", MAX_BATCH_TASKS),
     ("SubmitTasksRequest.tasks", MAX_BATCH_TASKS),
+    ("SubmitEachRequest.submits", MAX_BATCH_TASKS),
     ("CompleteTasksRequest.tasks", MAX_BATCH_TASKS),
     ("CompleteTaskRequest.further_tasks", MAX_FURTHER_TASKS),
     ("SubmitTaskRequest.metadata", MAX_METADATA_ENTRIES),
