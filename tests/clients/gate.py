@@ -55,6 +55,8 @@ class Gate(grpc.GenericRpcHandler):
         """Changes a message of a worker's stream to the server; None drops it."""
         self.answer = lambda response: response
         """Changes a message of a worker's stream from the server; None drops it."""
+        self.change_results = lambda response: None
+        """Changes the response to a SubmitEach in place."""
         self._channel = grpc.insecure_channel(f"127.0.0.1:{port}", options=_OPTIONS)
         self._server = grpc.server(ThreadPoolExecutor(_THREADS, "gate"), handlers=[self], options=_OPTIONS)
         self.port = self._server.add_insecure_port("127.0.0.1:0")
@@ -103,6 +105,10 @@ class Gate(grpc.GenericRpcHandler):
                     data = response and response.SerializeToString()
                 elif code := self.lose(call):
                     context.abort(code, f"lost by the test: {code.name}")
+                elif call.method == "SubmitEach":
+                    response = pb.SubmitEachResponse.FromString(data)
+                    self.change_results(response)
+                    data = response.SerializeToString()
                 if data is not None:
                     yield data
         except grpc.RpcError as error:
@@ -112,6 +118,8 @@ class Gate(grpc.GenericRpcHandler):
         # The client may leave at any time.
         with suppress(grpc.RpcError):
             for data in requests:
+                if call.method == "SubmitEach":
+                    call.requests.append(pb.SubmitEachRequest.FromString(data))
                 if call.method != "Work":
                     yield data
                     continue

@@ -7,17 +7,25 @@ import rows_batches
 import rows_calls
 import rows_faults
 import rows_limits
+import rows_prefetch
+import rows_shared_submits
 import rows_steps
 import rows_streams
 import rows_tasks
 from harness import ADAPTERS
 
-ROWS = [
-    row
-    for module in (rows_streams, rows_calls, rows_tasks, rows_limits, rows_faults, rows_steps, rows_batches)
-    for name, row in vars(module).items()
-    if name.startswith("row_")
+MODULES = [
+    rows_streams,
+    rows_calls,
+    rows_tasks,
+    rows_limits,
+    rows_faults,
+    rows_steps,
+    rows_batches,
+    rows_prefetch,
+    rows_shared_submits,
 ]
+ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.
 QUICK_CLIENTS = {"python", "rust"}
 SLOW_ROWS = {

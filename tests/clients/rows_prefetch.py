@@ -1,0 +1,141 @@
+"""Rows of the contract about prefetch: tasks that a worker holds beyond its free slots."""
+
+import signal
+import time
+
+from grpc import StatusCode
+from harness import until
+from rows_tasks import STAY, WAIT, are_back
+
+
+def busy_worker(trial, address=None, step=WAIT, **options):
+    """A worker whose only slot is occupied until `go`, and the task in that slot."""
+    worker = trial.worker(address, **options)
+    running = trial.submit(step)
+    worker.wait("begun", running)
+    return worker, running
+
+
+def await_claim(trial, uuid):
+    until(lambda: trial.task(uuid)["task"].get("attempt"), "the claim of a task")
+
+
+def prefetched(trial, count):
+    """Submits tasks that have only one attempt, and waits until they are claimed."""
+    tasks = [trial.submit(maxAttempts=1) for _ in range(count)]
+    for uuid in tasks:
+        await_claim(trial, uuid)
+    return tasks
+
+
+def await_heartbeat(trial, uuid):
+    """Waits until the task's lease is extended, or has expired."""
+    first = trial.task(uuid)["task"].get("expiresAt")
+    until(lambda: not first or trial.task(uuid)["task"].get("expiresAt") != first, "a heartbeat")
+
+
+def holds_tasks_in_order(trial, gate):
+    worker, running = busy_worker(trial, gate.address, prefetch=3, lease_s=4)
+    tasks = [*prefetched(trial, 3), trial.submit()]
+    await_heartbeat(trial, tasks[2])
+    assert [trial.state(uuid) for uuid in tasks] == [*["submitted-working"] * 3, "submitted"]
+    assert len(worker.of("begun")) == 1
+    worker.do("go")
+    for uuid in tasks:
+        trial.ends(uuid)
+        assert trial.history(uuid) == ["submitted", "claimed", "completed"]
+    worker.wait("begun", tasks[-1])
+    assert [event["task"] for event in worker.of("begun")] == [running, *tasks]
+    assert {call.metadata["corndogs-slots"] for call in gate.of("Work", "GetNextTasks")} == {"1"}
+
+
+def row_57_prefetched_tasks_keep_their_leases_and_start_in_order(trial):
+    holds_tasks_in_order(trial, trial.gate())
+
+
+def row_57_prefetch_works_with_polling(trial):
+    gate = trial.gate()
+    gate.refuse = lambda call: StatusCode.UNIMPLEMENTED if call.method == "Work" else None
+    holds_tasks_in_order(trial, gate)
+
+
+def row_57_prefetch_works_with_batches(trial):
+    modes = ["wait", "wait", "ok", "ok"]
+    tasks = [trial.submit(function="bulk", arguments={"n": n, "mode": mode}) for n, mode in enumerate(modes)]
+    worker = trial.worker(batch_size=2, linger_s=600, prefetch=2)
+    worker.wait("batch")
+    await_claim(trial, tasks[-1])
+    assert len(worker.of("batch")) == 1
+    worker.do("go")
+    assert [trial.result(uuid) for uuid in tasks] == [0, 2, 4, 6]
+
+
+def row_57_a_time_limit_counts_from_the_start(trial):
+    trial.worker(prefetch=1, time_limit_s=1)
+    began = time.monotonic()
+    for uuid in [trial.submit(WAIT, maxAttempts=1) for _ in range(2)]:
+        assert "time limit" in trial.ends(uuid, "dead")["task"]["lastError"]
+    assert time.monotonic() - began > 1.9
+
+
+def row_58_prefetched_tasks_are_released_when_a_shutdown_begins(trial):
+    worker, running = busy_worker(trial, prefetch=3, grace_s=600)
+    tasks = prefetched(trial, 3)
+    worker.process.terminate()
+    until(lambda: all(trial.state(uuid) == "submitted" for uuid in tasks), "the release")
+    assert not any(trial.task(uuid).get("isDelayed") for uuid in tasks)
+    worker.begin("go")
+    trial.ends(running)
+    assert worker.ended() == 0
+    are_back(trial, tasks)
+    assert len(worker.of("begun")) == 1
+
+
+def never_starts(trial, worker, uuid):
+    """Tasks start in order, so the task would have started before a later one."""
+    worker.wait("begun", trial.submit())
+    assert not worker.of("begun", uuid)
+
+
+def row_59_a_canceled_prefetched_task_never_starts(trial):
+    worker, _ = busy_worker(trial, prefetch=1)
+    [canceled] = prefetched(trial, 1)
+    trial.call("CancelTask", uuid=canceled)
+    # The worker replaces the task once it has learned of the cancellation.
+    await_claim(trial, trial.submit())
+    worker.do("go")
+    never_starts(trial, worker, canceled)
+
+
+def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
+    gate = trial.gate()
+    worker, _ = busy_worker(trial, gate.address, STAY, prefetch=1, lease_s=2)
+    [expired] = prefetched(trial, 1)
+    await_heartbeat(trial, expired)
+
+    def drop_heartbeats(request):
+        kept = [act for act in request.acts if act.extend.uuid != expired]
+        request.ClearField("acts")
+        request.acts.extend(kept)
+        return request
+
+    def hide_losses(response):
+        response.ClearField("lost")
+        return response
+
+    gate.ask, gate.answer = drop_heartbeats, hide_losses
+    trial.ends(expired, "dead")
+    worker.do("go")
+    never_starts(trial, worker, expired)
+
+
+def row_59_a_prefetched_task_never_starts_after_a_pause_longer_than_its_lease(trial):
+    """When the process continues, the free slot races with the lease's timer."""
+    worker, _ = busy_worker(trial, step=STAY, prefetch=1, lease_s=2)
+    [expired] = prefetched(trial, 1)
+    await_heartbeat(trial, expired)
+    worker.process.send_signal(signal.SIGSTOP)
+    trial.ends(expired, "dead")
+    worker.begin("go")
+    worker.process.send_signal(signal.SIGCONT)
+    never_starts(trial, worker, expired)
