@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 )
 
 // Batch specifies when a batch starts: once it has Size tasks (1 to 1,000), or Linger after its first task arrived.
@@ -56,11 +58,13 @@ func handleBatch[A, R any](worker *Worker, defined *definition, batch Batch, cal
 type openBatch struct {
 	jobs       []*Job
 	full, done chan struct{}
+	// Reserved when the batch closes.
+	slot *slots.Slot
 }
 
 // joinBatch adds a job to its handler's open batch, and returns once the batch has ended. The first job's goroutine
 // runs the batch. The link counts tasks, so it is resized to make the batch count as one.
-func (r *workerRun) joinBatch(known *handler, job *Job) {
+func (r *workerRun) joinBatch(known *handler, job *Job, endTurn func()) {
 	r.batchesMu.Lock()
 	batch, isOpen := r.batches[known]
 	if !isOpen {
@@ -68,16 +72,17 @@ func (r *workerRun) joinBatch(known *handler, job *Job) {
 		r.batches[known] = batch
 	}
 	if batch.jobs = append(batch.jobs, job); len(batch.jobs) == known.batch.Size {
-		delete(r.batches, known)
+		r.closeBatch(known, batch)
 		close(batch.full)
 	}
 	r.batchesMu.Unlock()
+	endTurn()
 	if isOpen {
 		<-batch.done
 		return
 	}
 	defer close(batch.done)
-	r.link.Resize(known.batch.Size - 1)
+	r.resize(known.batch.Size - 1)
 	select {
 	case <-batch.full:
 	case <-time.After(known.batch.Linger):
@@ -85,12 +90,27 @@ func (r *workerRun) joinBatch(known *handler, job *Job) {
 	}
 	r.batchesMu.Lock()
 	if r.batches[known] == batch {
-		delete(r.batches, known)
+		r.closeBatch(known, batch)
 	}
 	r.batchesMu.Unlock()
-	r.link.Resize(len(batch.jobs) - known.batch.Size)
-	defer r.link.Resize(1 - len(batch.jobs))
-	r.process(known, batch.jobs)
+	r.resize(len(batch.jobs) - known.batch.Size)
+	defer r.resize(1 - len(batch.jobs))
+	batch.slot.Await(r.stopping.Done(), nil)
+	r.process(known, batch.jobs, batch.slot)
+}
+
+// closeBatch makes a batch wait for a slot. The caller must hold batchesMu.
+func (r *workerRun) closeBatch(known *handler, batch *openBatch) {
+	delete(r.batches, known)
+	batch.slot = r.slots.Reserve()
+}
+
+func (r *workerRun) resize(by int) {
+	r.batchesMu.Lock()
+	defer r.batchesMu.Unlock()
+	before := min(r.batchRoom, r.maxBatchRoom)
+	r.batchRoom += by
+	r.link.Resize(min(r.batchRoom, r.maxBatchRoom) - before)
 }
 
 // hasFailed reports whether a task must run alone.

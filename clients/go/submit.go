@@ -20,7 +20,8 @@ const (
 	traceState  = "tracestate"
 )
 
-// Submit submits a task. [Task.Submit] and [Func.Submit] are shorthands for it.
+// Submit submits a task. [Task.Submit] and [Func.Submit] are shorthands for it. Concurrent submits share
+// messages, but each has its own result and error.
 func (c *Client) Submit(ctx context.Context, task Submission) (TaskInfo, error) {
 	requests, err := c.requests(ctx, task)
 	if err != nil {
@@ -31,7 +32,13 @@ func (c *Client) Submit(ctx context.Context, task Submission) (TaskInfo, error) 
 
 func (c *Client) submit(ctx context.Context, request *wire.Submit) (TaskInfo, error) {
 	var answer wire.TaskResponse
-	if err := c.change(ctx, "SubmitTask", request, &answer); err != nil {
+	var err error
+	if c.inPlace != nil {
+		err = c.change(ctx, "SubmitTask", request, &answer)
+	} else {
+		err = callError("SubmitTask", c.nodes.Submit(ctx, request, &answer))
+	}
+	if err != nil {
 		return TaskInfo{}, err
 	}
 	if answer.Task == nil {

@@ -17,13 +17,17 @@ import (
 // A terminal signals the whole process group, and wrappers forward that signal, so one Ctrl-C can arrive twice.
 const duplicateSignalWindow = time.Second
 
+const maxPrefetch = 10_000
+
 // Worker claims tasks and runs the handler of each in a goroutine. [Task.Handle] and [Func.Handle] register handlers.
 //
-// It never claims more tasks than it has free slots, and extends their leases while they run. A task with an unknown
-// function or invalid arguments is released for another worker, which doesn't count as an attempt.
+// Without [Prefetch], it never claims more tasks than it has free slots. It extends the leases of the tasks that it
+// holds. A task with an unknown function or invalid arguments is released for another worker, which doesn't count as an
+// attempt.
 type Worker struct {
 	client       *Client
 	concurrency  int
+	prefetch     int
 	lease, grace time.Duration
 	name         string
 	queues       []string
@@ -48,6 +52,13 @@ type WorkerOption func(*Worker)
 // Concurrency sets how many handlers run concurrently. The default is 8.
 func Concurrency(slots int) WorkerOption {
 	return func(w *Worker) { w.concurrency = slots }
+}
+
+// Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, which speeds up short
+// tasks. The default is 0. Prefetched tasks count as running: they hold concurrency limits, wait behind slow handlers,
+// and lose an attempt if the worker crashes. A shutdown releases them immediately, without using an attempt.
+func Prefetch(tasks int) WorkerOption {
+	return func(w *Worker) { w.prefetch = tasks }
 }
 
 // Grace sets how long handlers may continue after a graceful shutdown begins. The default is 20 seconds.
@@ -181,6 +192,8 @@ func (w *Worker) begin() (wire.Claim, error) {
 		err = errors.New("the worker has no handlers; register one with the Handle method of a definition")
 	case w.concurrency < 1:
 		err = fmt.Errorf("the Concurrency must be at least 1, got %d", w.concurrency)
+	case w.prefetch < 0 || w.prefetch > maxPrefetch:
+		err = fmt.Errorf("the Prefetch must be from 0 to %d, got %d", maxPrefetch, w.prefetch)
 	case w.lease <= 0:
 		err = fmt.Errorf("the Lease must be greater than zero, got %v", w.lease)
 	}

@@ -2,6 +2,7 @@ package corndogs
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
@@ -32,11 +34,13 @@ type workerRun struct {
 	// The shutdown phases, in order: no handler starts; handlers are canceled; they are abandoned; nothing more is
 	// sent.
 	stopping, graceOver, abandoned, over phase
-	// Limits the running handlers of a worker with batch handlers, whose link holds more tasks than it has slots.
-	slots chan struct{}
+	// Limits the running handlers if the link holds more tasks than there are slots, with prefetch or batch handlers.
+	slots *slots.Queue
 
 	batchesMu sync.Mutex
 	batches   map[*handler]*openBatch
+	// How many additional tasks the batches need, and how many of them the link may hold.
+	batchRoom, maxBatchRoom int
 }
 
 // phase is a context that is done once the phase has begun.
@@ -46,14 +50,22 @@ type phase struct {
 }
 
 func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim) *workerRun {
-	r := &workerRun{Worker: worker, claim: claim, batches: map[*handler]*openBatch{}}
-	if slices.ContainsFunc(worker.handlers, func(known *handler) bool { return known.batch.Size > 1 }) {
-		r.slots = make(chan struct{}, worker.concurrency)
+	r := &workerRun{Worker: worker, claim: claim, batches: map[*handler]*openBatch{}, maxBatchRoom: math.MaxInt}
+	largestBatch := 1
+	for _, known := range worker.handlers {
+		largestBatch = max(largestBatch, known.batch.Size)
+	}
+	if largestBatch > 1 || worker.prefetch > 0 {
+		r.slots = slots.New(worker.concurrency)
+	}
+	if worker.prefetch > 0 {
+		// Prefetch counts tasks, so a batch that waits for a slot gets no room of its own.
+		r.maxBatchRoom = worker.concurrency * (largestBatch - 1)
 	}
 	for _, each := range []*phase{&r.stopping, &r.graceOver, &r.abandoned, &r.over} {
 		each.Context, each.begin = context.WithCancel(context.WithoutCancel(ctx))
 	}
-	r.link = link.New(worker.client.nodes, claim, worker.concurrency, r.work)
+	r.link = link.New(worker.client.nodes, claim, worker.concurrency, worker.prefetch, r.work)
 	return r
 }
 
@@ -107,28 +119,27 @@ func (r *workerRun) work(held *link.HeldTask) {
 	store := &link.StepStore{Held: held, Context: r.over}
 	job := newJob(r.Worker, task, steps.New(store, task.StepCount > 0), held.Report)
 	job.held, store.Used = held, job.usedSoFar
+	endTurn := held.AwaitTurn()
 	switch known, err := r.handlerOf(task); {
 	case err != nil:
+		endTurn()
 		r.fail(job, failed(task, retryElsewhere(job.Task.Attempt, err)))
 	case known.batch.Size > 1 && !r.hasFailed(job.Task):
-		r.joinBatch(known, job)
+		r.joinBatch(known, job, endTurn)
 	default:
-		r.process(known, []*Job{job})
+		reserved := r.slots.Reserve()
+		endTurn()
+		reserved.Await(r.stopping.Done(), held.Context.Done())
+		r.process(known, []*Job{job}, reserved)
 	}
 }
 
-// process runs the handler of a task or a batch in a slot, unless the worker begins to shut down first.
-func (r *workerRun) process(known *handler, all []*Job) {
-	if r.slots != nil {
-		select {
-		case r.slots <- struct{}{}:
-			defer func() { <-r.slots }()
-		case <-r.stopping.Done():
-		}
-	}
+// process runs the handler of a task or a batch in its slot, unless the tasks are lost or the worker is shutting down.
+func (r *workerRun) process(known *handler, all []*Job, reserved *slots.Slot) {
+	defer reserved.Release()
 	var jobs []*Job
 	for _, job := range all {
-		if job.held.Context.Err() == nil {
+		if job.held.HasLease() {
 			jobs = append(jobs, job)
 		} else {
 			job.Logger().Warn("lease lost before the handler started")
@@ -137,14 +148,16 @@ func (r *workerRun) process(known *handler, all []*Job) {
 	switch {
 	case len(jobs) == 0:
 	case r.stopping.Err() != nil:
+		// A pending claim of this worker would otherwise take the tasks again.
+		<-r.link.Drained()
 		concurrently(jobs, func(job *Job) { r.sendFailureOrRelease(job, release(job.task, nil, false)) })
 	default:
-		r.runHandler(known, jobs)
+		r.runHandler(known, jobs, reserved)
 	}
 }
 
 // runHandler runs the handler until it returns or is abandoned. A handler whose lease is lost keeps its slot.
-func (r *workerRun) runHandler(known *handler, jobs []*Job) {
+func (r *workerRun) runHandler(known *handler, jobs []*Job, reserved *slots.Slot) {
 	ctx, cancel := whileAnyIsHeld(jobs)
 	defer cancel(nil)
 	ctx, stop := known.withTimeLimit(ctx)
@@ -159,6 +172,10 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job) {
 		select {
 		case ended := <-done:
 			cancel(nil)
+			if !slices.ContainsFunc(ended, func(each outcome) bool { return each.complete == nil }) {
+				// The next handler needn't wait for the server. A failure keeps the slot for the OnDead hook.
+				reserved.Release()
+			}
 			r.reportOutcomes(known, jobs, ended)
 			return
 		case <-graceOver:

@@ -77,6 +77,12 @@ func TestHaltLeavesAHandlerBehindThatIgnoresItsContext(t *testing.T) {
 }
 
 func TestWorkersThatStopUnderLoadLoseAndRepeatNothing(t *testing.T) {
+	for _, prefetch := range []int{0, 50} {
+		t.Run(fmt.Sprint("prefetch ", prefetch), func(t *testing.T) { stopUnderLoad(t, prefetch) })
+	}
+}
+
+func stopUnderLoad(t *testing.T, prefetch int) {
 	const tasks, slots = 600, 16
 	ctx, client := begin(t), corndogstest.Server(t)
 	var all []corndogs.Submission
@@ -97,7 +103,7 @@ func TestWorkersThatStopUnderLoadLoseAndRepeatNothing(t *testing.T) {
 				stop()
 			}
 			return nil
-		}, corndogs.Concurrency(slots)).Run(working), nil)
+		}, corndogs.Concurrency(slots), corndogs.Prefetch(prefetch)).Run(working), nil)
 		stop()
 	}
 	equal(t, len(corndogstest.Tasks(t, client, corndogs.Filter{State: corndogs.StateCompleted})), tasks)
@@ -141,6 +147,7 @@ func TestAWorkerThatCannotWorkSaysWhy(t *testing.T) {
 	for says, worker := range map[string]*corndogs.Worker{
 		"no handlers": corndogs.NewWorker(client),
 		"Concurrency": newWorker(client, nothing, corndogs.Concurrency(0)),
+		"Prefetch":    newWorker(client, nothing, corndogs.Prefetch(-1)),
 		"Lease":       newWorker(client, nothing, corndogs.Lease(0)),
 		"255":         newWorker(client, nothing, corndogs.Queues(strings.Repeat("x", 256))),
 		"to a server": newWorker(corndogstest.InPlace(t, nil), nothing),

@@ -33,8 +33,11 @@ type HeldTask struct {
 	isCompleting bool
 	// Starts the extensions lazily, since most tasks finish before they need one.
 	keeper *time.Timer
+	// Closed when the previous task, and this one, have had their turns.
+	previousTurn, turn chan struct{}
 
 	mu        sync.Mutex
+	expiresAt time.Time
 	untold    *wire.Progress
 	isTelling bool
 }
@@ -49,6 +52,28 @@ func (h *HeldTask) lease() wire.Lease {
 	return wire.Lease{UUID: h.Task.UUID, Attempt: h.Task.Attempt}
 }
 
+// AwaitTurn waits until all tasks that arrived earlier have ended their turns. It must be called once for each task.
+func (h *HeldTask) AwaitTurn() (endTurn func()) {
+	if h.turn == nil {
+		return func() {}
+	}
+	<-h.previousTurn
+	return func() { close(h.turn) }
+}
+
+// HasLease reports whether the task may start. It reads the clock, because timers are late after the process stalls.
+func (h *HeldTask) HasLease() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.Context.Err() == nil && time.Now().Before(h.expiresAt)
+}
+
+func (h *HeldTask) setExpiry(expiresAt time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.expiresAt = expiresAt
+}
+
 // IsLeaseLost reports whether an operation was rejected because this worker no longer holds the task.
 func IsLeaseLost(err error) bool {
 	code := wire.CodeOf(err)
@@ -61,6 +86,7 @@ func (h *HeldTask) heartbeat(isLate bool) {
 	length := h.link.claim.OverrideTimeout.Duration()
 	// Allow for the time that the task spent in transit.
 	since := time.Now().Add(-min(stallCheckInterval, length/12))
+	h.setExpiry(since.Add(length))
 	if isLate {
 		since = h.extend(since, length)
 	}
@@ -80,6 +106,7 @@ func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
 		requestedAt := time.Now()
 		err := h.Apply(ctx, &wire.Extend{Target: h.Task.Target(), Timeout: h.link.claim.OverrideTimeout})
 		if err == nil {
+			h.setExpiry(requestedAt.Add(length))
 			return requestedAt
 		}
 		if IsLeaseLost(err) {

@@ -1,5 +1,5 @@
-// Package link manages a worker's tasks: it claims as many as there are free slots, extends their leases, and reports
-// their outcomes to the server. No application code runs here, so no handler can block it.
+// Package link manages a worker's tasks: it claims them for the free slots and the prefetch buffer, extends their
+// leases, and reports their outcomes to the server. No application code runs here, so no handler can block it.
 package link
 
 import (
@@ -32,8 +32,9 @@ const (
 
 // Link is a worker's connection to the server: a stream, or unary calls if streams are unavailable.
 type Link struct {
-	nodes   *nodes.Nodes
-	claim   wire.Claim
+	nodes *nodes.Nodes
+	claim wire.Claim
+	// The number of slots, plus that of prefetched tasks.
 	slots   int
 	work    func(*HeldTask)
 	session string
@@ -63,8 +64,10 @@ type Link struct {
 	// The number of held tasks that wait only for the response to their completion.
 	completing int
 	// Closed and replaced when the last task is freed.
-	emptied              chan struct{}
-	extraSlots           int
+	emptied    chan struct{}
+	extraSlots int
+	// Closed when the last task that arrived has had its turn; nil without prefetch, where the order doesn't matter.
+	lastTurn             chan struct{}
 	warned               map[string]bool
 	hasNoStream          bool
 	lastID               wire.Int
@@ -74,14 +77,18 @@ type Link struct {
 }
 
 // New creates a link that calls work in a goroutine for each task. The task's slot is freed when work returns.
-func New(to *nodes.Nodes, claim wire.Claim, slots int, work func(*HeldTask)) *Link {
+func New(to *nodes.Nodes, claim wire.Claim, slots, prefetch int, work func(*HeldTask)) *Link {
 	l := &Link{
-		nodes: to, claim: claim, slots: slots, work: work, session: nodes.NewKey(),
+		nodes: to, claim: claim, slots: slots + prefetch, work: work, session: nodes.NewKey(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(),
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
 	}
 	l.header = http.Header{
 		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(slots)}, "Corndogs-Instance": {nodes.NewKey()},
+	}
+	if prefetch > 0 {
+		l.lastTurn = make(chan struct{})
+		close(l.lastTurn)
 	}
 	l.draining, l.drain = context.WithCancel(context.Background())
 	l.drained, l.setDrained = context.WithCancel(context.Background())
@@ -118,6 +125,11 @@ func (l *Link) Drain() <-chan struct{} {
 	} else {
 		time.AfterFunc(drainFor, l.setDrained)
 	}
+	return l.Drained()
+}
+
+// Drained returns the channel of [Link.Drain].
+func (l *Link) Drained() <-chan struct{} {
 	return l.drained.Done()
 }
 
@@ -200,7 +212,7 @@ func (l *Link) hasStalled() bool {
 	return now.Sub(l.stalledAt) < lateAfter
 }
 
-// free returns how many tasks could start now. The caller must hold the lock.
+// free returns how many more tasks the link may hold. The caller must hold the lock.
 //
 // A task that is being completed no longer needs its slot, so the next claim is sent with the completion and both share
 // one log entry on the server. This applies to at most as many tasks as there are slots.
@@ -217,6 +229,10 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, isLate bool) {
 		}
 		held := newHeldTask(ctx, l, task)
 		l.held[held.lease()] = held
+		if l.lastTurn != nil {
+			held.previousTurn, held.turn = l.lastTurn, make(chan struct{})
+			l.lastTurn = held.turn
+		}
 		go func() {
 			defer l.release(held)
 			held.heartbeat(isLate)

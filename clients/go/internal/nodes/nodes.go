@@ -50,13 +50,14 @@ type Options struct {
 // Nodes sends each call to the node that responded last, and fails over to the others in turn.
 type Nodes struct {
 	Options
-	all    []*node
-	at     atomic.Int32
-	token  token
-	outage outage
-	dialer dialer
-	open   context.Context
-	close  context.CancelFunc
+	all     []*node
+	at      atomic.Int32
+	token   token
+	outage  outage
+	dialer  dialer
+	submits submitQueue
+	open    context.Context
+	close   context.CancelFunc
 }
 
 // New doesn't connect yet. It reports an unreadable token immediately, not at some later call.
@@ -118,17 +119,37 @@ func (n *Nodes) Count(ctx context.Context, call Call) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	return n.retry(ctx, call, body, time.Now(), nil)
+}
+
+// tried is the outcome of one try.
+type tried struct {
+	at    int32
+	token string
+	err   error
+}
+
+// tryTimeout keeps one node from using up the whole retry period.
+func (n *Nodes) tryTimeout(patience time.Duration) time.Duration {
+	return min(n.TryTimeout, patience/3)
+}
+
+// retry makes the tries of a call. If first is not nil, the first of them has already been made.
+func (n *Nodes) retry(ctx context.Context, call Call, body []byte, began time.Time, first *tried) (int, error) {
 	patience := max(n.RetryFor, call.RetryFor)
-	end := time.Now().Add(patience + call.Wait)
-	// One node must not use up the whole retry period.
-	tryFor := min(n.TryTimeout, patience/3) + call.Wait
+	end := began.Add(patience + call.Wait)
+	tryFor := n.tryTimeout(patience) + call.Wait
 	var last error
 	for tries := 1; ; tries++ {
 		if err := n.ended(ctx, last); err != nil {
 			return tries - 1, err
 		}
-		at, shown := n.at.Load(), n.token.get()
-		err := n.try(ctx, n.all[at], call, body, shown, min(tryFor, time.Until(end)))
+		try := first
+		if tries > 1 || first == nil {
+			try = &tried{at: n.at.Load(), token: n.token.get()}
+			try.err = n.try(ctx, n.all[try.at], call, body, try.token, min(tryFor, time.Until(end)))
+		}
+		at, shown, err := try.at, try.token, try.err
 		code := wire.CodeOf(err)
 		switch {
 		case code == wire.Unauthenticated && n.token.differs(shown) && time.Now().Before(end):

@@ -94,6 +94,17 @@ type TaskResponse struct {
 	Existing bool  `json:"existing"`
 }
 
+// SubmitResults is SubmitEachResponse.
+type SubmitResults struct {
+	Results []SubmitResult `json:"results"`
+}
+
+// SubmitResult is the result of one submit in a SubmitEach. Its task has no payload.
+type SubmitResult struct {
+	TaskResponse
+	Status
+}
+
 // TasksResponse is any response with several tasks.
 type TasksResponse struct {
 	Tasks []*Task `json:"tasks"`
@@ -269,9 +280,8 @@ type WorkResponse struct {
 
 // OperationResult is WorkAnswer.
 type OperationResult struct {
+	Status
 	ID        Int      `json:"id"`
-	Code      int      `json:"code"`
-	Message   string   `json:"message"`
 	Warnings  []string `json:"warnings"`
 	Steps     []Step   `json:"steps"`
 	Suspended bool     `json:"suspended"`
@@ -279,13 +289,19 @@ type OperationResult struct {
 	Task *Task `json:"task"`
 }
 
-// Err returns nil if the operation succeeded.
-func (a OperationResult) Err() error {
+// Status is the gRPC code and message of one item in a response.
+type Status struct {
+	Code    int    `json:"code"`
+	Message string `json:"message"`
+}
+
+// Err returns nil if the item succeeded.
+func (s Status) Err() error {
 	switch {
-	case a.Code == 0:
+	case s.Code == 0:
 		return nil
-	case a.Code < 0 || a.Code >= len(byNumber):
-		return &Error{Code: Internal, Message: a.Message}
+	case s.Code < 0 || s.Code >= len(byNumber):
+		return &Error{Code: Internal, Message: s.Message}
 	}
-	return &Error{Code: byNumber[a.Code], Message: a.Message}
+	return &Error{Code: byNumber[s.Code], Message: s.Message}
 }

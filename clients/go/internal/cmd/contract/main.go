@@ -27,6 +27,8 @@ type request struct {
 	UUID        string
 	Priority    int64
 	Concurrency int
+	Prefetch    int
+	Submits     []request
 	Functions   []string
 	ExpiresIn   seconds `json:"expires_in_s"`
 	Backoff     seconds `json:"backoff_s"`
@@ -96,9 +98,14 @@ var kinds = map[string]error{
 }
 
 func answer(asked request, value any, err error) {
+	said := outcome(value, err)
+	said["id"] = asked.ID
+	say(said)
+}
+
+func outcome(value any, err error) object {
 	if err == nil {
-		say(object{"id": asked.ID, "ok": value})
-		return
+		return object{"ok": value}
 	}
 	kind := "other"
 	for name, known := range kinds {
@@ -106,7 +113,7 @@ func answer(asked request, value any, err error) {
 			kind = name
 		}
 	}
-	say(object{"id": asked.ID, "error": object{"kind": kind, "message": err.Error()}})
+	return object{"error": object{"kind": kind, "message": err.Error()}}
 }
 
 func call(client *corndogs.Client, asked request) {
@@ -121,12 +128,33 @@ func call(client *corndogs.Client, asked request) {
 		value, err = client.Signal(context.Background(), asked.UUID, asked.Name, asked.Value)
 	case asked.Do == "signal":
 		value, err = client.SignalByKey(context.Background(), asked.Queue, asked.UniqueKey, asked.Name, asked.Value)
-	case asked.Function == "values":
-		value, err = submit(client, valuesTask, asked)
+	case asked.Do == "submit_concurrently":
+		value = submitConcurrently(client, asked.Submits)
 	default:
-		value, err = submit(client, actTask, asked)
+		value, err = submitByName(client, asked)
 	}
 	answer(asked, value, err)
+}
+
+func submitConcurrently(client *corndogs.Client, submits []request) []object {
+	outcomes := make([]object, len(submits))
+	var all sync.WaitGroup
+	for at, asked := range submits {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			outcomes[at] = outcome(submitByName(client, asked))
+		}()
+	}
+	all.Wait()
+	return outcomes
+}
+
+func submitByName(client *corndogs.Client, asked request) (string, error) {
+	if asked.Function == "values" {
+		return submit(client, valuesTask, asked)
+	}
+	return submit(client, actTask, asked)
 }
 
 func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked request) (string, error) {
@@ -150,7 +178,7 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 
 func work(client *corndogs.Client, asked request) {
 	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
-		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
+		corndogs.Prefetch(asked.Prefetch), corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
 	if asked.BatchSize > 0 {
 		asked.Functions = []string{"bulk"}
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
