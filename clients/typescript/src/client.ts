@@ -99,6 +99,7 @@ export class Client {
     const answer = await this.connection.call<{ task: wire.Task; existing?: boolean }>("SubmitTask", request, {
       signal,
       idempotencyKey,
+      mayShare: true,
     });
     return Object.assign(defined<Result>(answer.task, submission), { existing: answer.existing ?? false });
   }

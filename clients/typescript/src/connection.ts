@@ -1,11 +1,18 @@
 /** The state that a client shares with its workers and with the test helpers. */
 
-import { postFor } from "./http.js";
+import { type Post, postByFetch } from "./http.js";
 import { type Logger, loggerOf, warnOnce } from "./log.js";
-import { multiplexer } from "./multiplexer.js";
 import { type Caller, Nodes, type Policy } from "./nodes.js";
-import { hasNodeHttp } from "./platform.js";
+import { builtin, hasNodeNetwork, hasSockets } from "./platform.js";
 import type { ClientOptions, Settings } from "./settings.js";
+import { multiplexer } from "./transport/multiplexer.js";
+import { socketPool } from "./transport/socket-pool.js";
+
+/** Uses persistent Node.js connections where they exist. Certificates require them. */
+function postFor({ tls }: Settings, ownFetch: ClientOptions["fetch"]): Post {
+  if (ownFetch || !(hasNodeNetwork() || Object.values(tls ?? {}).some(Boolean))) return postByFetch(ownFetch);
+  return socketPool({ net: builtin("node:net", "tls"), tls: () => builtin("node:tls", "tls") }, tls);
+}
 
 export class Connection implements Caller {
   readonly log: Logger;
@@ -23,8 +30,10 @@ export class Connection implements Caller {
     this.trace = options.trace;
     this.settings = settings;
     this.warn = warnOnce(this.log);
-    const multiplexed = hasNodeHttp() && !options.fetch ? multiplexer(settings) : undefined;
-    this.caller = new Nodes(settings, postFor(settings, options.fetch), this.log, { multiplexed });
+    const multiplexed = hasNodeNetwork() && !options.fetch ? multiplexer(settings) : undefined;
+    // An edge function's I/O belongs to one request, and the application's `fetch` may depend on the caller's context.
+    const sharesSubmits = hasSockets() && !options.fetch;
+    this.caller = new Nodes(settings, postFor(settings, options.fetch), this.log, { multiplexed, sharesSubmits });
   }
 
   call<Response>(method: string, request: object, policy?: Policy): Promise<Response> {

@@ -180,6 +180,11 @@ export const CODES =
   `ok canceled unknown invalid_argument deadline_exceeded not_found already_exists permission_denied resource_exhausted
   failed_precondition aborted out_of_range unimplemented internal unavailable data_loss unauthenticated`.split(/\s+/);
 
+/** Whether the call may succeed on another node. */
+export function isRetryable(code: string): boolean {
+  return ["unavailable", "unknown", "deadline_exceeded", "canceled"].includes(code);
+}
+
 /** Whether a request was rejected because the server is too old to know one of its fields. */
 export function isUnknownField(error: unknown, field: string): boolean {
   return error instanceof InvalidArgument && error.message.includes(`unrecognized field name '${field}'`);

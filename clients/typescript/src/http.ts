@@ -1,8 +1,7 @@
 /** Sends single HTTP requests and interprets their responses. */
 
 import { CODES, type CorndogsError, errorOf } from "./errors.js";
-import { builtin, hasNodeHttp } from "./platform.js";
-import type { ClientOptions, Settings } from "./settings.js";
+import type { ClientOptions } from "./settings.js";
 
 export interface HttpResponse {
   status: number;
@@ -10,22 +9,43 @@ export interface HttpResponse {
   retryAfter?: string | null;
 }
 
-/** Sends a request. Throws if no response arrives. */
-export type Post = (url: string, headers: Record<string, string>, body: string, signal: AbortSignal) => Promise<HttpResponse>;
+/** A request in flight. */
+export interface Exchange {
+  /** Rejects if no response arrives. */
+  response: Promise<HttpResponse>;
+  cancel(): void;
+}
+
+type RequestParts = [origin: string, path: string, headers: Record<string, string>, body: string];
+
+/** Sends a request. It takes no `AbortSignal`, which is costly to create. */
+export type Post = (...request: RequestParts) => Exchange;
 
 const MAX_RETRY_AFTER_MS = 300_000;
 const retryDelays = new WeakMap<object, number>();
 
-/** Uses persistent Node.js connections where they exist. Certificates require them. */
-export function postFor({ tls }: Settings, ownFetch: ClientOptions["fetch"]): Post {
-  if (!ownFetch && (hasNodeHttp() || Object.values(tls ?? {}).some(Boolean))) {
-    return postByNode(builtin(tls ? "node:https" : "node:http", "tls"), tls);
-  }
-  const options = uncached();
-  return async (url, headers, body, signal) => {
-    const response = await (ownFetch ?? fetch)(url, { ...options, method: "POST", headers, body, signal, redirect: "manual" });
-    return { status: response.status, body: await response.text(), retryAfter: response.headers?.get("retry-after") };
+/** Adapts a function that takes an `AbortSignal`. */
+export function cancelable(send: (...request: [...RequestParts, signal: AbortSignal]) => Promise<HttpResponse>): Post {
+  return (...request) => {
+    const ending = new AbortController();
+    return { response: send(...request, ending.signal), cancel: () => ending.abort() };
   };
+}
+
+/** Uses the application's `fetch`, or else the runtime's. */
+export function postByFetch(ownFetch: ClientOptions["fetch"]): Post {
+  const options = uncached();
+  return cancelable(async (origin, path, headers, body, signal) => {
+    const response = await (ownFetch ?? fetch)(origin + path, {
+      ...options,
+      method: "POST",
+      headers,
+      body,
+      signal,
+      redirect: "manual",
+    });
+    return { status: response.status, body: await response.text(), retryAfter: response.headers?.get("retry-after") };
+  });
 }
 
 /** Next.js caches even POST requests, whereas some edge runtimes throw for the option that prevents it. */
@@ -37,30 +57,6 @@ function uncached(): object {
   } catch {
     return {};
   }
-}
-
-/**
- * Uses `node:http` or `node:https`. Omitted from the published types, which must not depend on those of Node.js.
- * @internal
- */
-export function postByNode(http: Pick<typeof import("node:http"), "Agent" | "request">, tls: Settings["tls"]): Post {
-  // Close idle connections quickly: each dead one would waste a try.
-  const agent = new http.Agent({ keepAlive: true, timeout: 4000, ...withoutUndefined(tls) });
-  return (url, headers, body, signal) =>
-    new Promise((resolve, reject) => {
-      const request = http.request(url, { method: "POST", headers, agent, signal }, (response) => {
-        let text = "";
-        response.setEncoding("utf8").on("data", (chunk) => {
-          text += chunk;
-        });
-        response
-          .on("error", reject)
-          .on("end", () =>
-            resolve({ status: response.statusCode ?? 0, body: text, retryAfter: response.headers["retry-after"] }),
-          );
-      });
-      request.on("error", reject).end(body);
-    });
 }
 
 /** Removes `undefined` values from Node.js options, where they would override the defaults. */

@@ -3,6 +3,8 @@
 import { InvalidValue } from "./errors.js";
 
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** A deeper value may be circular. */
+const MAX_ORDINARY_DEPTH = 32;
 
 /** Like `JSON.parse`, but integers that a `number` can't represent exactly become a `bigint`. */
 export function parse(text: string): unknown {
@@ -22,6 +24,23 @@ export function parse(text: string): unknown {
  * dates and similar values are allowed, because the schema restores them after parsing.
  */
 export function stringify(value: unknown, name: string, hasSchema: boolean): string {
+  return isOrdinary(value, MAX_ORDINARY_DEPTH) ? JSON.stringify(value) : stringifyStrictly(value, name, hasSchema);
+}
+
+/** Whether `JSON.stringify`, which is several times faster, gives the same result as {@link stringifyStrictly}. */
+function isOrdinary(value: unknown, depth: number): boolean {
+  if (typeof value === "number") return Math.abs(value) <= Number.MAX_SAFE_INTEGER;
+  if (typeof value !== "object" || value === null)
+    return value === null || typeof value === "string" || typeof value === "boolean";
+  const isArray = Array.isArray(value);
+  if (depth === 0 || "toJSON" in value || !(isArray || isPlain(value))) return false;
+  for (const each of isArray ? value : Object.values(value)) {
+    if ((isArray || each !== undefined) && !isOrdinary(each, depth - 1)) return false;
+  }
+  return true;
+}
+
+function stringifyStrictly(value: unknown, name: string, hasSchema: boolean): string {
   const within = new Set<unknown>();
 
   function refuse(path: string, what: string, as?: string): never {
@@ -89,5 +108,7 @@ export function snapshot<Value>(value: Value, parents: unknown[] = []): Value {
   const path = [...parents, value];
   if (Array.isArray(value)) return value.map((each) => snapshot(each, path)) as Value;
   if (!isPlain(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, snapshot(each, path)])) as Value;
+  const copy: Record<string, unknown> = { ...value };
+  for (const key of Object.keys(copy)) if (typeof copy[key] === "object") copy[key] = snapshot(copy[key], path);
+  return copy as Value;
 }

@@ -1,12 +1,14 @@
 /** Retries and failover: tries a call on each node in turn until one responds. */
 
 import { onAbort, Semaphore, sleep } from "./abort.js";
-import { CorndogsError, describe, errorOf } from "./errors.js";
-import { errorOfResponse, type HttpResponse, objectIn, type Post, retryDelayOf } from "./http.js";
+import { CorndogsError, describe, errorOf, isRetryable } from "./errors.js";
+import { type Exchange, errorOfResponse, type HttpResponse, objectIn, type Post, retryDelayOf } from "./http.js";
 import type { Logger } from "./log.js";
 import { hasSockets } from "./platform.js";
 import type { Settings } from "./settings.js";
 import { Token } from "./token.js";
+import { type EncodedCall, SharedSubmits, type Tried } from "./transport/shared-submits.js";
+import type * as wire from "./wire.js";
 
 /** Options for all calls. */
 export interface CallOptions {
@@ -28,6 +30,8 @@ export interface Policy extends ChangeOptions {
   waitMs?: number;
   /** The caller repeats this long poll until its condition holds, so it may return early. */
   isRepeated?: boolean;
+  /** The call is a submit whose first try may share a message with others. */
+  mayShare?: boolean;
   /** Called before each retry. */
   onRetry?: () => void;
 }
@@ -47,11 +51,6 @@ const MAX_PAUSE_MS = 1000;
 const NEWS_MS = 2000;
 const REMIND_MS = 300_000;
 
-/** Whether the call may succeed on another node. */
-export function isRetryable(code: string): boolean {
-  return ["unavailable", "unknown", "deadline_exceeded", "canceled"].includes(code);
-}
-
 /** Whether the server rejected this client or its request. */
 export function isRejection(code: string): boolean {
   return ["invalid_argument", "permission_denied", "unauthenticated"].includes(code);
@@ -63,7 +62,7 @@ export function isFatalAtStart(code: string): boolean {
 }
 
 export function pathOf(method: string): string {
-  return `/corndogs.v1alpha1.${/Schedules?$/.test(method) ? "ScheduleService" : "CorndogsService"}/${method}`;
+  return `/corndogs.v1alpha1.${/Schedules?$/.test(method) ? "ScheduleService" : "CorndogsService"}/${encodeURIComponent(method)}`;
 }
 
 /** The nodes of a cluster. */
@@ -75,6 +74,7 @@ export class Nodes implements Caller {
   readonly #multiplexed: Post | undefined;
   readonly #maxSockets = hasSockets() ? MAX_SOCKETS : Infinity;
   readonly #sockets = new Semaphore(this.#maxSockets);
+  readonly #submits: SharedSubmits | undefined;
   readonly #post: Post;
   readonly #log: Logger;
   #longPolls = 0;
@@ -87,10 +87,11 @@ export class Nodes implements Caller {
     settings: Settings,
     post: Post,
     log: Logger,
-    extras: { headers?: Record<string, string>; multiplexed?: Post } = {},
+    extras: { headers?: Record<string, string>; multiplexed?: Post; sharesSubmits?: boolean } = {},
   ) {
     this.headers = extras.headers ?? {};
     this.#multiplexed = extras.multiplexed;
+    this.#submits = extras.sharesSubmits ? new SharedSubmits(this.#sockets, (call) => this.#send(call)) : undefined;
     this.settings = settings;
     this.token = new Token(settings, log);
     this.#post = post;
@@ -107,8 +108,11 @@ export class Nodes implements Caller {
     return `${this.settings.tls ? "https" : "http"}://${this.settings.addresses[node]}`;
   }
 
-  async call<Response>(method: string, request: object, policy: Policy = {}): Promise<Response> {
-    if (!policy.isRepeated) return this.#retry(method, request, policy);
+  call<Response>(method: string, request: object, policy: Policy = {}): Promise<Response> {
+    return policy.isRepeated ? this.#poll(method, request, policy) : this.#retry(method, request, policy);
+  }
+
+  async #poll<Response>(method: string, request: object, policy: Policy): Promise<Response> {
     if (this.#longPolls >= this.#maxSockets) return this.#pollWithoutSocket(method, request, policy);
     this.#longPolls++;
     try {
@@ -146,14 +150,13 @@ export class Nodes implements Caller {
     if (key !== undefined && !/^[!-~]([ -~]*[!-~])?$/.test(key)) throw new TypeError("idempotencyKey: must be printable ASCII");
     const began = performance.now();
     const end = began + this.settings.retryForMs + waitMs;
+    const call = { method, body, key, waitMs, end, signal };
     for (let tries = 1; ; tries++) {
       signal?.throwIfAborted();
-      const send = async () => {
-        const [node, shown] = [this.#preferred, this.token.header()];
-        const limitMs = Math.min(this.settings.tryTimeoutMs + waitMs, Math.max(end - performance.now(), 1));
-        return { node, shown, answer: await this.tryOnce(node, method, body, { key, shown, limitMs, signal }) };
-      };
-      const { node, shown, answer } = await (waitMs ? send() : this.#sockets.run(send, signal));
+      const submit = request as wire.Submit;
+      const isShared = tries === 1 && policy.mayShare && this.#submits?.accepts(call, submit);
+      const shared = isShared ? await this.#submits?.add(call, submit) : undefined;
+      const { node, shown, answer } = shared ?? (await (waitMs ? this.#send(call) : this.#sendWhenFree(call)));
       const isError = answer instanceof CorndogsError;
       if (!isError || !(isRetryable(answer.code) || (answer.code === "unauthenticated" && this.token.isNewerThan(shown)))) {
         this.answered(node);
@@ -172,6 +175,18 @@ export class Nodes implements Caller {
     }
   }
 
+  async #sendWhenFree(call: EncodedCall): Promise<Tried> {
+    call.signal?.throwIfAborted();
+    return this.#sockets.run(() => this.#send(call), call.signal);
+  }
+
+  /** Makes one try on the preferred node. */
+  async #send({ method, body, key, waitMs, end, signal }: EncodedCall): Promise<Tried> {
+    const [node, shown] = [this.#preferred, this.token.header()];
+    const limitMs = Math.min(this.settings.tryTimeoutMs + waitMs, Math.max(end - performance.now(), 1));
+    return { node, shown, answer: await this.tryOnce(node, method, body, { key, shown, limitMs, signal }) };
+  }
+
   /** Makes one try on one node. Returns its response, or the error. */
   async tryOnce(
     node: number,
@@ -180,21 +195,26 @@ export class Nodes implements Caller {
     { key, shown, limitMs, signal, post = this.#post }: Try,
   ): Promise<object> {
     const headers: Record<string, string> = {
-      ...this.headers,
       "content-type": "application/json",
       "connect-timeout-ms": String(Math.ceil(limitMs)),
-      ...(key && { "idempotency-key": key }),
-      ...(shown && { authorization: shown }),
+      ...this.headers,
     };
-    const ending = new AbortController();
-    const abort = () => ending.abort();
+    if (key) headers["idempotency-key"] = key;
+    if (shown) headers.authorization = shown;
+    let exchange: Exchange | undefined;
+    let isAborted = false;
+    const abort = () => {
+      isAborted = true;
+      exchange?.cancel();
+    };
     const timer = setTimeout(abort, limitMs);
     const stopListening = onAbort(signal, abort);
     let answer: HttpResponse;
     try {
-      answer = await post(this.origin(node) + pathOf(method), headers, body, ending.signal);
+      exchange = post(this.origin(node), pathOf(method), headers, body);
+      answer = await exchange.response;
     } catch (cause) {
-      if (ending.signal.aborted) return errorOf("deadline_exceeded", "the node did not respond in time");
+      if (isAborted) return errorOf("deadline_exceeded", "the node did not respond in time");
       return errorOf("unavailable", describe((cause as Error | undefined)?.cause ?? cause), { cause });
     } finally {
       clearTimeout(timer);

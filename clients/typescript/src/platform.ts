@@ -5,9 +5,9 @@
 
 interface Builtins {
   "node:fs": typeof import("node:fs");
-  "node:http": typeof import("node:http");
   "node:http2": typeof import("node:http2");
-  "node:https": typeof import("node:https");
+  "node:net": typeof import("node:net");
+  "node:tls": typeof import("node:tls");
 }
 
 const host = globalThis as { process?: Partial<NodeJS.Process>; Buffer?: typeof Buffer; navigator?: { userAgent?: string } };
@@ -17,8 +17,8 @@ export function hasSockets(): boolean {
   return host.process?.versions?.node !== undefined && host.navigator?.userAgent !== "Cloudflare-Workers";
 }
 
-/** Whether {@link builtin} provides the HTTP modules. */
-export function hasNodeHttp(): boolean {
+/** Whether {@link builtin} provides the network modules. */
+export function hasNodeNetwork(): boolean {
   return hasSockets() && host.process?.getBuiltinModule !== undefined;
 }
 

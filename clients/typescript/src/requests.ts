@@ -99,8 +99,8 @@ async function payloadOf(submission: SubmissionData, from: Inherited): Promise<{
   const json = captured.get(submission) ?? stringify(input, name, schema !== undefined);
   if (!json.startsWith("{"))
     throw new InvalidValue(`${name}: the input must be an object of named arguments, got ${json.slice(0, 40)}`);
+  if (!schema) return { json, args: input as Record<string, unknown> };
   const args = (await encode(schema, input, name, json)).decoded as Record<string, unknown>;
-  if (!schema) return { json, args };
   const payload = new Payload(schema, json, args);
   const varying = await payload.normalize(!from.isTemplate);
   if (varying) from.warn?.(`${name}: the schema generates a different ${varying} in each attempt; pass the value explicitly`);
@@ -108,7 +108,7 @@ async function payloadOf(submission: SubmissionData, from: Inherited): Promise<{
 }
 
 function labelsOf(
-  labels: TaskOptions<Record<string, unknown>>["labels"] = [],
+  labels: NonNullable<TaskOptions<Record<string, unknown>>["labels"]>,
   args: Record<string, unknown>,
 ): Record<string, string> {
   const pairs = typeof labels === "function" ? Object.entries(labels(args)) : labels.map((name) => [name, args[name]] as const);
@@ -135,7 +135,7 @@ export async function requestOf(submission: SubmissionData, from: Inherited): Pr
   const expiresIn = seconds("expiresIn", own.expiresIn ?? usual.expiresIn);
   const uniqueMode = own.uniqueMode ?? usual.uniqueMode;
   const costs = own.costs ?? (typeof usual.costs === "function" ? usual.costs(args) : usual.costs);
-  const metadata = { ...labelsOf(usual.labels, args), ...usual.metadata, ...own.metadata };
+  const metadata = { ...(usual.labels && labelsOf(usual.labels, args)), ...usual.metadata, ...own.metadata };
   return {
     queue: own.queue || definition.queue,
     payload: toBase64(json),

@@ -69,6 +69,14 @@ export interface Submit extends Common {
   ifPartFails?: string;
 }
 
+/** The outcome of one submit in a `SubmitEach`. The task has no payload. */
+export interface SubmitResult {
+  task?: Task;
+  existing?: boolean;
+  code?: number;
+  message?: string;
+}
+
 /** The result of a task, or the reason why it is missing. */
 export interface Outcome {
   result?: string;
@@ -131,6 +139,7 @@ export function isLastAttempt({ maxAttempts = 0, failedAttempts = 0 }: Task): bo
 
 /** Converts nanoseconds since 1970 to a `Date`; 0 becomes `undefined`. */
 export function dateOf(nanoseconds: Int64 | undefined): Date | undefined {
+  if (typeof nanoseconds === "string" && nanoseconds.length > 7) return new Date(Number(nanoseconds.slice(0, -6)));
   return Number(nanoseconds ?? 0) ? new Date(Number(BigInt(nanoseconds ?? 0) / 1_000_000n)) : undefined;
 }
 
@@ -139,7 +148,8 @@ export function exact(value: Int64 = 0): number | bigint {
   return Number.isSafeInteger(Number(value)) ? Number(value) : BigInt(value);
 }
 
-export function numbers(amounts: Amounts = {}): Record<string, number> {
+export function numbers(amounts: Amounts | undefined): Record<string, number> {
+  if (!amounts) return {};
   return Object.fromEntries(Object.entries(amounts).map(([key, amount]) => [key, Number(amount)]));
 }
 

@@ -87,12 +87,12 @@ test("input that stays invalid eventually makes its task dead", async () => {
     client,
     handlers,
     log,
-    offers: Int32Array.of(1),
+    cells: { ids: Int32Array.of(1), deadlines: BigInt64Array.of(2n ** 62n) },
     stopping: new AbortController().signal,
     step: () => assert.fail(),
     send: (message: ToLink) => sent.push(message),
   };
   const tasks = [1499, 1500].map((attempt) => ({ uuid: "", queue: "default", attempt }));
-  await new OfferRunner(context, { kind: "offer", id: 1, slot: 0, beginBy: Infinity, tasks }).run();
+  await new OfferRunner(context, { kind: "offer", id: 1, slot: 0, tasks }).run();
   assert.match(JSON.stringify(sent), /"retryAfter":60.*no worker accepted the input.*"retryAfter":-1/);
 });

@@ -145,11 +145,13 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     if (name === "act") return (await client.submit(act, input, options)).uuid;
     return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
   },
+  submit_concurrently: ({ submits }) => Promise.all(submits.map((submit: Loose) => responseTo({ ...submit, do: "submit" }))),
   result: ({ uuid, timeout_s }) => client.result(uuid, { signal: AbortSignal.timeout(timeout_s * 1000) }),
   signal: ({ uuid, queue, unique_key, name, value }) => client.signal(uuid ?? { queue, unique: unique_key }, name, value),
   work: ({
     queue,
     concurrency,
+    prefetch,
     lease_s,
     grace_s,
     time_limit_s,
@@ -157,7 +159,13 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     linger_s,
     functions = batch_size ? [] : ["act", "values"],
   }) => {
-    const worker = new Worker(client, { queues: [queue], concurrency, lease: { seconds: lease_s }, grace: { seconds: grace_s } });
+    const worker = new Worker(client, {
+      queues: [queue],
+      concurrency,
+      prefetch,
+      lease: { seconds: lease_s },
+      grace: { seconds: grace_s },
+    });
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
     const options = { ...act.options, timeLimit: time_limit_s && { seconds: time_limit_s } };
     if (functions.includes("act")) worker.handle({ ...act, options }, doSteps);
@@ -172,15 +180,19 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
   },
 };
 
-async function serve(line: string): Promise<void> {
-  const request = parse(line) as Loose;
+async function responseTo(request: Loose): Promise<object> {
   try {
     client ??= new corndogs.Client();
-    say({ id: request.id, ok: (await REQUESTS[request.do]?.(request)) ?? null });
+    return { ok: (await REQUESTS[request.do]?.(request)) ?? null };
   } catch (error) {
     const kind = KINDS.find(([type]) => error instanceof type)?.[1] ?? "other";
-    say({ id: request.id, error: { kind, message: String(error) } });
+    return { error: { kind, message: String(error) } };
   }
+}
+
+async function serve(line: string): Promise<void> {
+  const request = parse(line) as Loose;
+  say({ id: request.id, ...(await responseTo(request)) });
 }
 
 function read(): void {

@@ -24,6 +24,13 @@ export class Backlog {
     this.#onDue = onDue;
   }
 
+  /** The number of tasks that are waiting. */
+  get size(): number {
+    let size = 0;
+    for (const { tasks } of this.#groups) for (const { isLost } of tasks) if (!isLost) size++;
+    return size;
+  }
+
   add(held: HeldTask): void {
     const rule = this.#ruleOf(held.task);
     const group = (rule && this.#filling(rule)) ?? this.#open(rule);

@@ -17,6 +17,8 @@ import { type Holder, Latch, type Operation, type Rejection } from "./transport.
 const LAST_TASKS_MS = 500;
 /** How long releasing tasks may take at the end of a shutdown. */
 const LAST_MS = 10_000;
+/** For this long after the process was suspended, arriving tasks may have been sent before the suspension. */
+const AFTER_STALL_MS = 1000;
 
 export class Link implements Holder, SlotOwner {
   readonly leaseS: number;
@@ -33,6 +35,8 @@ export class Link implements Holder, SlotOwner {
   readonly #stopping = new Latch();
   readonly #hurried = new Latch();
   #idle = new Latch();
+  #awakeAt = now();
+  #stalledAt = -Infinity;
 
   constructor(setup: Setup, nodes: Nodes, log: Logger, send: (message: ToProgram) => void) {
     this.leaseS = setup.leaseS;
@@ -103,7 +107,14 @@ export class Link implements Holder, SlotOwner {
   }
 
   take(task: wire.Task, isLate: boolean): void {
-    void this.slots.add(task, isLate);
+    void this.slots.add(task, this.#hasStalled(now()) || isLate);
+  }
+
+  /** Detects that the process was suspended, as on a paused machine, for a significant part of a lease. */
+  #hasStalled(time: number): boolean {
+    if (time - this.#awakeAt > (this.leaseS * 1000) / 3) this.#stalledAt = time;
+    this.#awakeAt = time;
+    return time - this.#stalledAt < AFTER_STALL_MS;
   }
 
   lose({ uuid, attempt }: Lease): void {
@@ -129,6 +140,7 @@ export class Link implements Holder, SlotOwner {
   /** Runs the periodic checks, with one timer for all tasks. */
   #checkTimers(tickMs: number): void {
     const time = now();
+    this.#hasStalled(time);
     this.slots.look(time);
     for (const held of this.slots.held.keys()) held.look(time, time + tickMs);
     this.#stream.look();

@@ -4,13 +4,13 @@
  */
 
 import { writeSync } from "node:fs";
-import http from "node:http";
-import https from "node:https";
+import net from "node:net";
+import tls from "node:tls";
 import { parentPort, workerData } from "node:worker_threads";
 import { CorndogsError } from "../errors.js";
-import { postByNode } from "../http.js";
 import type { Logger } from "../log.js";
 import { Nodes } from "../nodes.js";
+import { socketPool } from "../transport/socket-pool.js";
 import { Link } from "./link.js";
 import { DUPLICATE_SIGNAL_MS, now, type Setup, SIGNALS, type ToLink, type ToProgram } from "./messages.js";
 
@@ -30,7 +30,7 @@ const headers = {
   "corndogs-slots": String(setup.concurrency),
   "corndogs-instance": setup.instance,
 };
-const nodes = new Nodes(settings, postByNode(settings.tls ? https : http, settings.tls), log, { headers });
+const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });
 const link = new Link(setup, nodes, log, tell);
 
 /** The time of the first signal in each thread. Both may receive the same one, at different times. */

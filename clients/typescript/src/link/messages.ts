@@ -12,6 +12,7 @@ export interface Setup {
   queues: string[];
   name: string;
   concurrency: number;
+  prefetch: number;
   leaseS: number;
   graceMs: number;
   /** Identifies the worker object in the list of connected workers. */
@@ -21,11 +22,18 @@ export interface Setup {
   hasOnlyBatches: boolean;
   /** Whether SIGTERM and Ctrl-C stop the worker. */
   handlesSignals: boolean;
-  /**
-   * One cell per slot, shared by both threads, which holds the id of the offer. The first thread to reset it to
-   * 0 wins: either the application starts the task, or the link withdraws it.
-   */
-  offers: Int32Array;
+  cells: OfferCells;
+}
+
+/**
+ * Memory that both threads share, with one cell per slot. Prefetched tasks of a worker without batch handlers have
+ * cells too: they wait in the application's thread, which can then start them without a round trip.
+ */
+export interface OfferCells {
+  /** The id of each offer. The first thread to reset it to 0 wins: the application starts it, or the link withdraws it. */
+  ids: Int32Array;
+  /** The deadline for starting each offer, on the clock of {@link now}. */
+  deadlines: BigInt64Array;
 }
 
 /** Which tasks a batch handler receives together. */
@@ -56,8 +64,6 @@ export interface Offer {
   kind: "offer";
   id: number;
   slot: number;
-  /** The deadline for starting the task, on the clock of {@link now}. */
-  beginBy: number;
   /** More than one only for a batch handler. Other messages identify a task by its index here. */
   tasks: wire.Task[];
 }
@@ -65,6 +71,8 @@ export interface Offer {
 export type ToProgram =
   | Offer
   | { kind: "abort"; id: number; index: number; why: string; name?: string }
+  /** The offer was withdrawn, or its handler was abandoned. */
+  | { kind: "drop"; id: number }
   | { kind: "answer"; call: number; answer: wire.Answer | Refusal }
   | { kind: "dead"; task: wire.Task }
   | { kind: "log"; level: "info" | "warn" | "error"; message: string }
@@ -89,13 +97,23 @@ export const DUPLICATE_SIGNAL_MS = 1000;
 /** How long a handler may clean up after its signal was aborted. */
 export const CLEAN_UP_MS = 5000;
 
+/** Bounds the memory of a worker with many slots, large batches or a large buffer. */
+export const MAX_HELD = 10_000;
+
 /** Returns milliseconds on a monotonic clock that all threads share. */
 export function now(): number {
   const [seconds, nanoseconds] = process.hrtime();
   return seconds * 1000 + nanoseconds / 1e6;
 }
 
+export function createCells(count: number): OfferCells {
+  return {
+    ids: new Int32Array(new SharedArrayBuffer(4 * count)),
+    deadlines: new BigInt64Array(new SharedArrayBuffer(8 * count)),
+  };
+}
+
 /** Takes an offer atomically, unless the other thread already has. */
-export function take(offers: Int32Array, { slot, id }: { slot: number; id: number }): boolean {
-  return Atomics.compareExchange(offers, slot, id, 0) === id;
+export function take({ ids }: OfferCells, { slot, id }: { slot: number; id: number }): boolean {
+  return Atomics.compareExchange(ids, slot, id, 0) === id;
 }

@@ -4,13 +4,11 @@ import type { CorndogsError } from "../errors.js";
 import type * as wire from "../wire.js";
 import { Backlog } from "./backlog.js";
 import { HeldTask, type LeaseOwner } from "./held-task.js";
-import { CLEAN_UP_MS, type HandlerOutcome, now, type Setup, type ToLink, type ToProgram, take } from "./messages.js";
+import { CLEAN_UP_MS, type HandlerOutcome, MAX_HELD, now, type Setup, type ToLink, type ToProgram, take } from "./messages.js";
 
-/** A task that has not started within this time is released to other workers. */
+/** Without prefetch, a task that has not started within this time is released to other workers. */
 const BEGIN_MS = 2000;
 const REMIND_MS = 60_000;
-/** Bounds the memory of a worker with many slots and large batches. */
-const MAX_HELD = 10_000;
 
 /** One handler call, until its slot is free and the server has acknowledged its outcomes. */
 interface Call {
@@ -38,6 +36,8 @@ export class Slots {
   readonly #setup: Setup;
   readonly #calls = new Map<number, Call>();
   readonly #free: number[];
+  /** The calls without a slot whose outcome may be delayed, for example by a full queue. */
+  readonly #ending = new Set<Call>();
   /** The number of tasks whose lease must be confirmed before they start. */
   #unconfirmed = 0;
   #isClosed = false;
@@ -47,7 +47,7 @@ export class Slots {
   constructor(owner: SlotOwner, setup: Setup) {
     this.#owner = owner;
     this.#setup = setup;
-    this.#free = Array.from({ length: setup.concurrency }, (_, slot) => slot);
+    this.#free = Array.from({ length: setup.cells.ids.length }, (_, slot) => slot);
     this.backlog = new Backlog(setup, () => this.#offerDue());
   }
 
@@ -56,14 +56,15 @@ export class Slots {
    * completion. This applies to at most as many calls as there are slots.
    */
   capacity(): number {
-    let [taken, completing] = [this.#unconfirmed, 0];
-    for (const { slot, tasks } of this.#calls.values()) {
-      if (slot === undefined && tasks.every(({ state }) => state !== "ending")) completing++;
-      else taken++;
-    }
-    const { concurrency } = this.#setup;
-    const free = concurrency - taken - Math.max(completing - concurrency, 0);
-    return free > 0 ? Math.max(Math.min(free - 1 + this.backlog.capacity(), MAX_HELD - this.held.size), 0) : 0;
+    for (const call of this.#ending) if (!call.tasks.some(({ state }) => state === "ending")) this.#ending.delete(call);
+    const { cells, batches, prefetch } = this.#setup;
+    const slots = cells.ids.length;
+    const taken = slots - this.#free.length + this.#ending.size;
+    const free = slots - taken - this.#unconfirmed - Math.max(this.#calls.size - taken - slots, 0);
+    let wanted = free > 0 ? free - 1 + this.backlog.capacity() : free;
+    // While a slot is free, the backlog contains only the batches that are filling for it.
+    if (batches.length > 0) wanted += prefetch - (free > 0 ? 0 : this.backlog.size);
+    return Math.max(Math.min(wanted, MAX_HELD - this.held.size), 0);
   }
 
   async add(task: wire.Task, isLate: boolean): Promise<void> {
@@ -94,11 +95,18 @@ export class Slots {
       return;
     }
     this.#lastId = (this.#lastId % 0x7fff_ffff) + 1;
-    const call = { id: this.#lastId, tasks, slot, beginBy: Math.min(now() + BEGIN_MS, ...tasks.map(({ until }) => until)) };
+    const call = { id: this.#lastId, tasks, slot, beginBy: undefined };
     this.#calls.set(call.id, call);
     for (const held of tasks) this.held.set(held, call);
-    Atomics.store(this.#setup.offers, slot, call.id);
-    this.#owner.send({ kind: "offer", ...call, tasks: tasks.map(({ task }) => task) });
+    this.#setDeadline(call, slot);
+    Atomics.store(this.#setup.cells.ids, slot, call.id);
+    this.#owner.send({ kind: "offer", id: call.id, slot, tasks: tasks.map(({ task }) => task) });
+  }
+
+  #setDeadline(call: Call, slot: number): void {
+    call.beginBy = this.#setup.prefetch > 0 ? Infinity : now() + BEGIN_MS;
+    for (const { until } of call.tasks) call.beginBy = Math.min(call.beginBy, until);
+    Atomics.store(this.#setup.cells.deadlines, slot, BigInt(Math.floor(call.beginBy)));
   }
 
   #release(tasks: HeldTask[]): void {
@@ -112,15 +120,18 @@ export class Slots {
   #withdraw(call: Call): boolean {
     const { id, slot, beginBy } = call;
     call.beginBy = undefined;
-    if (slot === undefined || beginBy === undefined || !take(this.#setup.offers, { id, slot })) return false;
+    if (slot === undefined || beginBy === undefined || !take(this.#setup.cells, { id, slot })) return false;
+    this.#owner.send({ kind: "drop", id });
     this.#release(call.tasks);
     return true;
   }
 
-  /** Withdraws the offers that have not started in time. */
+  /** Withdraws the offers that have not started in time. With prefetch, their deadlines follow their leases. */
   look(time: number): void {
     for (const call of this.#calls.values()) {
-      if (time >= (call.beginBy ?? Infinity) && this.#withdraw(call) && time - this.#saidBlockedAt >= REMIND_MS) {
+      if (call.slot === undefined || call.beginBy === undefined) continue;
+      if (this.#setup.prefetch > 0) this.#setDeadline(call, call.slot);
+      else if (time >= call.beginBy && this.#withdraw(call) && time - this.#saidBlockedAt >= REMIND_MS) {
         this.#saidBlockedAt = time;
         this.#owner.log.warn(
           `${call.tasks[0]}: released because the event loop was blocked; use \`concurrency: 1\` for CPU-bound handlers`,
@@ -189,6 +200,7 @@ export class Slots {
       this.#owner.log.warn(
         `${call.tasks[0]}: the handler is still running ${CLEAN_UP_MS / 1000} s after ${event}; reusing its slot`,
       );
+      this.#owner.send({ kind: "drop", id: call.id });
       this.#release(call.tasks);
       this.#vacate(call);
     }, CLEAN_UP_MS);
@@ -202,6 +214,7 @@ export class Slots {
     clearTimeout(call.timer);
     if (call.slot !== undefined) this.#free.push(call.slot);
     call.slot = undefined;
+    if (call.tasks.some(({ state }) => state === "ending")) this.#ending.add(call);
     this.#retire(call);
     this.#offerDue();
   }

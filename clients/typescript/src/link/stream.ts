@@ -8,9 +8,9 @@
 
 import { randomUUID } from "node:crypto";
 import { sleep } from "../abort.js";
-import { CODES, CorndogsError, errorOf } from "../errors.js";
+import { CODES, CorndogsError, errorOf, isRetryable } from "../errors.js";
 import { retryDelayOf } from "../http.js";
-import { isFatalAtStart, isRejection, isRetryable, type Nodes } from "../nodes.js";
+import { isFatalAtStart, isRejection, type Nodes } from "../nodes.js";
 import { Channel, type WorkResponse } from "./channel.js";
 import { now } from "./messages.js";
 import { type Holder, Latch, type Operation, type Rejection } from "./transport.js";

@@ -84,7 +84,7 @@ export class Handlers {
   }
 
   /** Calls a handler for one task, or a batch handler for one or more. Throws what the handler throws. */
-  async call({ handler, batch }: Registration, items: Item[], context: Batch): Promise<Returned[]> {
+  async call({ handler, batch }: Registration, items: Item[], context: Batch | undefined): Promise<Returned[]> {
     const { args, attempt } = items[0] as Item;
     const { job } = attempt;
     if (!batch) return [{ value: await attempt.run(() => this.#wrap(job, () => handler(args as never, job as never))) }];
@@ -101,10 +101,13 @@ export class Handlers {
     });
   }
 
-  async #wrap(job: Job, handler: () => unknown): Promise<unknown> {
-    if (!this.#around) return handler();
+  #wrap(job: Job, handler: () => unknown): unknown {
+    return this.#around ? this.#callAround(job, handler) : handler();
+  }
+
+  async #callAround(job: Job, handler: () => unknown): Promise<unknown> {
     let result: Promise<unknown> | undefined;
-    const replaced = await this.#around(job, () => {
+    const replaced = await this.#around?.(job, () => {
       result = (async () => handler())();
       // Middleware that catches an error has handled it.
       result.catch(() => {

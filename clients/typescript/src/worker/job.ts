@@ -80,8 +80,31 @@ function count(value: number): number {
   return Math.min(Math.max(Math.floor(value) || 0, 0), Number.MAX_SAFE_INTEGER);
 }
 
+const ATTEMPT = Symbol("attempt");
+
+function getterOf(read: (attempt: Attempt) => unknown): PropertyDescriptor {
+  return {
+    enumerable: true,
+    configurable: true,
+    get(this: { [ATTEMPT]: Attempt }) {
+      return read(this[ATTEMPT]);
+    },
+  };
+}
+
 /** A job, with the next tasks and the usage that its handler has recorded. */
 export class Attempt implements CurrentAttempt {
+  /** Lazy, because most handlers use none of them. All jobs share them, since getters in a literal burden the GC. */
+  static readonly #getters = Object.entries({
+    task: getterOf((attempt) => (attempt.#shown ??= taskOf(attempt.task))),
+    signal: getterOf((attempt) => {
+      attempt.hasReadSignal = true;
+      return attempt.#aborter.signal;
+    }),
+    isLastAttempt: getterOf(({ task }) => wire.isLastAttempt(task)),
+    stepKey: getterOf((attempt) => attempt.#steps?.key),
+  });
+
   readonly task: wire.Task;
   readonly job: Job;
   readonly #client: Client;
@@ -90,6 +113,7 @@ export class Attempt implements CurrentAttempt {
   readonly #used: Record<string, number> = {};
   readonly #listener: Listener;
   #steps: Steps | undefined;
+  #shown: Task | undefined;
   readonly unused = new Set<Submission>();
   hasReturned = false;
   /** Whether the handler could have noticed an abort. */
@@ -99,26 +123,8 @@ export class Attempt implements CurrentAttempt {
   constructor(task: wire.Task, client: Client, stopping: AbortSignal, listener: Listener) {
     this.task = task;
     this.#client = client;
-    const aborter = this.#aborter;
     this.#listener = listener;
-    const attempt = this;
-    let shown: Task | undefined;
-    this.job = {
-      // Lazy, because most handlers use neither and both are costly to create.
-      get task() {
-        shown ??= taskOf(task);
-        return shown;
-      },
-      get signal() {
-        attempt.hasReadSignal = true;
-        return aborter.signal;
-      },
-      get isLastAttempt() {
-        return wire.isLastAttempt(task);
-      },
-      get stepKey() {
-        return attempt.#steps?.key;
-      },
+    const members: Omit<Job, "task" | "signal" | "isLastAttempt" | "stepKey"> = {
       step: (...given: Parameters<Steps["step"]>) => this.#durably((steps) => steps.step(...given)),
       wait: (...given) => this.#durably((steps) => steps.wait(...given)),
       sleep: (...given) => this.#durably((steps) => steps.sleep(...given)),
@@ -130,8 +136,11 @@ export class Attempt implements CurrentAttempt {
       used: (units) => listener.used(this.#add(units)),
       next: (...submissions) => this.#follow((from) => Promise.all(submissions.map((each) => requestOf(each, from)))),
       gather: (parts, join) => this.#follow((from) => gatherRequests(parts, join, from)),
-      parts: (of) => client.parts(task, { of, signal: aborter.signal }),
+      parts: (of) => client.parts(task, { of, signal: this.#aborter.signal }),
     };
+    Object.defineProperty(members, ATTEMPT, { value: this });
+    for (const [name, getter] of Attempt.#getters) Object.defineProperty(members, name, getter);
+    this.job = members as Job;
   }
 
   abort(why: string, name = "AbortError"): void {
@@ -144,7 +153,7 @@ export class Attempt implements CurrentAttempt {
     try {
       return await this.within(handler);
     } finally {
-      await this.#steps?.journal.close();
+      if (this.#steps) await this.#steps.journal.close();
     }
   }
 
@@ -187,7 +196,7 @@ export class Attempt implements CurrentAttempt {
   /** Builds the completion after the handler has returned. Throws if the next tasks are invalid. */
   async completion(definition: AnyDefinition, returned: unknown): Promise<wire.Complete> {
     this.hasReturned = true;
-    if ([returned].flat().some((each) => typeof (each as Submission | undefined)?.definition?.queue === "string")) {
+    if (returned && [returned].flat().some((each) => typeof (each as Submission | undefined)?.definition?.queue === "string")) {
       throw new TypeError("the handler returned a task, which does not submit it; pass it to `next`");
     }
     const [unused] = this.unused;

@@ -9,6 +9,7 @@ import {
   CLEAN_UP_MS,
   DUPLICATE_SIGNAL_MS,
   type Offer,
+  type OfferCells,
   type Refusal,
   type Setup,
   SIGNALS,
@@ -20,6 +21,7 @@ import type { Logger } from "../log.js";
 import type * as wire from "../wire.js";
 import type { Handlers } from "./handlers.js";
 import { source } from "./link-source.js";
+import { OfferQueue } from "./offer-queue.js";
 import { OfferRunner, type WorkerContext } from "./task-runner.js";
 
 const STOPPED = "the worker has stopped";
@@ -53,12 +55,13 @@ export class LinkThread implements WorkerContext {
   readonly client: Client;
   readonly handlers: Handlers;
   readonly log: Logger;
-  readonly offers: Int32Array;
+  readonly cells: OfferCells;
   readonly stopping: AbortSignal;
   /** Rejects if the server rejects the worker. */
   readonly ended: Promise<void>;
   readonly #thread: Thread;
   readonly #stopper = new AbortController();
+  readonly #offers: OfferQueue;
   readonly #runners = new Map<number, OfferRunner>();
   readonly #stepCalls = new Map<number, (answer: wire.Answer | Refusal) => void>();
   readonly #hooks = new Set<Promise<void>>();
@@ -70,7 +73,8 @@ export class LinkThread implements WorkerContext {
     this.client = client;
     this.handlers = handlers;
     this.log = client.connection.log;
-    this.offers = setup.offers;
+    this.cells = setup.cells;
+    this.#offers = new OfferQueue(setup.concurrency, (offer) => this.#run(offer));
     this.stopping = this.#stopper.signal;
     setMaxListeners(0, this.stopping);
     const handlesSignals = setup.handlesSignals && isMainThread;
@@ -84,6 +88,7 @@ export class LinkThread implements WorkerContext {
   }
 
   send(message: ToLink): void {
+    if (message.kind === "stop" || message.kind === "signal") this.#offers.close();
     this.#thread.postMessage(message);
   }
 
@@ -103,7 +108,8 @@ export class LinkThread implements WorkerContext {
   }
 
   #onMessage(message: ToProgram): void {
-    if (message.kind === "offer") void this.#run(message);
+    if (message.kind === "offer") this.#offers.add(message);
+    else if (message.kind === "drop") this.#drop(message.id);
     else if (message.kind === "abort") this.#runners.get(message.id)?.abort(message.why, message.index, message.name);
     else if (message.kind === "answer") this.#stepCalls.get(message.call)?.(message.answer);
     else if (message.kind === "dead") this.#notifyDead(message.task);
@@ -114,6 +120,11 @@ export class LinkThread implements WorkerContext {
       this.#outcome = { bySignal, error: refusal && errorOf(refusal.code, refusal.message) };
       void this.#thread.terminate();
     }
+  }
+
+  /** The link reuses the cell of a withdrawn offer only after this acknowledgement. */
+  #drop(id: number): void {
+    if (this.#offers.drop(id)) this.send({ kind: "end", id, endings: [] });
   }
 
   async #run(offer: Offer): Promise<void> {
@@ -130,6 +141,7 @@ export class LinkThread implements WorkerContext {
     for (const signal of signals) process.on(signal, passOn);
     if (this.#handlesSignals) active.workers++;
     await new Promise((resolve) => this.#thread.once("exit", resolve));
+    this.#offers.close();
     const { bySignal, error } = this.#outcome ?? { error: new Error("the worker thread exited unexpectedly") };
     for (const signal of signals) {
       // A duplicate signal must not kill the process while the application cleans up.

@@ -3,7 +3,15 @@
 import type { Client } from "../client.js";
 import { seconds } from "../duration.js";
 import { Dead, describe, InvalidValue, RetryAfter, Suspended } from "../errors.js";
-import { type HandlerOutcome, now, type Offer, type StepOperation, type ToLink, take } from "../link/messages.js";
+import {
+  type HandlerOutcome,
+  now,
+  type Offer,
+  type OfferCells,
+  type StepOperation,
+  type ToLink,
+  take,
+} from "../link/messages.js";
 import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
 import * as wire from "../wire.js";
@@ -23,10 +31,15 @@ export interface WorkerContext {
   readonly client: Client;
   readonly handlers: Handlers;
   readonly log: Logger;
-  readonly offers: Int32Array;
+  readonly cells: OfferCells;
   readonly stopping: AbortSignal;
   send(message: ToLink): void;
   step(id: number, task: wire.Task, operation: StepOperation): Promise<wire.Answer>;
+}
+
+/** Most calls have one task, and each promise is costly while an AsyncLocalStorage is enabled. */
+function all(promises: Promise<void>[]): Promise<unknown> | undefined {
+  return promises.length === 1 ? promises[0] : Promise.all(promises);
 }
 
 /** One handler call. */
@@ -52,9 +65,10 @@ export class OfferRunner {
 
   /** Processes the tasks, unless the link has withdrawn them, and reports their outcomes in one message. */
   async run(): Promise<void> {
-    await Promise.all(this.#tasks.map((task) => task.prepare()));
+    await all(this.#tasks.map((task) => task.prepare()));
+    const { cells } = this.#context;
     // Nothing may run between this check and the handler call.
-    if (now() < this.#offer.beginBy && take(this.#context.offers, this.#offer)) await this.#call();
+    if (now() < Atomics.load(cells.deadlines, this.#offer.slot) && take(cells, this.#offer)) await this.#call();
     this.#context.send({ kind: "end", id: this.#offer.id, endings: this.#tasks.map(({ ending }) => ending) });
   }
 
@@ -64,13 +78,14 @@ export class OfferRunner {
     if (!registration) return;
     // The link thread enforces the limit, since the handler may block this one.
     if (registration.timeLimitMs) this.#context.send({ kind: "limit", id: this.#offer.id, limitMs: registration.timeLimitMs });
-    const results = await this.#context.handlers.call(registration, valid, this.#batch()).catch((thrown) => {
+    const batch = registration.batch && this.#batch();
+    const results = await this.#context.handlers.call(registration, valid, batch).catch((thrown) => {
       // The retries, in which each task runs alone, show which of them is to blame.
       const error = valid.length > 1 && thrown instanceof Dead ? new Error("the batch failed", { cause: thrown }) : thrown;
       return valid.map(() => ({ error }));
     });
     if (this.#hasReadSignal && this.#aborter.signal.aborted) return;
-    await Promise.all(valid.map((task, index) => task.finish(registration, results[index] as Returned)));
+    await all(valid.map((task, index) => task.finish(registration, results[index] as Returned)));
   }
 
   #batch(): Batch {

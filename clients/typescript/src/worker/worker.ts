@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import type { Client } from "../client.js";
 import { MAX_TIMER_MS, milliseconds, type Span, seconds } from "../duration.js";
-import type { Setup } from "../link/messages.js";
+import { createCells, MAX_HELD, type Setup } from "../link/messages.js";
 import { checkNames } from "../requests.js";
 import type { TaskDefinition } from "../types.js";
 import { type Around, type Batch, type BatchItem, type DeadHook, Handlers } from "./handlers.js";
@@ -39,6 +39,11 @@ export interface BatchOptions {
 export interface WorkerOptions {
   /** The number of tasks or batches that it processes concurrently, from 1 to 1,000. Default: 8. */
   concurrency?: number;
+  /**
+   * The number of tasks that it claims beyond its free slots, up to 10,000, which speeds up short tasks. They wait
+   * behind slow handlers, count as running, and each use an attempt if the process crashes. Default: 0.
+   */
+  prefetch?: number;
   /** Default: the queues of the definitions that it handles. */
   queues?: readonly string[];
   /**
@@ -57,29 +62,33 @@ export interface WorkerOptions {
 
 /**
  * Runs handlers in the application's event loop. A separate thread maintains the connection and the leases, so a
- * handler may block that loop. The worker claims tasks only for free slots, and does not poll.
+ * handler may block that loop. Without `prefetch`, the worker claims tasks only for free slots. It does not poll.
  */
 export class Worker {
   /** The client from which it receives tasks. */
   readonly client: Client;
   /** @internal */
   readonly handlers: Handlers;
-  readonly #setup: Pick<Setup, "name" | "concurrency" | "leaseS" | "graceMs" | "instance">;
+  readonly #setup: Pick<Setup, "name" | "concurrency" | "prefetch" | "leaseS" | "graceMs" | "instance">;
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
 
   constructor(client: Client, options: WorkerOptions = {}) {
     if (!client?.connection) throw new TypeError("Worker: the first argument must be a Client");
-    checkNames(options, ["concurrency", "queues", "lease", "grace", "name", "around", "onDead"]);
+    checkNames(options, ["concurrency", "prefetch", "queues", "lease", "grace", "name", "around", "onDead"]);
     const { concurrency = 8, lease = { seconds: 30 }, grace = { seconds: 20 }, name = `${hostname()}-${process.pid}` } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1000) {
       throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${JSON.stringify(concurrency)}`);
+    }
+    const { prefetch = 0 } = options;
+    if (!Number.isInteger(prefetch) || prefetch < 0 || prefetch > MAX_HELD) {
+      throw new RangeError(`prefetch: must be an integer from 0 to 10,000, got ${JSON.stringify(prefetch)}`);
     }
     const [leaseS, graceMs] = [seconds("lease", lease), Math.min(milliseconds("grace", grace), MAX_TIMER_MS)];
     if (leaseS === 0) throw new RangeError("lease: must be greater than zero");
     this.client = client;
     this.handlers = new Handlers(options.around, options.onDead);
-    this.#setup = { name, concurrency, leaseS, graceMs, instance: crypto.randomUUID() };
+    this.#setup = { name, concurrency, prefetch, leaseS, graceMs, instance: crypto.randomUUID() };
     this.#queues = options.queues && [options.queues].flat();
   }
 
@@ -122,13 +131,14 @@ export class Worker {
     if (this.handlers.queues().length === 0) throw new TypeError("run: the worker has no handlers; register one with `handle`");
     if (this.#queues?.length === 0) throw new TypeError("queues: at least one is required");
     if (signal?.aborted) return;
+    const [{ concurrency, prefetch }, batching] = [this.#setup, this.handlers.batching()];
     const thread = new LinkThread(this.client, this.handlers, {
       ...this.#setup,
-      ...this.handlers.batching(),
+      ...batching,
       settings: this.client.connection.settings,
       queues: [...(this.#queues ?? this.handlers.queues())],
       handlesSignals: !signal,
-      offers: new Int32Array(new SharedArrayBuffer(4 * this.#setup.concurrency)),
+      cells: createCells(batching.batches.length > 0 ? concurrency : concurrency + prefetch),
     });
     const stop = () => thread.send({ kind: "stop", hurry: false });
     this.#thread = thread;

@@ -1,9 +1,9 @@
 /** Shares HTTP/2 connections between long polls, each of which would otherwise occupy a socket. */
 
 import type { ClientHttp2Session } from "node:http2";
-import { type HttpResponse, type Post, withoutUndefined } from "./http.js";
-import { builtin } from "./platform.js";
-import type { Settings } from "./settings.js";
+import { cancelable, type HttpResponse, type Post, withoutUndefined } from "../http.js";
+import { builtin } from "../platform.js";
+import type { Settings } from "../settings.js";
 
 /** Within the default limits of nginx and HAProxy. */
 const STREAMS_PER_SESSION = 100;
@@ -34,15 +34,14 @@ export function multiplexer({ tls }: Settings): Post {
     return shared;
   }
 
-  return async (url, headers, body, signal) => {
-    const { origin, pathname } = new URL(url);
+  return cancelable(async (origin, path, headers, body, signal) => {
     const shared = sessionFor(origin);
     shared.streams++;
     try {
       return await new Promise((resolve, reject) => {
         const response: HttpResponse = { status: 0, body: "" };
         shared.session
-          .request({ ...headers, ":method": "POST", ":path": pathname }, { signal })
+          .request({ ...headers, ":method": "POST", ":path": path }, { signal })
           .setEncoding("utf8")
           .on("response", (head) => Object.assign(response, { status: head[":status"], retryAfter: head["retry-after"] }))
           .on("data", (chunk) => {
@@ -60,5 +59,5 @@ export function multiplexer({ tls }: Settings): Post {
         shared.session.destroy();
       }
     }
-  };
+  });
 }
