@@ -16,6 +16,7 @@ use crate::proto::{
     GetTaskStateCountsRequest, SubmitTaskRequest, SubmitTasksRequest,
 };
 use crate::retry::{CallPolicy, NodeClient, Nodes, TriedResponse};
+use crate::shared_submits::SharedSubmits;
 use crate::task_requests::{extend_request, progress_request};
 use crate::{Claim, Completion, Error, Failure, Options, Progress, Submit, Task, Update, proto};
 
@@ -37,6 +38,7 @@ pub struct StateCounts {
 #[derive(Clone)]
 pub struct Client {
     pub(crate) nodes: Arc<Nodes>,
+    submits: Arc<SharedSubmits>,
 }
 
 impl fmt::Debug for Client {
@@ -55,12 +57,14 @@ impl Options {
     pub fn build(self) -> Result<Client, Error> {
         let (channels, token) = self.connections()?;
         let nodes = Arc::new(Nodes::new(channels, &token, self));
-        Ok(Client { nodes })
+        let submits = Arc::new(SharedSubmits::new(nodes.clone()));
+        Ok(Client { nodes, submits })
     }
 }
 
 impl Submit<Client> {
-    /// Submits the task. Retries don't create duplicates.
+    /// Submits the task. Retries don't create duplicates. Concurrent submits share messages, but each has its own
+    /// result and error.
     ///
     /// # Errors
     /// [`Error::Payload`] if the payload can't be serialized; [`Error::AlreadyExists`] if the uuid belongs to another
@@ -137,7 +141,7 @@ impl Client {
     }
 
     pub(crate) async fn send_submit(&self, request: SubmitTaskRequest) -> Result<Task, Error> {
-        let answer = self.write(request, NodeClient::submit_task).await?;
+        let answer = self.submits.submit(request).await?;
         let existing = answer.existing;
         let task = required_task(answer.task)?;
         Ok(Task { existing, ..task })

@@ -44,6 +44,7 @@ mod outbox;
 mod queue_settings;
 mod results;
 mod retry;
+mod shared_submits;
 mod steps;
 mod submit;
 mod task;

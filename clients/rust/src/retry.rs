@@ -58,6 +58,12 @@ impl CallPolicy {
         }
     }
 
+    /// The idempotency key, which is empty for a read.
+    pub fn key(&self) -> &str {
+        let key = self.key.as_ref().and_then(|key| key.to_str().ok());
+        key.unwrap_or_default()
+    }
+
     /// Allows the server this much additional time to respond.
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait, ..self }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use corndogs_client::{Client, Error, Job, Options, RetryBackoff, Uuid, Worker};
+use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -25,6 +26,7 @@ struct Request {
 enum What {
     Open { addresses: Option<Vec<String>> },
     Submit(Wanted),
+    SubmitConcurrently { submits: Vec<Wanted> },
     Result { uuid: Uuid, timeout_s: f64 },
     Work(Work),
     Signal(Signal),
@@ -56,6 +58,8 @@ struct Wanted {
 struct Work {
     queue: String,
     concurrency: u32,
+    #[serde(default)]
+    prefetch: u32,
     lease_s: f64,
     grace_s: f64,
     time_limit_s: Option<f64>,
@@ -115,6 +119,10 @@ async fn main() -> Result<(), Error> {
 async fn answer(client: Client, id: u64, what: What) {
     let answer = match what {
         What::Submit(wanted) => submit(&client, wanted).await,
+        What::SubmitConcurrently { submits } => {
+            let submits = submits.into_iter().map(|wanted| submit(&client, wanted));
+            Ok(join_all(submits).await.into_iter().map(outcome).collect())
+        }
         What::Result { uuid, timeout_s } => {
             let result = client.result(uuid, Duration::from_secs_f64(timeout_s));
             result.await.and_then(|found| match found {
@@ -143,12 +151,16 @@ async fn answer(client: Client, id: u64, what: What) {
 }
 
 fn respond(id: u64, answer: Result<Value, Error>) {
-    say(&match answer {
-        Ok(value) => json!({ "id": id, "ok": value }),
-        Err(error) => {
-            json!({ "id": id, "error": { "kind": kind(&error), "message": error.to_string() } })
-        }
-    });
+    let mut response = outcome(answer);
+    response["id"] = id.into();
+    say(&response);
+}
+
+fn outcome(answer: Result<Value, Error>) -> Value {
+    match answer {
+        Ok(value) => json!({ "ok": value }),
+        Err(error) => json!({ "error": { "kind": kind(&error), "message": error.to_string() } }),
+    }
 }
 
 const fn kind(error: &Error) -> &'static str {
@@ -196,6 +208,7 @@ async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
 async fn work(client: Client, wanted: Work) -> i32 {
     let mut worker = Worker::new(client.clone(), wanted.queue)
         .concurrency(wanted.concurrency)
+        .prefetch(wanted.prefetch)
         .lease(Duration::from_secs_f64(wanted.lease_s))
         .grace(Duration::from_secs_f64(wanted.grace_s));
     let functions = wanted.functions;

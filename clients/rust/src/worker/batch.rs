@@ -116,7 +116,8 @@ impl Batcher {
         let Some(_slot) = stopping.run_until_cancelled(self.slots.acquire()).await else {
             return;
         };
-        members.retain(|member| !member.job.cancelled.is_cancelled());
+        members
+            .retain(|member| !member.job.cancelled.is_cancelled() && member.lease.allows_start());
         let jobs = members.iter().map(|member| member.job.clone()).collect();
         let handler = self.handler.clone();
         let mut running = AbortOnDrop(self.handlers.spawn(async move { handler(jobs).await }));

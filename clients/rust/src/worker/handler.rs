@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::job::{Job, Outcome};
+use super::lease::Lease;
 use crate::task_context;
 
 /// How long a handler may take to start. If other handlers block all threads, another worker may be able to take the
@@ -51,6 +52,7 @@ impl Handler {
 /// A job that waits for the result of its batch.
 pub struct BatchMember {
     pub job: Job,
+    pub lease: Lease,
     /// The batch's handler is aborted once this is cancelled for all members.
     pub aborted: CancellationToken,
     pub reply: oneshot::Sender<HandlerResult>,
@@ -137,7 +139,12 @@ pub struct RunningHandler {
 
 impl RunningHandler {
     /// Passes a job to its handler. Returns false if the handler could not start; it then never will.
-    pub async fn start(handlers: &Handle, handler: Handler, job: Job) -> (Self, bool) {
+    pub async fn start(
+        handlers: &Handle,
+        handler: Handler,
+        job: Job,
+        lease: &Lease,
+    ) -> (Self, bool) {
         let batcher = match handler {
             Handler::Single(handler) => return Self::spawn(handlers, handler, job).await,
             Handler::Batch(batcher) => batcher,
@@ -147,6 +154,7 @@ impl RunningHandler {
         let is_accepted = batcher
             .send(BatchMember {
                 job,
+                lease: lease.clone(),
                 aborted,
                 reply,
             })

@@ -1,11 +1,12 @@
 //! The lifecycle of one held task: running its handler and sending heartbeats.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -13,6 +14,7 @@ use super::handler::{
     CLEAN_UP_TIMEOUT, Fault, Handler, HandlerResult, RunningHandler, sleep_if_set,
 };
 use super::job::Job;
+use super::lease::Lease;
 use super::release::{ReleaseReason, release_task};
 use super::stream::StreamHandle;
 use super::summary::TaskEnd;
@@ -30,10 +32,18 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct TaskSettings {
     pub concurrency: u32,
+    pub prefetch: u32,
     pub lease: Duration,
     pub grace: Duration,
     pub retry_delay: Duration,
     pub time_limit: Option<Duration>,
+}
+
+impl TaskSettings {
+    /// The number of tasks that the worker may hold.
+    pub const fn capacity(&self) -> u32 {
+        self.concurrency + self.prefetch
+    }
 }
 
 /// A claimed task.
@@ -44,8 +54,11 @@ pub struct HeldTask {
     /// The runtime in which the handler runs.
     pub handlers: Handle,
     pub halt: CancellationToken,
-    /// The time at which the lease started, at the latest.
-    pub since: Mutex<Instant>,
+    /// Cancelled once a worker that is shutting down has stopped claiming.
+    pub drained: CancellationToken,
+    /// The slots that the task has to wait for, if the worker prefetches single tasks.
+    pub slots: Option<Arc<Semaphore>>,
+    pub lease: Lease,
     /// Throttles the log message that a next task's queue is full. All tasks of a worker share it.
     pub full: Arc<LogThrottle>,
     /// The state that is shared with the handler.
@@ -73,12 +86,15 @@ impl HeldTask {
     /// Runs the handler and applies its outcome, unless the lease is lost or the worker halts first. `is_late` means
     /// that the claim may have taken effect well before its response arrived.
     pub async fn work(self, handler: Handler, is_late: bool) -> TaskEnd {
+        let slot = match self.wait_for_slot(is_late).await {
+            Ok(slot) => slot,
+            Err(end) => return end,
+        };
         if is_late && !self.confirm_lease().await {
-            tracing::warn!(uuid = %self.task.uuid, "lease lost before the handler started");
-            return TaskEnd::Lost;
+            return self.lost_before_start();
         }
         let (mut running, has_begun) =
-            RunningHandler::start(&self.handlers, handler, self.job.clone()).await;
+            RunningHandler::start(&self.handlers, handler, self.job.clone(), &self.lease).await;
         if !has_begun {
             tracing::warn!(uuid = %self.task.uuid, "task released: other handlers block all threads");
             let end = self.release_unfinished(false).await;
@@ -88,7 +104,11 @@ impl HeldTask {
         }
         tokio::select! {
             biased;
-            result = running.result() => self.handle_result(result).await,
+            result = running.result() => {
+                // The next handler needn't wait for the server.
+                drop(slot);
+                self.handle_result(result).await
+            }
             () = self.hold_lease() => self.end_without_lease(running).await,
             limit = sleep_if_set(self.settings.time_limit) => {
                 // The failure begins first: after the cancellation, a step would mark the attempt as lost.
@@ -107,6 +127,34 @@ impl HeldTask {
                 }
             }
         }
+    }
+
+    /// Holds a prefetched task until a slot is free, its lease is lost, or the worker begins to shut down.
+    async fn wait_for_slot(&self, is_late: bool) -> Result<Option<SemaphorePermit<'_>>, TaskEnd> {
+        let Some(slots) = &self.slots else {
+            return Ok(None);
+        };
+        let lost = async {
+            if !is_late || self.confirm_lease().await {
+                self.hold_lease().await;
+            }
+        };
+        let slot = tokio::select! {
+            biased;
+            () = self.job.stopping.cancelled() => None,
+            () = lost => return Err(self.lost_before_start()),
+            slot = slots.acquire() => slot.ok(),
+        };
+        match slot {
+            None => Err(self.release_unfinished(false).await),
+            Some(slot) if self.lease.allows_start() => Ok(Some(slot)),
+            Some(_) => Err(self.lost_before_start()),
+        }
+    }
+
+    fn lost_before_start(&self) -> TaskEnd {
+        tracing::warn!(uuid = %self.task.uuid, "lease lost before the handler started");
+        TaskEnd::Lost
     }
 
     async fn end_without_lease(&self, mut running: RunningHandler) -> TaskEnd {
@@ -196,6 +244,10 @@ impl HeldTask {
 
     /// Releases the task because the worker is shutting down.
     pub async fn release_unfinished(&self, has_begun: bool) -> TaskEnd {
+        if self.job.stopping.is_cancelled() {
+            // A pending claim of this worker would otherwise take the task again.
+            self.drained.cancelled().await;
+        }
         let why = ReleaseReason::Stopped { has_begun };
         match release_task(&self.client, &self.task, why, self.job.used.totals()).await {
             Ok(_) => TaskEnd::Released,
@@ -217,16 +269,16 @@ impl HeldTask {
     /// Extends the lease whenever a third of it has elapsed.
     async fn send_heartbeats(&self) {
         let lease = self.settings.lease;
-        let mut next = self.lease_start() + lease / 3;
+        let mut next = self.lease.start() + lease / 3;
         loop {
-            let end = self.lease_start() + lease;
+            let end = self.lease.start() + lease;
             sleep_until(next.min(end)).await;
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return;
             }
             match self.extend_lease(left).await {
-                Ok(()) => next = self.lease_start() + lease / 3,
+                Ok(()) => next = self.lease.start() + lease / 3,
                 Err(error) if error.is_lost() => return,
                 Err(error) => {
                     tracing::warn!(uuid = %self.task.uuid, %error, "cannot extend the lease");
@@ -241,12 +293,8 @@ impl HeldTask {
         let begin = Instant::now();
         let request = extend_request(&self.task, self.settings.lease);
         self.send_extension(request, within).await?;
-        *self.since.lock().unwrap_or_else(PoisonError::into_inner) = begin;
+        self.lease.restart(begin);
         Ok(())
-    }
-
-    fn lease_start(&self) -> Instant {
-        *self.since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Forwards the handler's progress reports, and returns once the lease is lost.

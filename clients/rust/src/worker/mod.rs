@@ -22,6 +22,7 @@ mod handler;
 mod held_task;
 mod job;
 mod job_steps;
+mod lease;
 mod next_task;
 mod outcomes;
 mod pool;
@@ -38,7 +39,7 @@ pub use summary::Summary;
 
 /// The minimum lease duration, because the server counts in seconds.
 const MIN_LEASE: Duration = Duration::from_secs(1);
-/// The maximum number of tasks that a batch worker holds.
+/// The maximum number of tasks that a worker holds for its batches, and of those that it prefetches.
 const MAX_HELD: u32 = 10_000;
 const MAX_LINGER: Duration = Duration::from_secs(86_400);
 /// A terminal signals the whole process group, and wrappers forward that signal, so one Ctrl-C can arrive twice.
@@ -48,10 +49,10 @@ const CLAIM_WAIT: Duration = Duration::from_secs(20);
 
 /// Claims tasks, runs a handler on each, and applies the handler's outcome.
 ///
-/// A worker never claims more tasks than it has free slots, and does not poll. A stream from the server delivers each
-/// task as soon as it is available, and reports a lost lease immediately. If the server does not support streams, the
-/// worker uses long polling. While a handler runs, the worker extends the lease whenever a third of it has elapsed. If
-/// the lease is lost anyway, [`Job::cancelled`] signals this, and a handler that
+/// Without [`Self::prefetch`], a worker never claims more tasks than it has free slots. It does not poll: a stream from
+/// the server delivers each task as soon as it is available, and reports a lost lease immediately. If the server does
+/// not support streams, the worker uses long polling. While a handler runs, the worker extends the lease whenever a
+/// third of it has elapsed. If the lease is lost anyway, [`Job::cancelled`] signals this, and a handler that
 /// continues beyond the grace period is aborted. If a handler fails or panics, its task is released with the error as
 /// [`crate::Task::last_error`].
 ///
@@ -71,6 +72,7 @@ impl Worker {
     pub fn new(client: Client, queue: impl Into<String>) -> Self {
         let settings = TaskSettings {
             concurrency: 1,
+            prefetch: 0,
             lease: Duration::from_secs(30),
             grace: Duration::from_secs(10),
             retry_delay: Duration::from_secs(1),
@@ -102,6 +104,14 @@ impl Worker {
     /// The number of tasks to process concurrently, from 1 to 1,000.
     pub fn concurrency(mut self, slots: u32) -> Self {
         self.settings.concurrency = slots.clamp(1, MAX_CLAIMED);
+        self
+    }
+
+    /// Holds up to this many tasks (at most 10,000) beyond the free slots, which speeds up short tasks. The default is
+    /// 0. Prefetched tasks count as running: they hold concurrency limits, wait behind slow handlers, and lose an
+    /// attempt if the worker crashes. A shutdown releases them immediately, without using an attempt.
+    pub fn prefetch(mut self, tasks: u32) -> Self {
+        self.settings.prefetch = tasks.min(MAX_HELD);
         self
     }
 

@@ -1,11 +1,11 @@
 //! A worker's pool of slots. It claims tasks for the free slots, and tracks the tasks in the others.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -14,6 +14,7 @@ use tonic::Code;
 use super::handler::Handler;
 use super::held_task::{HeldTask, StreamSlot, TaskSettings};
 use super::job::{Job, Usage};
+use super::lease::Lease;
 use super::step_store::ServerStore;
 use super::stream::{StreamEvent, StreamHandle};
 use super::summary::{Summary, TaskEnd};
@@ -44,15 +45,19 @@ pub struct Pool {
     handler: Handler,
     /// Cancelled when the shutdown starts. Handlers may continue for the grace period.
     stopping: CancellationToken,
+    /// Cancelled once the shutdown has stopped all claims.
+    drained: CancellationToken,
     /// Cancelled when the grace period ends.
     halt: CancellationToken,
     /// The stream that delivers tasks; `None` if the server does not support streams, or the worker is shutting down.
     stream: Option<(StreamHandle, mpsc::UnboundedReceiver<StreamEvent>)>,
-    /// The pending claim, if there is no stream. It requests no more tasks than there are free slots.
+    /// The pending claim, if there is no stream. It requests no more tasks than the worker may hold.
     claiming: Option<Pin<Box<dyn Future<Output = ClaimResult> + Send>>>,
     /// Whether any claim has succeeded. If so, a rejection may be temporary.
     has_claimed: bool,
     held: JoinSet<TaskEnd>,
+    /// The slots for which prefetched tasks wait. A batcher has its own.
+    slots: Option<Arc<Semaphore>>,
     full: Arc<LogThrottle>,
     summary: Summary,
 }
@@ -69,14 +74,17 @@ impl Pool {
         tracing::info!("started: claiming tasks of {places} from {addresses}");
         client.nodes.describe_worker(settings.concurrency);
         let (nodes, request) = (client.nodes.clone(), claim.request.clone());
+        let has_buffer = settings.prefetch > 0 && matches!(handler, Handler::Single(_));
         Self {
-            stream: Some(StreamHandle::open(nodes, request, settings.concurrency)),
+            stream: Some(StreamHandle::open(nodes, request, settings.capacity())),
+            slots: has_buffer.then(|| Arc::new(Semaphore::new(settings.concurrency as usize))),
             client,
             claim,
             settings,
             handlers,
             handler,
             stopping: CancellationToken::new(),
+            drained: CancellationToken::new(),
             halt: CancellationToken::new(),
             claiming: None,
             has_claimed: false,
@@ -160,6 +168,7 @@ impl Pool {
                     .spawn(async move { held.release_unfinished(false).await });
             }
         }
+        self.drained.cancel();
         // Counts the tasks that finish in time. The others are halted below.
         let in_time = async {
             while let Some(end) = self.held.join_next().await {
@@ -203,7 +212,7 @@ impl Pool {
         let taken = u32::try_from(self.held.len()).unwrap_or(u32::MAX);
         let free = self
             .settings
-            .concurrency
+            .capacity()
             .saturating_sub(taken)
             .min(MAX_CLAIMED);
         if self.claiming.is_some() || free == 0 {
@@ -248,7 +257,9 @@ impl Pool {
             settings: self.settings.clone(),
             handlers: self.handlers.clone(),
             halt: self.halt.clone(),
-            since: Mutex::new(Instant::now()),
+            drained: self.drained.clone(),
+            slots: self.slots.clone(),
+            lease: Lease::new(self.settings.lease),
             full: self.full.clone(),
         }
     }

@@ -14,5 +14,6 @@ mod leases;
 mod limits;
 mod log;
 mod results;
+mod shared_submits;
 mod steps;
 mod worker;

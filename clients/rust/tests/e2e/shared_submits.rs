@@ -1,0 +1,40 @@
+//! Properties of concurrent submits that the contract suite doesn't cover.
+
+use corndogs_client::Client;
+use futures::future::join_all;
+use futures::{FutureExt, poll};
+
+use crate::common::Cluster;
+
+async fn submit(client: &Client, queue: &str, payload: Vec<u8>) {
+    let task = client.submit_bytes(queue, payload.clone()).send().await;
+    assert_eq!(task.unwrap().payload, payload);
+}
+
+#[tokio::test]
+async fn concurrent_submits_of_any_size_return_their_payloads() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let size = |number| match number {
+        100..110 => 60_000,
+        110 => 300_000,
+        _ => 1,
+    };
+    let submits = (0..=u8::MAX).map(|n| submit(&client, "work", vec![n; size(n)]));
+    join_all(submits).await;
+    assert_eq!(client.counts_of("work").await.unwrap().total, 256);
+}
+
+#[tokio::test]
+async fn a_waiting_submit_can_be_dropped_and_does_not_depend_on_stuck_ones() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    // These count as in flight, but are never polled again.
+    let mut stuck = [1, 2].map(|n| Box::pin(submit(&client, "stuck", vec![n])));
+    for each in &mut stuck {
+        assert!(poll!(each).is_pending());
+    }
+    assert!(submit(&client, "dropped", vec![3]).now_or_never().is_none());
+    join_all([4, 5].map(|n| submit(&client, "work", vec![n]))).await;
+    assert_eq!(client.counts_of("dropped").await.unwrap().total, 0);
+}
