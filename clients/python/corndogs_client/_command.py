@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import functools
 import io
 import logging
 import math
@@ -55,6 +56,13 @@ def worker() -> None:
         help="claim tasks only from this queue; may be repeated (default: all queues of the app)",
     )
     parser.add_argument(
+        "--prefetch",
+        type=functools.partial(_count, least=0),
+        default=0,
+        metavar="N",
+        help="tasks that each process claims beyond its free slots, for short tasks (default: 0)",
+    )
+    parser.add_argument(
         "--grace",
         type=_seconds,
         default=20,
@@ -103,7 +111,8 @@ def _work(options: argparse.Namespace) -> int:
     # The application's own logging configuration takes precedence, and is applied when its modules are imported.
     logs.log_to_stderr(with_others=True)
     try:
-        worker = app.worker(*options.queue, concurrency=options.concurrency, grace=timedelta(seconds=options.grace))
+        grace = timedelta(seconds=options.grace)
+        worker = app.worker(*options.queue, concurrency=options.concurrency, prefetch=options.prefetch, grace=grace)
     except (ValueError, OSError) as error:
         return _report_rejection(error)
 
@@ -166,9 +175,9 @@ def schedules() -> None:
         sys.exit(f"corndogs-schedules: {error}")
 
 
-def _count(text: str) -> int:
-    if not text.isdecimal() or not 1 <= int(text) <= _MAX_COUNT:
-        raise argparse.ArgumentTypeError(f"must be a number from 1 to {_MAX_COUNT}, got {text!r}")
+def _count(text: str, least: int = 1) -> int:
+    if not text.isdecimal() or not least <= int(text) <= _MAX_COUNT:
+        raise argparse.ArgumentTypeError(f"must be a number from {least} to {_MAX_COUNT}, got {text!r}")
     return int(text)
 
 

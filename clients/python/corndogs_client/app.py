@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, cast, overload
 from uuid import UUID
 
-import grpc
-
 from ._app.function_handler import FunctionHandler
 from ._app.in_place import AsyncInPlace, InPlace
 from ._app.registry import Registry
@@ -273,7 +271,7 @@ class App(Registry):
     @property
     def client(self) -> SyncClient:
         """The blocking client, for other calls to the server."""
-        if self._in_place is not None:
+        if self._open_in_place and self._in_place is not None:
             return cast(SyncClient, self._in_place)
         if self._client is None or self._client[0] != _environment():
             ca = self._ca()
@@ -291,15 +289,17 @@ class App(Registry):
     @property
     def aclient(self) -> Client:
         """The async client, for other calls to the server."""
-        if self._in_place is not None:
+        if self._open_in_place and self._in_place is not None:
             return cast(Client, AsyncInPlace(self._in_place))
         if self._aclient is None or self._aclient[0] != _environment():
             self._aclient = (_environment(), self._connect(self._retry_for))
         return self._aclient[1]
 
     def _connect(self, retry_for: timedelta) -> Client:
+        from ._transport.grpc_node import tls_credentials
+
         ca = self._ca()
-        credentials = None if ca is None else grpc.ssl_channel_credentials(Path(ca).read_bytes())
+        credentials = None if ca is None else tls_credentials(Path(ca).read_bytes())
         return Client(
             self._resolve_addresses(),
             codec=self._codec,
@@ -375,6 +375,7 @@ class App(Registry):
         self,
         *queues: str,
         concurrency: int = 8,
+        prefetch: int = 0,
         lease: timedelta = timedelta(seconds=30),
         grace: timedelta = timedelta(seconds=20),
     ) -> Worker[bytes]:
@@ -401,6 +402,7 @@ class App(Registry):
             FunctionHandler(self),
             queues=others,
             concurrency=concurrency,
+            prefetch=prefetch,
             lease=lease,
             grace=grace,
             codec=RAW,
@@ -427,4 +429,4 @@ class App(Registry):
 
 def _environment() -> _Environment:
     """Returns the settings that the cached clients depend on: each test may set different environment variables."""
-    return (node_addresses.for_tests, *(os.environ.get(name) for name in _VARIABLES))
+    return (node_addresses.for_tests, *map(os.environ.get, _VARIABLES))

@@ -8,16 +8,16 @@ from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 from types import MappingProxyType, TracebackType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import UUID, uuid4
-
-import grpc
 
 from ._proto import corndogs_pb2 as pb
 from ._proto import looking_pb2, steps_pb2
 from ._protocol import cost_units, responses, scalars, wire
 from ._serialization.values import VALUES
-from ._transport import node_addresses
+from ._submits.coroutines import AsyncSubmitter
+from ._submits.group import Submitter
+from ._transport import async_nodes, node_addresses
 from ._transport.nodes import Nodes
 from ._transport.token_file import Token
 from .codec import JSON, Codec
@@ -26,6 +26,9 @@ from .job import names
 from .limits import Limits
 from .managing import Queues, Schedules, Tasks
 from .model import Claim, Completion, Part, Progress, QueueCounts, Run, Submit, Task
+
+if TYPE_CHECKING:
+    import grpc
 
 log = logging.getLogger("corndogs_client")
 
@@ -60,33 +63,24 @@ class Client:
         codec: Codec[Any] = JSON,
         retry_for: timedelta = timedelta(seconds=60),
         try_timeout: timedelta = timedelta(seconds=5),
-        credentials: grpc.ChannelCredentials | None = None,
+        credentials: "grpc.ChannelCredentials | None" = None,
         token_file: str | Path | None = None,
         channel_options: Sequence[tuple[str, Any]] = (),
     ) -> None:
         given = node_addresses.resolve(addresses)
-        if node_addresses.need_tls(addresses) and credentials is None:
-            credentials = grpc.ssl_channel_credentials()
-        for name, span in [("retry_for", retry_for), ("try_timeout", try_timeout)]:
-            scalars.check_duration(name, span)
-            if span <= timedelta(0):
-                raise ValueError(f"{name}: must be greater than zero, got {span}")
-        self.addresses = tuple(given)
-        self._codec = codec
-        self._retry_for_s = retry_for.total_seconds()
-        self._use_nodes(
-            Nodes(
-                given,
-                retry_for=retry_for,
-                try_timeout=try_timeout,
-                credentials=credentials,
-                token=Token(token_file),
-                channel_options=channel_options,
-            )
-        )
+        needs_tls = node_addresses.need_tls(addresses)
+        connect = async_nodes.connector(credentials, needs_tls, channel_options)
+        nodes = Nodes(given, connect, retry_for=retry_for, try_timeout=try_timeout, token=Token(token_file))
+        # These settings apply only to gRPC, so no call may bypass it.
+        allows_http = credentials is None and not needs_tls and not channel_options
+        self._set_up(given, codec, nodes, AsyncSubmitter(nodes, allows_http))
 
-    def _use_nodes(self, nodes: Nodes) -> None:
+    def _set_up(self, addresses: Sequence[str], codec: Codec[Any], nodes: Nodes, submitter: Submitter) -> None:
+        self.addresses = tuple(addresses)
+        self._codec = codec
+        self._retry_for_s = nodes.retry_for_s
         self._nodes = nodes
+        self._submitter = submitter
         self.queues = Queues(nodes)
         self.schedules = Schedules(nodes, self._codec)
         self.tasks = Tasks(nodes)
@@ -105,13 +99,15 @@ class Client:
 
     async def close(self) -> None:
         """Closes the connections, and cancels pending calls."""
+        self._submitter.close()
         await self._nodes.close()
 
     async def submit(self, task: Submit, *, idempotency_key: str | None = None) -> Task:
-        """Submits a task. Raises AlreadyExists if its uuid belongs to another task."""
-        request = wire.submit(task, self._codec)
-        answer = await self._nodes.call("SubmitTask", request, pb.SubmitTaskResponse, key=idempotency_key)
-        return dataclasses.replace(wire.task(answer.task), existing=answer.existing)
+        """Submits a task. Raises AlreadyExists if its uuid belongs to another task.
+
+        Concurrent submits share a message, but succeed or fail independently.
+        """
+        return await self._submitter.submit(wire.submit(task, self._codec), idempotency_key)
 
     async def submit_many(self, tasks: Iterable[Submit], *, idempotency_key: str | None = None) -> list[Task]:
         """Submits up to 1,000 tasks atomically."""

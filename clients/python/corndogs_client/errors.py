@@ -1,6 +1,11 @@
 """The errors that calls raise. All but Suspended derive from CorndogsError."""
 
-import grpc
+from typing import TYPE_CHECKING
+
+from ._status import Code
+
+if TYPE_CHECKING:
+    import grpc
 
 NOT_ASKED_FOR = (
     "the task completed, but no result was stored: it was submitted without keep_result=True, or the server is too old"
@@ -10,9 +15,20 @@ NOT_ASKED_FOR = (
 class CorndogsError(Exception):
     """A call failed; `code` is the server's gRPC code."""
 
-    def __init__(self, message: str, code: grpc.StatusCode = grpc.StatusCode.UNKNOWN) -> None:
+    def __init__(self, message: str, code: "grpc.StatusCode | Code" = Code.UNKNOWN) -> None:
         super().__init__(message)
-        self.code = code
+        self._code = code
+
+    @property
+    def code(self) -> "grpc.StatusCode":
+        """The gRPC code. Reading it imports grpc, which the blocking client doesn't otherwise need."""
+        import grpc
+
+        return grpc.StatusCode[self._code.name] if isinstance(self._code, Code) else self._code
+
+    @code.setter
+    def code(self, code: "grpc.StatusCode") -> None:
+        self._code = code
 
 
 class InvalidArgument(CorndogsError):
@@ -53,7 +69,7 @@ class TaskFailed(CorndogsError):
     """
 
     def __init__(self, message: str, state: str) -> None:
-        super().__init__(message, grpc.StatusCode.NOT_FOUND if state == "" else grpc.StatusCode.ABORTED)
+        super().__init__(message, Code.NOT_FOUND if state == "" else Code.ABORTED)
         self.state = state
 
 
@@ -73,7 +89,7 @@ class ChildFailed(StepError):
     """The child task `uuid` has no result. `state` is dead, canceled or expired, or completed if the result is missing."""
 
     def __init__(self, message: str, uuid: str, state: str) -> None:
-        super().__init__(message, grpc.StatusCode.ABORTED)
+        super().__init__(message, Code.ABORTED)
         self.uuid = uuid
         self.state = state
 
@@ -82,18 +98,18 @@ class Suspended(BaseException):
     """Unwinds a handler whose task waits, or whose attempt has ended. Catching it doesn't keep the task running."""
 
 
-_BY_CODE: dict[grpc.StatusCode, type[CorndogsError]] = {
-    grpc.StatusCode.INVALID_ARGUMENT: InvalidArgument,
-    grpc.StatusCode.ALREADY_EXISTS: AlreadyExists,
-    grpc.StatusCode.FAILED_PRECONDITION: FailedPrecondition,
-    grpc.StatusCode.RESOURCE_EXHAUSTED: ResourceExhausted,
-    grpc.StatusCode.UNAUTHENTICATED: Unauthenticated,
-    grpc.StatusCode.PERMISSION_DENIED: PermissionDenied,
+_BY_CODE: dict[Code, type[CorndogsError]] = {
+    Code.INVALID_ARGUMENT: InvalidArgument,
+    Code.ALREADY_EXISTS: AlreadyExists,
+    Code.FAILED_PRECONDITION: FailedPrecondition,
+    Code.RESOURCE_EXHAUSTED: ResourceExhausted,
+    Code.UNAUTHENTICATED: Unauthenticated,
+    Code.PERMISSION_DENIED: PermissionDenied,
 }
 
 
-def of(code: grpc.StatusCode, message: str, fenced: bool) -> CorndogsError:
+def of(code: Code, message: str, fenced: bool) -> CorndogsError:
     """The error for a gRPC code. `fenced`: the request named an attempt."""
-    if fenced and code is grpc.StatusCode.FAILED_PRECONDITION:
+    if fenced and code is Code.FAILED_PRECONDITION:
         return LeaseLost(message, code)
     return _BY_CODE.get(code, CorndogsError)(message, code)

@@ -17,7 +17,6 @@ from ._runtime import tracing
 from ._serialization.arguments import Arguments, ReturnValueCodec, return_type
 from ._serialization.values import VALUES
 from ._worker.handler import is_async
-from .codec import RAW
 from .model import RetryBackoff, Submit, Task
 
 if TYPE_CHECKING:
@@ -144,18 +143,15 @@ class TaskFunction(Generic[P, R]):
         payload = self.arguments.encode(given)
         known = {**self.arguments.defaults, **given}
         key = self._unique(*args, **kwargs) if callable(self._unique) else self._unique.format(**known)
-        labels = {
-            label: _label(make(*(known[name] for name in names))) for label, (names, make) in self._labels.items()
-        }
+        metadata = {}
+        for label, (names, make) in self._labels.items():
+            metadata[label] = _label(make(*(known[name] for name in names)))
+        metadata.update(self._options.metadata)
+        metadata[FUNCTION] = self.name
         tracing.scope().unsubmitted = self.name
-        return replace(
-            self._options,
-            payload=payload,
-            codec=RAW,
-            metadata={**labels, **self._options.metadata, FUNCTION: self.name},
-            costs=self._costs.of(known),
-            unique_key=key or self._options.unique_key,
-            not_before=datetime.now(timezone.utc) + self._delay if self._delay else self._options.not_before,
+        not_before = datetime.now(timezone.utc) + self._delay if self._delay else self._options.not_before
+        return self._options._for_call(
+            payload, metadata, self._costs.of(known), key or self._options.unique_key, not_before
         )
 
     def signal(self, arguments: Mapping[str, Any], name: str, value: Any = None) -> bool:

@@ -9,14 +9,13 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-import grpc
-
 from . import errors
 from ._proto import limits_pb2
 from ._protocol import scalars
 from ._protocol.dataclass_mapping import to_dataclass
 from ._protocol.queue_settings import without_none
 from ._runtime.warn_once import warn_once
+from ._status import Code
 from ._transport.nodes import Nodes
 
 Key = str | int | UUID | Sequence[str | int | UUID]
@@ -179,7 +178,7 @@ class Limits:
         if key is not _WHOLE and not request.key:
             raise ValueError("key: must not be empty; omit it to select the whole limit")
         if not (await self._change("PauseLimit", request)).limits:
-            raise errors.CorndogsError(f"limit {name!r} not found", grpc.StatusCode.NOT_FOUND)
+            raise errors.CorndogsError(f"limit {name!r} not found", Code.NOT_FOUND)
 
     async def _change(
         self, method: str, request: limits_pb2.SetLimitRequest | limits_pb2.PauseLimitRequest
@@ -201,7 +200,7 @@ def _check_known(wanted: limits_pb2.Limit, stored: Limit) -> None:
     if names := ", ".join(name for name, is_given in given.items() if is_given and not getattr(stored, name)):
         raise errors.FailedPrecondition(
             f"the server is too old to support {names}; the other properties of limit {stored.name} were applied",
-            grpc.StatusCode.FAILED_PRECONDITION,
+            Code.FAILED_PRECONDITION,
         )
 
 

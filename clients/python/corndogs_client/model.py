@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import functools
+import operator
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
-from typing import Any, Literal, NamedTuple, TypeVar
+from types import SimpleNamespace
+from typing import Any, Literal, NamedTuple, TypeVar, cast
 from uuid import UUID
 
 from ._proto import corndogs_pb2 as pb
 from ._proto import queues_pb2
 from ._protocol import cost_units, outbox, scalars
 from ._runtime import tracing
-from .codec import JSON, Codec
+from ._runtime.frozen import draft_class
+from .codec import JSON, RAW, Codec
 
 T = TypeVar("T")
 
@@ -168,6 +172,7 @@ _SUBMIT_KINDS: dict[str, type] = {
     "retry_backoff": RetryBackoff,
     "keep_result": bool,
 }
+_NO_TASKS = ()
 _IF_PART_FAILS = {"run": pb.IF_PART_FAILS_RUN, "wait": pb.IF_PART_FAILS_WAIT, "cancel": pb.IF_PART_FAILS_CANCEL}
 _UNIQUE_MODES = {"keep": pb.UNIQUE_MODE_KEEP, "replace": pb.UNIQUE_MODE_REPLACE, "debounce": pb.UNIQUE_MODE_DEBOUNCE}
 
@@ -189,8 +194,8 @@ class _SubmitOptions:
     keep_result: bool = False
     expires_in: timedelta | None = None
     unique_mode: Literal["keep", "replace", "debounce"] = "keep"
-    after: Sequence[Task | str | UUID] = ()
-    before: Sequence[Task | str | UUID] = ()
+    after: Sequence[Task | str | UUID] = _NO_TASKS
+    before: Sequence[Task | str | UUID] = _NO_TASKS
     if_part_fails: Literal["run", "wait", "cancel"] = "run"
     run: str = ""
     costs: Mapping[str, float] = field(default_factory=dict)
@@ -243,42 +248,90 @@ class Submit(_SubmitOptions):
         outbox.check_fields(self)
         return Row(*outbox.columns(self._to_request(JSON)))
 
+    def _for_call(
+        self,
+        payload: bytes,
+        metadata: Mapping[str, str],
+        costs: Mapping[str, float],
+        unique_key: str,
+        not_before: datetime | None,
+    ) -> Submit:
+        """Returns a copy for one call of a task function, in a fraction of the time of `dataclasses.replace`."""
+        made = _SubmitDraft()
+        made.payload, made.codec, made.metadata = payload, RAW, metadata
+        made.costs, made.unique_key, made.not_before = costs, unique_key, not_before
+        made.queue, made.uuid, made.run = self.queue, self.uuid, self.run
+        made.current_state, made.auto_target_state = self.current_state, self.auto_target_state
+        made.timeout, made.claim_timeout, made.expires_in = self.timeout, self.claim_timeout, self.expires_in
+        made.max_attempts, made.retry_backoff = self.max_attempts, self.retry_backoff
+        made.priority, made.keep_result, made.unique_mode = self.priority, self.keep_result, self.unique_mode
+        made.after, made.before, made.if_part_fails = self.after, self.before, self.if_part_fails
+        made.__class__ = Submit
+        return cast(Submit, made)
+
     def _to_request(self, codec: Codec[Any]) -> pb.SubmitTaskRequest:
-        scalars.check_types(self, _SUBMIT_KINDS)
-        if self.unique_mode not in _UNIQUE_MODES:
-            raise ValueError(f"unique_mode: must be one of {', '.join(_UNIQUE_MODES)}, got {self.unique_mode!r}")
-        if self.if_part_fails not in _IF_PART_FAILS:
-            raise ValueError(f"if_part_fails: must be one of {', '.join(_IF_PART_FAILS)}, got {self.if_part_fails!r}")
-        for key, value in self.metadata.items():
+        settings = (self.retry_backoff is DEFAULT_BACKOFF, *_settings_of(self))
+        try:
+            request = pb.SubmitTaskRequest.FromString(_encoded_settings(*settings))
+        except TypeError:
+            # The cache rejects an unhashable value without naming its field.
+            request = pb.SubmitTaskRequest.FromString(_encoded_settings.__wrapped__(*settings))
+        if type(self.unique_key) is not str or type(self.run) is not str or self.not_before is not None:
+            own = {"unique_key": self.unique_key, "run": self.run, "not_before": self.not_before}
+            scalars.check_types(own, _SUBMIT_KINDS)
+            request.not_before = scalars.nanoseconds(self.not_before)
+        metadata = request.metadata
+        for key, value in tracing.inject(self.metadata).items():
             if not isinstance(key, str) or not isinstance(value, str):
                 raise TypeError(f"metadata: keys and values must be strings, got {key!r}: {value!r}")
+            metadata[key] = value
         scope = tracing.scope()
         scope.unsubmitted = ""
-        return pb.SubmitTaskRequest(
-            queue=self.queue,
-            current_state=self.current_state,
-            auto_target_state=self.auto_target_state,
-            timeout=scalars.timeout(self.timeout),
-            payload=scalars.payload(self.payload, self.codec or codec),
-            priority=self.priority,
-            uuid=str(self.uuid),
-            not_before=scalars.nanoseconds(self.not_before),
-            unique_key=self.unique_key,
-            metadata=tracing.inject(self.metadata),
-            claim_timeout=0 if self.claim_timeout is None else scalars.seconds(self.claim_timeout),
-            max_attempts=self.max_attempts,
-            retry_backoff=None if self.retry_backoff is None else self.retry_backoff._to_message(),
-            queue_max_attempts=isinstance(self.max_attempts, DefaultAttempts),
-            queue_retry_backoff=self.retry_backoff is DEFAULT_BACKOFF,
-            keep_result=self.keep_result,
-            expires_in=0 if self.expires_in is None else max(scalars.seconds(self.expires_in), 1),
-            unique_mode=_UNIQUE_MODES[self.unique_mode],
-            after=_uuids("after", self.after),
-            before=_uuids("before", self.before),
-            if_part_fails=_IF_PART_FAILS[self.if_part_fails],
-            run=self.run or scope.run,
-            costs=cost_units.rounded_up("costs", self.costs),
-        )
+        request.payload = scalars.payload(self.payload, self.codec or codec)
+        request.uuid, request.unique_key, request.run = str(self.uuid), self.unique_key or "", self.run or scope.run
+        if self.after is not _NO_TASKS or self.before is not _NO_TASKS:
+            request.after.extend(_uuids("after", self.after))
+            request.before.extend(_uuids("before", self.before))
+        if self.costs != {}:
+            request.costs.update(cost_units.rounded_up("costs", self.costs))
+        return request
+
+
+_SubmitDraft = draft_class(Submit)
+# The fields that most tasks of a program have in common.
+_SETTINGS = (
+    *("queue", "current_state", "auto_target_state", "timeout", "claim_timeout", "expires_in", "priority"),
+    *("max_attempts", "retry_backoff", "keep_result", "unique_mode", "if_part_fails"),
+)
+_settings_of = operator.attrgetter(*_SETTINGS)
+
+
+@functools.lru_cache(1000, typed=True)
+def _encoded_settings(has_default_backoff: bool, *values: Any) -> bytes:
+    """Validates the values of `_SETTINGS`, and returns a serialized request with only these fields."""
+    named = dict(zip(_SETTINGS, values, strict=True))
+    scalars.check_types(named, _SUBMIT_KINDS)
+    given = SimpleNamespace(**named)
+    if given.unique_mode not in _UNIQUE_MODES:
+        raise ValueError(f"unique_mode: must be one of {', '.join(_UNIQUE_MODES)}, got {given.unique_mode!r}")
+    if given.if_part_fails not in _IF_PART_FAILS:
+        raise ValueError(f"if_part_fails: must be one of {', '.join(_IF_PART_FAILS)}, got {given.if_part_fails!r}")
+    return pb.SubmitTaskRequest(
+        queue=given.queue,
+        current_state=given.current_state,
+        auto_target_state=given.auto_target_state,
+        timeout=scalars.timeout(given.timeout),
+        priority=given.priority,
+        claim_timeout=0 if given.claim_timeout is None else scalars.seconds(given.claim_timeout),
+        max_attempts=given.max_attempts,
+        retry_backoff=None if given.retry_backoff is None else given.retry_backoff._to_message(),
+        queue_max_attempts=isinstance(given.max_attempts, DefaultAttempts),
+        queue_retry_backoff=has_default_backoff,
+        keep_result=given.keep_result,
+        expires_in=0 if given.expires_in is None else max(scalars.seconds(given.expires_in), 1),
+        unique_mode=_UNIQUE_MODES[given.unique_mode],
+        if_part_fails=_IF_PART_FAILS[given.if_part_fails],
+    ).SerializeToString()
 
 
 def _uuids(name: str, tasks: Sequence[Task | str | UUID]) -> list[str]:

@@ -2,17 +2,16 @@
 
 import functools
 import ssl
-import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from ._runtime.event_loops import run_blocking
+from ._submits.threads import BlockingSubmitter
 from ._transport import node_addresses
-from ._transport.http_node import HttpNode
-from ._transport.nodes import Node, Nodes, path
-from ._transport.token_file import Metadata
+from ._transport.blocking_nodes import BlockingNodes
+from ._transport.token_file import Token
 from .client import Client
 from .codec import JSON, Codec
 from .limits import Limits
@@ -55,39 +54,11 @@ async def _next(found: AsyncIterator[R]) -> R:
     return await found.__anext__()
 
 
-class _HttpNodes(Nodes):
-    """Sends calls over HTTP, and blocks until the response arrives."""
+class _BlockingClient(Client):
+    """A Client whose coroutines block instead of suspending. It doesn't use grpc."""
 
-    # An unresponsive connection is detected only when the wait ends.
-    longest_wait_s = 8.0
-
-    def __init__(self, addresses: Sequence[str], tls: ssl.SSLContext | None, **options: Any) -> None:
-        super().__init__(addresses, credentials=None, channel_options=(), **options)
-        self._http = [_HttpNode(address, tls) for address in self._addresses]
-
-    async def _run(self, work: Coroutine[Any, Any, R]) -> R:
-        return await work
-
-    def _node(self) -> Node:
-        return self._http[self._at]
-
-    async def _sleep(self, pause_s: float) -> None:
-        time.sleep(pause_s)  # noqa: ASYNC251  # There is no event loop.
-
-    async def close(self) -> None:
-        for node in self._http:
-            node.http.close()
-
-
-class _HttpNode:
-    closed_by: object = None
-
-    def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
-        self.address = address
-        self.http = HttpNode(address, tls)
-
-    async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
-        return self.http.call(path(method), request, metadata, timeout_s, wait_s)
+    def __init__(self, addresses: Sequence[str], codec: Codec[Any], nodes: BlockingNodes) -> None:
+        self._set_up(addresses, codec, nodes, BlockingSubmitter(nodes))
 
 
 class SyncQueues(_Blocking[Queues]):
@@ -155,16 +126,9 @@ class SyncClient(_Blocking[Client]):
     ) -> None:
         if node_addresses.need_tls(addresses) and tls is None:
             tls = ssl.create_default_context()
-        client = Client(
-            node_addresses.resolve(addresses),
-            codec=codec,
-            retry_for=retry_for,
-            try_timeout=try_timeout,
-            token_file=token_file,
-        )
-        token = client._nodes.token
-        nodes = _HttpNodes(client.addresses, tls, retry_for=retry_for, try_timeout=try_timeout, token=token)
-        client._use_nodes(nodes)
+        given = node_addresses.resolve(addresses)
+        nodes = BlockingNodes(given, tls, retry_for=retry_for, try_timeout=try_timeout, token=Token(token_file))
+        client = _BlockingClient(given, codec, nodes)
         super().__init__(client)
         self.addresses = client.addresses
         self.queues = SyncQueues(client.queues)

@@ -47,6 +47,10 @@ class Worker(Generic[T]):
     worker extends each `lease` (the visibility timeout, rounded up to whole seconds) when a third of it has elapsed. If
     a lease is lost, the handler is cancelled; if it finishes anyway, its result counts unless the task was claimed again.
 
+    With `prefetch`, the worker claims up to that many tasks beyond its free slots, which speeds up short handlers. They
+    start in order, keep their leases while they wait, and are released at the start of a shutdown. The server counts
+    them as running, so a crash uses an attempt of each.
+
     Delivery is at-least-once: a handler may run twice for one task, for example after a crash between its side effect
     and the completion. Handlers should therefore be idempotent.
 
@@ -73,7 +77,12 @@ class Worker(Generic[T]):
         grace: timedelta = timedelta(seconds=20),
         backoff: Callable[[int], timedelta] = backoff,
         time_limit: timedelta | None = None,
+        prefetch: int = 0,
     ) -> None:
+        if not isinstance(prefetch, int):
+            raise TypeError(f"prefetch: must be a number of tasks, got {prefetch!r}")
+        if prefetch < 0:
+            raise ValueError(f"prefetch: must not be negative, got {prefetch}")
         if concurrency < 1:
             raise ValueError(f"concurrency: must be at least 1, got {concurrency}")
         if lease <= timedelta(0):
@@ -89,7 +98,7 @@ class Worker(Generic[T]):
             wait=wait,
         )
         self._handler = Handler(handler, codec, concurrency, backoff, client._codec, time_limit)
-        self._link = Link(client, self._claim, concurrency, self._handler, grace)
+        self._link = Link(client, self._claim, concurrency, prefetch, self._handler, grace)
         self._ran = False
 
     async def run(self, *, handle_signals: bool = True) -> None:

@@ -313,6 +313,9 @@ class Calls:
         task = known.using(queue=queue, **options).task(**arguments)
         return (await self.client.submit(task)).uuid
 
+    async def submit_concurrently(self, submits: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        return await asyncio.gather(*(self.outcome("submit", each) for each in submits))
+
     async def result(self, uuid: str, timeout_s: float) -> Any:
         return await self.client.result(uuid, timeout=timedelta(seconds=timeout_s))
 
@@ -320,11 +323,14 @@ class Calls:
         return await self.client.signal(uuid or (queue, unique_key), name, value)
 
     async def serve(self, number: int, do: str, arguments: dict[str, Any]) -> None:
+        say(id=number, **await self.outcome(do, arguments))
+
+    async def outcome(self, do: str, arguments: dict[str, Any]) -> dict[str, Any]:
         try:
-            say(id=number, ok=await getattr(self, do)(**arguments))
+            return {"ok": await getattr(self, do)(**arguments)}
         except Exception as error:
             kind = next((name for kind, name in KINDS.items() if isinstance(error, kind)), "other")
-            say(id=number, error={"kind": kind, "message": str(error)})
+            return {"error": {"kind": kind, "message": str(error)}}
 
 
 def listen(works: "queue.Queue[dict[str, Any]]", loop: asyncio.AbstractEventLoop) -> None:
@@ -365,6 +371,8 @@ def main() -> None:
     sys.modules["contract"] = sys.modules["__main__"]
     command = ["corndogs-worker", "contract:app", "-q", wanted["queue"]]
     sys.argv = [*command, "-c", str(wanted["concurrency"]), "--grace", str(wanted["grace_s"])]
+    if "prefetch" in wanted:
+        sys.argv += ["--prefetch", str(wanted["prefetch"])]
     worker()
 
 

@@ -4,10 +4,9 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any, TypedDict
 
-import grpc
-
 from .. import errors
 from .._proto import queues_pb2
+from .._status import Code
 from ..model import RetryBackoff
 from . import scalars
 
@@ -80,7 +79,7 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
     if names := ", ".join(name for name, is_dropped in dropped.items() if is_dropped):
         raise errors.FailedPrecondition(
             f"the server is too old to support {names}; the other settings of queue {request.queue} were applied",
-            grpc.StatusCode.FAILED_PRECONDITION,
+            Code.FAILED_PRECONDITION,
         )
 
 

@@ -1,6 +1,8 @@
 """Validates and converts single protobuf fields: durations, timestamps and payloads."""
 
+import functools
 import math
+from collections.abc import Mapping
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
@@ -11,10 +13,10 @@ _MICROSECOND = timedelta(microseconds=1)
 _MILLISECOND = timedelta(milliseconds=1)
 
 
-def check_types(wanted: object, kinds: dict[str, type]) -> None:
+def check_types(values: Mapping[str, object], kinds: Mapping[str, type]) -> None:
     """Raises a TypeError that names the field with the wrong type; errors from protobuf and timedelta wouldn't."""
-    for name, kind in kinds.items():
-        value = getattr(wanted, name)
+    for name, value in values.items():
+        kind = kinds.get(name, object)
         if value is not None and not isinstance(value, kind):
             raise TypeError(f"{name}: must be a {kind.__name__}, got {value!r}")
 
@@ -61,11 +63,12 @@ def timestamp(nanoseconds: int) -> datetime:
     never.
     """
     try:
-        return _EPOCH + timedelta(microseconds=nanoseconds // 1000)
+        return _EPOCH + _MICROSECOND * (nanoseconds // 1000)
     except OverflowError:
         return datetime.max.replace(tzinfo=timezone.utc)
 
 
+@functools.lru_cache(256)
 def duration(seconds: int) -> timedelta | None:
     if seconds == 0:
         return None

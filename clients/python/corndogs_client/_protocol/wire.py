@@ -1,17 +1,21 @@
 """Converts between the model and protobuf messages."""
 
 import dataclasses
-from collections.abc import Sequence
+import functools
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import Any
+from typing import Any, TypeVar, cast
 from uuid import UUID, uuid4
 
 from .._proto import corndogs_pb2 as pb
 from .._proto import looking_pb2, queues_pb2
+from .._runtime.frozen import draft_class
 from .._serialization.values import AppValues
 from ..codec import Codec, Json
 from ..model import Claim, Part, Progress, RetryBackoff, Run, Submit, Task
 from . import scalars
+
+T = TypeVar("T")
 
 FUNCTION = "function"
 """The metadata key that names a task's function."""
@@ -23,6 +27,7 @@ _MAX_RESULT_BYTES = 65_536
 # The maximum number of tasks that one completion can submit, and the maximum size of its message.
 _MAX_NEXT_TASKS = 1000
 _MAX_NEXT_BYTES = 4 << 20
+_TaskDraft = draft_class(Task)
 
 
 def message(text: str) -> str:
@@ -40,12 +45,12 @@ def retry_after(span: timedelta | None, dead: bool) -> int:
 
 
 def _backoff_of(message: queues_pb2.RetryBackoff) -> RetryBackoff:
-    return RetryBackoff(
-        initial=timedelta(seconds=message.initial),
-        cap=scalars.duration(message.cap),
-        factor_percent=message.factor_percent,
-        jitter_percent=message.jitter_percent,
-    )
+    return _backoff(message.initial, message.cap, message.factor_percent, message.jitter_percent)
+
+
+@functools.lru_cache(256)
+def _backoff(initial: int, cap: int, factor_percent: int, jitter_percent: int) -> RetryBackoff:
+    return RetryBackoff(timedelta(seconds=initial), scalars.duration(cap), factor_percent, jitter_percent)
 
 
 def progress_request(task: Task, said: Progress) -> pb.ExtendTaskRequest:
@@ -60,37 +65,46 @@ def _progress_of(message: pb.Progress) -> Progress:
     return Progress(message.done, message.total, message.text)
 
 
-def task(message: pb.Task) -> Task:
-    """Converts a task from a response."""
-    return Task(
-        uuid=message.uuid,
-        queue=message.queue,
-        current_state=message.current_state,
-        auto_target_state=message.auto_target_state,
-        submit_time=scalars.timestamp(message.submit_time),
-        update_time=scalars.timestamp(message.update_time),
-        timeout=scalars.duration(message.timeout),
-        payload=message.payload,
-        priority=message.priority,
-        attempt=message.attempt,
-        worker=message.worker,
-        expires_at=scalars.timestamp(message.expires_at) if message.expires_at else None,
-        not_before=scalars.timestamp(message.not_before) if message.not_before else None,
-        metadata=dict(message.metadata),
-        unique_key=message.unique_key,
-        claim_timeout=scalars.duration(message.claim_timeout),
-        max_attempts=message.max_attempts,
-        retry_backoff=_backoff_of(message.retry_backoff) if message.HasField("retry_backoff") else None,
-        last_error=message.last_error,
-        keep_result=message.keep_result,
-        start_by=scalars.timestamp(message.start_by) if message.start_by else None,
-        progress=_progress_of(message.progress) if message.HasField("progress") else None,
-        run=message.run,
-        costs=dict(message.costs),
-        used=dict(message.used),
-        failed_attempts=message.failed_attempts,
-        step_count=message.step_count,
+def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = False) -> Task:
+    """Converts a task from a response. `payload` replaces one that the response omits."""
+    made = _TaskDraft()
+    made.uuid = message.uuid
+    made.queue = message.queue
+    made.current_state = message.current_state
+    made.auto_target_state = message.auto_target_state
+    made.submit_time = scalars.timestamp(message.submit_time)
+    made.update_time = (
+        made.submit_time if message.update_time == message.submit_time else scalars.timestamp(message.update_time)
     )
+    made.timeout = scalars.duration(message.timeout)
+    made.payload = message.payload if payload is None else payload
+    made.priority = message.priority
+    made.attempt = message.attempt
+    made.worker = message.worker
+    made.expires_at = scalars.timestamp(message.expires_at) if message.expires_at else None
+    made.not_before = scalars.timestamp(message.not_before) if message.not_before else None
+    made.metadata = _dict(message.metadata)
+    made.unique_key = message.unique_key
+    made.claim_timeout = scalars.duration(message.claim_timeout)
+    made.max_attempts = message.max_attempts
+    made.retry_backoff = _backoff_of(message.retry_backoff) if message.HasField("retry_backoff") else None
+    made.last_error = message.last_error
+    made.keep_result = message.keep_result
+    made.start_by = scalars.timestamp(message.start_by) if message.start_by else None
+    made.progress = _progress_of(message.progress) if message.HasField("progress") else None
+    made.run = message.run
+    made.existing = existing
+    made.costs = _dict(message.costs)
+    made.used = _dict(message.used)
+    made.failed_attempts = message.failed_attempts
+    made.step_count = message.step_count
+    made.__class__ = Task
+    return cast(Task, made)
+
+
+def _dict(fields: Mapping[str, T]) -> dict[str, T]:
+    """Copies a protobuf map. `dict()` takes several times as long."""
+    return {key: fields[key] for key in fields} if fields else {}
 
 
 def submit(wanted: Submit, codec: Codec[Any]) -> pb.SubmitTaskRequest:

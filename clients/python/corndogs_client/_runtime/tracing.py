@@ -75,24 +75,44 @@ def inject(metadata: Mapping[str, str]) -> dict[str, str]:
     return {**metadata, **ours}
 
 
-@contextmanager
-def working(task: TracedTask) -> Iterator[None]:
+def working(task: TracedTask) -> AbstractContextManager[None]:
     """Runs the block as part of the task's trace and run."""
     thread_context.install()
-    with in_run(task.run), _traced(task):
-        yield
+    return _InTask(task) if _W3C is None else _traced(task)
 
 
-@contextmanager
-def in_run(run: str) -> Iterator[None]:
+def in_run(run: str) -> AbstractContextManager[None]:
     """Adds the tasks that are submitted during the block to a run. Threads that outlive the block leave the run."""
-    own = Scope(run)
-    token = _scope.set(own)
-    try:
-        yield
-    finally:
-        own.run = ""
-        _scope.reset(token)
+    return _InRun(run)
+
+
+# These two are classes because they are entered for every task, and generators cost several times as much.
+class _InRun:
+    def __init__(self, run: str) -> None:
+        self._own = Scope(run)
+
+    def __enter__(self) -> None:
+        self._token = _scope.set(self._own)
+
+    def __exit__(self, *_: object) -> None:
+        self._own.run = ""
+        _scope.reset(self._token)
+
+
+class _InTask:
+    """Passes a task's trace context through, without OpenTelemetry."""
+
+    def __init__(self, task: TracedTask) -> None:
+        self._run = _InRun(task.run)
+        self._trace = {key: task.metadata[key] for key in KEYS if key in task.metadata}
+
+    def __enter__(self) -> None:
+        self._run.__enter__()
+        self._token = _current.set(self._trace)
+
+    def __exit__(self, *_: object) -> None:
+        _current.reset(self._token)
+        self._run.__exit__()
 
 
 def span(name: str) -> AbstractContextManager[object]:
@@ -120,13 +140,7 @@ def batch(tasks: Sequence[TracedTask]) -> AbstractContextManager[object]:
 
 @contextmanager
 def _traced(task: TracedTask) -> Iterator[None]:
-    if _W3C is None:
-        token = _current.set({key: task.metadata[key] for key in KEYS if key in task.metadata})
-        try:
-            yield
-        finally:
-            _current.reset(token)
-        return
+    assert _W3C is not None
     # A task without a trace starts a new one, instead of joining the trace in which the worker was started.
     begun_by = _W3C.extract(task.metadata, context.Context())
     producer = trace.get_current_span(begun_by).get_span_context()
@@ -139,12 +153,15 @@ def _traced(task: TracedTask) -> Iterator[None]:
         "messaging.client.id": task.worker,
         "messaging.corndogs.attempt": task.attempt,
     }
-    with trace.get_tracer("corndogs_client").start_as_current_span(
-        f"process {task.queue}",
-        begun_by,
-        trace.SpanKind.CONSUMER,
-        attributes,
-        [trace.Link(producer)] if producer.is_valid else [],
+    with (
+        in_run(task.run),
+        trace.get_tracer("corndogs_client").start_as_current_span(
+            f"process {task.queue}",
+            begun_by,
+            trace.SpanKind.CONSUMER,
+            attributes,
+            [trace.Link(producer)] if producer.is_valid else [],
+        ),
     ):
         token = _work.set(context.get_current())
         try:

@@ -15,7 +15,7 @@ import msgspec
 
 from ..codec import Json
 from .pydantic_models import is_model, read
-from .round_trip import Change, Comparison, Location
+from .round_trip import SIMPLE, Change, Comparison, Location
 from .values import VALUES, Writer
 
 log = logging.getLogger("corndogs_client")
@@ -37,6 +37,7 @@ class Arguments:
             if parameter.kind not in _KINDS:
                 raise TypeError(f"{name}: a task function must have only named parameters, got {parameter}")
         self.names = tuple(self._signature.parameters)
+        self._positional = sum(each.kind is _KINDS[0] for each in self._signature.parameters.values())
         self.defaults = {
             name: parameter.default
             for name, parameter in self._signature.parameters.items()
@@ -49,6 +50,9 @@ class Arguments:
 
     def bind(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Maps the arguments to parameter names. Raises TypeError if they don't match the signature."""
+        # `Signature.bind` is slow, and needless for a call that gives all arguments in order.
+        if len(args) <= self._positional and tuple(kwargs) == self.names[len(args) :]:
+            return dict(zip(self.names, (*args, *kwargs.values()), strict=True))
         try:
             return dict(self._signature.bind(*args, **kwargs).arguments)
         except TypeError as error:
@@ -58,6 +62,8 @@ class Arguments:
         """Encodes a task's payload. Raises TypeError if an argument doesn't match its annotation, before or after the
         round trip.
         """
+        if (data := self._encode_simple(arguments)) is not None:
+            return data
         try:
             data, changes = _write(arguments, lambda data: self._arrived(data, arguments))
             for change in changes:
@@ -70,6 +76,20 @@ class Arguments:
                 data = self._normalized(data, arguments)
         except (msgspec.MsgspecError, TypeError, ValueError) as error:
             raise TypeError(f"{self._name}: {_plain(error)}") from None
+        return data
+
+    def _encode_simple(self, arguments: Mapping[str, Any]) -> bytes | None:
+        """Returns the payload if all arguments are scalars that survive the round trip, which is the usual case."""
+        if not SIMPLE.issuperset(map(type, arguments.values())):
+            return None
+        try:
+            data = msgspec.json.encode(arguments)
+            found = self._typed().decode(data)
+            for name, given in arguments.items():
+                if type(value := getattr(found, name)) is not type(given) or value != given:
+                    return None
+        except (msgspec.MsgspecError, TypeError, ValueError):
+            return None
         return data
 
     def _normalized(self, data: bytes, arguments: Mapping[str, Any]) -> bytes:
@@ -100,8 +120,7 @@ class Arguments:
                 f"the payload must be a JSON object with the arguments of {self._name}: {_plain(error)}"
             ) from None
         # Missing arguments take the function's own defaults.
-        given = ((name, getattr(found, name)) for name in self.names)
-        return {name: value for name, value in given if value is not msgspec.UNSET}
+        return {name: value for name in self.names if (value := getattr(found, name)) is not msgspec.UNSET}
 
     def _typed(self) -> "msgspec.json.Decoder[Any]":
         """Builds the decoder on first use: before that, the function's module may be partly imported and its types

@@ -16,7 +16,8 @@ from .pydantic_models import is_model
 _SCALARS = (str, int, float, type(None))
 """JSON's native types, apart from lists and objects."""
 _COLLECTIONS = (list, tuple, set, frozenset)
-_SIMPLE = {str, int, float, bool, type(None), bytes, date, datetime, time, timedelta, Decimal, UUID}
+SIMPLE = {str, int, float, bool, type(None), bytes, date, datetime, time, timedelta, Decimal, UUID}
+"""The types without parts: a value is preserved if its copy is equal and of the same type."""
 
 Location = tuple[Any, Any, Any]
 """The location of a part: its parent's location, its key, and the decoded parent. At the top level: None, a name and a
@@ -57,7 +58,7 @@ class Comparison:
     def compare(self, given: Any, found: Any, spot: Location) -> None:
         """Records the parts that have changed."""
         kind = type(given)
-        if kind is type(found) and kind in _SIMPLE and given == found:
+        if kind is type(found) and kind in SIMPLE and given == found:
             return
         if isinstance(given, dict):
             self._in_dict(given, found, spot)

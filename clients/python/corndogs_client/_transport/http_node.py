@@ -10,27 +10,26 @@ import threading
 import time
 import weakref
 
-import grpc
-import grpc.aio
-
 from .. import _fork
-from . import node_addresses, retry_after
+from .._status import Code, TryFailed
+from . import http_messages, node_addresses, retry_after
 from .token_file import Metadata
 
-_CODES = {code.name.lower(): code for code in grpc.StatusCode} | {"canceled": grpc.StatusCode.CANCELLED}
+_CODES = {code.name.lower(): code for code in Code} | {"canceled": Code.CANCELLED}
 _BY_STATUS = {
-    401: grpc.StatusCode.UNAUTHENTICATED,
-    403: grpc.StatusCode.PERMISSION_DENIED,
+    401: Code.UNAUTHENTICATED,
+    403: Code.PERMISSION_DENIED,
     # The server is too old to support the call.
-    404: grpc.StatusCode.UNIMPLEMENTED,
+    404: Code.UNIMPLEMENTED,
 }
 # The statuses returned by load balancers that accept only HTTP/2.
 _OTHER_PROTOCOL = (426, 464, 505)
 _CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
 # The maximum number of idle connections. Any more that remain after a burst of calls are closed.
 _MAX_IDLE = 64
-# A connection that has been idle for longer may be dead, so it is probed before use.
-_FRESH_S = 5.0
+FRESH_S = 5.0
+"""A connection that has been idle for longer may be dead, so it is probed before use."""
+TIMED_OUT = "the server did not respond in time"
 # How long a reused connection may be unresponsive before a new one is opened.
 _SIGN_S = 1.0
 
@@ -54,6 +53,7 @@ class HttpNode:
         """The idle connections, with the time at which each became idle."""
         self._pid = os.getpid()
         self.address = node_addresses.for_http(address)
+        self._host = http_messages.host_header(self.address, 80 if tls is None else 443)
         _known.add(self)
 
     def __del__(self) -> None:
@@ -68,15 +68,14 @@ class HttpNode:
         wait_s: float = 0,
         used: list[http.client.HTTPConnection] | None = None,
     ) -> bytes:
-        """Makes a call. Raises AioRpcError, like a gRPC call. Appends its connections to `used`; see `abort_call`."""
-        headers = {"Content-Type": "application/proto", "Connect-Timeout-Ms": str(max(int(1000 * timeout_s), 1))}
-        headers.update(metadata)
+        """Makes a call. Raises TryFailed. Appends its connections to `used`; see `abort_call`."""
+        message = http_messages.request(self._host, path, request, metadata, timeout_s)
         kept = self._take_alive()
         if kept is not None:
             if used is not None:
                 used.append(kept)
             try:
-                return self._exchange(kept, path, request, headers, min(wait_s + _SIGN_S, timeout_s))
+                return self._exchange(kept, message, min(wait_s + _SIGN_S, timeout_s))
             except (*_CLOSED, TimeoutError):
                 # The connection is dead, and the idle ones will be too. Writes carry an idempotency key, so resending
                 # is safe.
@@ -85,30 +84,24 @@ class HttpNode:
         if used is not None:
             used.append(fresh)
         try:
-            return self._exchange(fresh, path, request, headers, timeout_s)
+            return self._exchange(fresh, message, timeout_s)
         except _CLOSED as error:
-            raise rpc_error(grpc.StatusCode.UNAVAILABLE, f"the server closed the connection: {error}") from None
+            raise TryFailed(Code.UNAVAILABLE, f"the server closed the connection: {error}") from None
         except TimeoutError:
-            raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "the server did not respond in time") from None
+            raise TryFailed(Code.DEADLINE_EXCEEDED, TIMED_OUT) from None
 
-    def _exchange(
-        self,
-        connection: http.client.HTTPConnection,
-        path: str,
-        request: bytes,
-        headers: dict[str, str],
-        timeout_s: float,
-    ) -> bytes:
+    def _exchange(self, connection: http.client.HTTPConnection, message: bytes, timeout_s: float) -> bytes:
         is_kept = False
         try:
-            if connection.sock is None:
-                connection.connect()
-                _fork.track_socket(connection.sock)
             # The server enforces the timeout; this one covers an unresponsive server.
-            connection.sock.settimeout(timeout_s + 1)
-            connection.request("POST", path, request, headers)
-            answer = connection.getresponse()
-            data = answer.read()
+            connected = _connected(connection, timeout_s + 1)
+            connected.sendall(message)
+            received = connected.recv(http_messages.RECEIVE_BYTES)
+            if (data := http_messages.usual_body(received)) is not None:
+                is_kept = True
+                return data
+            with http_messages.response(received, connected) as answer:
+                data = answer.read()
             is_kept = not answer.will_close
         except (*_CLOSED, TimeoutError):
             raise
@@ -116,9 +109,9 @@ class HttpNode:
             # An HTTP/2 frame starts with its length.
             if str(error).strip("'").startswith(("\\x00", "\0")):
                 raise self._other_protocol() from None
-            raise rpc_error(grpc.StatusCode.UNAVAILABLE, f"invalid HTTP response: {error}") from None
+            raise TryFailed(Code.UNAVAILABLE, f"invalid HTTP response: {error}") from None
         except (OSError, http.client.HTTPException) as error:
-            raise rpc_error(grpc.StatusCode.UNAVAILABLE, f"{type(error).__name__}: {error}") from None
+            raise TryFailed(Code.UNAVAILABLE, f"{type(error).__name__}: {error}") from None
         finally:
             if is_kept:
                 self._release(connection)
@@ -128,11 +121,11 @@ class HttpNode:
             return data
         if answer.status in _OTHER_PROTOCOL:
             raise self._other_protocol()
-        raise _response_error(answer.status, data, answer.headers.get(retry_after.HEADER, ""))
+        raise response_error(answer.status, data, answer.headers.get(retry_after.HEADER, ""))
 
-    def _other_protocol(self) -> grpc.aio.AioRpcError:
-        return rpc_error(
-            grpc.StatusCode.UNIMPLEMENTED,
+    def _other_protocol(self) -> TryFailed:
+        return TryFailed(
+            Code.UNIMPLEMENTED,
             f"{self.address} accepts only HTTP/2, as gRPC load balancers do, but SyncClient uses HTTP/1.1; "
             "configure the load balancer to forward both, or use Client",
         )
@@ -154,7 +147,7 @@ class HttpNode:
         if (kept := self._take()) is None:
             return None
         since, connection = kept
-        if time.monotonic() - since < _FRESH_S or _is_responsive(connection):
+        if time.monotonic() - since < FRESH_S or _is_responsive(connection):
             return connection
         connection.close()
         self.close()
@@ -173,6 +166,16 @@ class HttpNode:
             kept[1].close()
 
 
+def _connected(connection: http.client.HTTPConnection, timeout_s: float) -> socket.socket:
+    if connection.sock is None:
+        connection.connect()
+        _fork.track_socket(connection.sock)
+    connected: socket.socket = connection.sock
+    if connected.gettimeout() != timeout_s:
+        connected.settimeout(timeout_s)
+    return connected
+
+
 def _is_responsive(connection: http.client.HTTPConnection) -> bool:
     try:
         connection.sock.settimeout(_SIGN_S)
@@ -184,22 +187,29 @@ def _is_responsive(connection: http.client.HTTPConnection) -> bool:
         return False
 
 
+def probed_socket(address: str) -> socket.socket | None:
+    """Returns a new connection without TLS, if the address responds to HTTP/1.1."""
+    connection = http.client.HTTPConnection(address, timeout=_SIGN_S)
+    with contextlib.suppress(OSError):
+        connected = _connected(connection, _SIGN_S)
+        if _is_responsive(connection):
+            return connected
+    connection.close()
+    return None
+
+
 def abort_call(connection: http.client.HTTPConnection) -> None:
     """Aborts the call that another thread is making on a connection."""
     with contextlib.suppress(OSError, AttributeError):
         connection.sock.shutdown(socket.SHUT_RDWR)
 
 
-def _response_error(status: int, data: bytes, delay: str) -> grpc.aio.AioRpcError:
+def response_error(status: int, data: bytes, delay: str) -> TryFailed:
+    """Converts an error response. `delay` is its Retry-After header."""
     try:
         said = json.loads(data)
-        return rpc_error(_CODES[said["code"]], said.get("message", ""), delay)
+        return TryFailed(_CODES[said["code"]], said.get("message", ""), delay)
     except (ValueError, KeyError, TypeError):
         # The response comes from a proxy or another program.
-        code = _BY_STATUS.get(status, grpc.StatusCode.UNAVAILABLE)
-        return rpc_error(code, f"HTTP status {status}: {data[:200].decode(errors='replace')}", delay)
-
-
-def rpc_error(code: grpc.StatusCode, why: str, delay: str = "") -> grpc.aio.AioRpcError:
-    """Builds a gRPC error. `delay` is the Retry-After header."""
-    return grpc.aio.AioRpcError(code, grpc.aio.Metadata((retry_after.HEADER, delay)), grpc.aio.Metadata(), why)
+        code = _BY_STATUS.get(status, Code.UNAVAILABLE)
+        return TryFailed(code, f"HTTP status {status}: {data[:200].decode(errors='replace')}", delay)

@@ -43,7 +43,7 @@ def _with_port(address: str) -> str:
     if not isinstance(address, str):
         raise TypeError(f"addresses: must be strings such as 127.0.0.1:5080, got {address!r}")
     address = address.strip()
-    if address.startswith(_SCHEMES):
+    if has_scheme(address):
         return address
     default_port = _PORT
     if url := _URL.fullmatch(address):
@@ -65,9 +65,14 @@ def _with_port(address: str) -> str:
     return address
 
 
+def has_scheme(address: str) -> bool:
+    """Whether an address uses one of gRPC's own schemes."""
+    return address.startswith(_SCHEMES)
+
+
 def for_http(address: str) -> str:
     """Converts an address, possibly with a gRPC scheme, to HOST:PORT. Raises ValueError if HTTP can't use it."""
-    if not address.startswith(_SCHEMES):
+    if not has_scheme(address):
         return address
     scheme, _, rest = address.partition(":")
     host = rest.rpartition("/")[2]

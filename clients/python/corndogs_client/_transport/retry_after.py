@@ -3,7 +3,7 @@
 import time
 from email.utils import mktime_tz, parsedate_tz
 
-import grpc.aio
+from .._status import TryFailed
 
 HEADER = "retry-after"
 # A misconfigured gateway must not stop a worker for hours.
@@ -13,12 +13,11 @@ _HIDDEN = ("http2 header with status: 429", "http2 header with status: 503")
 _ASSUMED_S = 5.0
 
 
-def delay_s(error: grpc.aio.AioRpcError, max_assumed_s: float = _ASSUMED_S) -> float:
+def delay_s(error: TryFailed, max_assumed_s: float = _ASSUMED_S) -> float:
     """Returns the delay that a response asks for, an assumed one if its headers are hidden, or 0."""
-    for name, value in (*(error.initial_metadata() or ()), *(error.trailing_metadata() or ())):
-        if name == HEADER:
-            return min(max(_parse(str(value).strip()), 0), _MAX_S)
-    return min(_ASSUMED_S, max_assumed_s) if any(text in (error.details() or "") for text in _HIDDEN) else 0
+    if error.retry_after is not None:
+        return min(max(_parse(error.retry_after.strip()), 0), _MAX_S)
+    return min(_ASSUMED_S, max_assumed_s) if any(text in error.details for text in _HIDDEN) else 0
 
 
 def _parse(value: str) -> float:

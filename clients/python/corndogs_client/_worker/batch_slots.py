@@ -24,8 +24,11 @@ class BatchSlots:
     A claim can't select a function, so tasks that were claimed to fill a batch may have to wait here for a slot.
     """
 
-    def __init__(self, concurrency: int, start: Callable[[BatchPolicy | None, list[HeldTask]], None]) -> None:
+    def __init__(
+        self, concurrency: int, prefetch: int, start: Callable[[BatchPolicy | None, list[HeldTask]], None]
+    ) -> None:
         self._concurrency = concurrency
+        self._prefetch = prefetch
         self._start = start
         self._filling: dict[BatchPolicy, _Group] = {}
         self._ready: deque[_Group] = deque()
@@ -37,10 +40,20 @@ class BatchSlots:
 
         `held` includes the tasks that the worker has not added yet.
         """
+        if self._prefetch:
+            return self._free_with_prefetch(held - len(self._group_of))
         busy = len(self._running) + len(self._ready) + len(self._filling) + held - len(self._group_of)
         missing = sum(policy.size - len(group.tasks) for policy, group in self._filling.items())
         waiting = sum(len(group.tasks) for group in self._ready)
         return max(self._concurrency - busy, 0) + max(missing - waiting, 0)
+
+    def _free_with_prefetch(self, unadded: int) -> int:
+        """Fills only the batches that have a slot, so that a prefetched task doesn't bring a whole batch with it."""
+        idle = max(self._concurrency - len(self._running), 0)
+        filling = list(self._filling.items())
+        missing = sum(policy.size - len(group.tasks) for policy, group in filling[:idle])
+        waiting = sum(len(group.tasks) for group in (*self._ready, *(group for _, group in filling[idle:])))
+        return max(max(idle - len(filling), 0) + missing + self._prefetch - waiting - unadded, 0)
 
     def add(self, held: HeldTask, policy: BatchPolicy | None) -> None:
         """Adds a task to its function's open batch. Without a policy, it runs alone."""

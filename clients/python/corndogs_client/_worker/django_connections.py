@@ -2,8 +2,7 @@
 
 import sys
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from typing import Any
 
 from .._runtime import job_context, thread_context
@@ -43,14 +42,18 @@ def _close_old() -> None:
         connection.health_check_enabled = True
 
 
-@contextmanager
-def fresh() -> Iterator[None]:
+def fresh() -> AbstractContextManager[None]:
     """Closes obsolete connections before and after a function that has exclusive use of its thread."""
-    _close_old()
-    try:
-        yield
-    finally:
-        _close_old()
+    return _Fresh()
+
+
+class _Fresh:
+    def __enter__(self) -> None:
+        if "django.db" in sys.modules:
+            _close_old()
+
+    def __exit__(self, *_: object) -> None:
+        self.__enter__()
 
 
 def _renew() -> None:

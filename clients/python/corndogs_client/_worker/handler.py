@@ -6,6 +6,7 @@ import inspect
 import sys
 import threading
 import traceback
+from collections import deque
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from functools import partial
@@ -36,14 +37,17 @@ class DaemonThreadPool:
         self.max_threads = max_threads
         self._name = name
         self._count = 0
-        self._idle = threading.Semaphore(0)
+        self._idle: deque[None] = deque()
+        """An entry for each idle thread: a semaphore that needs no lock, because only one thread removes entries."""
         self._calls: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
 
     def start(self, call: Callable[[], object]) -> None:
         """Runs `call`, which must not raise, as soon as a thread is free. Only one thread may call this method. Raises
         RuntimeError if the system can't start another thread.
         """
-        if not self._idle.acquire(blocking=False) and self._count < self.max_threads:
+        if self._idle:
+            self._idle.pop()
+        elif self._count < self.max_threads:
             name = f"{self._name}_{self._count}"
             threading.Thread(target=self._work, name=name, daemon=True).start()
             self._count += 1
@@ -53,7 +57,7 @@ class DaemonThreadPool:
         while (call := self._calls.get()) is not None:
             call()
             del call
-            self._idle.release()
+            self._idle.append(None)
 
     def close(self) -> None:
         """Stops each thread after its current call."""

@@ -60,6 +60,8 @@ class HeldTask:
         """Whether the lease was lost on this process's clock. The server may still accept a completion."""
         self.is_batched = False
         """Whether it is for a batch function, and may therefore wait in the worker."""
+        self.is_buffered = False
+        """Whether it was prefetched, and is still waiting for a slot."""
         self.is_suspending = False
         self.settled_at: float | None = None
         """When a suspension or the time limit ended the attempt. The function keeps its slot while it unwinds."""
@@ -127,6 +129,8 @@ class HeldTask:
 
     def used(self) -> dict[str, int]:
         """Returns the attempt's usage so far."""
+        if not self._used:
+            return {}
         with self._lock:
             return cost_units.rounded_up("used", self._used)
 

@@ -27,6 +27,7 @@ from .handler import Handler
 from .held_task import HeldTask
 from .policy import BatchPolicy
 from .polling import Poller
+from .prefetch_buffer import PrefetchBuffer
 from .reporter import Reporter
 from .stream import Stream
 
@@ -56,13 +57,16 @@ class Link:
     streams.
     """
 
-    def __init__(self, client: Client, claim: Claim, concurrency: int, handler: Handler[Any], grace: timedelta) -> None:
+    def __init__(
+        self, client: Client, claim: Claim, concurrency: int, prefetch: int, handler: Handler[Any], grace: timedelta
+    ) -> None:
         self.grace = grace
         self.is_stopping = False
         self._client = client
         self._claim = claim
         self._lease_s = claim.lease.total_seconds() if claim.lease else 0.0
-        self._concurrency = concurrency
+        self._prefetch = prefetch
+        self._capacity = concurrency + prefetch
         self._handler = handler
         self._held: dict[tuple[str, int], HeldTask] = {}
         self._jobs: set[asyncio.Task[None]] = set()
@@ -80,7 +84,8 @@ class Link:
         self._grace_timer: asyncio.TimerHandle | None = None
         self._checked_at = time.monotonic()
         self._reporter = Reporter(self._stream, self._poller, client._retry_for_s, handler.backoff, self._grace_over)
-        self._batches = BatchSlots(concurrency, self._run_function) if handler.policy.has_batches else None
+        self._batches = BatchSlots(concurrency, prefetch, self._run_function) if handler.policy.has_batches else None
+        self._buffer = PrefetchBuffer(concurrency, self._run_alone) if prefetch and self._batches is None else None
         self._counts_failures = False
         """Whether the server is known to report `failed_attempts`."""
         self._pinged_at: float | None = None
@@ -88,7 +93,7 @@ class Link:
         self._is_blocked = False
 
     def __len__(self) -> int:
-        return len(self._held)
+        return sum(not held.is_buffered for held in list(self._held.values()))
 
     async def run(self) -> None:
         """Processes tasks until `stop`. Raises an error if the server rejects the worker at startup."""
@@ -138,8 +143,8 @@ class Link:
         if self._batches is not None:
             return self._batches.free(len(self._held))
         # A task that is being completed no longer needs its slot, so the next claim is sent with the completion and
-        # both share one log entry on the server. This applies to at most as many tasks as there are slots.
-        return max(self._concurrency + min(self._reporter.completing, self._concurrency) - len(self._held), 0)
+        # both share one log entry on the server. This applies to at most as many tasks as the worker may hold.
+        return max(self._capacity + min(self._reporter.completing, self._capacity) - len(self._held), 0)
 
     def take(self, message: pb.Task, is_late: bool = False) -> None:
         """Starts processing a task. `is_late` means that its lease may have started long ago."""
@@ -148,7 +153,12 @@ class Link:
         # The task may have arrived at any time since the last check.
         held = HeldTask(task, self._checked_at, self._lease_s, is_coroutine, limit, self._when_ended, self._journal)
         self._held[task.uuid, task.attempt] = held
-        if is_late or task.step_count:
+        held.is_buffered = self._prefetch > 0
+        if held.is_buffered and self.is_stopping:
+            held.withdraw()
+        elif is_late or task.step_count:
+            if self._buffer is not None:
+                self._buffer.reserve(held)
             self._start(self._prepare(held, is_late))
         else:
             self._begin(held)
@@ -202,16 +212,30 @@ class Link:
                 await asyncio.sleep(_PROBE_S)
 
     def _begin(self, held: HeldTask) -> None:
-        if self._batches is None:
-            self._run_function(None, [held])
-            return
+        if self._buffer is not None:
+            self._buffer.add(held)
+        elif self._batches is not None:
+            self._add_to_batch(self._batches, held)
+        else:
+            self._run_alone(held)
+
+    def _add_to_batch(self, batches: BatchSlots, held: HeldTask) -> None:
         policy = self._handler.policy.batch(held.task)
         held.is_batched = policy is not None
         has_failed = held.task.failed_attempts > 0 if self._counts_failures else held.task.attempt > 1
-        self._batches.add(held, None if has_failed else policy)
+        batches.add(held, None if has_failed else policy)
         self._notify_free()
 
+    def _run_alone(self, held: HeldTask) -> None:
+        self._run_function(None, [held])
+
     def _run_function(self, policy: BatchPolicy | None, tasks: list[HeldTask]) -> None:
+        if self._prefetch:
+            if self.is_stopping:
+                # The shutdown releases them.
+                return
+            for held in tasks:
+                held.is_buffered, held.arrived = False, time.monotonic()
         try:
             if policy is None:
                 self._handler.start(tasks[0])
@@ -227,6 +251,8 @@ class Link:
 
     def _when_ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         self._start(self._finish(held, act))
+        if self._buffer is not None:
+            self._buffer.remove(held)
 
     async def _finish(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         try:
@@ -277,7 +303,8 @@ class Link:
             held.reported_at = now
             self._start(self._report_progress(held))
         held.arrived += max(stalled_s, 0)
-        if not held.has_begun and not held.is_batched and now - held.arrived > _BLOCKED_S and held.withdraw():
+        may_wait = held.is_batched or held.is_buffered
+        if not held.has_begun and not may_wait and now - held.arrived > _BLOCKED_S and held.withdraw():
             log.warning("%s: released because it could not be started within %g s", held, _BLOCKED_S)
 
     def _check_time_limit(self, held: HeldTask, now: float) -> None:

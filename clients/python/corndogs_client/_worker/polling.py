@@ -7,14 +7,13 @@ import uuid
 from collections.abc import Iterable
 from typing import Any
 
-import grpc
-
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto import steps_pb2
 from .._protocol import wire
 from .._runtime import logs
 from .._runtime.event_loops import wait_first
+from .._status import Code
 from .._transport.nodes import Nodes
 from .._transport.token_file import Metadata
 from ..model import Claim
@@ -118,7 +117,7 @@ class Poller:
         request = getattr(act, what)
         answer = await self._nodes.call(method, request, kind, fenced=True, retry_for_s=max(timeout_s, 0.1))
         if not answer.HasField("step" if what == "save_step" else "task"):
-            return pb.WorkAnswer(code=grpc.StatusCode.NOT_FOUND.value[0])
+            return pb.WorkAnswer(code=Code.NOT_FOUND)
         if what == "save_step":
             return pb.WorkAnswer(steps=[answer.step])
         if what == "suspend":

@@ -4,13 +4,12 @@ import asyncio
 import functools
 import random
 
-import grpc
-
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime import logs
 from .._runtime.event_loops import wait_first
 from .._runtime.log_throttle import LogThrottle
+from .._status import Code
 from . import outcomes
 from .held_task import HeldTask
 from .polling import Poller
@@ -23,7 +22,6 @@ _QUEUE_FULL_FIRST_S = 0.05
 _QUEUE_FULL_MAX_S = 2.0
 _REMIND_S = 60.0
 _TOO_OLD = "gather: submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old"
-_CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 PERMANENT = (errors.InvalidArgument, errors.AlreadyExists, errors.PermissionDenied)
 """Rejections that another attempt would get too."""
@@ -50,15 +48,14 @@ class Reporter:
         timeout_s = self._retry_for_s if timeout_s is None else timeout_s
         if act.complete.further_tasks and not self._stream.takes_further_tasks:
             # Older servers don't support such completions, and some would silently drop the tasks.
-            raise errors.CorndogsError(_TOO_OLD, grpc.StatusCode.UNIMPLEMENTED)
+            raise errors.CorndogsError(_TOO_OLD, Code.UNIMPLEMENTED)
         answer = None if self._stream.closed else await self._stream.act(act, timeout_s)
         if answer is None:
             answer = await self._poller.act(act, timeout_s)
         for warning in answer.warnings:
             self._warn_once(warning)
-        code = _CODES[answer.code]
-        if answer.code and code is not grpc.StatusCode.NOT_FOUND:
-            raise errors.of(code, answer.message, fenced=True)
+        if answer.code and answer.code != Code.NOT_FOUND:
+            raise errors.of(Code(answer.code), answer.message, fenced=True)
         return None if answer.code else answer
 
     async def deliver(self, held: HeldTask, act: pb.WorkAct) -> pb.WorkAnswer | None:
@@ -79,7 +76,8 @@ class Reporter:
             if held.has_begun:
                 log.info("task %s: released unfinished because the worker is shutting down", name)
             act = outcomes.released(held.task, held.used(), held.has_begun)
-        outcomes.add_usage(act, held.used())
+        if used := held.used():
+            outcomes.add_usage(act, used)
         try:
             if not await (self._complete(held, act) if act.HasField("complete") else self.send(act)):
                 log.warning("task %s: no longer exists; abandoning the attempt", name)

@@ -5,12 +5,11 @@ from collections.abc import Sequence
 from concurrent.futures import Future
 from datetime import timedelta
 
-import grpc
-
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import GetStepsRequest, GetStepsResponse, SaveStepRequest, Step
 from .._runtime import event_loops
+from .._status import Code
 from .._transport.nodes import Nodes
 from ..job import Retry
 from .held_task import HeldTask
@@ -72,7 +71,7 @@ class ServerStore:
             answer = await self._reporter.deliver(self._held, act)
         except errors.CorndogsError as error:
             why = f"step {name!r}: {error}"
-            if error.code is grpc.StatusCode.UNIMPLEMENTED:
+            if error._code is Code.UNIMPLEMENTED:
                 raise errors.StepError(f"step {name!r}: the server is too old to support durable steps") from None
             # A cluster that is being upgraded uses the same code as for a lost lease.
             if isinstance(error, PERMANENT) or (isinstance(error, errors.LeaseLost) and "version" in str(error)):

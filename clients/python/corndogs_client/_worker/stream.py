@@ -12,15 +12,14 @@ import uuid
 from collections.abc import Iterable
 from typing import Protocol
 
-import grpc
-import grpc.aio
-
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime import logs
 from .._runtime.log_throttle import LogThrottle
+from .._status import Code, TryFailed
 from .._transport import retry_after
-from .._transport.nodes import Connection, Nodes
+from .._transport.node import Connection
+from .._transport.nodes import Nodes
 from .._transport.token_file import Metadata
 from .held_task import HeldTask
 
@@ -29,13 +28,13 @@ log = logs.logger()
 # A server that sends nothing for this long is considered down; a healthy one sends a message every ten seconds.
 _SILENCE_S = 30.0
 # Operations that fail with these codes may succeed on another node.
-_MOVED = {grpc.StatusCode.UNAVAILABLE.value[0], grpc.StatusCode.UNKNOWN.value[0]}
-_AUTH_ERRORS = {grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED}
+_MOVED = {Code.UNAVAILABLE, Code.UNKNOWN}
+_AUTH_ERRORS = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED}
 # Errors that a retry can't fix, unless the server has accepted this worker before.
-_FINAL = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED}
+_FINAL = {Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED}
 # An operation that the server can't accept would end every stream, whereas a unary call fails in isolation. gRPC
 # reports INTERNAL instead of the real code if the stream ends during a write.
-_UNREAD = {grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.INTERNAL}
+_UNREAD = {Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED, Code.INTERNAL}
 _REMIND_S = 300.0
 _MAX_OPERATIONS = 1000
 _MAX_MESSAGE_BYTES = 3 << 20
@@ -105,20 +104,22 @@ class Stream:
         try:
             while True:
                 connection = self._connection = self._nodes.open("Work", self._headers)
+                if connection is None:
+                    return
                 delay_s = 0.0
                 brought = is_refusal = False
                 try:
                     brought = await self._serve(connection)
                     why = "the node closed the worker stream"
-                except grpc.aio.AioRpcError as error:
-                    if error.code() == grpc.StatusCode.UNIMPLEMENTED:
+                except TryFailed as error:
+                    if error.code == Code.UNIMPLEMENTED:
                         return
                     self._check(error)
-                    if error.code() in _UNREAD:
+                    if error.code in _UNREAD:
                         self._fall_back_to_calls()
                     # gRPC gives no details if the node ended the stream during a write.
-                    why = "" if error.code() == grpc.StatusCode.INTERNAL else error.details() or error.code().name
-                    is_refusal = error.code() in _AUTH_ERRORS
+                    why = "" if error.code == Code.INTERNAL else str(error)
+                    is_refusal = error.code in _AUTH_ERRORS
                     delay_s = retry_after.delay_s(error)
                 finally:
                     connection.cancel()
@@ -137,14 +138,14 @@ class Stream:
                 pending.answer.set_result(None)
         self._pending.clear()
 
-    def _check(self, error: grpc.aio.AioRpcError) -> None:
+    def _check(self, error: TryFailed) -> None:
         """Raises a permanent error if the server has never accepted this worker."""
-        if error.code() not in _FINAL:
+        if error.code not in _FINAL:
             return
         if not self._was_served:
-            raise errors.of(error.code(), error.details() or "", False) from None
+            raise errors.of(error.code, error.details, False) from None
         if self._notice.is_due():
-            log.warning("the server rejected this worker; retrying: %s", error.details())
+            log.warning("the server rejected this worker; retrying: %s", error.details)
 
     async def _serve(self, connection: Connection) -> bool:
         """Serves one stream until it ends. Returns whether the server sent any message."""
@@ -230,7 +231,7 @@ class Stream:
             self._connection.cancel("the node stopped responding")
         for pending in self._pending.values():
             if now > pending.until and not pending.answer.done():
-                pending.answer.set_exception(errors.Unavailable(_NO_RESPONSE, grpc.StatusCode.DEADLINE_EXCEEDED))
+                pending.answer.set_exception(errors.Unavailable(_NO_RESPONSE, Code.DEADLINE_EXCEEDED))
 
     def drain(self) -> None:
         """Asks the server to stop sending tasks."""

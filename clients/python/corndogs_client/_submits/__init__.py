@@ -1,0 +1,1 @@
+"""Combines concurrent submits into one message."""

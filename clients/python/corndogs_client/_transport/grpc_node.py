@@ -1,0 +1,115 @@
+"""Calls and streams over gRPC. Only async clients import this module, because importing grpc is slow."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+import grpc
+import grpc.aio
+
+from .. import _fork
+from .._status import Code, TryFailed
+from . import retry_after
+from .node import Connection, Message, path
+from .token_file import Metadata
+
+_CHANNEL_OPTIONS: list[tuple[str, Any]] = [
+    # The client retries calls itself, on other nodes.
+    ("grpc.enable_retries", 0),
+    # Reconnect quickly to a node that has recovered.
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.min_reconnect_backoff_ms", 1000),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    # Only the server's limits apply: gRPC's own would drop a task that the server has accepted.
+    ("grpc.max_receive_message_length", -1),
+    # An unresponsive connection is closed within 15 seconds.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", _fork.SILENCE_MS),
+    ("grpc.keepalive_permit_without_calls", 1),
+    ("grpc.http2.ping_timeout_ms", _fork.SILENCE_MS),
+    # Proxies in environment variables are meant for web traffic.
+    ("grpc.enable_http_proxy", 0),
+]
+
+
+def tls_credentials(authority: bytes | None = None) -> grpc.ChannelCredentials:
+    """Returns credentials that trust a CA certificate, or the system's certificates."""
+    return grpc.ssl_channel_credentials(authority)
+
+
+class GrpcNode:
+    """A node reached over gRPC. It connects and reconnects automatically."""
+
+    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None, options: Sequence[tuple[str, Any]]):
+        self.address = address
+        _fork.note_grpc()
+        options = [*_CHANNEL_OPTIONS, *options]
+        if credentials is None:
+            self.channel = grpc.aio.insecure_channel(address, options=options)
+        else:
+            self.channel = grpc.aio.secure_channel(address, credentials, options=options)
+        self._methods: dict[str, Any] = {}
+        self.closed_by: object = None
+        """The event loop that has closed it."""
+
+    async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
+        known = self._methods.get(method)
+        if known is None:
+            known = self._methods[method] = self.channel.unary_unary(path(method))
+        try:
+            answer: bytes = await known(request, metadata=metadata, timeout=timeout_s)
+        except grpc.aio.AioRpcError as error:
+            raise _failure(error) from None
+        return answer
+
+    def open(self, method: str, metadata: Metadata) -> Connection:
+        return _Stream(self, self.channel.stream_stream(path(method))(metadata=metadata))
+
+    async def close(self, by: object) -> None:
+        self.closed_by = by
+        await self.channel.close()
+
+
+class _Stream:
+    def __init__(self, node: GrpcNode, call: Any) -> None:
+        self.node = node
+        self._call = call
+        self._left = ""
+
+    async def write(self, message: Message) -> None:
+        try:
+            await self._call.write(message.SerializeToString())
+        except grpc.aio.AioRpcError as error:
+            raise _failure(error) from None
+
+    async def read(self) -> bytes | None:
+        try:
+            data = await self._call.read()
+        except grpc.aio.AioRpcError as error:
+            raise _failure(error) from None
+        except asyncio.CancelledError:
+            if self.node.closed_by is None and not self._left:
+                raise
+            raise TryFailed(Code.UNAVAILABLE, self._left or "the client was closed") from None
+        if isinstance(data, bytes):
+            return data
+        if await self._call.code() != grpc.StatusCode.OK:
+            raise _failure(
+                grpc.aio.AioRpcError(
+                    await self._call.code(),
+                    await self._call.initial_metadata(),
+                    await self._call.trailing_metadata(),
+                    await self._call.details(),
+                )
+            )
+        return None
+
+    def cancel(self, why: str = "the worker closed the stream") -> None:
+        self._left = why
+        self._call.cancel()
+
+
+def _failure(error: grpc.aio.AioRpcError) -> TryFailed:
+    headers = (*(error.initial_metadata() or ()), *(error.trailing_metadata() or ()))
+    delay = next((str(value) for name, value in headers if name == retry_after.HEADER), None)
+    return TryFailed(Code[error.code().name], error.details() or "", delay)

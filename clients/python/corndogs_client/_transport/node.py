@@ -1,0 +1,71 @@
+"""The interface between the retry logic and the transports, gRPC and HTTP."""
+
+from typing import Protocol, TypeVar
+
+from .token_file import Metadata
+
+Answer = TypeVar("Answer", covariant=True)
+
+# The path of a method is part of the protocol, whatever package the messages are generated into.
+_PACKAGE = "/corndogs.v1alpha1."
+
+
+def path(method: str) -> str:
+    """Returns a method's path. Methods of other services include the service name: `ScheduleService/PutSchedule`."""
+    return _PACKAGE + (method if "/" in method else f"CorndogsService/{method}")
+
+
+class Message(Protocol):
+    """The subset of a protobuf message that the transports use."""
+
+    def SerializeToString(self) -> bytes:
+        """Serializes the message."""
+        ...
+
+
+class MessageType(Protocol[Answer]):
+    """A protobuf message class."""
+
+    def FromString(self, data: bytes, /) -> Answer:
+        """Parses a message."""
+        ...
+
+
+class Node(Protocol):
+    """The transport to one node address."""
+
+    address: str
+    closed_by: object
+
+    async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
+        """Makes a call, which the server may hold for `wait_s`. Raises TryFailed."""
+        ...
+
+    def open(self, method: str, metadata: Metadata) -> "Connection | None":
+        """Opens a stream. Returns None if the transport has no streams."""
+        ...
+
+    async def close(self, by: object) -> None:
+        """Closes the connections, on behalf of an event loop."""
+        ...
+
+
+class Connection(Protocol):
+    """A bidirectional stream to one node."""
+
+    @property
+    def node(self) -> Node:
+        """The node at the other end."""
+        ...
+
+    async def write(self, message: Message) -> None:
+        """Sends a message. Raises TryFailed."""
+        ...
+
+    async def read(self) -> bytes | None:
+        """Returns the next message, or None at the end. Raises TryFailed if the node ends the stream with an error."""
+        ...
+
+    def cancel(self, why: str = ...) -> None:
+        """Ends the stream. The reader receives UNAVAILABLE with the reason."""
+        ...

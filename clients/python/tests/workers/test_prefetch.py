@@ -1,0 +1,67 @@
+"""Prefetch in threads and batches. The contract suite covers leases, cancellation and shutdown."""
+
+import threading
+from datetime import timedelta
+
+import pytest
+from driving import address, archived, drive, running, states, until
+from servers import PATIENCE
+
+from corndogs_client import Client, Submit, Worker
+from corndogs_client._worker import link
+
+
+def test_invalid_prefetch_is_rejected():
+    with pytest.raises(ValueError, match="prefetch: must not be negative"):
+        Worker(Client(), "q", print, prefetch=-1)
+    with pytest.raises(TypeError, match="prefetch: must be a number"):
+        Worker(Client(), "q", print, prefetch=1.5)
+
+
+def test_prefetched_tasks_wait_for_a_thread_in_order(server):
+    begun, proceed = [], threading.Event()
+
+    def handler(job):
+        begun.append(job.payload)
+        proceed.wait(PATIENCE)
+
+    async def script(client):
+        tasks = await client.submit_many([Submit("q", number, priority=-number) for number in range(6)])
+        worker = Worker(client, "q", handler, concurrency=1, prefetch=3)
+        async with running(worker):
+            await until(lambda: begun and len(worker._link.held()) == 4, "the prefetched tasks")
+            # Unlike a task that has a slot, a prefetched one is not released when it doesn't start.
+            for held in worker._link.held():
+                held.arrived -= 2 * link._BLOCKED_S
+            for _ in range(2):
+                checked_at = worker._link._checked_at
+                await until(lambda: worker._link._checked_at != checked_at, "the periodic check")
+            assert await states(client, "q") == {"submitted-working": 4, "submitted": 2}
+            assert (begun, worker.held) == ([0], 1)
+            proceed.set()
+            await until(lambda: archived(client, tasks[-1]), "the last task")
+        assert begun == list(range(6))
+        assert (await client.get(tasks[1])).attempt == 1
+
+    drive(address(server), script)
+
+
+def test_a_prefetched_task_does_not_bring_a_whole_batch(app):
+    batches, proceed = [], threading.Event()
+
+    @app.batch(size=3, linger=timedelta(seconds=PATIENCE))
+    def work(items: list[int]) -> None:
+        batches.append(items)
+        proceed.wait(PATIENCE)
+
+    async def script(client):
+        await client.submit_many([work.task(number) for number in range(9)])
+        worker = app.worker(concurrency=1, prefetch=1)
+        async with worker.client, running(worker):
+            await until(lambda: batches and len(worker._link.held()) == 4, "the prefetched task")
+            assert worker._link.free() == 0
+            assert await states(client, app.name) == {"submitted-working": 4, "submitted": 5}
+            proceed.set()
+            await until(lambda: len(batches) == 3, "all batches")
+
+    drive(app.client.addresses, script)
