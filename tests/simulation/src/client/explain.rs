@@ -10,6 +10,8 @@ use crate::world::with_world;
 
 /// The metadata key for a task's group.
 const GROUP: &str = "group";
+/// The empty value means no group.
+const GROUPS: [&str; 3] = ["", "a", "b"];
 /// Longer than a run, also if a wall clock jumps.
 const DAY_NS: i64 = 86_400_000_000_000;
 const NS_PER_MS: i64 = 1_000_000;
@@ -54,9 +56,11 @@ impl ExplainClient {
             settings = self.set_random_limits(queue).await?;
         }
         let mut waiting = self.submit(queue).await?;
+        let mut in_flight = Vec::new();
         for _ in 0..self.caller.chance.random_range(0..4) {
             if let Some(claimed) = self.claim(queue).await? {
                 waiting.retain(|task| task.uuid != claimed.uuid);
+                in_flight.push(claimed);
             }
         }
         if !is_limited_first {
@@ -68,11 +72,19 @@ impl ExplainClient {
             _ => waiting[self.caller.chance.random_range(0..waiting.len())].clone(),
         };
         let why = self.explain_and_wait(&task).await?;
+        waiting.sort_by_key(|task| Reverse(task.priority));
+        let earlier = &waiting[..waiting.iter().position(|one| one.uuid == task.uuid)?];
+        let ahead = count_ahead(&task, earlier, &in_flight, settings.max_in_flight_per_group);
+        if why.ahead != ahead {
+            report_violation(format!(
+                "{} is behind {ahead} claimable tasks, but waits for {why:?}",
+                task.uuid
+            ));
+        }
         if !why.limits.is_empty() {
             settings = self.remove_limits(queue, &why.limits).await?;
         }
-        waiting.sort_by_key(|task| Reverse(task.priority));
-        for first in waiting.iter().take(why.ahead as usize) {
+        for first in earlier {
             self.cancel(first).await?;
         }
         self.check_claimable(&task, &why, settings.max_claims_per_s > 0)
@@ -89,7 +101,7 @@ impl ExplainClient {
                 _ => DAY_NS,
             };
             let is_delayed = self.now_ns > 0 && chance.random_bool(0.25);
-            let group = ["", "a", "b"][chance.random_range(0..3)];
+            let group = GROUPS[chance.random_range(0..GROUPS.len())];
             let request = SubmitTaskRequest {
                 queue: queue.to_owned(),
                 priority: chance.random_range(0..3),
@@ -219,4 +231,20 @@ impl ExplainClient {
         with_world(|world| world.record_event("explained", &format!("{}: {why:?}", task.uuid)));
         Some(())
     }
+}
+
+/// Counts the `earlier` tasks that will be claimed before `task`. Those beyond another group's limit will not.
+fn count_ahead(task: &Task, earlier: &[Task], in_flight: &[Task], group_limit: i64) -> i64 {
+    let count = |tasks: &[Task], group: &str| {
+        let members = tasks.iter().filter(|task| task.metadata[GROUP] == group);
+        members.count() as i64
+    };
+    let ahead_in = |group: &str| {
+        let is_limited = group_limit > 0 && !group.is_empty() && task.metadata[GROUP] != group;
+        match is_limited {
+            true => count(earlier, group).min((group_limit - count(in_flight, group)).max(0)),
+            false => count(earlier, group),
+        }
+    };
+    GROUPS.into_iter().map(ahead_in).sum()
 }
