@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from test_cli import FAILED, Cli
+from test_cli import FAILED, USAGE, Cli
 from test_limits import claim, said, submit, uses
 
 
@@ -117,3 +117,11 @@ def test_counts_exclude_delayed_tasks_and_show_their_cap(cli: Cli) -> None:
     delayed = submit(cli, "q", "--delay", "1h")
     assert "at least 1000 tasks are ahead" in said(cli, "task", "get", delayed)
     assert "waiting:   1000\n" in said(cli, "queue", "get", "q")
+
+
+def test_empty_key_does_not_select_the_whole_limit(cli: Cli) -> None:
+    run(cli, "limit set calls -q mail --by customer --amount 30 --per 1m")
+    task = submit(cli, "mail", customer="acme")
+    run(cli, "limit pause calls --key= --indefinitely", code=USAGE)
+    run(cli, "limit resume calls --key=", code=USAGE)
+    assert claim(cli, "mail") == task

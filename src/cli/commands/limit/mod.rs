@@ -3,6 +3,7 @@
 mod display;
 mod warnings;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_name, shell_quote};
@@ -304,8 +305,8 @@ pub struct PauseLimit {
     /// Name of the limit.
     name: String,
     /// Pause only tasks with this key, such as acme or acme/ann [default: all].
-    #[arg(long, default_value_t, hide_default_value = true)]
-    key: String,
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
     /// Duration of the pause: seconds, or a duration such as 30s. An existing longer pause is not shortened.
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_pause_duration, required_unless_present = "indefinitely")]
     length: Option<i64>,
@@ -331,13 +332,13 @@ impl PauseLimit {
             true => "indefinitely".to_owned(),
             false => format!("until at least {}", format_timestamp(until_ns)),
         };
-        let whose = match self.key.as_str() {
-            "" => String::new(),
-            key => format!(" for {}", escape_name(key)),
+        let whose = match self.key.as_deref() {
+            None => String::new(),
+            Some(key) => format!(" for {}", escape_name(key)),
         };
         let request = PauseLimitRequest {
             name: self.name,
-            key: self.key,
+            key: self.key.unwrap_or_default(),
             pause_for,
             reason: self.reason,
             all_keys: false,
@@ -357,8 +358,8 @@ pub struct ResumeLimit {
     name: String,
     /// Key to resume. Without it, the pause that applies to all keys is ended, and keys that were paused individually
     /// stay paused.
-    #[arg(long, default_value_t, hide_default_value = true)]
-    key: String,
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
     /// Also resume the keys that were paused individually.
     #[arg(long, conflicts_with = "key")]
     all_keys: bool,
@@ -370,7 +371,7 @@ impl ResumeLimit {
     async fn run(self) -> Result<CommandOutput, CommandError> {
         let request = PauseLimitRequest {
             name: self.name,
-            key: self.key,
+            key: self.key.unwrap_or_default(),
             all_keys: self.all_keys,
             ..PauseLimitRequest::default()
         };
