@@ -15,7 +15,7 @@ const PERMANENT_CLASSES: [&str; 4] = ["28", "3D", "3F", "42"];
 /// The SQLSTATE classes for values that are invalid or too large.
 const DATA_CLASSES: [&str; 2] = ["22", "54"];
 /// PgBouncer reports all errors as protocol violations.
-const PERMANENT_POOLER_ERRORS: [&str; 7] = [
+const PERMANENT_POOLER_ERRORS: [&str; 8] = [
     "authentication failed",
     "no such database",
     "no such user",
@@ -23,6 +23,7 @@ const PERMANENT_POOLER_ERRORS: [&str; 7] = [
     "login rejected",
     "SSL required",
     "unsupported startup parameter",
+    "statement pooling mode",
 ];
 /// The driver distinguishes kinds of errors only by their text.
 const PERMANENT_DRIVER_ERRORS: [&str; 6] = [

@@ -60,3 +60,8 @@ def test_login_error_of_a_pooler_ends_the_relay(method: str, launch, postgres: P
     with pgbouncer(postgres.port, "postgres", f"auth_type = {method}") as pooler:
         assert_ends(launch("relay", pooled_url(pooler).replace(POOLER_PASSWORD, "wrong"), shared.port), "authentication failed")
         assert_ends(launch("relay", f"{pooled_url(pooler)}_missing", shared.port), "shop_missing")
+
+
+def test_statement_pooling_ends_the_relay(launch, postgres: Postgres, shared: Server) -> None:
+    with pgbouncer(postgres.port, "postgres", "pool_mode = statement") as pooler:
+        assert_ends(launch("relay", pooled_url(pooler), shared.port), "statement pooling mode")
