@@ -54,6 +54,7 @@ struct Workers {
     by_identity: HashMap<(String, String), usize>,
     by_session: HashMap<String, usize>,
     polling_by_name_and_queue: HashMap<(String, String), usize>,
+    streaming_by_name_and_queue: HashMap<(String, String), usize>,
 }
 
 impl Roster {
@@ -194,20 +195,32 @@ impl Workers {
         });
         let worker = &mut self.all[at];
         worker.since = worker.since.min(report.since_ns);
-        if described.session.is_empty() {
-            for queue in &described.queues {
-                self.polling_by_name_and_queue
-                    .entry((worker.name.clone(), queue.clone()))
-                    .or_insert(at);
-            }
+        let by_name_and_queue = if described.session.is_empty() {
+            &mut self.polling_by_name_and_queue
         } else {
             self.by_session.entry(described.session).or_insert(at);
+            &mut self.streaming_by_name_and_queue
+        };
+        for queue in &described.queues {
+            by_name_and_queue
+                .entry((worker.name.clone(), queue.clone()))
+                .or_insert(at);
         }
         // A process that was restarted under the same name no longer listens to its old queues.
         if status != DISCONNECTED || worker.status == DISCONNECTED {
             worker.queues.extend(described.queues);
             worker.states.push(described.state);
         }
+    }
+
+    /// Finds the worker of a lease whose session was forgotten with its node. A namesake that replaced a crashed
+    /// process doesn't match, because it connected after the lease was last renewed.
+    fn find_reconnected(&self, lease: &Lease) -> Option<&usize> {
+        let key = (lease.worker.to_string(), lease.task.queue.clone());
+        self.streaming_by_name_and_queue.get(&key).filter(|at| {
+            let worker = &self.all[**at];
+            worker.status != DISCONNECTED && worker.since <= lease.renewed_ns
+        })
     }
 
     /// Adds a task to its worker. If no node knows that worker, the task alone describes it.
@@ -217,7 +230,10 @@ impl Workers {
             true => self
                 .polling_by_name_and_queue
                 .get(&(lease.worker.to_string(), lease.task.queue.clone())),
-            false => self.by_session.get(&*lease.session),
+            false => self
+                .by_session
+                .get(&*lease.session)
+                .or_else(|| self.find_reconnected(&lease)),
         };
         let at = known.copied().unwrap_or_else(|| {
             self.find_or_add(ConnectedWorker {

@@ -6,7 +6,7 @@ use crate::proto::v1alpha1::RunningTask;
 const SECOND: i64 = 1_000_000_000;
 
 /// Each report is an instance, a session, a queue, and the seconds since it was open; each comes from another node. A lease
-/// is given by its session.
+/// is given by its session; that of the session `old` was last renewed before any worker connected.
 fn assemble(reports: &[(&str, &str, &str, i64)], leases: &[&str]) -> Vec<String> {
     let nodes = (1..)
         .zip(reports)
@@ -39,6 +39,7 @@ fn assemble(reports: &[(&str, &str, &str, i64)], leases: &[&str]) -> Vec<String>
         },
         worker: "w".into(),
         session: (*session).into(),
+        renewed_ns: if *session == "old" { -SECOND } else { 0 },
         ..Lease::default()
     });
     let tasks = RunningTasks {
@@ -86,6 +87,22 @@ fn crashed_worker_keeps_its_tasks_apart_from_its_namesake() {
     assert_eq!(
         assemble(&[], &["s"]),
         ["disconnected node=0 mail running=1"]
+    );
+}
+
+#[test]
+fn worker_that_reconnected_after_its_node_failed_keeps_its_tasks() {
+    let reports = [("a", "t", "mail", 0)];
+    assert_eq!(
+        assemble(&reports, &["s"]),
+        ["connected node=1 mail running=1"]
+    );
+    assert_eq!(
+        assemble(&reports, &["old"]),
+        [
+            "disconnected node=0 mail running=1",
+            "connected node=1 mail running=0"
+        ]
     );
 }
 
