@@ -216,8 +216,8 @@ fn slots_by_queue(view: &dyn View, window: Window, only: Option<&str>) -> BTreeM
 }
 
 /// Returns the baseline number of failures per slot: the lower quartile of the slots without an incident. If enough
-/// slots (more than a quarter) are clearly healthy, the others are ignored; otherwise an ongoing incident would raise
-/// its own baseline.
+/// slots (more than a quarter, or the first two) are clearly healthy, the others are ignored; otherwise an ongoing
+/// incident would raise its own baseline.
 fn baseline_failures(slots: &Slots, end: u32) -> u64 {
     let Some((first, _)) = slots.first_key_value() else {
         return 0;
@@ -228,7 +228,11 @@ fn baseline_failures(slots: &Slots, end: u32) -> u64 {
         good.map(|slot| slot.failed).collect::<Vec<u64>>()
     };
     let mut failed = within(HEALTHY_SUCCESS_RATIO);
-    if failed.len() * HEALTHY_SUCCESS_RATIO as usize <= slots.len() {
+    let began_well = slots
+        .values()
+        .take(2)
+        .all(|slot| slot.failed.saturating_mul(HEALTHY_SUCCESS_RATIO) < slot.went_well);
+    if !began_well && failed.len() * HEALTHY_SUCCESS_RATIO as usize <= slots.len() {
         failed = within(1);
     }
     // Slots without a row had no failures.
@@ -461,6 +465,14 @@ mod tests {
         // A smaller excess over the baseline extends the incident.
         minutes[12] = (9, 100);
         assert_eq!(detect_in_minutes(&minutes, 30), [(10, Some(13), 31)]);
+    }
+
+    #[test]
+    fn long_partial_failure_keeps_its_start() {
+        let mut minutes = [(40, 41); 23];
+        assert_eq!(detect_in_minutes(&minutes, 23), []);
+        minutes[..3].copy_from_slice(&[(0, 13), (0, 37), (18, 42)]);
+        assert_eq!(detect_in_minutes(&minutes, 23), [(2, None, 818)]);
     }
 
     #[test]
