@@ -219,7 +219,8 @@ func reserveWaits(ctx context.Context, name string, all []Awaited) (*steps.Journ
 	}
 	waits := make([]wire.Wait, len(all))
 	for at, awaited := range all {
-		if waits[at] = awaited.wait; awaited.wait.Name != name {
+		// A signal may take part in several races.
+		if waits[at] = awaited.wait; awaited.wait.Name != name && awaited.source != wire.FromSignal {
 			if err := job.journal.Reserve(awaited.wait.Name); err != nil {
 				return nil, nil, err
 			}

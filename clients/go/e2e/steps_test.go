@@ -92,3 +92,16 @@ func TestASuspensionReportsTheUsageSoFar(t *testing.T) {
 	must(note.Submit(ctx, client, number{}, corndogs.Cost("tokens", 500)))(t)
 	until(t, "the usage", func() bool { return must(client.GetLimitUse(ctx, "tokens", ""))(t).Spent == 30 })
 }
+
+func TestASignalCanTakePartInSeveralRaces(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	race := func(ctx context.Context, name string) error {
+		return errorOf(corndogs.First(ctx, name, corndogs.OnSignal[bool]("approved", nil), corndogs.OnTimer(name+"-timer", time.Second)))
+	}
+	workOnNotes(t, client, func(ctx context.Context, _ number) error {
+		concurrent := make(chan error)
+		go func() { concurrent <- race(ctx, "left") }()
+		return errors.Join(race(ctx, "right"), <-concurrent)
+	})
+	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}))(t).UUID), nil)
+}

@@ -214,6 +214,9 @@ class Steps:
             raise step_values.unusable(
                 self.task.uuid, name, f"its winner, {winner!r}, is not an alternative that has ended"
             )
+        if not isinstance(by_name[winner], Signal):
+            # A timer or child that has ended would win every later race of a loop immediately.
+            journal.reserve(winner)
         return Winner(winner, self._value(journal, by_name[winner]))
 
     def _value(self, journal: Journal, event: Signal | Sleep | Child) -> Any:

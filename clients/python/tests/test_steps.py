@@ -93,6 +93,7 @@ def test_replay_exposes_side_effects_outside_steps(app):
         (lambda job: job.wait("a"), "would wait indefinitely"),
         (lambda job: job.wait("a", timeout=9999 * SECOND), "timed out"),
         (lambda job: [job.wait("a", timeout=SECOND, default=0) for _ in range(2)], "used twice"),
+        (lambda job: [job.first(f"round-{n}", Signal("a"), Sleep("tick", SECOND)) for n in range(2)], "used twice"),
     ],
 )
 def test_misuse_raises_a_step_error(app, misuse, message):

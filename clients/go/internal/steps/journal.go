@@ -202,7 +202,7 @@ func (j *Journal) Wait(name string, waits []wire.Wait, forAll bool) error {
 			time.Sleep(unsettled)
 			j.mu.Lock()
 		default:
-			all := j.open(slices.Collect(maps.Values(j.waiting))...)
+			all := distinct(j.open(slices.Collect(maps.Values(j.waiting))...))
 			if err := j.store.Suspend(all, forAll && len(j.waiting) == 1); err != nil {
 				return j.rejected(name, err)
 			}
@@ -217,5 +217,15 @@ func (j *Journal) open(waits ...[]wire.Wait) []wire.Wait {
 	return slices.DeleteFunc(slices.Concat(waits...), func(wait wire.Wait) bool {
 		_, hasValue := j.earliest(wait.Name)
 		return hasValue
+	})
+}
+
+// distinct removes repeated names, since concurrent races may share a signal.
+func distinct(waits []wire.Wait) []wire.Wait {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(waits, func(wait wire.Wait) bool {
+		isRepeated := seen[wait.Name]
+		seen[wait.Name] = true
+		return isRepeated
 	})
 }

@@ -303,11 +303,13 @@ impl Journal {
         let (open, is_alone) = {
             let mut state = self.state();
             state.is_loaded = false;
+            // Concurrent races may share a signal.
+            let mut names = HashSet::new();
             let open = state
                 .waiting
                 .values()
                 .flat_map(|each| &each.waits)
-                .filter(|wait| !state.has(wait));
+                .filter(|wait| !state.has(wait) && names.insert(wait.name.clone()));
             (open.cloned().collect(), state.waiting.len() == 1)
         };
         match self.store.suspend(open, for_all && is_alone).await {

@@ -162,6 +162,10 @@ impl Job {
         }
         let reserve = |awaited: Awaited| {
             let wait = awaited.into_wait(&self.journal)?;
+            // A signal may take part in several races.
+            if wait.name != name && Source::of(&wait) == Source::SIGNAL {
+                return Ok(wait);
+            }
             self.journal.reserve(&wait.name).map(|()| wait)
         };
         all.into_iter().map(reserve).collect()

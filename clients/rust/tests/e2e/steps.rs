@@ -87,3 +87,15 @@ async fn misuse_fails_the_task_even_if_the_error_is_ignored() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_signal_can_take_part_in_several_races() {
+    let handler = |job: Job| async move {
+        for (round, timer) in [("round-1", "reminder-1"), ("round-2", "reminder-2")] {
+            let race = [Awaited::signal("approved"), Awaited::sleep(timer, DAY)];
+            assert_eq!(job.first(round, race).await?.name(), timer);
+        }
+        Ok::<_, Error>(Outcome::Done)
+    };
+    test_run().run(handler).await.unwrap();
+}
