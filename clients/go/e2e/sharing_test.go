@@ -53,7 +53,7 @@ func TestSharedMessagesStaySmallAndReturnEachPayload(t *testing.T) {
 
 func TestStuckAndCanceledSubmitsAffectNoOthers(t *testing.T) {
 	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
-	const stuck = 2
+	const stuck = 4
 	var requests atomic.Int32
 	client := open(t, corndogs.Config{RetryFor: 3 * patience, TryTimeout: patience}, serve(t, func(w http.ResponseWriter, r *http.Request) {
 		if requests.Add(1) <= stuck {

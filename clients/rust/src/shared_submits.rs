@@ -16,8 +16,8 @@ use crate::proto::{
 };
 use crate::retry::{CallPolicy, NodeClient, Nodes};
 
-/// Submits wait for a shared message only while this many messages are in flight.
-const MAX_IN_FLIGHT: usize = 2;
+/// Submits wait for a shared message only while this many messages are in flight. Fewer gain nothing by sharing.
+const MAX_IN_FLIGHT: usize = 4;
 /// How long they wait at most, so that a slow or stuck message doesn't hold them.
 const MAX_WAIT: Duration = Duration::from_millis(5);
 const MAX_SUBMITS: usize = 100;

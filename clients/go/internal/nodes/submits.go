@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Submits wait for a shared message only while this many messages are in flight.
-	maxInFlight = 2
+	// Submits wait for a shared message only while this many messages are in flight. Fewer gain nothing by sharing.
+	maxInFlight = 4
 	// How long they wait at most, so that a slow or stuck message doesn't hold them.
 	maxShareWait     = 5 * time.Millisecond
 	maxSharedSubmits = 100

@@ -30,7 +30,7 @@ async fn a_waiting_submit_can_be_dropped_and_does_not_depend_on_stuck_ones() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     // These count as in flight, but are never polled again.
-    let mut stuck = [1, 2].map(|n| Box::pin(submit(&client, "stuck", vec![n])));
+    let mut stuck = [0, 1, 2, 3].map(|n| Box::pin(submit(&client, "stuck", vec![n])));
     for each in &mut stuck {
         assert!(poll!(each).is_pending());
     }
