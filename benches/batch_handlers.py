@@ -1,10 +1,11 @@
 """Compares a batch handler with a single-task handler on tasks of which 1 % are bad, and checks every outcome.
 
-python benches/batch_handlers.py BINARY [TASKS [CALL_MS]]
+python benches/batch_handlers.py BINARY [--tasks N] [--call-ms N] [--modes single return raise]
 
-Each call of a handler takes CALL_MS (default: 0), like a round trip to a database. The worker has 8 slots.
+Each call of a handler takes --call-ms, like a round trip to a database. The worker has 8 slots.
 """
 
+import argparse
 import logging
 import os
 import sys
@@ -18,7 +19,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "clients" / "python"))
 from corndogs_client import App, TaskFilter
 from corndogs_client.testing import Server
 
-MODES = ("single tasks", "batches that return errors", "batches that raise")
+MODES = {"single": "single tasks", "return": "batches that return errors", "raise": "batches that raise"}
 
 
 def check(number: int) -> Exception | None:
@@ -34,7 +35,7 @@ def measure(address: str, mode: str, count: int, call_s: float) -> None:
         sizes.append(len(numbers))
         time.sleep(call_s)
         errors = list(map(check, numbers))
-        if mode != MODES[1] and any(errors):
+        if mode != "return" and any(errors):
             raise next(filter(None, errors))
         good.update(number for number, error in zip(numbers, errors, strict=True) if error is None)
         return errors
@@ -42,7 +43,7 @@ def measure(address: str, mode: str, count: int, call_s: float) -> None:
     def one(number: int) -> None:
         many([number])
 
-    function = app.task(max_attempts=2)(one) if mode == MODES[0] else app.batch(size=100, max_attempts=2)(many)
+    function = app.task(max_attempts=2)(one) if mode == "single" else app.batch(size=100, max_attempts=2)(many)
     uuids = []
     for first in range(0, count, 1000):
         uuids += [task.uuid for task in app.client.submit_many(map(function.task, range(count)[first : first + 1000]))]
@@ -56,20 +57,26 @@ def measure(address: str, mode: str, count: int, call_s: float) -> None:
     assert len(good) + len(dead) == count
     batches = [size for size in sizes if size > 1] or [1]
     print(
-        f"{mode}: {count / seconds:.0f} tasks/s; {len(good)} completed, {len(dead)} dead with their own errors; "
+        f"{MODES[mode]}: {count / seconds:.0f} tasks/s; {len(good)} completed, {len(dead)} dead with their own errors; "
         f"mean batch size {sum(sizes) / len(sizes):.1f}, or {sum(batches) / len(batches):.1f} without tasks that ran alone"
     )
 
 
-def main(binary: str, tasks: str = "100000", call_ms: str = "0") -> None:
-    os.environ["CORNDOGS_BIN"] = binary
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary")
+    parser.add_argument("--tasks", type=int, default=100_000)
+    parser.add_argument("--call-ms", type=float, default=0)
+    parser.add_argument("--modes", nargs="+", choices=MODES, default=list(MODES))
+    options = parser.parse_args()
+    os.environ["CORNDOGS_BIN"] = options.binary
     logging.disable()
-    for mode in MODES:
+    for mode in options.modes:
         with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
             server = Server(Path(home))
             stack.callback(server.stop)
-            measure(server.address, mode, int(tasks), float(call_ms) / 1000)
+            measure(server.address, mode, options.tasks, options.call_ms / 1000)
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:]) if sys.argv[1:] else sys.exit(__doc__)
+    main()
