@@ -46,6 +46,7 @@ class DirectHttp:
         self._calls = 0
         self._called_at = 0.0
         self._paused_until = 0.0
+        http_node.pools.add(self)
 
     async def try_once(self, call: Call) -> bytes | Failure | None:
         """Like `Nodes.try_once`. The call must be safe to repeat."""

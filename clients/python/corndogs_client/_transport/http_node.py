@@ -9,6 +9,7 @@ import ssl
 import threading
 import time
 import weakref
+from typing import Protocol
 
 from .. import _fork
 from .._status import Code, TryFailed
@@ -34,13 +35,18 @@ TIMED_OUT = "the server did not respond in time"
 _SIGN_S = 1.0
 
 
-_known: weakref.WeakSet["HttpNode"] = weakref.WeakSet()
+class _Pool(Protocol):
+    def close(self) -> None: ...
+
+
+pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
+"""The objects that keep idle HTTP connections."""
 
 
 def close_idle() -> None:
     """Closes the idle connections to all nodes."""
-    for node in list(_known):
-        node.close()
+    for pool in list(pools):
+        pool.close()
 
 
 class HttpNode:
@@ -54,7 +60,7 @@ class HttpNode:
         self._pid = os.getpid()
         self.address = node_addresses.for_http(address)
         self._host = http_messages.host_header(self.address, 80 if tls is None else 443)
-        _known.add(self)
+        pools.add(self)
 
     def __del__(self) -> None:
         self.close()

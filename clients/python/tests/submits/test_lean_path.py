@@ -114,8 +114,11 @@ def eager_http(monkeypatch):
 
 
 async def open_direct_connection(client):
-    await client.submit(Submit("first"))
-    await until(lambda: client._submitter._direct._idle, "the connection")
+    async def is_open():
+        await client.submit(Submit("first"))
+        return client._submitter._direct._idle
+
+    await until(is_open, "the connection")
 
 
 @pytest.mark.usefixtures("eager_http")
@@ -155,6 +158,17 @@ def test_a_lost_http_response_makes_no_second_task(shared_server, fault):
 
     with Proxy(shared_server.port) as between, SyncClient(address(shared_server)) as observer:
         drive(between.address, script)
+
+
+@pytest.mark.usefixtures("eager_http")
+def test_a_test_server_can_close_the_direct_connection_before_it_stops(shared_server):
+    async def script(client):
+        await open_direct_connection(client)
+        connected = client._submitter._direct._idle[0].socket
+        http_node.close_idle()
+        await until(lambda: connected.fileno() == -1, "the end of the connection")
+
+    drive(address(shared_server), script)
 
 
 def test_an_address_that_accepts_only_grpc_is_not_used_for_http(shared_server):
