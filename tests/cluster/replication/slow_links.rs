@@ -1,7 +1,7 @@
 //! A node behind a slow link catches up.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
@@ -10,17 +10,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep_until};
 
 use super::snapshot::{assert_caught_up, leave_behind, start};
-use crate::common::Random;
+use crate::common::cluster::{Cluster, run_corndogs};
+use crate::common::{Random, wait_until};
 
 /// What the link takes, much slower than the leader writes: its buffers hold what a ping then waits for.
 const BYTES_PER_S: f64 = 5e5;
-/// After so many bytes, all connections over the link break once.
+/// After so many bytes, a connection breaks, and so does the next one that is opened.
 const BREAK_AT: u64 = 2_000_000;
 
 /// A link to one address, shared by all connections.
 #[derive(Default)]
 struct Link {
     passed: AtomicU64,
+    rejects_next_connection: AtomicBool,
     /// When the link is free again.
     free_at: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -36,7 +38,10 @@ impl Link {
         drop(free_at);
         sleep_until(end).await;
         let before = self.passed.fetch_add(bytes, Ordering::SeqCst);
-        !(before < BREAK_AT && before + bytes >= BREAK_AT)
+        let breaks = before < BREAK_AT && before + bytes >= BREAK_AT;
+        self.rejects_next_connection
+            .fetch_or(breaks, Ordering::SeqCst);
+        !breaks
     }
 
     async fn carry(&self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
@@ -56,6 +61,9 @@ async fn slow_link(to: std::net::SocketAddr) -> std::net::SocketAddr {
     let link = Arc::<Link>::default();
     tokio::spawn(async move {
         while let Ok((near, _)) = listener.accept().await {
+            if link.rejects_next_connection.swap(false, Ordering::SeqCst) {
+                continue;
+            }
             let link = link.clone();
             tokio::spawn(async move {
                 let Ok(far) = TcpStream::connect(to).await else {
@@ -74,12 +82,25 @@ async fn slow_link(to: std::net::SocketAddr) -> std::net::SocketAddr {
     address
 }
 
+/// Makes the leader write a snapshot during the transfer, so that a transfer that starts over cannot resume.
+async fn write_newer_snapshot(cluster: &Cluster, leader: u64) {
+    let receiver = cluster.node(4);
+    let has_begun = async || receiver.stderr().find("receiving a snapshot");
+    wait_until("the transfer", has_begun).await;
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("backup");
+    let address = cluster.node(leader).grpc.to_string();
+    let output = run_corndogs(&["backup", "--out", file.to_str().unwrap(), "-a", &address]).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_node_behind_a_slow_link_that_breaks_once_joins() {
     let mut random = Random::seeded("slow link");
     let mut cluster = start().await;
     let tasks = leave_behind(&cluster, 0, 20_000, &mut random).await;
+    let leader = cluster.leader().await;
     let node = cluster.add(4);
     node.start();
     node.wait_for_message(&["add-node"]).await;
@@ -87,7 +108,10 @@ async fn a_node_behind_a_slow_link_that_breaks_once_joins() {
     let member = format!("4={link}");
     // Much less than it takes, and it gets on: so the command waits.
     let words = ["add-node", &member, "--deadline", "12s"];
-    let said = cluster.run_command_ok(2, &words).await;
+    let (said, ()) = tokio::join!(
+        cluster.run_command_ok(2, &words),
+        write_newer_snapshot(&cluster, leader)
+    );
     assert!(said.stderr.contains("MB of a snapshot"), "{said:?}");
     assert_caught_up(&mut cluster, 4, &tasks).await;
 

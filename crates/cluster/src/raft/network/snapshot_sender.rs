@@ -33,6 +33,10 @@ use crate::store::read_chunks;
 const CHUNK_BUFFER: usize = 4;
 /// The rate limit for sending a snapshot, so that the transfer doesn't delay the leader's commands.
 const BYTES_PER_S: f64 = (32 << 20) as f64;
+/// How often the first call after a broken connection is retried. It can still be sent on that connection, and fail
+/// although the peer is reachable.
+const RESUME_RETRIES: u32 = 5;
+const RESUME_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 type SendFailure = StreamingError<TypeConfig>;
 
@@ -122,8 +126,8 @@ impl RaftPeer {
         let sending = TransferGuard::new(self, start.file_bytes);
         let mut known = None;
         let answer = loop {
-            start.offset = self
-                .query_received_bytes(&start)
+            let retries = known.map_or(0, |_| RESUME_RETRIES);
+            start.offset = retry(retries, || self.query_received_bytes(&start))
                 .await
                 .map_err(|status| unreachable_error(&status))?;
             let rest = OffsetReader {
@@ -225,6 +229,19 @@ impl RaftPeer {
             Err(error) => tracing::error!(%error, "cannot write a new snapshot; will retry"),
         }
     }
+}
+
+async fn retry<T, F>(retries: u32, call: impl Fn() -> F) -> Result<T, Status>
+where
+    F: Future<Output = Result<T, Status>>,
+{
+    for _ in 0..retries {
+        if let Ok(response) = call().await {
+            return Ok(response);
+        }
+        tokio::time::sleep(RESUME_RETRY_DELAY).await;
+    }
+    call().await
 }
 
 fn unreachable_error(status: &Status) -> SendFailure {
