@@ -23,7 +23,8 @@ impl OutcomeRules {
     pub fn operation(&self, task: &Task, delivery: Delivery) -> Act {
         let untried = |message, retry_after: Option<i64>| FailTaskRequest {
             message,
-            retry_after: retry_after.unwrap_or(exponential_delay_s(task).min(MAX_UNTRIED_DELAY_S)),
+            retry_after: retry_after
+                .unwrap_or(exponential_delay_s(task.attempt - 1).min(MAX_UNTRIED_DELAY_S)),
             not_tried: true,
             ..TaskRef::from(task).into()
         };
