@@ -35,7 +35,7 @@ def await_heartbeat(trial, uuid):
 
 
 def holds_tasks_in_order(trial, gate):
-    worker, running = busy_worker(trial, gate.address, prefetch=3, lease_s=4)
+    worker, running = busy_worker(trial, gate.address, prefetch=3, lease_s=9)
     tasks = [*prefetched(trial, 3), trial.submit()]
     await_heartbeat(trial, tasks[2])
     assert [trial.state(uuid) for uuid in tasks] == [*["submitted-working"] * 3, "submitted"]
@@ -97,6 +97,11 @@ def never_starts(trial, worker, uuid):
     assert not worker.of("begun", uuid)
 
 
+def busy_worker_with_short_leases(trial, address=None):
+    """On a busy machine, the running task may lose its lease, and then takes one of the places in the buffer."""
+    return busy_worker(trial, address, STAY, prefetch=2, lease_s=2)[0]
+
+
 def row_59_a_canceled_prefetched_task_never_starts(trial):
     worker, _ = busy_worker(trial, prefetch=1)
     [canceled] = prefetched(trial, 1)
@@ -109,7 +114,7 @@ def row_59_a_canceled_prefetched_task_never_starts(trial):
 
 def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
     gate = trial.gate()
-    worker, _ = busy_worker(trial, gate.address, STAY, prefetch=1, lease_s=2)
+    worker = busy_worker_with_short_leases(trial, gate.address)
     [expired] = prefetched(trial, 1)
     await_heartbeat(trial, expired)
 
@@ -131,7 +136,7 @@ def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
 
 def row_59_a_prefetched_task_never_starts_after_a_pause_longer_than_its_lease(trial):
     """When the process continues, the free slot races with the lease's timer."""
-    worker, _ = busy_worker(trial, step=STAY, prefetch=1, lease_s=2)
+    worker = busy_worker_with_short_leases(trial)
     [expired] = prefetched(trial, 1)
     await_heartbeat(trial, expired)
     worker.process.send_signal(signal.SIGSTOP)

@@ -68,9 +68,14 @@ def row_10_a_task_of_another_version_comes_back_soon(trial):
         task = until(lambda uuid=uuid: tried(trial, uuid, 3), "three tries")
         assert int(task["notBefore"]) - int(task["updateTime"]) == S
         assert task["currentState"] == "submitted"
-    assert not old.of("begun")
     trial.call("CancelTask", uuid=misfit)
+    # The old worker could win every further claim. The pause ensures that it holds no task when it is killed.
+    trial.call("SetQueue", queue=trial.queue, paused=True)
+    until(lambda: trial.state(unknown) == "submitted", "the last release")
+    old.kill()
+    assert not old.of("begun")
     trial.worker()
+    trial.call("SetQueue", queue=trial.queue, paused=False)
     trial.ends(unknown, patience_s=30)
 
 
