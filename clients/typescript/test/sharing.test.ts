@@ -77,6 +77,19 @@ test("each submit keeps its own error, key and existing task", async (t) => {
   assert.equal(await waiting(), 4);
 });
 
+test("a repeated uuid returns the existing task with its current payload", async (t) => {
+  const { client, task } = await behindProxy(t);
+  const uuid = crypto.randomUUID();
+  const again = () => client.submit(task, { n: 0 }, { uuid });
+  await again();
+  const payload = Buffer.from('{"n":1}').toString("base64");
+  await direct.call("UpdateTask", { uuid, queue: task.queue, currentState: "submitted", newState: "changed", payload });
+  const alone = await again();
+  assert.deepEqual(alone.input, { n: 1 });
+  const [concurrent] = await Promise.all([again(), client.submit(task, { n: 2 }), client.submit(task, { n: 3 })]);
+  assert.deepEqual(concurrent, alone);
+});
+
 test("a lost or unusable response is retried without duplicates", async (t) => {
   const results = Array(3).fill({ code: 14, message: "no leader" });
   for (const body of [undefined, "{}", JSON.stringify({ results })]) {

@@ -52,9 +52,9 @@ export class SharedSubmits {
     this.#send = send;
   }
 
-  /** A unique key may select an existing task, whose payload `SubmitEach` doesn't return. */
-  accepts({ body }: EncodedCall, submit: wire.Submit): boolean {
-    return !submit.uniqueKey && body.length <= MAX_SUBMIT_LENGTH && performance.now() >= this.#shareFrom;
+  /** A unique key or a uuid may select an existing task, whose payload `SubmitEach` doesn't return. */
+  accepts({ body }: EncodedCall, { uniqueKey, uuid }: wire.Submit): boolean {
+    return !uniqueKey && !uuid && body.length <= MAX_SUBMIT_LENGTH && performance.now() >= this.#shareFrom;
   }
 
   /** Makes the first try. Returns `undefined` if the outcome says nothing about this submit, which must be sent alone. */
