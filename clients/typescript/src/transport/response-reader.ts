@@ -3,7 +3,9 @@
 import type { HttpResponse } from "../http.js";
 
 const MAX_HEAD_BYTES = 65_536;
-const STATUS_LINE = /^http\/1\.([01]) (\d{3})\b/;
+/** The body becomes a string, and V8 allows none that is much longer. */
+const MAX_BODY_BYTES = 500 << 20;
+const STATUS_LINE = /^HTTP\/1\.([01]) (\d{3})\b/;
 const FIELDS = /\r\n(content-length|transfer-encoding|connection|retry-after):([^\r]*)/g;
 
 /** What the next bytes are. `rest` is a body that ends with the connection. */
@@ -18,6 +20,7 @@ export class ResponseReader {
   #partial: Buffer | undefined;
   /** The missing bytes of the body, or of its current chunk. */
   #missing = 0;
+  #bodyBytes = 0;
   #status = 0;
   #retryAfter: string | undefined;
 
@@ -46,6 +49,8 @@ export class ResponseReader {
 
   #readBody(bytes: Buffer, offset: number): number {
     const part = bytes.subarray(offset, Math.min(offset + this.#missing, bytes.length));
+    this.#bodyBytes += part.length;
+    if (this.#bodyBytes > MAX_BODY_BYTES) throw invalid("the body is too large");
     this.#body.push(part);
     this.#missing -= part.length;
     if (this.#missing === 0) this.#expected = this.#expected === "chunk" ? "chunk end" : "nothing";
@@ -62,7 +67,8 @@ export class ResponseReader {
       return bytes.length;
     }
     const text = bytes.toString("latin1", offset, end);
-    this.#expected = this.#expected === "head" ? this.#parseHead(text.toLowerCase()) : this.#parseLine(text);
+    if (text.length + delimiter.length > MAX_HEAD_BYTES) throw invalid(text);
+    this.#expected = this.#expected === "head" ? this.#parseHead(text) : this.#parseLine(text);
     return end + delimiter.length;
   }
 
@@ -72,13 +78,15 @@ export class ResponseReader {
     this.#status = Number(status);
     if (this.#status < 200) return "head";
     const fields = new Map<string | undefined, string>();
-    for (const [, name, value = ""] of head.matchAll(FIELDS)) {
+    for (const [, name, value = ""] of head.toLowerCase().matchAll(FIELDS)) {
       fields.set(name, fields.has(name) ? `${fields.get(name)},${value.trim()}` : value.trim());
     }
     this.#retryAfter = fields.get("retry-after")?.toUpperCase();
     this.isReusable = version === "1" && !fields.get("connection")?.includes("close");
     if (this.#status === 204 || this.#status === 304) return "nothing";
     const [encoding, length] = [fields.get("transfer-encoding"), fields.get("content-length")];
+    // With both, the sender may disagree about where the response ends.
+    if (encoding !== undefined && length !== undefined) this.isReusable = false;
     if (encoding?.endsWith("chunked")) return "size";
     if (encoding !== undefined || length === undefined) {
       this.isReusable = false;
