@@ -129,11 +129,11 @@ async def _exchange(connected: socket.socket, message: bytes) -> bytes:
             return body
         if not http_messages.is_partial(received):
             break
-    with http_messages.response(received, None) as answer:
-        # A successful response in another form, such as chunks, is left to gRPC.
-        if answer.status < http.client.BAD_REQUEST:
-            raise http.client.HTTPException
-        raise http_node.response_error(answer.status, answer.read(), answer.headers.get(retry_after.HEADER, ""))
+    answer = http_messages.response(received, None)
+    # A successful response in another form, such as chunks, is left to gRPC.
+    if answer.status < http.client.BAD_REQUEST:
+        raise http.client.HTTPException
+    raise http_node.response_error(answer.status, answer.body, answer.headers.get(retry_after.HEADER, ""))
 
 
 def _abort(connected: socket.socket) -> None:

@@ -1,14 +1,16 @@
 """Writes HTTP/1.1 requests, and recognizes the server's usual response, at a fraction of the cost of http.client."""
 
 import http.client
-import io
 import re
 import socket
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from .token_file import Metadata
 
 RECEIVE_BYTES = 1 << 16
+# The maximum size of a protobuf message.
+_MAX_BYTES = 2 << 30
+_USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 [ -~]*\r\n(?:[\w-]+:[ -~]*\r\n)*\r\n")
 _LENGTH = re.compile(rb"\r\ncontent-length: (\d{1,12})\r\n")
 
 
@@ -33,44 +35,96 @@ def host_header(address: str, default_port: int) -> str:
 
 def usual_body(received: bytes) -> bytes | None:
     """Returns the body if this is exactly one complete, successful response that leaves the connection open."""
-    end = received.find(b"\r\n\r\n")
-    if end < 0 or not received.startswith(b"HTTP/1.1 200 "):
+    found = _USUAL_HEAD.match(received)
+    if found is None:
         return None
-    head = received[: end + 2].lower()
+    head = found[0].lower()
     if b"\r\ncontent-type: application/proto\r\n" not in head or b"close" in head or b"transfer-encoding" in head:
         return None
+    if head.count(b"\ncontent-length:") > 1 or head.count(b"\ncontent-type:") > 1:
+        return None
     length = _LENGTH.search(head)
-    return received[end + 4 :] if length and int(length[1]) == len(received) - end - 4 else None
+    return received[len(head) :] if length and int(length[1]) == len(received) - len(head) else None
 
 
 def is_partial(received: bytes) -> bool:
-    """Whether the headers are incomplete, or announce more bytes than have arrived."""
+    """Whether the headers are incomplete, or announce an acceptable number of bytes that have not all arrived."""
     end = received.find(b"\r\n\r\n")
     if end < 0:
         return len(received) < RECEIVE_BYTES
     length = _LENGTH.search(received[: end + 2].lower())
-    return length is not None and int(length[1]) > len(received) - end - 4
+    return length is not None and len(received) - end - 4 < int(length[1]) <= _MAX_BYTES
 
 
-def response(received: bytes, connected: socket.socket | None) -> http.client.HTTPResponse:
-    """Parses the headers of any response, whose first bytes have already been received."""
-    answer = http.client.HTTPResponse(cast(socket.socket, _Resumed(received, connected)), method="POST")
+class Response(NamedTuple):
+    """A complete response."""
+
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+    is_reusable: bool
+    """Whether the connection can carry another request."""
+
+
+def response(received: bytes, connected: socket.socket | None) -> Response:
+    """Reads any response, whose first bytes have already been received. Raises HTTPException or OSError."""
+    source = _Source(received, connected)
+    answer = http.client.HTTPResponse(cast(socket.socket, source), method="POST")
     answer.begin()
-    return answer
+    while answer.status < http.client.OK:
+        # http.client skips only 100 Continue. After any other 1xx, the next call would receive this one's response.
+        cast(Any, answer).headers = None
+        answer.begin()
+    lengths = {length.strip() for length in answer.headers.get_all("content-length", [])}
+    if len(lengths) > 1 or not all(length.isdecimal() for length in lengths):
+        raise http.client.HTTPException("invalid Content-Length")
+    body = answer.read()
+    return Response(answer.status, answer.headers, body, not answer.will_close and not source.unread)
 
 
-class _Resumed(io.RawIOBase):
-    """Reads the bytes that were already received, and then the socket, if there is one."""
+class _Source:
+    """The file from which http.client reads: the bytes that were already received, and then the socket, if any.
+
+    A BufferedReader would allocate any announced length, hide surplus bytes, and let truncated headers pass as complete.
+    """
 
     def __init__(self, received: bytes, connected: socket.socket | None) -> None:
-        self._received = io.BytesIO(received)
+        self.unread = bytearray(received)
+        self._total = len(received)
         self._socket = connected
 
-    def makefile(self, mode: str) -> io.BufferedIOBase:
-        return io.BufferedReader(self)
+    def makefile(self, mode: str) -> "_Source":
+        return self
 
-    def readable(self) -> bool:
-        return True
+    def readline(self, limit: int) -> bytes:
+        while (end := self.unread.find(b"\n", 0, limit)) < 0 and len(self.unread) < limit and self._receive():
+            pass
+        if self._total and not self.unread:
+            raise http.client.IncompleteRead(b"")
+        return self._take(limit if end < 0 else end + 1)
 
-    def readinto(self, buffer: Any, /) -> int:
-        return self._received.readinto(buffer) or (0 if self._socket is None else self._socket.recv_into(buffer))
+    def read(self, size: int | None = None) -> bytes:
+        if size is not None and not 0 <= size <= _MAX_BYTES:
+            raise http.client.HTTPException(f"invalid length: {size}")
+        while (size is None or len(self.unread) < size) and self._receive():
+            pass
+        return self._take(size)
+
+    def _take(self, size: int | None) -> bytes:
+        taken = bytes(self.unread[:size])
+        del self.unread[:size]
+        return taken
+
+    def _receive(self) -> bool:
+        more = b"" if self._socket is None else self._socket.recv(RECEIVE_BYTES)
+        self._total += len(more)
+        if self._total > _MAX_BYTES:
+            raise http.client.HTTPException("the response is too large")
+        self.unread += more
+        return bool(more)
+
+    def flush(self) -> None:
+        pass
+
+    def close(self) -> None:
+        pass

@@ -106,9 +106,8 @@ class HttpNode:
             if (data := http_messages.usual_body(received)) is not None:
                 is_kept = True
                 return data
-            with http_messages.response(received, connected) as answer:
-                data = answer.read()
-            is_kept = not answer.will_close
+            answer = http_messages.response(received, connected)
+            is_kept = answer.is_reusable
         except (*_CLOSED, TimeoutError):
             raise
         except http.client.BadStatusLine as error:
@@ -124,10 +123,10 @@ class HttpNode:
             else:
                 connection.close()
         if answer.status == http.client.OK and answer.headers.get_content_type() == "application/proto":
-            return data
+            return answer.body
         if answer.status in _OTHER_PROTOCOL:
             raise self._other_protocol()
-        raise response_error(answer.status, data, answer.headers.get(retry_after.HEADER, ""))
+        raise response_error(answer.status, answer.body, answer.headers.get(retry_after.HEADER, ""))
 
     def _other_protocol(self) -> TryFailed:
         return TryFailed(
