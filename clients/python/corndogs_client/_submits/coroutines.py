@@ -47,6 +47,8 @@ class AsyncSubmitter(Submitter):
         self._unfinished.add(group)
         # Not `create_task`: an eager task factory would send the group before other submits can join it.
         group.sending = asyncio.Task(self._send_group(loop, group), loop=loop)
+        # A task that is cancelled before its first step never runs its `finally`.
+        group.sending.add_done_callback(lambda _: self._end(loop, group))
         return group
 
     async def _send_group(self, loop: asyncio.AbstractEventLoop, group: _LoopGroup) -> None:
@@ -62,6 +64,12 @@ class AsyncSubmitter(Submitter):
             # Each submit starts over, and raises its own error if the cause persists.
             pass
         finally:
+            self._end(loop, group)
+
+    def _end(self, loop: asyncio.AbstractEventLoop, group: _LoopGroup) -> None:
+        """Wakes the group's callers. Those without an outcome start over."""
+        self._seal(loop, group)
+        if group in self._unfinished:
             self._unfinished.discard(group)
             for submit in group.submits:
                 if not submit.waiter.done() and not loop.is_closed():

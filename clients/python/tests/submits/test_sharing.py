@@ -110,6 +110,20 @@ def test_cancelling_a_submit_affects_no_other(gate, queue):
     assert len(gate.calls) == 1
 
 
+def test_cancelling_all_tasks_strands_no_later_submit(gate, queue):
+    async def script(client):
+        others = asyncio.all_tasks()
+        asyncio.create_task(client.submit(Submit(queue, "cancelled")))  # noqa: RUF006
+        await asyncio.sleep(0)
+        # As in a shutdown, this includes the task that was about to send the message.
+        for each in asyncio.all_tasks() - others:
+            each.cancel()
+        await client.submit(Submit(queue, "last"))
+        assert (await client.queue_counts(queue)).count == 1
+
+    drive(gate.address, script, **PATIENT)
+
+
 def test_a_stuck_message_delays_no_later_submit_and_close_cancels_it(gate, queue):
     proceed = threading.Event()
     gate.refuse = lambda call: proceed.wait(PATIENCE) and None if call.method == "SubmitEach" else None
