@@ -48,6 +48,8 @@ _TICKS_PER_LEASE = 12
 _PROGRESS_INTERVAL_S = 1.0
 # A task that has not started within this time is released to other workers. Shorter delays may be a busy event loop.
 _BLOCKED_S = 2.0
+# For this long after the process has stalled, arriving tasks may have been sent before or during the stall.
+_AFTER_STALL_S = 1.0
 _PROBE_S = 60.0
 _CLIENT = "python/0.2.0"
 
@@ -83,6 +85,7 @@ class Link:
         self._is_hurried = asyncio.Event()
         self._grace_timer: asyncio.TimerHandle | None = None
         self._checked_at = time.monotonic()
+        self._doubt_leases_until = 0.0
         self._reporter = Reporter(self._stream, self._poller, client._retry_for_s, handler.backoff, self._grace_over)
         self._batches = BatchSlots(concurrency, prefetch, self._run_function) if handler.policy.has_batches else None
         self._buffer = PrefetchBuffer(concurrency, self._run_alone) if prefetch and self._batches is None else None
@@ -154,6 +157,7 @@ class Link:
         held = HeldTask(task, self._checked_at, self._lease_s, is_coroutine, limit, self._when_ended, self._journal)
         self._held[task.uuid, task.attempt] = held
         held.is_buffered = self._prefetch > 0
+        is_late = is_late or held.arrived < self._doubt_leases_until
         if held.is_buffered and self.is_stopping:
             held.withdraw()
         elif is_late or task.step_count:
@@ -279,6 +283,8 @@ class Link:
             now = time.monotonic()
             stalled_s = now - self._checked_at - pause_s
             self._checked_at = now
+            if stalled_s > self._lease_s / _EXTENSIONS:
+                self._doubt_leases_until = now + _AFTER_STALL_S
             if stalled_s > _BLOCKED_S:
                 self._log_stall(stalled_s)
             try:

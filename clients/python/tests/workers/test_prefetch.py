@@ -1,13 +1,16 @@
 """Prefetch in threads and batches. The contract suite covers leases, cancellation and shutdown."""
 
 import threading
+import time
 from datetime import timedelta
 
 import pytest
 from driving import address, archived, drive, running, states, until
+from gate import Gate
 from servers import PATIENCE
 
 from corndogs_client import Client, Submit, Worker
+from corndogs_client._runtime import event_loops
 from corndogs_client._worker import link
 
 
@@ -44,6 +47,39 @@ def test_prefetched_tasks_wait_for_a_thread_in_order(server):
         assert (await client.get(tasks[1])).attempt == 1
 
     drive(address(server), script)
+
+
+def test_a_task_that_was_sent_during_a_stall_never_starts_after_its_lease(server, monkeypatch):
+    monkeypatch.setattr(link, "_AFTER_STALL_S", 2 * PATIENCE)
+    begun, in_transit, resumed = [], threading.Event(), threading.Event()
+
+    def delay(response):
+        if response.tasks:
+            in_transit.set()
+            resumed.wait(PATIENCE)
+        response.ClearField("lost")
+        return response
+
+    async def script(client):
+        async with Client(gate.address) as remote:
+            worker = Worker(remote, "q", lambda job: begun.append(job.payload), concurrency=1, prefetch=1)
+            async with running(worker):
+                lost = await client.submit(Submit("q", "lost"))
+                await until(in_transit.is_set, "the claim")
+                assert await client.cancel(lost.uuid)
+                # After a stall, the periodic check runs before the stream is read.
+                event_loops.loop().call_soon_threadsafe(setattr, worker._link, "_checked_at", time.monotonic() - 60)
+                for _ in range(2):
+                    since = time.monotonic()
+                    await until(lambda since=since: worker._link._checked_at > since, "the periodic check")
+                resumed.set()
+                later = await client.submit(Submit("q", "later"))
+                await until(lambda: archived(client, later), "the later task")
+        assert begun == ["later"]
+
+    with Gate(server.port) as gate:
+        gate.answer = delay
+        drive(address(server), script)
 
 
 def test_a_prefetched_task_does_not_bring_a_whole_batch(app):
