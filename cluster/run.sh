@@ -26,6 +26,12 @@ fail() {
 
 runs() { kill -0 "$1" 2>/dev/null; }
 
+# Bash can lose a Ctrl-C that arrives just as a foreground process exits, so the polling loops start none.
+pause() {
+    sleep "$1" &
+    wait "$!"
+}
+
 build() {
     command -v cargo >/dev/null ||
         fail "cargo not found; install Rust from https://rustup.rs, or set CORNDOGS_BIN to an existing binary"
@@ -73,17 +79,16 @@ start() {
     disown "$!"
 }
 
-# Prints a node's /readyz response, which begins with 200 once the node is ready.
-readiness() {
-    local answer
+# Sets $readiness to a node's /readyz response, which begins with 200 once the node is ready. Uses only builtins: see `pause`.
+probe() {
+    local response=""
     {
-        exec 3<>"/dev/tcp/127.0.0.1/${http[$1]}" || return 0
         printf 'GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3
-        answer=$(tr -d '\r' <&3)
-        exec 3>&-
-    } 2>/dev/null
-    answer=${answer#HTTP/1.? }
-    printf '%s: %s\n' "${answer%%$'\n'*}" "${answer#*$'\n\n'}"
+        read -r -d '' -t 2 response <&3
+    } 2>/dev/null 3<>"/dev/tcp/127.0.0.1/${http[$1]}"
+    response=${response//$'\r'/}
+    response=${response#HTTP/1.? }
+    readiness=${response:+${response%%$'\n'*}: ${response#*$'\n\n'}}
 }
 
 # Prints the port of an option in a node's configuration file.
@@ -95,16 +100,16 @@ show_log() {
 }
 
 wait_until_ready() {
-    local node now patience=$((SECONDS + start_patience_s))
+    local node readiness patience=$((SECONDS + start_patience_s))
     for node in "${nodes[@]}"; do
-        while now=$(readiness "$node"); [[ $now != 200* ]]; do
+        while probe "$node"; [[ $readiness != 200* ]]; do
             [ "$stopping" -eq 0 ] || return 0
             check_start
             if [ "$SECONDS" -ge "$patience" ]; then
                 show_log "$node"
-                fail "node $node is not ready after $start_patience_s s: ${now:-no response from its HTTP port}"
+                fail "node $node is not ready after $start_patience_s s: ${readiness:-no response from its HTTP port}"
             fi
-            sleep 0.1
+            pause 0.1
         done
     done
 }
@@ -146,7 +151,7 @@ stop_all() {
     say "stopping the nodes; press Ctrl-C again to kill them"
     signal_all TERM
     while any_runs; do
-        sleep 0.1
+        pause 0.1
         if [ "$SECONDS" -ge "$patience" ]; then
             say "still running after $stop_patience_s s: killing them" >&2
             signal_all KILL
@@ -179,7 +184,7 @@ watch_nodes() {
             say "node $node has exited; its log is ${log[$node]}. To restart it, run in another terminal:"
             say "  cd $PWD && ${command[*]}"
         done
-        sleep 0.3
+        pause 0.3
     done
 }
 
@@ -203,6 +208,8 @@ for node in "${nodes[@]}"; do
     log[node]=$data/node$node.log
 done
 trap on_signal INT TERM HUP
+# A node that exits during a probe must not end this script.
+trap : PIPE
 # The nodes must not outlive this script, however it exits.
 trap 'signal_all KILL' EXIT
 
