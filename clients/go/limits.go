@@ -27,7 +27,7 @@ type Limit struct {
 	Unit string
 	// Amounts overrides Amount per [LimitKey]. 0 means unlimited, and -1 removes the override.
 	Amounts map[string]int64
-	// Tiers is like Amounts, for patterns in which an asterisk replaces whole values, such as "paid/*".
+	// Tiers is like Amounts, for patterns in which an asterisk replaces whole values, such as "*/paid".
 	Tiers map[string]int64
 	// Smooth spreads claims evenly over Per, instead of allowing the whole amount in one burst.
 	Smooth Switch

@@ -120,7 +120,7 @@ class Limits:
         {"acme": 500}; -1 removes an override. An amount of 0 means unlimited, so the limit only has an effect when
         paused.
 
-        `tiers` are amounts for patterns of keys, such as {"paid/*": 300} with by=["plan", "customer"]. `smooth` spreads
+        `tiers` are amounts for patterns of keys, such as {"*/paid": 300} with by=["customer", "plan"]. `smooth` spreads
         claims evenly over `per`. With `count_from_end`, a claim counts until `per` after its attempt has ended.
         """
         scalars.check_duration("per", per)

@@ -88,7 +88,7 @@ impl Limit {
         self
     }
 
-    /// Sets the capacity of all keys that match a pattern, such as `paid/*`. 0 means unlimited; -1 removes the tier.
+    /// Sets the capacity of all keys that match a pattern, such as `*/paid`. 0 means unlimited; -1 removes the tier.
     pub fn tier(mut self, pattern: impl Into<String>, amount: i64) -> Self {
         self.limit.tiers.insert(pattern.into(), amount);
         self

@@ -27,7 +27,7 @@ export interface LimitOptions {
   queues?: string | readonly string[];
   /** Per-key overrides of `amount`, such as `{ "acme/ann": 500 }`. 0 means unlimited, and -1 removes the override. */
   amounts?: Readonly<Record<string, number>>;
-  /** Like `amounts`, for patterns in which an asterisk matches any value, such as `{ "paid/*": 300 }`. */
+  /** Like `amounts`, for patterns in which an asterisk matches any value, such as `{ "acme/*": 300 }`. */
   tiers?: Readonly<Record<string, number>>;
   /** Spreads claims evenly over `per`, instead of allowing a burst. */
   smooth?: boolean;
