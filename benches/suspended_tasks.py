@@ -1,6 +1,6 @@
 """Compares a server that has many suspended tasks with one that has none.
 
-python benches/suspended_tasks.py [--tasks 1000000] [--idle-seconds 10]
+python benches/suspended_tasks.py [--tasks 1000000] [--idle-seconds 60]
 
 CORNDOGS_BIN names the binary. Each task has a payload of 100 bytes, and waits for a signal with a timeout of three days.
 """
@@ -31,6 +31,8 @@ BATCH = 1000
 CREDIT = 4000
 WAIT = pb.Wait(name="approved", timeout=3 * 86_400)
 ROUNDS, CLAIMS_PER_ROUND = 5, 200
+# Background work has pauses, so one quiet second does not mean that it has ended.
+QUIET_S, SETTLE_LIMIT_S = 30, 300
 
 
 class Node:
@@ -102,14 +104,14 @@ def fill(node: Node, tasks: int) -> str:
 
 
 def wait_until_quiet(node: Node) -> None:
-    """Lets the compaction that follows the setup finish, so that it doesn't count as idle time."""
-    began = time.monotonic()
-    while time.monotonic() - began < PATIENCE:
+    """Lets the checkpoints and the snapshot that follow the setup finish, so that they don't count as idle time."""
+    began = quiet_since = time.monotonic()
+    while time.monotonic() - quiet_since < QUIET_S and time.monotonic() - began < SETTLE_LIMIT_S:
         before = node.cpu_ms()
         time.sleep(1)
-        if node.cpu_ms() - before <= 50:
-            break
-    print(f"waited {time.monotonic() - began:.0f} s for background work", flush=True)
+        if node.cpu_ms() - before > 50:
+            quiet_since = time.monotonic()
+    print(f"background work continued for {quiet_since - began:.0f} s", flush=True)
 
 
 def claim_ms(node: Node) -> float:
@@ -163,7 +165,7 @@ def check_resumption(node: Node, uuid: str) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--tasks", type=int, default=1_000_000)
-    parser.add_argument("--idle-seconds", type=float, default=10)
+    parser.add_argument("--idle-seconds", type=float, default=60)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as home:
         nodes = [Node(Path(home) / name) for name in ("none", "suspended")]
