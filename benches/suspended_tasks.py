@@ -104,7 +104,7 @@ def fill(node: Node, tasks: int) -> str:
 
 
 def wait_until_quiet(node: Node) -> None:
-    """Lets the checkpoints and the snapshot that follow the setup finish, so that they don't count as idle time."""
+    """Waits until the background work after the setup has ended, so that it doesn't count as idle time."""
     began = quiet_since = time.monotonic()
     while time.monotonic() - quiet_since < QUIET_S and time.monotonic() - began < SETTLE_LIMIT_S:
         before = node.cpu_ms()
