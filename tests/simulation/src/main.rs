@@ -9,6 +9,7 @@ mod empty_majority;
 mod invariants;
 mod join_faults;
 mod joins;
+mod leader_clock;
 mod libc_overrides;
 mod liveness;
 mod nemesis;

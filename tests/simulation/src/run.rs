@@ -12,6 +12,7 @@ use turmoil::{Builder, Sim};
 use crate::client::{Caller, ExplainClient, StreamWorker, with_history};
 use crate::invariants::Invariants;
 use crate::joins::{self, Joins};
+use crate::leader_clock::LeaderClocks;
 use crate::liveness::Liveness;
 use crate::nemesis::Nemesis;
 use crate::node::{self, NODES, host_name};
@@ -138,6 +139,7 @@ fn run_steps(
 ) {
     let mut invariants = Invariants::default();
     let mut liveness = Liveness::default();
+    let mut leader_clocks = LeaderClocks::default();
     for now_ms in 0.. {
         libc_overrides::set_now_ns(now_ms as i64 * 1_000_000);
         with_world(|world| world.now_ms = now_ms);
@@ -163,6 +165,7 @@ fn run_steps(
         match sim.step() {
             Ok(false) => {
                 invariants.check();
+                leader_clocks.check(now_ms);
                 liveness.check(nemesis.is_fault_free() && !is_majority_empty);
             }
             Ok(true) => return,

@@ -47,6 +47,7 @@ pub async fn watch(node: Node) {
             node.fail_on_store_error(&error);
             return;
         }
+        keep_leader_clock_current(&node);
         let now = clock::monotonic();
         let trouble = unavailable_reason(&node, &status);
         if let Leadership::Mine { .. } = node.raft.leadership() {
@@ -84,6 +85,16 @@ pub async fn watch(node: Node) {
             told = why;
         }
         node.raft.leadership_changed(CHECK_INTERVAL).await;
+    }
+}
+
+/// A restarted node counts the steady time from zero, and its followers adopt that if it is elected before it is ready.
+/// As long as a leader's steady time is behind the state's, no lease or backoff ends.
+fn keep_leader_clock_current(node: &Node) {
+    if node.raft.is_leader()
+        && let Ok(replicated) = node.state_time()
+    {
+        node.clock.observe(replicated);
     }
 }
 
