@@ -97,17 +97,25 @@ pub async fn collect(
     let joins = joins.iter().filter(|(join, _)| sees(&join.queue));
     let joins = joins.map(|(join, part)| (&**join, &**part));
     incidents.extend(stalls::stuck_join_incidents(joins, &sees));
-    incidents.sort_by_key(|one| match (one.until, &*one.kind) {
-        // Dead tasks rank lower, because they were already reported or died long ago.
-        (0, "dead") => (1, Reverse(one.tasks), Reverse(one.since)),
-        (0, _) => (0, Reverse(one.tasks), Reverse(one.since)),
-        (until, _) => (2, Reverse(until), Reverse(one.since)),
-    });
+    incidents.sort_by_key(rank);
     incidents.truncate(MAX_INCIDENTS);
     for incident in &mut incidents {
         incident.text = formatting::escape_bidi(&incident.text);
     }
     Ok((incidents, i32::try_from(percent).unwrap_or(100)))
+}
+
+fn rank(incident: &Incident) -> (u8, Reverse<i64>, Reverse<i64>) {
+    let since = Reverse(incident.since);
+    match (incident.until, &*incident.kind) {
+        // Dead tasks rank lower, because they were already reported or died long ago.
+        (0, "dead") => (1, Reverse(incident.tasks), since),
+        // Only one of the suspects is meant. When a deployment crashes on every task, all of them are suspects, and they
+        // must not outrank the incident that names the workers.
+        (0, "poison") => (0, Reverse(0), since),
+        (0, _) => (0, Reverse(incident.tasks), since),
+        (until, _) => (2, Reverse(until), since),
+    }
 }
 
 /// Adds the metadata value that most of a backlog's tasks have to its incident.
@@ -205,4 +213,21 @@ fn blocked_joins(view: &dyn View, parts: &[uuid::Uuid]) -> Result<Vec<BlockedJoi
         }
     }
     Ok(found.into_values().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn poison_suspects_rank_below_failures_and_above_dead_tasks() {
+        let mut incidents =
+            [("dead", 50), ("poison", 18), ("failing", 12)].map(|(kind, tasks)| Incident {
+                kind: kind.to_owned(),
+                tasks,
+                ..Incident::default()
+            });
+        incidents.sort_by_key(rank);
+        assert_eq!(incidents.map(|one| one.kind), ["failing", "poison", "dead"]);
+    }
 }
