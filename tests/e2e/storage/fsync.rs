@@ -2,12 +2,13 @@
 //!
 //! Needs strace, which makes system calls fail.
 
+use std::error::Error;
 use std::process::{Child, Command, Stdio};
 
 use corndogs::proto::v1alpha1::*;
 use tonic::{Code, Status};
 
-use crate::common::{Api, Random, Server, ServerSetup, TEST_TIMEOUT, code, metric, wait_until};
+use crate::common::{Api, Random, Server, ServerSetup, TEST_TIMEOUT, metric, wait_until};
 
 fn strace_works() -> bool {
     let mut probe = Command::new("strace");
@@ -82,9 +83,12 @@ async fn a_failed_sync_ends_the_node() {
     // The data may be on the disk all the same.
     assert_eq!(status.code(), Code::Unknown, "{status}");
     // The server takes no more writes until its process has ended and a supervisor starts it again.
-    assert_eq!(
-        code(&api.submit(submit(random.uuid())).await),
-        Code::Unavailable
+    // If it exits during the call, the error is the connection's; the count below shows that nothing was stored.
+    let refusal = api.submit(submit(random.uuid())).await.unwrap_err();
+    let is_disconnected = refusal.source().is_some();
+    assert!(
+        refusal.code() == Code::Unavailable || is_disconnected,
+        "{refusal:?}"
     );
     assert_ends(&mut server, "Input/output error").await;
     let without = server.setup().wrapper(&[]);
