@@ -163,6 +163,7 @@ type Listed[A any] struct {
 }
 
 // List is like [Client.Tasks], for the live tasks of this definition, including dead ones and those under its [Aliases].
+// The filter's Queue defaults to the definition's.
 func (t *Task[A]) List(ctx context.Context, client *Client, filter Filter) iter.Seq2[Listed[A], error] {
 	return listTyped[A](ctx, client, &t.definition, filter)
 }
@@ -175,6 +176,7 @@ func (f *Func[A, R]) List(ctx context.Context, client *Client, filter Filter) it
 func listTyped[A any](ctx context.Context, client *Client, defined *definition, filter Filter) iter.Seq2[Listed[A], error] {
 	return func(yield func(Listed[A], error) bool) {
 		filter := filter
+		filter.Queue = cmp.Or(filter.Queue, defined.settings.request.Queue)
 		for _, filter.Function = range defined.names() {
 			for task, err := range client.list(ctx, filter.message()) {
 				listed := Listed[A]{TaskInfo: task}
@@ -189,8 +191,10 @@ func listTyped[A any](ctx context.Context, client *Client, defined *definition, 
 	}
 }
 
-// Requeue is like [Client.Requeue], for the tasks of this definition. An empty filter selects all of them.
+// Requeue is like [Client.Requeue], for the tasks of this definition. An empty filter selects all of them in the
+// definition's queue.
 func (d *definition) Requeue(ctx context.Context, client *Client, filter Filter) (total int, err error) {
+	filter.Queue = cmp.Or(filter.Queue, d.settings.request.Queue)
 	for _, filter.Function = range d.names() {
 		count, err := client.Requeue(ctx, filter)
 		if total += count; err != nil {

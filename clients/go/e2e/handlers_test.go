@@ -252,6 +252,11 @@ func TestDeadTasksAreReportedListedAndRequeued(t *testing.T) {
 	equal(t, listed, []number{{7}})
 	is(t, errorOf(client.Requeue(ctx, corndogs.Filter{})), corndogs.ErrInvalid)
 	equal(t, must(double.Requeue(ctx, client, corndogs.Filter{}))(t), 0)
+	namesake := corndogs.NewTask[number]("note", corndogs.Queue("other"))
+	for task, err := range namesake.List(ctx, client, corndogs.Filter{}) {
+		t.Errorf("listed a task of another queue: %v, %v", task, err)
+	}
+	equal(t, must(namesake.Requeue(ctx, client, corndogs.Filter{}))(t), 0)
 	equal(t, must(renamed.Requeue(ctx, client, corndogs.Filter{}))(t), 1)
 	equal(t, receive(t, dead), 4)
 }
