@@ -23,6 +23,7 @@ T = TypeVar("T")
 log = logging.getLogger("corndogs_client.worker")
 
 _BACKOFF_CAP_S = 300
+_MAX_PREFETCH = 10_000
 
 
 def backoff(attempt: int) -> timedelta:
@@ -79,10 +80,10 @@ class Worker(Generic[T]):
         time_limit: timedelta | None = None,
         prefetch: int = 0,
     ) -> None:
-        if not isinstance(prefetch, int):
-            raise TypeError(f"prefetch: must be a number of tasks, got {prefetch!r}")
-        if prefetch < 0:
-            raise ValueError(f"prefetch: must not be negative, got {prefetch}")
+        if not isinstance(prefetch, int) or isinstance(prefetch, bool):
+            raise TypeError(f"prefetch: must be an integer, got {prefetch!r}")
+        if not 0 <= prefetch <= _MAX_PREFETCH:
+            raise ValueError(f"prefetch: must be from 0 to {_MAX_PREFETCH:,}, got {prefetch}")
         if concurrency < 1:
             raise ValueError(f"concurrency: must be at least 1, got {concurrency}")
         if lease <= timedelta(0):

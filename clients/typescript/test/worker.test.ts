@@ -294,6 +294,8 @@ describe("a worker", { concurrency: 4 }, () => {
     await assert.rejects(worker.run({ signal: new AbortController().signal }), { name: "InvalidArgument", message: /queue/ });
     assert.throws(() => worker.handle(defineTask("any"), () => {}), /already has a handler/);
     assert.throws(() => new Worker(client, { concurrency: "8" as unknown as number }), /concurrency: .*got "8"/);
+    assert.throws(() => new Worker(client, { prefetch: Number.NaN }), /prefetch: .*got NaN/);
+    assert.throws(() => new Worker(client, { prefetch: 8n as unknown as number }), /prefetch: .*got 8n/);
     await assert.rejects(new Worker(client).run(), /no handler/);
   });
 });

@@ -15,10 +15,12 @@ from corndogs_client._worker import link
 
 
 def test_invalid_prefetch_is_rejected():
-    with pytest.raises(ValueError, match="prefetch: must not be negative"):
-        Worker(Client(), "q", print, prefetch=-1)
-    with pytest.raises(TypeError, match="prefetch: must be a number"):
-        Worker(Client(), "q", print, prefetch=1.5)
+    for prefetch in [-1, 10_001, 10**30]:
+        with pytest.raises(ValueError, match="prefetch: must be from 0 to 10,000"):
+            Worker(Client(), "q", print, prefetch=prefetch)
+    for prefetch in [100.0, True, "100"]:
+        with pytest.raises(TypeError, match="prefetch: must be an integer"):
+            Worker(Client(), "q", print, prefetch=prefetch)
 
 
 def test_prefetched_tasks_wait_for_a_thread_in_order(server):

@@ -78,11 +78,11 @@ export class Worker {
     checkNames(options, ["concurrency", "prefetch", "queues", "lease", "grace", "name", "around", "onDead"]);
     const { concurrency = 8, lease = { seconds: 30 }, grace = { seconds: 20 }, name = `${hostname()}-${process.pid}` } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1000) {
-      throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${JSON.stringify(concurrency)}`);
+      throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${describe(concurrency)}`);
     }
     const { prefetch = 0 } = options;
     if (!Number.isInteger(prefetch) || prefetch < 0 || prefetch > MAX_HELD) {
-      throw new RangeError(`prefetch: must be an integer from 0 to 10,000, got ${JSON.stringify(prefetch)}`);
+      throw new RangeError(`prefetch: must be an integer from 0 to 10,000, got ${describe(prefetch)}`);
     }
     const [leaseS, graceMs] = [seconds("lease", lease), Math.min(milliseconds("grace", grace), MAX_TIMER_MS)];
     if (leaseS === 0) throw new RangeError("lease: must be greater than zero");
@@ -112,7 +112,7 @@ export class Worker {
     checkNames(options, ["size", "linger"]);
     const { size, linger = { milliseconds: 500 } } = options;
     if (!Number.isInteger(size) || size < 1 || size > 1000) {
-      throw new RangeError(`size: must be an integer from 1 to 1,000, got ${JSON.stringify(size)}`);
+      throw new RangeError(`size: must be an integer from 1 to 1,000, got ${describe(size)}`);
     }
     this.handlers.add(definition, handler, { size, lingerMs: Math.min(milliseconds("linger", linger), MAX_TIMER_MS) });
     return this;
@@ -157,4 +157,9 @@ export class Worker {
     // `run` throws any error.
     await this.#thread?.ended.catch(() => {});
   }
+}
+
+/** Shows an invalid option. JSON would show NaN as null, and throws for a bigint. */
+function describe(value: unknown): string {
+  return typeof value === "string" ? JSON.stringify(value) : typeof value === "bigint" ? `${value}n` : String(value);
 }
