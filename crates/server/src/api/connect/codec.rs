@@ -8,6 +8,7 @@ use prost_reflect::{DynamicMessage, MethodDescriptor};
 use tonic::Status;
 
 use super::format::MessageFormat;
+use super::generated_json;
 use crate::api::wire::json::deserialize_message;
 use crate::api::wire::request_limits::RequestLimits;
 use crate::blocking::SerialWorker;
@@ -101,6 +102,9 @@ fn from_json(
     };
     let counted = limits.check_json(&method_path(method), text);
     counted.map_err(invalid)?;
+    if let Some(message) = generated_json::decode_request(method.name(), text) {
+        return Ok(message.into());
+    }
     let mut json = serde_json::Deserializer::from_slice(text);
     let message = deserialize_message(method.input(), &mut json).map_err(invalid)?;
     json.end().map_err(invalid)?;
@@ -108,9 +112,12 @@ fn from_json(
 }
 
 /// Serializes a response as JSON.
-fn to_json(method: &MethodDescriptor, message: &[u8]) -> Result<Bytes, Status> {
+fn to_json(method: &MethodDescriptor, message: &Bytes) -> Result<Bytes, Status> {
+    if let Some(text) = generated_json::encode_response(method.name(), message.clone()) {
+        return Ok(text.into());
+    }
     let failed = |error: String| Status::internal(format!("cannot encode the response: {error}"));
-    let message = DynamicMessage::decode(method.output(), message);
+    let message = DynamicMessage::decode(method.output(), &message[..]);
     let message = message.map_err(|error| failed(error.to_string()))?;
     let text = serde_json::to_vec(&message).map_err(|error| failed(error.to_string()))?;
     Ok(text.into())

@@ -19,6 +19,7 @@ mod codec;
 mod errors;
 pub mod format;
 pub mod frames;
+mod generated_json;
 mod headers;
 mod streams;
 #[cfg(test)]
