@@ -62,7 +62,10 @@ const RESTRICTED_NAMES: [(&str, &[&str]); 31] = [
     ("eprint!", &[]),
     ("eprintln!", &[]),
     ("print!", &[]),
-    ("println!", &["crates/protocol/build"]),
+    (
+        "println!",
+        &["crates/protocol/build", "crates/server/build"],
+    ),
     ("io::stderr", &["crates/clock/src/output"]),
     ("std::io::stderr", &[]),
     ("io::stdout", &["crates/clock/src/output"]),
