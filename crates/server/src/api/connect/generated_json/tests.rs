@@ -32,7 +32,7 @@ fn message(kind: &MessageDescriptor, depth: u32) -> BoxedStrategy<Value> {
         let value = field_value(&field, depth);
         (Just(field), proptest::sample::select(names), value)
     });
-    let fields: Vec<_> = fields.map(|one| proptest::option::of(one)).collect();
+    let fields: Vec<_> = fields.map(proptest::option::of).collect();
     let object = fields.prop_map(|fields| {
         let mut oneofs = std::collections::BTreeSet::new();
         let fields = fields.into_iter().flatten().filter(|(field, ..)| {
