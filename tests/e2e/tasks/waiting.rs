@@ -89,6 +89,81 @@ async fn a_submit_wakes_the_one_that_came_first_and_nobody_else() {
     assert!(waiters.iter().all(|waiter| !waiter.is_finished()));
 }
 
+/// The commands of one log entry have the same time. The claim may miss the entry on a busy machine, so one is enough.
+#[tokio::test]
+async fn a_waiting_claim_shares_the_log_entry_of_the_submit() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let mut shared = 0;
+    for _ in 0..20 {
+        let waiter = wait(&api, claim("q", MINUTE_MS));
+        waiting(&server, 1).await;
+        let submitted = api.submit(submit("q", "")).await.unwrap();
+        let claimed = task_of(waiter).await;
+        assert_eq!(claimed.uuid, submitted.uuid);
+        shared += u32::from(claimed.update_time == submitted.update_time);
+    }
+    assert!(shared > 0);
+    let empty = metric(server.http, "corndogs_wait_empty_turns_total").await;
+    assert_eq!(empty, 0.0);
+}
+
+#[tokio::test]
+async fn a_submit_that_adds_no_claimable_task_wakes_no_claim() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let unique = SubmitTaskRequest {
+        unique_key: "key".into(),
+        ..submit("q", "")
+    };
+    api.submit(unique.clone()).await.unwrap();
+    let running = api.claim(claim("q", 0)).await.unwrap().unwrap();
+    let waiter = wait(&api, claim("q", MINUTE_MS));
+    waiting(&server, 1).await;
+    let delayed = SubmitTaskRequest {
+        not_before: running.submit_time + 3_600_000_000_000,
+        ..submit("q", "")
+    };
+    let dependent = SubmitTaskRequest {
+        after: vec![running.uuid],
+        ..submit("q", "")
+    };
+    for request in [unique, delayed, dependent] {
+        api.submit(request).await.unwrap();
+    }
+    assert_eq!(metric(server.http, "corndogs_wait_turns_total").await, 0.0);
+    assert!(!waiter.is_finished());
+}
+
+/// The first submit is applied before its retry arrives, so the retry's wakeup finds no task.
+#[tokio::test]
+async fn a_claim_that_a_retried_submit_wakes_keeps_its_position() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let mut client = api.client.clone();
+    let keyed = || {
+        let mut request = Request::new(submit("q", "once"));
+        let key = "retried".parse().unwrap();
+        request.metadata_mut().insert("idempotency-key", key);
+        request
+    };
+    client.submit_task(keyed()).await.unwrap();
+    api.claim(claim("q", 0)).await.unwrap().unwrap();
+    let first = wait(&api, claim("q", MINUTE_MS));
+    waiting(&server, 1).await;
+    let second = wait(&api, claim("q", MINUTE_MS));
+    waiting(&server, 2).await;
+    client.submit_task(keyed()).await.unwrap();
+    wait_until("the woken claim waits again", async || {
+        let empty = metric(server.http, "corndogs_wait_empty_turns_total").await;
+        (empty == 1.0).then_some(())
+    })
+    .await;
+    api.submit(submit("q", "next")).await.unwrap();
+    assert_eq!(name(&task_of(first).await), "next");
+    assert!(!second.is_finished());
+}
+
 /// A claim that waits for two seconds doesn't count as a call that takes two seconds.
 #[tokio::test]
 async fn waiting_is_no_latency() {

@@ -185,7 +185,11 @@ impl Node {
             audit_record: audit,
         };
         match self.check_writes(std::slice::from_ref(&command)) {
-            Ok(()) => Either::Left(self.proposer.propose(command)),
+            Ok(()) => {
+                let outcome = self.proposer.propose(&command);
+                self.waits.leader.on_proposed(&command);
+                Either::Left(outcome)
+            }
             Err(refusal) => {
                 let later = self.propose_when_accepted(vec![command], refusal);
                 Either::Right(async {

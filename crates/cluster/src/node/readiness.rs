@@ -174,7 +174,7 @@ async fn raise_initial_version(node: &Node) {
         key: None,
         audit_record: None,
     };
-    if let Err(why) = node.proposer.propose(command).await {
+    if let Err(why) = node.proposer.propose(&command).await {
         tracing::warn!("cannot raise the cluster version: {why}; will retry");
     }
 }

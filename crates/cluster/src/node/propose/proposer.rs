@@ -59,11 +59,12 @@ impl Proposer {
     /// Unavailable when it was not proposed, unknown when it may still be applied.
     pub fn propose(
         &self,
-        command: durable::Command,
+        command: &durable::Command,
     ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
         let (answer, outcome) = oneshot::channel();
-        let encoded = Commands::encode_one(&command);
-        let admitted = self.admit(encoded, &[command], OutcomeSender::One(answer));
+        let encoded = Commands::encode_one(command);
+        let commands = std::slice::from_ref(command);
+        let admitted = self.admit(encoded, commands, OutcomeSender::One(answer));
         async {
             admitted?;
             outcome.await.unwrap_or_else(|_| Err(stopped_error()))

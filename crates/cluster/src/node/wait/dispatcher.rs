@@ -7,11 +7,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::early_wakeup;
 use super::lane_capacity::LaneCapacity;
 use super::notice::WaitNotice;
-use super::wait_lists::WaitLists;
+use super::wait_lists::{WaitLists, Wakeup};
 use crate::background;
 use crate::clock::{self, Clock};
+use crate::proto::durable::Command;
 use crate::raft::network::wait_stream::FollowerClaims;
 use crate::raft::{Leadership, Raft};
 use crate::store::Store;
@@ -114,6 +116,28 @@ impl Dispatcher {
         Ok(())
     }
 
+    /// Wakes a claim for the task of a command that was just queued for the log, if the task will be claimable.
+    pub fn on_proposed(&self, command: &Command) {
+        let Some(submit) = early_wakeup::immediate_submit(command) else {
+            return;
+        };
+        let mut current = self.inner.current.lock();
+        if current.lines.is_empty() {
+            return;
+        }
+        let lane = (
+            Name::from(submit.queue.as_str()),
+            Name::from(submit.current_state.as_str()),
+        );
+        let now = self.inner.clock.now();
+        if current.lines.has_claims(&lane)
+            && early_wakeup::is_unrestricted(&*self.inner.store.lock(), &lane, now)
+            && let Some(turn) = current.lines.issue_early_wakeup(&lane, clock::monotonic())
+        {
+            current.wake(turn);
+        }
+    }
+
     /// Called when tasks were added to lanes, or queues allow more claims.
     fn on_claimable(&self, news: ClaimWakeups) {
         let mut current = self.inner.current.lock();
@@ -150,9 +174,7 @@ impl Dispatcher {
             turns
         };
         for turn in turns {
-            if let Some(wake) = current.wakes.get(&turn.node) {
-                wake(turn.ticket);
-            }
+            current.wake(turn);
         }
     }
 
@@ -191,6 +213,12 @@ impl Dispatcher {
 }
 
 impl TermState {
+    fn wake(&self, turn: Wakeup) {
+        if let Some(wake) = self.wakes.get(&turn.node) {
+            wake(turn.ticket);
+        }
+    }
+
     /// Called when this leadership has ended. Closes the followers' streams, so that they look for the next leader.
     fn clear(&mut self) {
         self.lines.clear();

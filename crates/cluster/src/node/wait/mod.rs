@@ -15,13 +15,15 @@
 //! its original position. When the wait expires, one last ordinary claim determines the response. No response therefore
 //! depends on the messages about wait lists and wakeups.
 //!
-//! One submit wakes one claim, and a waiting claim uses no CPU time.
+//! One submit wakes one claim, and a waiting claim uses no CPU time. If the leader itself receives the submit, it
+//! usually wakes the claim before the submit is committed (`early_wakeup`).
 
 use std::sync::Arc;
 
 use metrics::{Counter, Histogram, counter, histogram};
 
 mod dispatcher;
+mod early_wakeup;
 mod lane_capacity;
 mod leader_link;
 mod notice;

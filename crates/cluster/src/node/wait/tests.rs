@@ -37,6 +37,8 @@ enum Step {
     /// A claim uses its wakeup: it takes a task if there is one, or waits again.
     Use(prop::sample::Index),
     Submit(u8, u64),
+    /// A submit is proposed. It may be applied later, or never.
+    Propose(u8),
     /// A claim that doesn't wait takes a task.
     Take(u8),
     Pass(u64),
@@ -53,6 +55,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => any::<prop::sample::Index>().prop_map(Step::Leave),
         8 => any::<prop::sample::Index>().prop_map(Step::Use),
         6 => (line.clone(), 1u64..4).prop_map(|(line, tasks)| Step::Submit(line, tasks)),
+        3 => line.clone().prop_map(Step::Propose),
         2 => line.prop_map(Step::Take),
         5 => (0u64..1500).prop_map(Step::Pass),
     ];
@@ -102,19 +105,23 @@ impl Model {
     fn issue_wakeups(&mut self) -> Vec<Wakeup> {
         let mut turns = Vec::new();
         for line in 0..3 {
-            while self.tasks(line) > self.pending_wakeups(line) {
-                let now = self.now;
-                let Some(claim) = self.first(line) else {
-                    break;
-                };
-                claim.turn = Some((line, now));
-                turns.push(Wakeup {
-                    node: claim.node,
-                    ticket: claim.ticket,
-                });
+            while self.tasks(line) > self.pending_wakeups(line)
+                && let Some(turn) = self.wake_first(line)
+            {
+                turns.push(turn);
             }
         }
         turns
+    }
+
+    fn wake_first(&mut self, line: u8) -> Option<Wakeup> {
+        let now = self.now;
+        let claim = self.first(line)?;
+        claim.turn = Some((line, now));
+        Some(Wakeup {
+            node: claim.node,
+            ticket: claim.ticket,
+        })
     }
 
     fn expire_wakeups(&mut self) {
@@ -159,6 +166,10 @@ impl Harness {
                 *self.model.tasks.entry(number).or_default() += tasks;
                 self.lines.mark_lane_due(lane(number));
             }
+            Step::Propose(number) => assert_eq!(
+                self.lines.issue_early_wakeup(&lane(number), self.model.now),
+                self.model.wake_first(number)
+            ),
             Step::Take(number) => self.take(number),
             Step::Pass(ms) => {
                 self.model.now += Duration::from_millis(ms);
@@ -301,6 +312,24 @@ fn one_task_is_one_turn() {
     assert_eq!(lines.issue_wakeups(at(0), |_| tasks(1)), []);
     lines.leave(1, session, 2);
     assert_eq!(tickets(&lines.issue_wakeups(at(0), |_| tasks(1))), [3]);
+}
+
+#[test]
+fn an_early_wakeup_counts_for_its_task_until_the_claim_leaves() {
+    let mut lines = WaitLists::default();
+    let session = lines.begin_session(1);
+    for ticket in 1..=2 {
+        enter_claim(&mut lines, session, ticket);
+    }
+    let now = Duration::ZERO;
+    assert_eq!(lines.issue_early_wakeup(&lane(1), now), None);
+    let early = lines.issue_early_wakeup(&lane(0), now);
+    assert_eq!(early.map(|turn| turn.ticket), Some(1));
+    lines.mark_lane_due(lane(0));
+    assert_eq!(lines.issue_wakeups(now, |_| tasks(1)), []);
+    // The claim was canceled before it took the task.
+    lines.leave(1, session, 1);
+    assert_eq!(tickets(&lines.issue_wakeups(now, |_| tasks(1))), [2]);
 }
 
 #[test]

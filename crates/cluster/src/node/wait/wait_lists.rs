@@ -198,6 +198,12 @@ impl WaitLists {
         self.lines.is_empty()
     }
 
+    /// Whether a claim without a wakeup is waiting in this lane.
+    pub fn has_claims(&self, lane: &Lane) -> bool {
+        let waiting = self.lines.get(lane);
+        waiting.is_some_and(|waiting| !waiting.places.is_empty())
+    }
+
     /// Whether a wakeup may be due.
     pub fn is_due(&self) -> bool {
         !self.due.is_empty()
@@ -226,6 +232,19 @@ impl WaitLists {
             }
         }
         turns
+    }
+
+    /// Issues a wakeup for a task that is about to be added to a lane without limits. While the wakeup is pending, the
+    /// rule issues no other one for that task.
+    pub fn issue_early_wakeup(&mut self, lane: &Lane, now: Duration) -> Option<Wakeup> {
+        let room = LaneCapacity {
+            tasks: u64::MAX,
+            ..LaneCapacity::default()
+        };
+        let turn = self.next_wakeup(lane, &room)?;
+        self.remove(turn.node, turn.ticket);
+        self.record_wakeup(turn, lane.clone(), &room, now);
+        Some(turn)
     }
 
     fn next_wakeup(&self, lane: &Lane, room: &LaneCapacity) -> Option<Wakeup> {
