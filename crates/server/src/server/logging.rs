@@ -6,8 +6,9 @@ use std::panic::PanicHookInfo;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::Registry;
 use tracing_subscriber::filter::{FilterExt, Targets, dynamic_filter_fn};
-use tracing_subscriber::layer::{Layer, SubscriberExt};
+use tracing_subscriber::layer::{Filter, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{Config, LogFormat};
@@ -39,35 +40,42 @@ impl io::Write for StderrWriter {
     }
 }
 
-/// Starts logging as configured.
-pub(super) fn init(config: &Config) {
+fn filter(level: LevelFilter) -> impl Filter<Registry> {
     // Libraries log only internals at `info`, so show those only at `debug` and more verbose levels.
-    let libraries = match config.log_level {
+    let libraries = match level {
         LevelFilter::INFO => LevelFilter::WARN,
         level => level,
     };
     // Openraft warns about every message that can't be delivered to a peer; `corndogs` itself logs that once.
-    let noisy = match config.log_level {
+    let noisy = match level {
         LevelFilter::INFO | LevelFilter::WARN => LevelFilter::ERROR,
         level => level,
     };
-    let audit = match config.log_level {
+    let audit = match level {
         LevelFilter::OFF => LevelFilter::OFF,
         level => level.max(LevelFilter::INFO),
     };
-    let filter = Targets::new()
+    // Without a hint, every `trace` record of sled would be built and filtered.
+    let unmuted = dynamic_filter_fn(|event, _| !is_muted(event.target()))
+        .with_max_level_hint(LevelFilter::TRACE);
+    Targets::new()
         .with_default(libraries)
         .with_target(crate::raft::OPENRAFT_LOG_TARGET, noisy)
-        .with_target("corndogs", config.log_level)
+        .with_target("corndogs", level)
         // Audit records are logged even at the `error` level.
         .with_target("audit", audit)
-        .and(dynamic_filter_fn(|event, _| !is_muted(event.target())));
+        .and(unmuted)
+}
+
+/// Starts logging as configured.
+pub(super) fn init(config: &Config) {
     let layer = tracing_subscriber::fmt::layer().with_writer(|| StderrWriter);
     let layer = match config.log_format {
         LogFormat::Human => layer.with_ansi(output::is_stderr_terminal()).boxed(),
         LogFormat::Json => layer.json().boxed(),
     };
-    let subscriber = tracing_subscriber::registry().with(layer.with_filter(filter));
+    let subscriber =
+        tracing_subscriber::registry().with(layer.with_filter(filter(config.log_level)));
     // A program that embeds the server may have installed its own subscriber, which is then kept.
     if subscriber.try_init().is_err() {
         return;
@@ -112,5 +120,19 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
         let text = format!("corndogs: thread {thread} panicked at {at}: {why}\n");
         // Ignore the error: a closed stderr has no reader.
         drop(STDERR.write(text.as_bytes()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn libraries_can_skip_the_levels_that_are_never_logged() {
+        let most_verbose = |level| filter(level).max_level_hint();
+        assert_eq!(most_verbose(LevelFilter::INFO), Some(LevelFilter::INFO));
+        assert_eq!(most_verbose(LevelFilter::DEBUG), Some(LevelFilter::DEBUG));
+        // Audit records have the level `info`.
+        assert_eq!(most_verbose(LevelFilter::ERROR), Some(LevelFilter::INFO));
     }
 }
