@@ -9,6 +9,9 @@ from .._transport.nodes import Call, Failure, Nodes
 from ..model import Task
 from .group import Group, Pending, Submitter
 
+# Fewer submits are not split, since a message costs as much as about ten of them.
+_MIN_SUBMITS_TO_SPLIT = 32
+
 
 class _LoopGroup(Group["asyncio.Future[None]"]):
     sending: "asyncio.Task[None]"
@@ -69,11 +72,19 @@ class AsyncSubmitter(Submitter):
     def _end(self, loop: asyncio.AbstractEventLoop, group: _LoopGroup) -> None:
         """Wakes the group's callers. Those without an outcome start over."""
         self._seal(loop, group)
-        if group in self._unfinished:
-            self._unfinished.discard(group)
-            for submit in group.submits:
-                if not submit.waiter.done() and not loop.is_closed():
-                    submit.waiter.set_result(None)
+        if group not in self._unfinished:
+            return
+        self._unfinished.discard(group)
+        if loop.is_closed():
+            return
+        submits = group.submits
+        if self._unfinished or len(submits) < _MIN_SUBMITS_TO_SPLIT:
+            _wake(submits)
+        else:
+            # If all callers shared their next message too, the client and the server would take turns. Half of them
+            # resume one iteration later, so that the server works on one message while the client builds the other.
+            _wake(submits[: len(submits) // 2])
+            loop.call_soon(_wake, submits)
 
     async def _try(self, call: Call) -> bytes | Failure | None:
         return await (self._direct or self._nodes).try_once(call)
@@ -96,3 +107,9 @@ class AsyncSubmitter(Submitter):
         for group in self._unfinished.copy():
             if group.submits[0].waiter.get_loop() is loop:
                 self._cancel(loop, group)
+
+
+def _wake(submits: "list[Pending[asyncio.Future[None]]]") -> None:
+    for submit in submits:
+        if not submit.waiter.done():
+            submit.waiter.set_result(None)

@@ -1,7 +1,7 @@
-"""An HTTP/1.1 connection that the caller's event loop uses directly, for the first try of frequent submits.
+"""HTTP/1.1 connections that the caller's event loop uses directly, for the first try of frequent submits.
 
 A gRPC call passes through two other threads, which costs several times as much. This is only a shortcut: gRPC remains
-the transport whenever the connection is missing, busy or broken, and for all retries.
+the transport whenever the connections are missing, busy or broken, and for all retries.
 """
 
 import asyncio
@@ -18,13 +18,15 @@ from . import http_messages, http_node, node_addresses, retry_after
 from .node import path
 from .nodes import RETRIED, Call, Failure, Nodes
 
-# The number of successful gRPC calls in quick succession that justifies a second connection.
+# The number of successful gRPC calls in quick succession that justifies another connection.
 _CALLS_TO_OPEN = 10
+# Two let the server work on one message while the client builds the next.
+_MAX_CONNECTIONS = 2
 # How long only gRPC is used after HTTP has failed. The address may be a load balancer that accepts only gRPC.
 _PAUSE_S = 60.0
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Connection:
     address: str
     host: str
@@ -36,13 +38,13 @@ class _Connection:
 
 
 class DirectHttp:
-    """At most one connection, to the node that receives the client's calls. Any event loop may use it."""
+    """The connections to the node that receives the client's calls. Any event loop may use them."""
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
         self._idle: list[_Connection] = []
         """A list, because `pop` is atomic."""
-        self._is_busy = False
+        self._busy: set[_Connection] = set()
         self._calls = 0
         self._called_at = 0.0
         self._paused_until = 0.0
@@ -59,7 +61,7 @@ class DirectHttp:
         return outcome
 
     def close(self) -> None:
-        """Drops the connection. One that is in use, or being opened, is released to the old list, and dropped with it."""
+        """Drops the connections. One that is in use, or being opened, is released to the old list, and dropped with it."""
         self._idle, self._calls = [], 0
 
     def _take(self) -> _Connection | None:
@@ -75,7 +77,8 @@ class DirectHttp:
         """Returns None if gRPC should repeat the call. It also repeats rejections, which may be specific to HTTP."""
         idle, token, timeout_s = self._idle, self._nodes.token.metadata(), self._nodes.try_timeout_s(call)
         message = http_messages.request(connection.host, path(call.method), call.data, token + call.headers, timeout_s)
-        self._is_busy, began = True, time.monotonic()
+        self._busy.add(connection)
+        began = time.monotonic()
         timer = asyncio.get_running_loop().call_later(timeout_s, _abort, connection.socket)
         try:
             answer = await _exchange(connection.socket, message)
@@ -90,7 +93,7 @@ class DirectHttp:
             return Failure(TryFailed(Code.DEADLINE_EXCEEDED, http_node.TIMED_OUT), connection.address, token)
         finally:
             timer.cancel()
-            self._is_busy = False
+            self._busy.discard(connection)
         connection.used_at = time.monotonic()
         idle.append(connection)
         return answer
@@ -99,7 +102,8 @@ class DirectHttp:
         now = time.monotonic()
         self._calls = self._calls + 1 if now - self._called_at < http_node.FRESH_S else 1
         self._called_at = now
-        if self._calls < _CALLS_TO_OPEN or self._idle or self._is_busy or now < self._paused_until:
+        is_full = len(self._idle) + len(self._busy) >= _MAX_CONNECTIONS
+        if self._calls < _CALLS_TO_OPEN or is_full or now < self._paused_until:
             return
         self._calls, self._paused_until = 0, now + _PAUSE_S
         if not _fork.has_lost_grpc():

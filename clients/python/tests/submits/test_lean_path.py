@@ -138,6 +138,22 @@ def test_frequent_submits_bypass_grpc(shared_server):
 
 
 @pytest.mark.usefixtures("eager_http")
+def test_concurrent_messages_open_two_connections_and_no_more(shared_server):
+    async def script(client):
+        async def count_after_burst():
+            await asyncio.gather(*(client.submit(Submit("q")) for _ in range(400)))
+            return len(client._submitter._direct._idle)
+
+        async def has_two():
+            return await count_after_burst() >= 2
+
+        await until(has_two, "the second connection")
+        assert [await count_after_burst() for _ in range(3)] == [2, 2, 2]
+
+    drive(address(shared_server), script, try_timeout=PATIENCE * SECOND)
+
+
+@pytest.mark.usefixtures("eager_http")
 @pytest.mark.parametrize("fault", ["cut", "timeout"])
 def test_a_lost_http_response_makes_no_second_task(shared_server, fault):
     queue = uuid.uuid4().hex
@@ -151,7 +167,7 @@ def test_a_lost_http_response_makes_no_second_task(shared_server, fault):
         await until(lambda: observer.queue_counts(queue).count, "the task")
         client._nodes._try_timeout_s = PATIENCE
         if fault == "timeout":
-            await until(lambda: not client._submitter._direct._is_busy, "the timeout")
+            await until(lambda: not client._submitter._direct._busy, "the timeout")
         between.cut()
         await submit
         assert observer.queue_counts(queue).count == 1
