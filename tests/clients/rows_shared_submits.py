@@ -55,6 +55,18 @@ def row_54_concurrent_submits_share_messages(trial):
     assert len(set(keys)) == len(keys)
 
 
+def row_54_generated_idempotency_keys_ascend(trial):
+    gate = trial.gate()
+    adapter = trial.adapter(gate.address)
+    for number in range(8):
+        adapter.do("submit", **numbered(trial.queue, number))
+        # Keys from the same millisecond may have any order.
+        time.sleep(0.002)
+    keys = [call.key for call in gate.of("SubmitTask")]
+    assert len(set(keys)) == 8
+    assert keys == sorted(keys)
+
+
 def row_54_each_shared_submit_has_its_own_error(trial):
     gate = slow_gate(trial)
     adapter = trial.adapter(gate.address)

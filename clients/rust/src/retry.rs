@@ -50,7 +50,8 @@ impl CallPolicy {
 
     /// The policy for a write, which takes effect once however often it is retried.
     pub fn write() -> Self {
-        let key = Uuid::new_v4().to_string();
+        // The server stores ascending keys more cheaply than random ones.
+        let key = Uuid::now_v7().to_string();
         Self {
             // A uuid is ASCII, so there always is a key.
             key: MetadataValue::try_from(key).ok(),

@@ -8,6 +8,7 @@ import { hasSockets } from "./platform.js";
 import type { Settings } from "./settings.js";
 import { Token } from "./token.js";
 import { type EncodedCall, SharedSubmits, type Tried } from "./transport/shared-submits.js";
+import { timeOrderedUuid } from "./uuid.js";
 import type * as wire from "./wire.js";
 
 /** Options for all calls. */
@@ -146,7 +147,7 @@ export class Nodes implements Caller {
   async #retry<Response>(method: string, request: object, policy: Policy): Promise<Response> {
     const { signal, waitMs = 0 } = policy;
     const body = JSON.stringify(request);
-    const key = /^(Get(?!Next)|List)/.test(method) ? undefined : (policy.idempotencyKey ?? crypto.randomUUID());
+    const key = /^(Get(?!Next)|List)/.test(method) ? undefined : (policy.idempotencyKey ?? timeOrderedUuid());
     if (key !== undefined && !/^[!-~]([ -~]*[!-~])?$/.test(key)) throw new TypeError("idempotencyKey: must be printable ASCII");
     const began = performance.now();
     const end = began + this.settings.retryForMs + waitMs;

@@ -4,6 +4,7 @@ import { InvalidValue } from "./errors.js";
 import { fromBase64 } from "./platform.js";
 import { inherited, requestOf } from "./requests.js";
 import type { ClientRef, Row, SubmissionData } from "./types.js";
+import { timeOrderedUuid } from "./uuid.js";
 
 const PRINTABLE = /^[ -~]*$/;
 const HALF_A_PAIR = /\p{Surrogate}/u;
@@ -16,7 +17,7 @@ export async function rowOf(submission: SubmissionData, client?: ClientRef): Pro
   for (const [name, value] of Object.entries(fields)) check(name, value);
   const text = fromBase64(payload);
   const written = PRINTABLE.test(text) ? { payload_text: text } : { payload_base64: payload };
-  return { uuid: uuid ? canonical(uuid) : newUuid(), task: JSON.stringify({ ...fields, ...written }) };
+  return { uuid: uuid ? canonical(uuid) : timeOrderedUuid(), task: JSON.stringify({ ...fields, ...written }) };
 }
 
 /** Converts field names to snake_case, as all clients do, so that one query works for the rows of any client. */
@@ -40,10 +41,4 @@ function canonical(uuid: string): string {
   const groups = UUID.exec(String(uuid).toLowerCase());
   if (!groups) throw new InvalidValue(`uuid: must be a uuid, got ${JSON.stringify(uuid)}`);
   return groups.slice(1).join("-");
-}
-
-/** Generates a time-ordered uuid, as the server does, because task lists are ordered by uuid. */
-function newUuid(): string {
-  const time = Date.now().toString(16).padStart(12, "0");
-  return `${time.slice(0, 8)}-${time.slice(8)}-7${crypto.randomUUID().slice(15)}`;
 }

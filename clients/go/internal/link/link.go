@@ -4,6 +4,7 @@ package link
 
 import (
 	"context"
+	"crypto/rand"
 	"net/http"
 	"strconv"
 	"sync"
@@ -79,12 +80,12 @@ type Link struct {
 // New creates a link that calls work in a goroutine for each task. The task's slot is freed when work returns.
 func New(to *nodes.Nodes, claim wire.Claim, slots, prefetch int, work func(*HeldTask)) *Link {
 	l := &Link{
-		nodes: to, claim: claim, slots: slots + prefetch, work: work, session: nodes.NewKey(),
+		nodes: to, claim: claim, slots: slots + prefetch, work: work, session: rand.Text(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(),
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
 	}
 	l.header = http.Header{
-		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(slots)}, "Corndogs-Instance": {nodes.NewKey()},
+		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(slots)}, "Corndogs-Instance": {rand.Text()},
 	}
 	if prefetch > 0 {
 		l.lastTurn = make(chan struct{})

@@ -102,9 +102,9 @@ type Call struct {
 	Header http.Header
 }
 
-// NewKey generates an idempotency key.
+// NewKey generates an idempotency key. It begins with the time, since the server stores ascending keys more cheaply.
 func NewKey() string {
-	return cryptorand.Text()
+	return fmt.Sprintf("%012x%s", time.Now().UnixMilli(), cryptorand.Text())
 }
 
 // Do retries a call until a node responds.

@@ -37,8 +37,8 @@ def _backoff_s(tries: int) -> float:
 
 
 def new_key() -> str:
-    """Returns a random idempotency key."""
-    return os.urandom(16).hex()
+    """Generates an idempotency key. It begins with the time, since the server stores ascending keys more cheaply."""
+    return f"{time.time_ns() // 1_000_000:012x}{os.urandom(12).hex()}"
 
 
 @dataclass(slots=True)
