@@ -196,13 +196,11 @@ impl PendingEntry {
             followers: BTreeSet::new(),
             refusals: Vec::new(),
         };
-        let mut proposals = Vec::new();
+        let (mut proposals, mut forwarded) = (Vec::new(), Vec::new());
         for item in items {
             match item {
                 OrdererInput::Own(proposal) => proposals.push(proposal),
-                OrdererInput::Forwarded(batch) if batch.term == term => {
-                    gathered.add_forwarded(batch)
-                }
+                OrdererInput::Forwarded(batch) if batch.term == term => forwarded.push(batch),
                 OrdererInput::Forwarded(batch) => {
                     batch
                         .refusals
@@ -210,7 +208,11 @@ impl PendingEntry {
                 }
             }
         }
+        // This node's commands come first: one of its submits may have woken a follower's claim in the same entry.
         gathered.add_local(proposer, proposals);
+        for batch in forwarded {
+            gathered.add_forwarded(batch);
+        }
         (!gathered.commands.is_empty()).then_some(gathered)
     }
 
