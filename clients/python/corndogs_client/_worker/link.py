@@ -51,7 +51,7 @@ _BLOCKED_S = 2.0
 # For this long after the process has stalled, arriving tasks may have been sent before or during the stall.
 _AFTER_STALL_S = 1.0
 _PROBE_S = 60.0
-_CLIENT = "python/0.2.0"
+_CLIENT = "python/0.3.0"
 
 
 class Link:
