@@ -25,8 +25,10 @@ pub const WITH_STEPS: u32 = 5;
 /// From this version on, fair queues alternate with each other and are weighted by cost, oversized tasks don't block others,
 /// and limits can be smooth, have tiers and change their queues.
 pub const WITH_FAIR_QUEUES: u32 = 5;
+/// From this version on, the parts of a live join stay in the archive.
+pub const WITH_RETAINED_PARTS: u32 = 6;
 /// The newest version that this binary supports.
-pub const NEWEST: u32 = WITH_BOUNDED_HISTORY;
+pub const NEWEST: u32 = 6;
 /// A version for tests, which no release will use. Only debug builds support it.
 #[cfg(debug_assertions)]
 pub const TEST_VERSION: u32 = 1_000_000;
