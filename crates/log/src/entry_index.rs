@@ -125,6 +125,14 @@ pub(crate) enum PayloadSource {
 }
 
 impl FoundEntry {
+    /// The memory that the payload takes once it is read.
+    pub fn bytes(&self) -> usize {
+        match &self.payload {
+            PayloadSource::InMemory(payload) => payload.len(),
+            PayloadSource::InFile(_, _, bytes) => *bytes,
+        }
+    }
+
     /// Reads the payload.
     ///
     /// # Errors

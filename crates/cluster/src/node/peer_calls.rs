@@ -14,6 +14,7 @@ use crate::raft::network::handshake::MembershipStatus;
 use crate::raft::network::host::{ForwardedBatch, PeerHost};
 use crate::raft::network::state_hashes::PeerHashes;
 use crate::raft::network::wait_stream::FollowerClaims;
+use crate::raft::pending_batches::ReadIndex;
 use crate::raft::{ChangeFailure, Leadership, NodeRole, RaftFailure};
 use crate::store::View;
 
@@ -30,7 +31,7 @@ impl PeerHost for Node {
         self.serve_waiting_claims(follower)
     }
 
-    fn read_index(&self) -> BoxFuture<'_, Result<u64, String>> {
+    fn read_index(&self) -> BoxFuture<'_, Result<ReadIndex, String>> {
         Box::pin(async {
             let Leadership::Mine { .. } = self.raft.leadership() else {
                 return Err(RaftFailure::NotLeader.to_string());

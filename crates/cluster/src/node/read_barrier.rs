@@ -9,6 +9,7 @@ use super::propose::leader_timeout;
 use crate::background;
 use crate::clock;
 use crate::raft::network::peers::Peers;
+use crate::raft::pending_batches::ReadIndex;
 use crate::raft::{Leadership, Raft};
 
 /// The maximum number of waiting reads. Further reads are rejected.
@@ -81,7 +82,7 @@ async fn catch_up(raft: &Raft, peers: &Peers) -> Result<(), NodeError> {
     }
 }
 
-async fn read_index(raft: &Raft, peers: &Peers) -> Result<u64, String> {
+async fn read_index(raft: &Raft, peers: &Peers) -> Result<ReadIndex, String> {
     match raft.leadership() {
         Leadership::Mine { .. } => {
             let index = raft.read_index().await;
@@ -96,7 +97,11 @@ async fn read_index(raft: &Raft, peers: &Peers) -> Result<u64, String> {
 }
 
 /// Waits until this node has applied the entry, with a deadline, since a partitioned follower may never apply it.
-async fn wait_until_applied(raft: &Raft, index: u64, until: Duration) -> Result<(), NodeError> {
+async fn wait_until_applied(
+    raft: &Raft,
+    index: ReadIndex,
+    until: Duration,
+) -> Result<(), NodeError> {
     let limit = until
         .saturating_sub(clock::monotonic())
         .max(LEADER_POLL_INTERVAL);
@@ -104,7 +109,7 @@ async fn wait_until_applied(raft: &Raft, index: u64, until: Duration) -> Result<
         Ok(true) => Ok(()),
         Ok(false) => Err(NodeError::Unavailable("the node has stopped".into())),
         Err(_) => {
-            let why = format!("this node has not applied entry {index} yet");
+            let why = format!("this node has not applied entry {} yet", index.index());
             Err(NodeError::Unavailable(why))
         }
     }

@@ -5,7 +5,7 @@ use openraft::{Config, SnapshotPolicy};
 use super::TimeoutScale;
 
 /// The interval between a leader's heartbeats, whatever its election timeout.
-pub(super) const HEARTBEAT_INTERVAL_MS: u32 = 100;
+const HEARTBEAT_INTERVAL_MS: u64 = 100;
 
 /// Raft options that come from the configuration.
 #[derive(Debug, Clone, Default)]
@@ -24,8 +24,8 @@ pub(super) fn config(scale: TimeoutScale) -> Config {
         // lost only uncommitted entries receives them again. Without this option, the leader would panic or stop
         // replicating to it.
         allow_log_reversion: Some(true),
-        // openraft also uses this as the timeout of a heartbeat, so it must be scaled. `send_heartbeats` keeps the rate.
-        heartbeat_interval: scale.apply_ms(HEARTBEAT_INTERVAL_MS),
+        // Not scaled, or followers with a lower election timeout would start elections continually.
+        heartbeat_interval: HEARTBEAT_INTERVAL_MS,
         election_timeout_min: scale.apply_ms(300),
         election_timeout_max: scale.apply_ms(500),
         install_snapshot_timeout: scale.apply_ms(10_000),
@@ -33,10 +33,9 @@ pub(super) fn config(scale: TimeoutScale) -> Config {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A leader replicates entries before they are durable on its own disk. If it resumed as leader in the same term
-        // after a crash, it would write different entries under the same log ids, and the nodes' states would diverge.
+        // A restarted leader would campaign immediately and without a pre-vote, which can depose its successor.
         enable_leader_restore: Some(false),
-        backoff: "50ms 100ms 200ms ...1s".into(),
+        backoff: Some("50ms 100ms 200ms ...1s".into()),
         ..Config::default()
     }
 }
@@ -49,7 +48,7 @@ mod tests {
 
     #[test]
     fn raft_timeouts_are_scaled_and_valid() {
-        for expected in [(100, 300, 500), (100, 301, 501), (3333, 10_000, 16_666)] {
+        for expected in [(100, 300, 500), (100, 301, 501), (100, 10_000, 16_666)] {
             let scale = TimeoutScale::new(Duration::from_millis(expected.1));
             let config = config(scale).validate().unwrap();
             let (min, max) = (config.election_timeout_min, config.election_timeout_max);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use corndogs_log::{JobSender, Log, LogOptions, LogRecord, OnSynced, SegmentWriter};
+use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::alias::SnapshotMetaOf;
 use openraft::{OptionalSend, RaftLogReader};
@@ -21,7 +22,7 @@ use super::simulated_disk;
 use super::space_reserve::SpaceReserve;
 use super::sync_marker::{self, SyncMarker};
 use super::sync_times::SyncTimes;
-use super::types::{Entry, LogId, TypeConfig, Vote};
+use super::types::{Commands, Entry, LogId, Payload, TypeConfig, Vote};
 use crate::store::stats::Histogram;
 use crate::{clock, io_throttle, simulation};
 
@@ -39,6 +40,9 @@ const SIMULATED_SIZES: LogOptions = LogOptions {
 };
 /// The maximum number of bytes in one read. An entry may take several MiB, so limiting the entry count is not enough.
 const MAX_READ_BYTES: usize = 4 << 20;
+/// openraft reads 1,024 entries ahead of the state machine, whatever their size. To bound their memory, entries above
+/// this size are read only when they are applied.
+const MAX_READ_AHEAD_ENTRY_BYTES: usize = 16 << 10;
 
 /// The sync marker: a file next to the log that records how far the log was synced.
 pub(super) const SYNC_MARKER_FILE: &str = "log-synced";
@@ -264,6 +268,12 @@ impl LogStore {
         })
     }
 
+    /// Reads an entry that must be in the log.
+    pub(super) fn read_entry(&self, index: u64) -> Result<Entry, io::Error> {
+        let entry = self.read(index, index + 1, usize::MAX)?.pop();
+        entry.ok_or_else(|| io::Error::other(format!("log entry {index} is missing")))
+    }
+
     fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, io::Error> {
         let found = self.log.lock().find(from, to, max_bytes);
         let entries = found.into_iter().map(|found| {
@@ -302,6 +312,27 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = bounds(&range);
         self.read(start, end, usize::MAX)
+    }
+
+    /// Only the state machine receives these entries.
+    async fn entries_stream<RB>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    where
+        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let (start, end) = bounds(&range);
+        let found = self.log.lock().find(start, end, usize::MAX);
+        futures::stream::iter(found.into_iter().map(move |found| {
+            if found.bytes() <= MAX_READ_AHEAD_ENTRY_BYTES {
+                return self.read_entry(found.id.index);
+            }
+            Ok(Entry {
+                log_id: from_stored_id(found.id),
+                payload: Payload::Normal(Commands::deferred()),
+            })
+        }))
     }
 
     async fn limited_get_log_entries(

@@ -61,12 +61,14 @@ impl Raft {
         self.change_members(self.removal_of(id), &what).await
     }
 
-    /// Completes a change whose leader was lost after the first of its two steps.
+    /// Completes a change whose leader was lost after the first of its two steps. Only changes whose old and new
+    /// majorities may not overlap, such as a replacement, take two steps.
     ///
     /// # Errors
     /// As [`Raft::add_learner`].
     pub async fn finish_change(&self) -> Result<(), ChangeFailure> {
-        // An empty change moves Raft from the joint configuration to the new set of voters.
+        // An empty change moves Raft from the joint configuration to the new set of voters. Changes to learners and
+        // addresses keep the joint configuration.
         let nobody = MembershipChange::AddVoterIds(BTreeSet::new());
         let what = "finishing an interrupted membership change";
         self.change_members(nobody, what).await

@@ -16,9 +16,11 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
+use openraft::async_runtime::watch::WatchSender;
 use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
 use openraft::impls::BasicNode;
 use openraft::metrics::RaftServerMetrics;
+use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant, OptionalSend, OptionalSync, ReadPolicy};
 use parking_lot::Mutex;
@@ -58,19 +60,19 @@ use crate::store::{Store, View};
 use crate::{background, clock};
 use claimable_hook::ClaimableHook;
 pub use config::RaftOptions;
-use config::{HEARTBEAT_INTERVAL_MS, config};
+use config::config;
 pub use failure::{ChangeFailure, RaftFailure};
 use log::LogStore;
 use member_id::MemberId;
 use network::PeerNetwork;
 use partial_snapshot::PartialSnapshot;
-use pending_batches::PendingBatches;
+use pending_batches::{PendingBatches, ReadIndex};
 pub use position::{LastEntry, begin_log_at, last_entry_at, members_at, single_node_position};
 use state_machine::StateMachine;
 pub use status::{GroupStatus, Leadership, Member, NodeRole};
 pub use step_times::StepTimes;
 pub use timeout_scale::TimeoutScale;
-use types::{Callback, Commands, LeaderId, TypeConfig, WriteResult};
+use types::{Callback, Commands, LeaderId, TypeConfig, Vote, WriteResult};
 
 /// The target of openraft's log lines.
 pub const OPENRAFT_LOG_TARGET: &str = "openraft";
@@ -83,6 +85,7 @@ pub struct Raft {
     raft: openraft::Raft<TypeConfig, StateMachine>,
     /// Cached because every command reads it, and `raft.server_metrics()` creates a new receiver on each call.
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    server_changes: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     log: LogStore,
     store: Store,
     batches: Arc<PendingBatches>,
@@ -117,13 +120,15 @@ impl Raft {
             let config = config(timeout_scale).validate().map_err(io::Error::other)?;
             let batches = Arc::new(PendingBatches::default());
             let news = Arc::new(ClaimableHook::default());
-            let machine = StateMachine::new(store.clone(), batches.clone(), news.clone())?;
+            let machine =
+                StateMachine::new(log.clone(), store.clone(), batches.clone(), news.clone())?;
             let (lent_snapshot, step_times) = (machine.sent_snapshot_index(), machine.step_times());
             let raft = openraft::Raft::new(me, Arc::new(config), network, log.clone(), machine)
                 .await
                 .map_err(|error| io::Error::other(error.to_string()))?;
             let started = Self {
                 server: raft.server_metrics(),
+                server_changes: without_leader_contact(raft.server_metrics()),
                 raft,
                 log,
                 store,
@@ -137,11 +142,10 @@ impl Raft {
                 keep_entries: options.keep_entries,
                 timeout_scale,
             };
-            if timeout_scale != TimeoutScale::default() {
-                background::spawn(send_heartbeats(started.raft.clone()));
-            }
-            if started.is_bootstrapped().await && started.status().is_only_voter() {
-                // No other node can become leader, so don't wait for the election timeout.
+            let is_only_voter = started.is_bootstrapped().await && started.status().is_only_voter();
+            if is_only_voter && started.vote().leader_id.node_id != me {
+                // No other node can become leader, so don't wait for the election timeout. openraft skips it only if
+                // the last vote was for this node, which it may not be after a restore.
                 let elect = started.raft.trigger().elect(false).await;
                 elect.map_err(io::Error::other)?;
             }
@@ -205,14 +209,14 @@ impl Raft {
         sent.map_err(|fatal| stopped_error(&fatal))
     }
 
-    /// Returns the ReadIndex: a state applied up to this log index includes every write that any node acknowledged
+    /// Returns the ReadIndex: a state applied up to this entry includes every write that any node acknowledged
     /// before this call.
     ///
     /// # Errors
     /// If this node is not the leader, or no quorum responds.
-    pub async fn read_index(&self) -> Result<u64, RaftFailure> {
+    pub async fn read_index(&self) -> Result<ReadIndex, RaftFailure> {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(linearizer) => Ok(linearizer.read_log_id().index()),
+            Ok(linearizer) => Ok(ReadIndex::Entry(*linearizer.read_log_id().log_id())),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 Err(RaftFailure::NoQuorum)
             }
@@ -287,12 +291,16 @@ impl Raft {
 
     /// Waits until the leader may have changed, but no longer than `at_most`.
     pub async fn leadership_changed(&self, at_most: Duration) {
-        wait_for_change(self.server.clone(), at_most).await;
+        wait_for_change(self.server_changes.clone(), at_most).await;
+    }
+
+    fn vote(&self) -> Vote {
+        self.server.borrow_watched().vote
     }
 
     /// Records a message from a leader. Returns false if a later leader is known.
     fn record_leader_contact(&self, leader: LeaderId) -> bool {
-        let is_current = leader >= self.server.borrow_watched().vote.leader_id;
+        let is_current = leader >= self.vote().leader_id;
         if is_current {
             self.contact_ms.store(now_ms(), Ordering::Relaxed);
         }
@@ -368,12 +376,19 @@ impl Raft {
     }
 }
 
-/// Sends heartbeats at the default rate whenever this node is the leader, until Raft stops. At openraft's scaled rate,
-/// followers with a lower election timeout would start elections continually.
-async fn send_heartbeats(raft: openraft::Raft<TypeConfig, StateMachine>) {
-    while raft.trigger().heartbeat().await.is_ok() {
-        tokio::time::sleep(Duration::from_millis(HEARTBEAT_INTERVAL_MS.into())).await;
-    }
+/// Follows the metrics, except the time of the leader's last message, which changes with every append.
+fn without_leader_contact(
+    mut server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+) -> WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>> {
+    let (sender, receiver) = TypeConfig::watch_channel(server.borrow_watched().clone());
+    background::spawn(async move {
+        while server.changed().await.is_ok() {
+            let mut metrics = server.borrow_and_update().clone();
+            metrics.last_leader_contact = None;
+            sender.send_if_different(metrics);
+        }
+    });
+    receiver
 }
 
 /// Waits for a change, but no longer than `at_most`.

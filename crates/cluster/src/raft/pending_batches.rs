@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::types::LeaderId;
+use super::types::{LeaderId, LogId};
 use crate::clock;
 use crate::proto::durable::Origin;
 use crate::queue::Outcome;
@@ -39,6 +39,39 @@ pub struct AppliedEntry {
     /// The leadership that proposed it; none before the first entry. Leaderships are ordered by term, then by the leader's id:
     /// openraft may elect a second leader in a term, with a higher id than the first.
     pub leader: Option<LeaderId>,
+}
+
+/// How far a node must have applied the log before a read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadIndex {
+    /// This entry, or any entry of a later leader. That leader may have replaced this one, and its log may end earlier.
+    Entry(LogId),
+    /// Leaders before version 0.3.0 report only the index.
+    Index(u64),
+}
+
+impl ReadIndex {
+    /// The entry's index.
+    pub fn index(self) -> u64 {
+        match self {
+            Self::Entry(log_id) => log_id.index,
+            Self::Index(index) => index,
+        }
+    }
+
+    pub(super) fn log_id(self) -> Option<LogId> {
+        match self {
+            Self::Entry(log_id) => Some(log_id),
+            Self::Index(_) => None,
+        }
+    }
+
+    pub(super) fn is_reached_by(self, applied: AppliedEntry) -> bool {
+        match self {
+            Self::Entry(id) => (applied.leader, applied.index) >= (Some(id.leader_id), id.index),
+            Self::Index(index) => applied.index >= index,
+        }
+    }
 }
 
 /// The batches whose outcomes this process is waiting for.
@@ -192,10 +225,12 @@ impl PendingBatches {
         self.applied.send_replace(entry);
     }
 
-    /// Waits until the entry with that index is applied; false if the node has stopped.
-    pub async fn wait_until_applied(&self, index: u64) -> bool {
+    /// Waits until the log is applied far enough for a read; false if the node has stopped.
+    pub async fn wait_until_applied(&self, read: ReadIndex) -> bool {
         let mut applied = self.applied.subscribe();
-        let reached = applied.wait_for(|applied| applied.index >= index).await;
+        let reached = applied
+            .wait_for(|applied| read.is_reached_by(*applied))
+            .await;
         reached.is_ok()
     }
 }

@@ -14,6 +14,7 @@ use prost::Message;
 
 use super::claimable_hook::ClaimableHook;
 use super::codec;
+use super::log::LogStore;
 use super::pending_batches::{AppliedEntry, PendingBatches};
 use super::step_times::{EntryTimer, StepTimes};
 use super::types::{Entry, LogId, Payload, StoredMembership, TypeConfig};
@@ -39,6 +40,7 @@ pub struct SnapshotData {
 /// The state machine of a node; clones share the store.
 #[derive(Clone)]
 pub struct StateMachine {
+    log: LogStore,
     store: Store,
     batches: Arc<PendingBatches>,
     news: Arc<ClaimableHook>,
@@ -50,16 +52,18 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Applies entries to `store`, and reports outcomes to `batches` and claimable tasks to `news`.
+    /// Applies entries of `log` to `store`, and reports outcomes to `batches` and claimable tasks to `news`.
     ///
     /// # Errors
     /// If the store's position can't be read.
     pub fn new(
+        log: LogStore,
         store: Store,
         batches: Arc<PendingBatches>,
         news: Arc<ClaimableHook>,
     ) -> Result<Self, io::Error> {
         let machine = Self {
+            log,
             store,
             batches,
             news,
@@ -90,6 +94,12 @@ impl StateMachine {
     }
 
     fn apply_entry(&self, entry: Entry) -> Result<(), io::Error> {
+        let entry = match &entry.payload {
+            Payload::Normal(commands) if commands.is_deferred() => {
+                self.log.read_entry(entry.log_id.index)?
+            }
+            _ => entry,
+        };
         let entry_applied = applied_at(&entry.log_id);
         let (origins, outcomes, news, ended) = {
             let mut state = self.store.lock();

@@ -22,7 +22,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
         let dir = tempfile::tempdir().unwrap();
         let log = LogStore::open(&dir.path().join("log")).unwrap();
         let store = Store::open(dir.path(), StoreOptions::default()).unwrap();
-        let machine = StateMachine::new(store, Arc::default(), Arc::default()).unwrap();
+        let machine =
+            StateMachine::new(log.clone(), store, Arc::default(), Arc::default()).unwrap();
         Ok((dir, log, machine))
     }
 }
@@ -276,4 +277,48 @@ fn a_node_stops_at_an_entry_of_a_later_version() {
         // No part of the entry was applied.
         assert_eq!(machine.applied_state().await.unwrap().0, None);
     });
+}
+
+#[test]
+fn large_entries_are_not_read_ahead_of_the_state_machine() {
+    use futures::TryStreamExt;
+    use openraft::RaftLogReader;
+    use openraft::storage::RaftLogStorageExt;
+
+    use super::types::Commands;
+
+    TypeConfig::run(async {
+        let (_dir, mut log, _machine) = Builder.build().await.unwrap();
+        let large = Entry {
+            log_id: log_id(1),
+            payload: Payload::Normal(Commands::from_tagged(vec![Commands::TAG; 1 << 20].into())),
+        };
+        log.blocking_append([blank_entry(0), large.clone()])
+            .await
+            .unwrap();
+        let ahead: Vec<Entry> = log.entries_stream(0..2).await.try_collect().await.unwrap();
+        assert_eq!(ahead[0], blank_entry(0));
+        assert_eq!(ahead[1].payload, Payload::Normal(Commands::deferred()));
+        assert_eq!(log.read_entry(1).unwrap(), large);
+    });
+}
+
+#[test]
+fn read_proceeds_once_a_later_leader_has_replaced_its_entry() {
+    use super::pending_batches::{AppliedEntry, ReadIndex};
+
+    let applied = |term, index| AppliedEntry {
+        index,
+        leader: Some(LeaderId {
+            term,
+            node_id: MemberId::founder(1),
+        }),
+    };
+    let read = ReadIndex::Entry(log_id(10));
+    assert!(!read.is_reached_by(applied(3, 9)));
+    assert!(!read.is_reached_by(applied(2, 11)));
+    assert!(read.is_reached_by(applied(3, 10)));
+    assert!(read.is_reached_by(applied(4, 8)));
+    assert!(!ReadIndex::Index(10).is_reached_by(applied(4, 8)));
+    assert!(ReadIndex::Index(10).is_reached_by(applied(4, 10)));
 }

@@ -27,7 +27,9 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = leader_id_adv::LeaderId<u64, MemberId>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Commands, MemberId, BasicNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<MemberId, BasicNode>;
+    type Payload = Payload;
     type Entry = openraft::Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = TokioRuntime;
     type Responder<T>
@@ -48,13 +50,13 @@ pub type LogId = openraft::LogId<LeaderId>;
 /// A node's vote for a candidate; `committed` once a quorum has granted it.
 pub type Vote = openraft::Vote<LeaderId>;
 /// The contents of an entry.
-pub type Payload = openraft::EntryPayload<Commands, MemberId, BasicNode>;
+pub type Payload = openraft::EntryPayload<Commands, Membership>;
 /// A log entry.
 pub type Entry = openraft::Entry<LeaderId, Payload>;
 /// The members of the cluster.
 pub type Membership = openraft::Membership<MemberId, BasicNode>;
 /// A membership with the log id of its entry.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, MemberId, BasicNode>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 
 /// The commands of one log entry, as an encoded `durable::LogEntry`: log, peers and apply share the same bytes.
 ///
@@ -125,6 +127,16 @@ impl Commands {
     /// Wraps the bytes of a log record that begins with [`Commands::TAG`].
     pub fn from_tagged(bytes: Bytes) -> Self {
         Self(bytes)
+    }
+
+    /// A placeholder for commands that are read from the log only when they are applied.
+    pub(super) fn deferred() -> Self {
+        Self(Bytes::new())
+    }
+
+    /// Whether this is [`Commands::deferred`], which alone has no tag.
+    pub(super) fn is_deferred(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The bytes of the log record.

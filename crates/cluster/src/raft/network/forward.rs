@@ -9,11 +9,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 
 use super::peers::{ChannelPurpose, PeerClient, Peers, format_status, with_timeout};
+use super::wire;
 use crate::proto::durable::Origin;
 use crate::proto::{cluster, peer};
 use crate::raft::ChangeFailure;
 use crate::raft::member_id::MemberId;
-use crate::raft::pending_batches::BatchFailure;
+use crate::raft::pending_batches::{BatchFailure, ReadIndex};
 
 /// The timeout for opening a stream, and for each short call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,15 +79,19 @@ impl Peers {
     ///
     /// # Errors
     /// If the peer can't be reached, or is not a leader with a quorum.
-    pub async fn read_index(&self, leader: MemberId) -> Result<u64, String> {
+    pub async fn read_index(&self, leader: MemberId) -> Result<ReadIndex, String> {
         use peer::read_index_response::Result as Answer;
         let answer = self
             .short_call(leader, async |mut client| {
                 client.read_index(peer::ReadIndexRequest {}).await
             })
             .await?;
-        match answer.into_inner().result {
-            Some(Answer::Index(index)) => Ok(index),
+        let answer = answer.into_inner();
+        let log_id = wire::decode_log_id(answer.log_id.as_ref());
+        match answer.result {
+            Some(Answer::Index(index)) => {
+                Ok(log_id.map_or(ReadIndex::Index(index), ReadIndex::Entry))
+            }
             Some(Answer::Refusal(why)) => Err(why),
             None => Err("invalid response from the leader".into()),
         }

@@ -43,10 +43,11 @@ fn run(bytes: &[u8]) {
         }),
         2 => check_message(input.rest(), |request: peer::VoteRequest| {
             let pre_vote = request.pre_vote;
-            if let Ok(asked) = wire::decode_vote_request(request) {
+            let own = wire::decode_vote(Some(vote())).unwrap();
+            if let Ok(asked) = wire::decode_vote_request(request, &own) {
                 let again = wire::encode_vote_request(&asked, pre_vote);
                 assert_eq!(again.pre_vote, pre_vote);
-                assert_eq!(wire::decode_vote_request(again).unwrap(), asked);
+                assert_eq!(wire::decode_vote_request(again, &own).unwrap(), asked);
             }
         }),
         3 => check_message(input.rest(), |response: peer::VoteResponse| {
@@ -169,7 +170,16 @@ fn append_seeds() -> Vec<Vec<u8>> {
     let mut seeds = vec![seed(0, &append), seed(0, &first)];
     for result in results {
         let result = Some(result);
-        seeds.push(seed(1, &peer::AppendResponse { result }));
+        let conflict_hint = Some(peer::ConflictHint {
+            log_ids: vec![log_id(2), log_id(5)],
+        });
+        seeds.push(seed(
+            1,
+            &peer::AppendResponse {
+                result,
+                conflict_hint,
+            },
+        ));
     }
     seeds
 }
@@ -180,6 +190,7 @@ fn seeds() -> Vec<Vec<u8>> {
         vote: Some(vote()),
         last_log_id: Some(log_id(6)),
         leadership_transfer: true,
+        transfer_from: Some(vote()),
         pre_vote: true,
     };
     seeds.push(seed(2, &ask));

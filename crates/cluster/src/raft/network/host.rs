@@ -11,7 +11,7 @@ use super::wait_stream::FollowerClaims;
 use crate::proto::durable::Origin;
 use crate::proto::{cluster, peer};
 use crate::raft::ChangeFailure;
-use crate::raft::pending_batches::BatchFailure;
+use crate::raft::pending_batches::{BatchFailure, ReadIndex};
 
 /// A batch of commands that a follower has forwarded to this leader.
 pub struct ForwardedBatch {
@@ -53,7 +53,7 @@ pub trait PeerHost: Send + Sync {
     /// Keeps a follower's claims in this node's wait lists, for as long as this node is the leader.
     fn serve_follower_claims(&self, follower: FollowerClaims) -> Result<(), String>;
     /// The index that a follower's state must have reached before it may be read.
-    fn read_index(&self) -> BoxFuture<'_, Result<u64, String>>;
+    fn read_index(&self) -> BoxFuture<'_, Result<ReadIndex, String>>;
     /// Whether the node with this id is a member, according to the leader; `None` if no leader responds.
     fn membership_status(&self, id: u64) -> BoxFuture<'_, Option<MembershipStatus>>;
     /// Called when this node has lost some of the committed entries that it had up to `had_index`. It must stop.

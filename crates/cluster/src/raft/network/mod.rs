@@ -1,6 +1,5 @@
 //! The peer protocol: the messages between nodes, and their client and server.
 
-mod acks;
 mod dialer;
 pub mod forward;
 pub mod gate;

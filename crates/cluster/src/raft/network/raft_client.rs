@@ -3,20 +3,21 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::impls::BasicNode;
 use openraft::network::{
     Backoff, NetBackoff, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use tonic::Status;
 
 use super::peers::{ChannelPurpose, PeerClient, Peers, format_status, with_timeout};
-use super::{acks, wire};
+use super::wire;
 use crate::clock::Clock;
 use crate::proto::peer;
 use crate::raft::TimeoutScale;
@@ -27,6 +28,9 @@ use crate::store::Store;
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 type BoxStream<'a, T> = Pin<Box<dyn Stream<Item = T> + Send + 'a>>;
+
+/// openraft sends a peer no heartbeat while another is in flight, and leaves the timeout to the transport.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Creates the clients through which openraft reaches its peers.
 pub struct PeerNetwork {
@@ -164,12 +168,12 @@ impl NetStreamAppend<TypeConfig> for RaftPeer {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         if self.sends_heartbeats {
-            return self.open_stream(input);
+            return Box::pin(self.send_heartbeat(input));
         }
         Box::pin(async move {
             let mut restarted = Box::pin(self.peers.begin_replication(self.target));
@@ -189,13 +193,29 @@ pub(super) fn restart_status() -> Status {
 }
 
 impl RaftPeer {
+    async fn send_heartbeat(
+        &self,
+        input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    ) -> RpcResult<BoxStream<'_, RpcResult<AppendResult<TypeConfig>>>> {
+        let limit = self.peers.timeout_scale().apply(HEARTBEAT_TIMEOUT);
+        let call = async {
+            let mut responses = self.open_stream(input).await?;
+            Ok(match responses.next().await {
+                // openraft reads the stream to its end, so that the call is not reset.
+                Some(first) => futures::stream::iter([first]).chain(responses).boxed(),
+                None => futures::stream::empty().boxed(),
+            })
+        };
+        let response = with_timeout(limit, call.map(Ok)).await;
+        response.map_err(|status| unreachable_error(&status))?
+    }
+
     fn open_stream<'s>(
         &'s self,
-        input: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>> {
+        mut requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>> {
         Box::pin(async move {
-            let (mut requests, unanswered) = acks::track(input);
-            // After a failure, openraft delays the first request. Don't dial until that request is ready.
+            // Don't dial until there is something to send.
             let Some(first) = requests.next().await else {
                 return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, _>);
             };
@@ -232,7 +252,7 @@ impl RaftPeer {
                 }
                 Ok(result)
             });
-            Ok(Box::pin(unanswered.with_responses(answers)) as BoxStream<'s, _>)
+            Ok(Box::pin(answers) as BoxStream<'s, _>)
         })
     }
 }

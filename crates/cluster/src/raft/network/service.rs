@@ -260,7 +260,7 @@ impl PeerService for PeerServer {
         let raft = self.running_node(&request)?.raft.clone();
         let request = request.into_inner();
         let pre_vote = request.pre_vote;
-        let request = wire::decode_vote_request(request).map_err(invalid_status)?;
+        let request = wire::decode_vote_request(request, &raft.vote()).map_err(invalid_status)?;
         let answer = if pre_vote {
             raft.openraft().pre_vote(request).await
         } else {
@@ -355,12 +355,13 @@ impl PeerService for PeerServer {
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Answer;
-        let result = match self.running_node(&request)?.host.read_index().await {
-            Ok(index) => Answer::Index(index),
-            Err(why) => Answer::Refusal(why),
+        let (result, log_id) = match self.running_node(&request)?.host.read_index().await {
+            Ok(read) => (Answer::Index(read.index()), read.log_id()),
+            Err(why) => (Answer::Refusal(why), None),
         };
         Ok(Response::new(peer::ReadIndexResponse {
             result: Some(result),
+            log_id: wire::encode_log_id(log_id),
         }))
     }
 

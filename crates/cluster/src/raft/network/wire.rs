@@ -1,7 +1,7 @@
 //! Converts openraft's messages to the peer protocol's and back.
 
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, VoteRequest, VoteResponse,
 };
 
 use crate::now::ClockReading;
@@ -95,23 +95,30 @@ pub fn decode_append_request(
     })
 }
 
-pub fn encode_append_response(result: StreamAppendResult<TypeConfig>) -> peer::AppendResponse {
+pub fn encode_append_response(result: AppendResult<TypeConfig>) -> peer::AppendResponse {
     use peer::append_response::Result as Out;
+    let mut conflict_hint = None;
     let result = match result {
         Ok(matched) => Out::Matched(peer::Matched {
             log_id: encode_log_id(matched),
         }),
-        Err(StreamAppendError::Conflict(log_id)) => Out::Conflict(log_id_to_proto(&log_id)),
-        Err(StreamAppendError::HigherVote(vote)) => Out::HigherVote(encode_vote(&vote)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            conflict_hint = hint.map(|hint| peer::ConflictHint {
+                log_ids: hint.log_ids.iter().map(log_id_to_proto).collect(),
+            });
+            Out::Conflict(log_id_to_proto(&log_id))
+        }
+        Err(AppendError::HigherVote(vote)) => Out::HigherVote(encode_vote(&vote)),
     };
     peer::AppendResponse {
         result: Some(result),
+        conflict_hint,
     }
 }
 
 pub fn decode_append_response(
     response: peer::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, MalformedMessage> {
+) -> Result<AppendResult<TypeConfig>, MalformedMessage> {
     use peer::append_response::Result as In;
     Ok(
         match response
@@ -119,27 +126,55 @@ pub fn decode_append_response(
             .ok_or(MalformedMessage("the result is missing"))?
         {
             In::Matched(matched) => Ok(decode_log_id(matched.log_id.as_ref())),
-            In::Conflict(log_id) => Err(StreamAppendError::Conflict(log_id_from_proto(&log_id))),
-            In::HigherVote(vote) => Err(StreamAppendError::HigherVote(decode_vote(Some(vote))?)),
+            In::Conflict(log_id) => Err(AppendError::Conflict {
+                log_id: log_id_from_proto(&log_id),
+                hint: response
+                    .conflict_hint
+                    .as_ref()
+                    .map(decode_conflict_hint)
+                    .transpose()?,
+            }),
+            In::HigherVote(vote) => Err(AppendError::HigherVote(decode_vote(Some(vote))?)),
         },
     )
+}
+
+fn decode_conflict_hint(
+    hint: &peer::ConflictHint,
+) -> Result<ConflictHint<TypeConfig>, MalformedMessage> {
+    let indexes = hint.log_ids.iter().map(|log_id| log_id.index);
+    // Nothing can follow the highest possible index.
+    if !indexes.chain([u64::MAX]).is_sorted_by(|a, b| a < b) {
+        return Err(MalformedMessage("the conflict hint is not in order"));
+    }
+    Ok(ConflictHint::new(
+        hint.log_ids.iter().map(log_id_from_proto).collect(),
+    ))
 }
 
 pub fn encode_vote_request(request: &VoteRequest<TypeConfig>, pre_vote: bool) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: Some(encode_vote(&request.vote)),
         last_log_id: encode_log_id(request.last_log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(encode_vote),
         pre_vote,
     }
 }
 
+/// Before version 0.3.0, a transfer's request doesn't name the leader that authorized it. That leader's term precedes
+/// the candidate's, so `own_vote` stands in for it only in that term.
 pub fn decode_vote_request(
     request: peer::VoteRequest,
+    own_vote: &Vote,
 ) -> Result<VoteRequest<TypeConfig>, MalformedMessage> {
     let last_log_id = decode_log_id(request.last_log_id.as_ref());
-    let mut vote = VoteRequest::new(decode_vote(request.vote)?, last_log_id);
-    vote.leadership_transfer = request.leadership_transfer;
+    let mut vote = VoteRequest::<TypeConfig>::new(decode_vote(request.vote)?, last_log_id);
+    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(vote.vote.leader_id.term);
+    vote.leadership_transfer_from = match request.transfer_from {
+        Some(from) => Some(decode_vote(Some(from))?),
+        None => (request.leadership_transfer && is_next_term).then_some(*own_vote),
+    };
     Ok(vote)
 }
 
@@ -226,11 +261,20 @@ mod tests {
 
     #[test]
     fn answers_come_back_as_they_went() {
-        let results: [StreamAppendResult<TypeConfig>; 4] = [
+        let conflict = |hint| AppendError::Conflict {
+            log_id: log_id(3),
+            hint,
+        };
+        let results: [AppendResult<TypeConfig>; 6] = [
             Ok(None),
             Ok(Some(log_id(0))),
-            Err(StreamAppendError::Conflict(log_id(3))),
-            Err(StreamAppendError::HigherVote(vote(false))),
+            Err(conflict(None)),
+            Err(conflict(Some(ConflictHint::new(Vec::new())))),
+            Err(conflict(Some(ConflictHint::new(vec![
+                log_id(1),
+                log_id(2),
+            ])))),
+            Err(AppendError::HigherVote(vote(false))),
         ];
         for result in results {
             assert_eq!(
@@ -244,11 +288,32 @@ mod tests {
             voted
         );
         let mut asked = VoteRequest::new(vote(false), Some(log_id(0)));
-        asked.leadership_transfer = true;
+        asked.leadership_transfer_from = Some(vote(true));
         assert_eq!(
-            decode_vote_request(encode_vote_request(&asked, true)).unwrap(),
+            decode_vote_request(encode_vote_request(&asked, true), &vote(false)).unwrap(),
             asked
         );
+    }
+
+    #[test]
+    fn transfer_of_an_earlier_version_overrides_only_the_preceding_leader() {
+        for (term, leadership_transfer, expected) in [
+            (5, true, Some(vote(true))),
+            (4, true, None),
+            (5, false, None),
+        ] {
+            let request = peer::VoteRequest {
+                vote: Some(peer::Vote {
+                    term,
+                    node_id: 3,
+                    committed: false,
+                }),
+                leadership_transfer,
+                ..peer::VoteRequest::default()
+            };
+            let decoded = decode_vote_request(request, &vote(true)).unwrap();
+            assert_eq!(decoded.leadership_transfer_from, expected);
+        }
     }
 
     #[test]
