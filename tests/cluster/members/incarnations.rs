@@ -9,7 +9,7 @@ use crate::common::cluster::Cluster;
 use crate::common::{Random, wait_until};
 use crate::replication::repair::{named_command, replace_as_told};
 
-async fn submit(cluster: &Cluster, at: u64, count: usize) -> Vec<Task> {
+pub async fn submit(cluster: &Cluster, at: u64, count: usize) -> Vec<Task> {
     let mut tasks = Vec::new();
     for _ in 0..count {
         let submit = SubmitTaskRequest::default();
@@ -18,14 +18,14 @@ async fn submit(cluster: &Cluster, at: u64, count: usize) -> Vec<Task> {
     tasks
 }
 
-async fn assert_holds(cluster: &Cluster, at: u64, tasks: &[Task]) {
+pub async fn assert_holds(cluster: &Cluster, at: u64, tasks: &[Task]) {
     for task in tasks {
         let found = cluster.api(at).get(&task.uuid).await.unwrap();
         assert_eq!(found.as_ref(), Some(task), "at node {at}");
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -38,7 +38,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Puts another directory in the place of a stopped node's, and moves that one to `aside`.
-fn swap_data(cluster: &Cluster, id: u64, other: &Path, aside: &Path) {
+pub fn swap_data(cluster: &Cluster, id: u64, other: &Path, aside: &Path) {
     let data_dir = cluster.node(id).data_dir();
     fs::rename(data_dir, aside).unwrap();
     fs::rename(other, data_dir).unwrap();

@@ -55,6 +55,16 @@ impl PeerHost for Node {
         background::spawn(stop_after_data_loss(self.clone(), had_index));
     }
 
+    fn on_log_conflict(&self, why: &str) {
+        scrub::stop_serving(self, why.to_owned());
+        let (store, note) = (self.store.clone(), why.to_owned());
+        background::spawn(async move {
+            if let Ok(Err(error)) = blocking::run(move || store.mark_log_conflict(&note)).await {
+                tracing::error!(%error, "cannot record the log conflict on disk");
+            }
+        });
+    }
+
     fn state_hashes(&self) -> PeerHashes {
         scrub::local_hashes(&self.store)
     }
@@ -125,6 +135,7 @@ impl Node {
             stalled_members: members_at_least(ReplicationState::Stalled),
             is_empty: false,
             unreachable_since: 0,
+            has_log_conflict: self.raft.log_conflict().is_some(),
         }
     }
 }

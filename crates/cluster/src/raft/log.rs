@@ -82,6 +82,8 @@ pub struct LogStore {
     place: Option<(u64, u64)>,
     /// The last entry that the running incremental purge must remove.
     pub(super) purge_to: Arc<Mutex<Option<LogId>>>,
+    /// The outline of the entries that this process has purged; see `log_conflict`.
+    pub(super) purged_outline: Arc<Mutex<Vec<LogId>>>,
     spare: Arc<SpaceReserve>,
     /// Whether the disk is too full to accept entries from a leader.
     is_full: Arc<AtomicBool>,
@@ -123,6 +125,7 @@ impl LogStore {
             dir: dir.to_owned(),
             place: directory_id(dir),
             purge_to: Arc::default(),
+            purged_outline: Arc::default(),
             spare: Arc::new(spare),
             is_full: Arc::default(),
         })

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -33,6 +33,7 @@ mod failure;
 mod fuzz;
 pub mod install_marker;
 pub mod log;
+mod log_conflict;
 pub mod member_id;
 mod membership;
 mod membership_check;
@@ -56,7 +57,7 @@ mod timeout_scale;
 pub mod types;
 pub mod verify;
 
-use crate::store::{Store, View};
+use crate::store::{Store, View, read_log_conflict_marker};
 use crate::{background, clock};
 use claimable_hook::ClaimableHook;
 pub use config::RaftOptions;
@@ -72,7 +73,7 @@ use state_machine::StateMachine;
 pub use status::{GroupStatus, Leadership, Member, NodeRole};
 pub use step_times::StepTimes;
 pub use timeout_scale::TimeoutScale;
-use types::{Callback, Commands, LeaderId, TypeConfig, Vote, WriteResult};
+use types::{Callback, Commands, LeaderId, LogId, TypeConfig, Vote, WriteResult};
 
 /// The target of openraft's log lines.
 pub const OPENRAFT_LOG_TARGET: &str = "openraft";
@@ -98,6 +99,8 @@ pub struct Raft {
     /// The index of the last snapshot that Raft fetched to send to a peer.
     lent_snapshot: Arc<AtomicU64>,
     step_times: Arc<Mutex<StepTimes>>,
+    applied_at_start: Option<LogId>,
+    log_conflict: Arc<OnceLock<String>>,
     /// As in [`RaftOptions`].
     keep_entries: u64,
     timeout_scale: TimeoutScale,
@@ -117,7 +120,9 @@ impl Raft {
     ) -> BoxFuture<'_, Result<Self, io::Error>> {
         Box::pin(async move {
             let timeout_scale = network.timeout_scale();
-            let config = config(timeout_scale).validate().map_err(io::Error::other)?;
+            let mut config = config(timeout_scale).validate().map_err(io::Error::other)?;
+            let log_conflict = read_log_conflict_marker(store.directory())?;
+            config.enable_elect = log_conflict.is_none();
             let batches = Arc::new(PendingBatches::default());
             let news = Arc::new(ClaimableHook::default());
             let machine =
@@ -129,6 +134,8 @@ impl Raft {
             let started = Self {
                 server: raft.server_metrics(),
                 server_changes: without_leader_contact(raft.server_metrics()),
+                applied_at_start: batches.last_applied(),
+                log_conflict: Arc::new(log_conflict.map(OnceLock::from).unwrap_or_default()),
                 raft,
                 log,
                 store,

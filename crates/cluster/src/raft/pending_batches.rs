@@ -225,6 +225,11 @@ impl PendingBatches {
         self.applied.send_replace(entry);
     }
 
+    pub(super) fn last_applied(&self) -> Option<LogId> {
+        let applied = *self.applied.borrow();
+        Some(LogId::new(applied.leader?, applied.index))
+    }
+
     /// Waits until the log is applied far enough for a read; false if the node has stopped.
     pub async fn wait_until_applied(&self, read: ReadIndex) -> bool {
         let mut applied = self.applied.subscribe();

@@ -144,6 +144,7 @@ impl LogStore {
         if log_id.index < self.first_index() {
             return Ok(());
         }
+        self.remember_outline(log_id);
         self.sync(LogRecord::PurgeUpTo(to_stored_id(log_id))).await
     }
 

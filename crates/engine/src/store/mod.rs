@@ -48,7 +48,9 @@ pub use disk_space::DiskSpace;
 pub use error::StoreError;
 pub use handle::{Store, StoreGuard};
 pub use incremental_sync::IncrementalSyncFile;
-pub use integrity::{read_data_loss_marker, read_divergence_marker, scrub, verify};
+pub use integrity::{
+    read_data_loss_marker, read_divergence_marker, read_log_conflict_marker, scrub, verify,
+};
 pub use ledger::{
     Ledger, controls, counts, cow_map, documents, group_counts, history_size, keyed_limits,
     run_counts, usage,

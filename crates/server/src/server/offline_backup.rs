@@ -12,7 +12,10 @@ use crate::raft::last_entry_at;
 use crate::raft::replay::replay;
 use crate::raft::verify::read_log;
 use crate::server::data_dir::{self, DataDirError, Identity};
-use crate::store::{ProgressReporter, View, read_data_loss_marker, read_divergence_marker, verify};
+use crate::store::{
+    ProgressReporter, View, read_data_loss_marker, read_divergence_marker,
+    read_log_conflict_marker, verify,
+};
 
 /// The backup of a stopped node. Its file is deleted when this is dropped.
 #[derive(Debug)]
@@ -35,6 +38,8 @@ pub struct OfflineBackup {
     pub others: BTreeSet<u64>,
     /// The node's record of an earlier data loss, if any.
     pub lost: Option<String>,
+    /// Whether a leader lacked entries that this node has committed.
+    pub has_log_conflict: bool,
     _copy: verify::CheckpointCopy,
 }
 
@@ -56,7 +61,9 @@ pub fn back_up_offline(
     let identity = data_dir::read_identity(data_dir)?;
     let group = data_dir.join("group-0");
     let refused = |why: String| start_error("cannot back up this directory")(why);
-    if let Some(why) = read_divergence_marker(&group)? {
+    let has_log_conflict = read_log_conflict_marker(&group)?.is_some();
+    // After a log conflict, the state is expected to differ from that of the other nodes.
+    if !has_log_conflict && let Some(why) = read_divergence_marker(&group)? {
         return Err(refused(format!(
             "{why}; back up the directory of another node"
         )));
@@ -90,6 +97,7 @@ pub fn back_up_offline(
         restored_from,
         others: &others - &BTreeSet::from([identity.node_id]),
         lost: read_data_loss_marker(&group)?,
+        has_log_conflict,
         _copy: copy,
     })
 }

@@ -363,7 +363,7 @@ async fn start_raft(
     let replicated = clock_epoch::read(&*store.lock()).map_err(|error| failed(error.into()))?;
     clock.observe(replicated);
     let replay = background::spawn(report_replay(log.last_index(), store.clone(), report));
-    let network = PeerNetwork::new(peers.clone(), clock.clone(), store.clone());
+    let network = PeerNetwork::new(peers.clone(), clock.clone(), log.clone(), store.clone());
     let keep_entries = match config.cluster {
         Some(_) => config.snapshot_every / LOG_RETENTION_DIVISOR,
         None => 0,

@@ -10,7 +10,7 @@ use crate::raft::verify::{LogContents, SegmentSummary, read_log, sync_marker_pat
 use crate::server::data_dir::{self, Identity};
 use crate::store::rows::Position;
 use crate::store::verify::{self, VerifiedSummary};
-use crate::store::{read_data_loss_marker, read_divergence_marker};
+use crate::store::{read_data_loss_marker, read_divergence_marker, read_log_conflict_marker};
 
 /// The remedy for a corrupt part.
 #[derive(Debug, Clone, Copy)]
@@ -225,7 +225,9 @@ fn describe_file(file: &SegmentSummary) -> String {
 
 /// Reports whether this node's state was found to differ from its cluster's, or to have lost entries.
 fn check_diverged(group: &Path, verified: &mut VerificationResult) -> Result<(), ServerError> {
-    if let Some(why) = read_divergence_marker(group)? {
+    if let Some(why) = read_log_conflict_marker(group)? {
+        verified.add_ok("log", &group.join("log-conflict"), why);
+    } else if let Some(why) = read_divergence_marker(group)? {
         verified.add_corrupt("state", &group.join("diverged"), why, Advice::NewState);
     }
     if let Some(why) = read_data_loss_marker(group)? {

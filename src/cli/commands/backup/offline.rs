@@ -115,10 +115,18 @@ fn completeness_warnings(saved: &OfflineBackup) -> Vec<String> {
     let others: Vec<String> = saved.others.iter().map(u64::to_string).collect();
     let others = (!others.is_empty()).then(|| {
         let others = others.join(", ");
+        if saved.has_log_conflict {
+            return format!(
+                "this backup contains committed entries that the other nodes ({others}) have lost, and lacks their \
+                 later writes; restore it even if their log term is higher, unless the volume of node {id} was \
+                 itself rolled back"
+            );
+        }
         format!(
             "this backup contains only the data of node {id}, and may lack writes that the other nodes ({others}) \
              acknowledged without it; if their data directories still exist, back them up too, and restore the \
-             backup with the highest log term (break ties by the highest log leader, then the highest log index)"
+             backup with the highest log term (break ties by the highest log leader, then the highest log index), \
+             ignoring any node whose volume was rolled back"
         )
     });
     lost.into_iter().chain(others).collect()

@@ -71,9 +71,8 @@ pub fn restore_diverged_flag(node: &Node) {
             "cannot read this node's divergence marker: {error}"
         ))
     });
-    if let Some(why) = noted {
-        tracing::error!("{why}");
-        node.health.set(Health::Diverged(why));
+    if let Some(why) = noted.or_else(|| node.raft.log_conflict().map(str::to_owned)) {
+        stop_serving(node, why);
     }
 }
 
@@ -117,7 +116,7 @@ async fn apply_verdict(node: &Node, verdict: Verdict) {
     let remedy = Remedy::Replace { node_id };
     match verdict {
         Verdict::Unknown => {}
-        _ if is_marked_diverged(node) => {}
+        _ if node.raft.log_conflict().is_some() || is_marked_diverged(node) => {}
         Verdict::Same => {
             if node.health.clear_diverged() {
                 tracing::info!("this node's state matches a majority; it can serve calls again");
@@ -148,7 +147,10 @@ pub fn is_marked_diverged(node: &Node) -> bool {
     !matches!(node.store.divergence_reason(), Ok(None))
 }
 
-fn stop_serving(node: &Node, why: String) {
+/// Rejects all calls, because this node's state differs from that of the others.
+pub(super) fn stop_serving(node: &Node, why: String) {
+    // A log conflict explains any other difference, and the usual remedy would destroy the only copy of its entries.
+    let why = node.raft.log_conflict().map_or(why, str::to_owned);
     if node.health.get() == Health::Diverged(why.clone()) {
         return;
     }

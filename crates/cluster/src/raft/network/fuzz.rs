@@ -154,6 +154,7 @@ fn append_seeds() -> Vec<Vec<u8>> {
         had_index: 3,
         lacks_quorum: true,
         era: 9,
+        log_outline: vec![log_id(0), log_id(6)],
     };
     let first = peer::AppendRequest {
         prev_log_id: None,
@@ -217,6 +218,7 @@ fn seeds() -> Vec<Vec<u8>> {
         file_id: 7,
         offset: 50,
         asks: false,
+        log_outline: vec![log_id(0), log_id(6)],
     };
     let part = Some(peer::snapshot_chunk::Part::Start(start));
     seeds.push(seed(4, &peer::SnapshotChunk { part }));

@@ -58,6 +58,8 @@ pub trait PeerHost: Send + Sync {
     fn membership_status(&self, id: u64) -> BoxFuture<'_, Option<MembershipStatus>>;
     /// Called when this node has lost some of the committed entries that it had up to `had_index`. It must stop.
     fn on_data_loss(&self, had_index: u64);
+    /// Called when a leader lacks entries that this node has committed. It must serve nothing, and keep its data.
+    fn on_log_conflict(&self, why: &str);
     /// The node's state hashes at some log indexes.
     fn state_hashes(&self) -> PeerHashes;
     /// Receives workers' progress reports from another node.

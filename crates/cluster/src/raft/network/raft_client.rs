@@ -21,6 +21,7 @@ use super::wire;
 use crate::clock::Clock;
 use crate::proto::peer;
 use crate::raft::TimeoutScale;
+use crate::raft::log::LogStore;
 use crate::raft::member_id::MemberId;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::store::Store;
@@ -36,15 +37,18 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
 pub struct PeerNetwork {
     peers: Peers,
     clock: Arc<Clock>,
+    log: LogStore,
     store: Store,
 }
 
 impl PeerNetwork {
-    /// Append requests carry the time of `clock`, and corrupt snapshots are rewritten from `store`.
-    pub fn new(peers: Peers, clock: Arc<Clock>, store: Store) -> Self {
+    /// Append requests carry the time of `clock` and the outline of `log`, and
+    /// corrupt snapshots are rewritten from `store`.
+    pub fn new(peers: Peers, clock: Arc<Clock>, log: LogStore, store: Store) -> Self {
         Self {
             peers,
             clock,
+            log,
             store,
         }
     }
@@ -61,6 +65,7 @@ impl PeerNetwork {
             purpose,
             peers: self.peers.clone(),
             clock: self.clock.clone(),
+            log: self.log.clone(),
             store: self.store.clone(),
             sends_heartbeats: false,
         }
@@ -92,6 +97,7 @@ pub struct RaftPeer {
     purpose: ChannelPurpose,
     pub(super) peers: Peers,
     clock: Arc<Clock>,
+    pub(super) log: LogStore,
     pub(super) store: Store,
     sends_heartbeats: bool,
 }
@@ -226,12 +232,18 @@ impl RaftPeer {
             let had = AckedIndex::new(&self.peers, self.target);
             let (clock, peers, sent) = (self.clock.clone(), self.peers.clone(), had.clone());
             let mut had_index = had.index();
+            // A heartbeat names a previous entry only once the peer's log has matched.
+            let has_matched = self.sends_heartbeats && first.prev_log_id.is_some();
+            let mut log_to_outline = (!has_matched).then(|| self.log.clone());
             let requests = futures::stream::iter([first])
                 .chain(requests)
                 .map(move |request| {
                     sent.record_commit(request.leader_commit);
                     let mut request = wire::encode_append_request(request, clock.read());
                     request.had_index = std::mem::take(&mut had_index);
+                    if let Some(log) = log_to_outline.take() {
+                        request.log_outline = wire::encode_log_ids(&log.outline());
+                    }
                     request.lacks_quorum = peers.leader_lacks_quorum();
                     request
                 });

@@ -24,6 +24,7 @@ use crate::clock::Clock;
 use crate::now::ClockReading;
 use crate::proto::peer::peer_service_server::PeerService;
 use crate::proto::{cluster, durable, peer};
+use crate::raft::log_conflict::LeaderLog;
 use crate::raft::member_id::MemberId;
 use crate::raft::pending_batches::BatchFailure;
 use crate::raft::types::Commands;
@@ -46,6 +47,26 @@ pub struct Invitation {
 struct RunningNode {
     raft: Raft,
     host: Arc<dyn PeerHost>,
+}
+
+impl RunningNode {
+    /// Fails if this leader, or an earlier one, lacks entries that this node has committed.
+    fn check_leader_log(&self, theirs: &LeaderLog) -> Result<(), Status> {
+        if let Some(why) = self.raft.detect_log_conflict(theirs) {
+            self.host.on_log_conflict(why);
+        }
+        self.require_no_log_conflict()
+    }
+
+    fn require_no_log_conflict(&self) -> Result<(), Status> {
+        match self.raft.log_conflict() {
+            None => Ok(()),
+            Some(_) => Err(Status::failed_precondition(format!(
+                "node {} has committed entries that the other nodes have lost; keep its volume, and see its log",
+                self.raft.me().id()
+            ))),
+        }
+    }
 }
 
 /// Serves peers; clones share it.
@@ -92,6 +113,13 @@ impl PeerServer {
 
     /// The running node, for a call that must come from its cluster.
     fn running_node<T>(&self, request: &Request<T>) -> Result<&RunningNode, Status> {
+        let node = self.node_for_status(request)?;
+        node.require_no_log_conflict()?;
+        Ok(node)
+    }
+
+    /// As [`Self::running_node`], but also after a log conflict.
+    fn node_for_status<T>(&self, request: &Request<T>) -> Result<&RunningNode, Status> {
         require_same_cluster(request)?;
         if self.has_lost.load(Ordering::Relaxed) {
             let why = format!("node {} has lost data; see its log", self.peers.me());
@@ -224,6 +252,9 @@ impl PeerService for PeerServer {
         let read = move |request: Result<peer::AppendRequest, Status>| {
             let request = request.ok()?;
             let node = server.running.get()?;
+            if let Ok(theirs) = wire::leader_log_of_append(&request) {
+                node.check_leader_log(&theirs).ok()?;
+            }
             if request.had_index > 0 && node.raft.last_stored_index() < request.had_index {
                 if !server.has_lost.swap(true, Ordering::Relaxed) {
                     node.host.on_data_loss(request.had_index);
@@ -294,8 +325,11 @@ impl PeerService for PeerServer {
         &self,
         request: Request<Streaming<peer::SnapshotChunk>>,
     ) -> Result<Response<peer::SnapshotResponse>, Status> {
-        let raft = self.running_node(&request)?.raft.clone();
-        let answer = snapshot_receiver::receive(&raft, request.into_inner()).await?;
+        let node = self.running_node(&request)?;
+        let admit = |start: &peer::SnapshotStart| {
+            node.check_leader_log(&wire::leader_log_of_snapshot(start).map_err(invalid_status)?)
+        };
+        let answer = snapshot_receiver::receive(&node.raft, request.into_inner(), admit).await?;
         Ok(Response::new(answer))
     }
 
@@ -394,7 +428,9 @@ impl PeerService for PeerServer {
         &self,
         request: Request<peer::DescribeRequest>,
     ) -> Result<Response<cluster::Node>, Status> {
-        Ok(Response::new(self.running_node(&request)?.host.describe()))
+        Ok(Response::new(
+            self.node_for_status(&request)?.host.describe(),
+        ))
     }
 
     async fn change(

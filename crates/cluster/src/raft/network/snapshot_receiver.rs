@@ -28,19 +28,21 @@ use prost::Message;
 /// How long a partial snapshot is kept for the transfer to resume.
 const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_secs(10 * 60);
 
-/// Receives a snapshot and installs it. Returns this node's vote at that time.
+/// Receives a snapshot and installs it, unless `admit` rejects it. Returns this node's vote at that time.
 ///
 /// If the connection breaks, the partial snapshot is kept for `PARTIAL_SNAPSHOT_TTL`. A corrupt snapshot would stop
 /// Raft permanently, so it is rejected with `DATA_LOSS` before Raft sees it. The leader then writes a new one.
 pub async fn receive(
     raft: &Raft,
     mut chunks: Streaming<SnapshotChunk>,
+    admit: impl Fn(&SnapshotStart) -> Result<(), Status>,
 ) -> Result<SnapshotResponse, Status> {
     let Some(Part::Start(start)) = chunks.message().await?.and_then(|chunk| chunk.part) else {
         return Err(Status::invalid_argument(
             "a snapshot stream must begin with a start message",
         ));
     };
+    admit(&start)?;
     if start.asks {
         let partial = raft.partial.lock();
         let same = partial.as_ref().filter(|one| one.file_id == start.file_id);
@@ -65,6 +67,8 @@ pub async fn receive(
     let whole = raft.partial.lock().take_if(|one| one.path == path);
     saved.map_err(failed)?;
     check(path.clone(), &meta).await?;
+    // Another message may have revealed a conflict during the transfer.
+    admit(&start)?;
     raft.log().record_snapshot_install(&meta).map_err(failed)?;
     let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
         meta,

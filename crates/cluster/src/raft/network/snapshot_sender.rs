@@ -120,6 +120,7 @@ impl RaftPeer {
                 membership
             }),
             file_bytes: file.metadata().map_err(failed)?.len(),
+            log_outline: wire::encode_log_ids(&self.log.outline()),
             ..SnapshotStart::default()
         };
         start.file_id = self.file_id(&start);

@@ -7,6 +7,7 @@ use openraft::raft::{
 use crate::now::ClockReading;
 use crate::proto::{durable, peer};
 use crate::raft::codec::{StoredPayload, log_id_from_proto, log_id_to_proto};
+use crate::raft::log_conflict::LeaderLog;
 use crate::raft::member_id::MemberId;
 use crate::raft::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 
@@ -59,6 +60,7 @@ pub fn encode_append_request(
         had_index: 0,
         lacks_quorum: false,
         era: reading.era,
+        log_outline: Vec::new(),
     }
 }
 
@@ -95,6 +97,41 @@ pub fn decode_append_request(
     })
 }
 
+pub fn encode_log_ids(log_ids: &[LogId]) -> Vec<durable::LogId> {
+    log_ids.iter().map(log_id_to_proto).collect()
+}
+
+pub(super) fn leader_log_of_append(
+    request: &peer::AppendRequest,
+) -> Result<LeaderLog, MalformedMessage> {
+    let entries = request.entries.iter().map(|entry| &entry.log_id);
+    let entries = entries.chain([&request.prev_log_id, &request.leader_commit]);
+    decode_leader_log(request.vote, &request.log_outline, entries.flatten())
+}
+
+pub(super) fn leader_log_of_snapshot(
+    start: &peer::SnapshotStart,
+) -> Result<LeaderLog, MalformedMessage> {
+    let membership = start.membership.iter().flat_map(|stored| &stored.log_id);
+    decode_leader_log(
+        start.vote,
+        &start.log_outline,
+        membership.chain(&start.last_log_id),
+    )
+}
+
+fn decode_leader_log<'a>(
+    vote: Option<peer::Vote>,
+    outline: &[durable::LogId],
+    entries: impl Iterator<Item = &'a durable::LogId>,
+) -> Result<LeaderLog, MalformedMessage> {
+    Ok(LeaderLog {
+        leader: decode_vote(vote)?.leader_id,
+        outline: outline.iter().map(log_id_from_proto).collect(),
+        entries: entries.map(log_id_from_proto).collect(),
+    })
+}
+
 pub fn encode_append_response(result: AppendResult<TypeConfig>) -> peer::AppendResponse {
     use peer::append_response::Result as Out;
     let mut conflict_hint = None;
@@ -104,7 +141,7 @@ pub fn encode_append_response(result: AppendResult<TypeConfig>) -> peer::AppendR
         }),
         Err(AppendError::Conflict { log_id, hint }) => {
             conflict_hint = hint.map(|hint| peer::ConflictHint {
-                log_ids: hint.log_ids.iter().map(log_id_to_proto).collect(),
+                log_ids: encode_log_ids(&hint.log_ids),
             });
             Out::Conflict(log_id_to_proto(&log_id))
         }

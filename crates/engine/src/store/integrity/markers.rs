@@ -1,4 +1,4 @@
-//! Durable markers that record that this node's state has diverged, or that it has lost data.
+//! Durable markers that record that this node's state has diverged, or that it or its peers have lost data.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -34,6 +34,14 @@ impl Store {
     pub fn mark_data_loss(&self, why: &str) -> Result<()> {
         write_marker(&self.inner.paths.lost, why)
     }
+
+    /// Durably records that a leader lacked entries that this node has committed. Only an operator removes the marker.
+    ///
+    /// # Errors
+    /// If the marker can't be written.
+    pub fn mark_log_conflict(&self, why: &str) -> Result<()> {
+        write_marker(&self.inner.paths.log_conflict, why)
+    }
 }
 
 /// The reason why the state in a Raft group's directory is marked as diverged; `None` if it is not marked.
@@ -50,6 +58,14 @@ pub fn read_divergence_marker(group: &Path) -> Result<Option<String>> {
 /// If the marker can't be read.
 pub fn read_data_loss_marker(group: &Path) -> Result<Option<String>> {
     read_marker(&Paths::new(group).lost)
+}
+
+/// The conflict with a leader's log that is recorded in a Raft group's directory, if any.
+///
+/// # Errors
+/// If the marker can't be read.
+pub fn read_log_conflict_marker(group: &Path) -> Result<Option<String>> {
+    read_marker(&Paths::new(group).log_conflict)
 }
 
 fn write_marker(path: &Path, why: &str) -> Result<()> {

@@ -8,4 +8,4 @@ mod markers;
 pub mod scrub;
 pub mod verify;
 
-pub use markers::{read_data_loss_marker, read_divergence_marker};
+pub use markers::{read_data_loss_marker, read_divergence_marker, read_log_conflict_marker};

@@ -44,6 +44,8 @@ pub struct Paths {
     pub diverged: PathBuf,
     /// Exists only if the node is known to have lost data, and describes the loss.
     pub lost: PathBuf,
+    /// Exists only if a leader lacked entries that this node has committed, and describes the conflict.
+    pub log_conflict: PathBuf,
 }
 
 impl Paths {
@@ -58,6 +60,7 @@ impl Paths {
             snapshots: dir.join("snapshot"),
             diverged: dir.join("diverged"),
             lost: dir.join("lost"),
+            log_conflict: dir.join("log-conflict"),
         }
     }
 

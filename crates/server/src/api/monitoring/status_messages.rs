@@ -53,6 +53,7 @@ fn impairment(node: &Node, leader: Option<&Node>) -> Option<&'static str> {
 pub fn is_restart_safe(status: &StatusResponse) -> bool {
     let voters = Voters::from_status(status);
     status.leader != 0
+        && describe_log_conflicts(status).is_none()
         && voters.count >= 3
         && voters.unreachable.is_empty()
         && voters.impaired.is_empty()
@@ -60,6 +61,9 @@ pub fn is_restart_safe(status: &StatusResponse) -> bool {
 
 /// Describes the cluster's availability, and which nodes may be restarted.
 pub fn describe_availability(status: &StatusResponse) -> String {
+    if let Some(conflicts) = describe_log_conflicts(status) {
+        return conflicts;
+    }
     let Voters {
         count,
         unreachable,
@@ -84,6 +88,16 @@ pub fn describe_availability(status: &StatusResponse) -> String {
         (_, _, nodes) if impaired.is_empty() => format!("All {nodes} nodes are reachable; any one may be restarted."),
         (_, _, nodes) => format!("All {nodes} nodes are reachable; {reasons}, so do not restart any other node."),
     }
+}
+
+/// Names the nodes whose committed entries the leader lacks, if there are any.
+fn describe_log_conflicts(status: &StatusResponse) -> Option<String> {
+    let nodes = status.nodes.iter().filter(|node| node.has_log_conflict);
+    let names: Vec<_> = nodes.map(|node| format!("node {}", node.id)).collect();
+    let names = names.join(" and ");
+    (!names.is_empty()).then(|| format!(
+        "The other nodes have lost committed entries that remain only on {names}. Keep the volume of {names}, do not restart or replace any node, and see \"Rolled-back majority\" in the manual."
+    ))
 }
 
 /// Names the voters that don't take part, and the remedy for those that have lost their data.
