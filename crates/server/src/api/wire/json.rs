@@ -10,6 +10,7 @@ use serde::Deserializer;
 use serde::de::Error as _;
 use serde_path_to_error::{Path, Segment, Track};
 
+use super::quoted_integers::QuotedIntegers;
 use crate::proto::PUBLIC_DESCRIPTORS;
 
 /// The descriptors of the public messages. The build generates them from the same files as the services.
@@ -27,7 +28,7 @@ pub fn deserialize_message<'de, D: Deserializer<'de>>(
     let options = DeserializeOptions::new().deny_unknown_fields(true);
     let mut track = Track::new();
     let json = serde_path_to_error::Deserializer::new(json, &mut track);
-    let read = DynamicMessage::deserialize_with_options(kind, json, &options);
+    let read = DynamicMessage::deserialize_with_options(kind, QuotedIntegers(json), &options);
     read.map_err(|error| D::Error::custom(explain_error(&track.path(), &error.to_string())))
 }
 
@@ -185,6 +186,42 @@ mod tests {
         unknown.sort();
         unknown.dedup();
         assert!(unknown.is_empty(), "{unknown:?}");
+    }
+
+    fn submit(json: &serde_json::Value) -> Option<crate::proto::v1alpha1::SubmitTaskRequest> {
+        deserialize_request(json).ok()
+    }
+
+    #[test]
+    fn quoted_integer_may_have_an_exponent_if_it_is_whole_and_in_range() {
+        let priority = |text: &str| Some(submit(&serde_json::json!({"priority": text}))?.priority);
+        for text in ["1e2", "1E+2", "100.0", "0.1e3", "1000e-1"] {
+            assert_eq!(priority(text), Some(100), "{text}");
+        }
+        assert_eq!(priority("0.0e-5"), Some(0));
+        assert_eq!(priority("9.223372036854775807e18"), Some(i64::MAX));
+        assert_eq!(priority("-9.223372036854775808e18"), Some(i64::MIN));
+        for text in "1.5 1e-1 1e19 1e999999999 1e e2 .0 1. --1e2 1e2e3".split(' ') {
+            assert_eq!(priority(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn exponents_apply_to_nested_integers_but_not_to_text() {
+        let task = |number: &str| {
+            submit(&serde_json::json!({
+                "retryBackoff": {"initial": number}, "costs": {"1e2": number},
+                "queue": "1e2", "metadata": {"1e2": "1e2"}, "after": ["1e2"], "payload": "1e10",
+            }))
+            .unwrap()
+        };
+        let read = task("1e2");
+        assert_eq!(read, task("100"));
+        assert_eq!(
+            [&read.queue, &read.metadata["1e2"], &read.after[0]],
+            ["1e2"; 3]
+        );
+        assert_eq!(read.payload.len(), 3);
     }
 
     #[test]

@@ -4,5 +4,6 @@ pub(super) mod deadline;
 pub mod entry_counts;
 pub(crate) mod gzip;
 pub mod json;
+mod quoted_integers;
 pub(crate) mod request_limits;
 pub(super) mod status;
