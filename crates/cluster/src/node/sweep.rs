@@ -84,8 +84,7 @@ impl Node {
         step: impl Fn(u32) -> Kind,
     ) -> Result<(), NodeError> {
         loop {
-            let (Outcome::Purged { more, .. }
-            | Outcome::Forgotten { more, .. }
+            let (Outcome::Forgotten { more, .. }
             | Outcome::Regrouped { more, .. }
             | Outcome::Ripened { more, .. }) =
                 steps.execute(self, Envelope::default(), &step).await?

@@ -10,10 +10,10 @@ use super::base::document;
 use super::limits::{consumption, group_review};
 use super::rules::unique_keys;
 use super::steps::{children, discard};
-use super::workflows::{cancel_run, joins, links, runs};
-use crate::proto::durable::EndedSteps;
+use super::workflows::{cancel_run, joins, links, retained_parts, runs};
+use crate::proto::durable::{EndedSteps, ReleasedParts};
 use crate::store::reserved::{CHANGED_PARTS, ENDED_STEPS};
-use crate::store::rows::Name;
+use crate::store::rows::{LinkKey, Name};
 use crate::store::{Change, StoreError, View, ViewMut};
 
 /// After this many changes, the remaining work is deferred to later steps.
@@ -38,6 +38,7 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
     if !has_pending(store) {
         return Ok(());
     }
+    retained_parts::resume(store)?;
     let left = store.documents().of_kind(CHANGED_PARTS);
     let left: Vec<Name> = left
         .take(MAX_CHANGES_PER_STEP)
@@ -64,7 +65,10 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
 /// Whether earlier steps have deferred any work.
 pub(super) fn has_pending(view: &(impl View + ?Sized)) -> bool {
     let has = |kind| view.documents().of_kind(kind).next().is_some();
-    has(CHANGED_PARTS) || has(ENDED_STEPS) || cancel_run::has_pending(view)
+    has(CHANGED_PARTS)
+        || has(ENDED_STEPS)
+        || cancel_run::has_pending(view)
+        || retained_parts::has_pending(view)
 }
 
 #[derive(Default)]
@@ -76,6 +80,10 @@ struct Cascade {
     ended: VecDeque<unique_keys::EndedHolder>,
     /// Parts whose joins must be re-evaluated.
     parts: VecDeque<Uuid>,
+    /// New links from finished parts. They are never deferred, because the command's size bounds their number.
+    new_links: VecDeque<LinkKey>,
+    /// The parts of joins that have ended.
+    released: Vec<ReleasedParts>,
     children: VecDeque<children::EndedChild>,
     /// Archived tasks whose steps must be deleted.
     steps: VecDeque<EndedSteps>,
@@ -85,13 +93,20 @@ struct Cascade {
 impl Cascade {
     fn record(&mut self, store: &mut impl ViewMut, change: Change) -> Result<(), StoreError> {
         self.ended.extend(unique_keys::ended_holder(&change));
-        self.parts.extend(joins::changed_part(&*store, &change)?);
+        match (joins::changed_part(&*store, &change)?, &change) {
+            (Some(_), Change::Link { key, .. }) if retained_parts::is_enabled(&*store) => {
+                self.new_links.push_back(*key);
+            }
+            (part, _) => self.parts.extend(part),
+        }
         self.unwanted
             .extend(cancel_run::submitted_to_canceled_run(&*store, &change)?);
         self.children.extend(children::ended_by(&change));
         self.steps.extend(discard::ended_by(&change));
         self.runs.add(&change);
         let forgotten = links::unlink_parts(&*store, &change)?;
+        self.released
+            .extend(retained_parts::released_by(&*store, &change, &forgotten));
         let spent = consumption::charge_attempt_end(&*store, &change)?;
         for review in group_review::start_reviews(&*store, &change)? {
             store.record(review)?;
@@ -119,11 +134,14 @@ impl Cascade {
                     true => joins::evaluate_joins(&*store, part)?,
                     false => defer_part(&*store, part),
                 }
+            } else if let Some(key) = self.new_links.pop_front() {
+                joins::evaluate_new_link(&*store, key)?
             } else if let Some(task) = self.unwanted.pop_front() {
                 let task = store.live(task)?;
                 let canceled = task.map(|task| cancel_run::cancel_task(&*store, task, ""));
                 canceled.into_iter().collect()
             } else {
+                retained_parts::release(store, self.released)?;
                 let remembered = std::mem::take(&mut self.runs).into_changes(&*store)?;
                 return remembered
                     .into_iter()

@@ -47,6 +47,10 @@ documents! {
     ENDED_STEPS = 24;
     /// Audit records of signals, by time: `queue::admin::audit`.
     SIGNALS = 25;
+    /// Parts of ended joins whose links a later log entry must delete, by join: `queue::workflows::retained_parts`.
+    RELEASED_PARTS = 30;
+    /// How far the links of parts have been rebuilt, without a name: `queue::workflows::retained_parts`.
+    RELINK_CURSOR = 31;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and

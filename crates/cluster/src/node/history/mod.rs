@@ -7,6 +7,7 @@
 mod archive;
 mod archive_stats;
 mod eviction;
+mod retention;
 mod size_limits;
 
 use std::time::Duration;
@@ -16,7 +17,7 @@ use corndogs_clock::version;
 use super::step_throttle::StepThrottle;
 use super::{Node, NodeError};
 use crate::background;
-use crate::proto::durable::{Forget, PurgeArchive, command::Kind};
+use crate::proto::durable::{Forget, command::Kind};
 use crate::queue::maintenance::purge_expired;
 pub use archive_stats::{ArchiveStats, RetentionRisk};
 pub(super) use size_limits::HistoryLimits;
@@ -40,17 +41,18 @@ async fn may_enforce_size(node: &Node) -> bool {
 }
 
 async fn enforce_retention(node: Node) {
+    let mut purger = retention::Purger::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
         if node.is_ready_leader()
-            && let Err(error) = delete_expired(&node).await
+            && let Err(error) = delete_expired(&node, &mut purger).await
         {
             tracing::warn!(%error, "cannot delete expired idempotency records and archived tasks; will retry");
         }
     }
 }
 
-async fn delete_expired(node: &Node) -> Result<(), NodeError> {
+async fn delete_expired(node: &Node, purger: &mut retention::Purger) -> Result<(), NodeError> {
     // This node's clock determines what is due, because the replicated time doesn't advance while nothing is proposed.
     let now_ns = node.clock.now().steady_ns;
     let mut steps = StepThrottle::background();
@@ -58,17 +60,7 @@ async fn delete_expired(node: &Node) -> Result<(), NodeError> {
         let step = |limit| Kind::Forget(Forget { limit });
         node.run_in_steps(&mut steps, step).await?;
     }
-    for (queue, before_ns) in node.archive_stats()?.past_retention() {
-        let step = |limit| {
-            Kind::PurgeArchive(PurgeArchive {
-                before_ns,
-                limit,
-                queue: queue.to_string(),
-            })
-        };
-        node.run_in_steps(&mut steps, step).await?;
-    }
-    Ok(())
+    purger.purge(node, &mut steps).await
 }
 
 fn as_ns(duration: Duration) -> i64 {

@@ -5,6 +5,7 @@ use crate::proto::durable::RaiseVersion;
 use crate::queue::Outcome;
 use crate::queue::base::step::Step;
 use crate::queue::limits::set_queue;
+use crate::queue::workflows::retained_parts;
 use crate::store::{Change, StoreError, View};
 use crate::version::WITH_SHARING;
 
@@ -14,6 +15,7 @@ pub(crate) fn step(view: &impl View, raise: RaiseVersion) -> Result<Step, StoreE
     let mut changes = Vec::new();
     if version > before {
         changes.push(Change::RaiseVersion(version));
+        changes.extend(retained_parts::start_relinking(view, version));
         if before < WITH_SHARING && version >= WITH_SHARING {
             changes.extend(set_queue::regroup_by_run(view));
         }

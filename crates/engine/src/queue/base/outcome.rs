@@ -88,6 +88,8 @@ pub enum Outcome {
     Purged {
         /// How many tasks it deleted.
         tasks: u64,
+        /// How many tasks it kept, because they are parts of live joins.
+        kept: u64,
         /// Whether more tasks must be deleted.
         more: bool,
     },

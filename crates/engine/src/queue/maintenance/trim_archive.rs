@@ -7,12 +7,12 @@ use crate::proto::durable::{ArchiveTrimmed, TrimArchive};
 use crate::queue::Outcome;
 use crate::queue::base::document;
 use crate::queue::base::step::{Step, limit_or_default};
-use crate::queue::workflows::{links, results};
+use crate::queue::workflows::{links, results, retained_parts};
 use crate::store::reserved::ARCHIVE_TRIMMED;
 use crate::store::rows::{Bucket, BucketKey, Task};
 use crate::store::{Change, StoreError, View};
 
-/// Parts of joins and tasks with a client-supplied uuid are kept for this long after they finished.
+/// Tasks with a client-supplied uuid are kept for this long after they finished, as are parts before cluster version 6.
 const RECENT_NS: i64 = 24 * 3_600_000_000_000;
 
 pub(crate) fn step(view: &impl View, now: Now, trim: TrimArchive) -> Result<Step, StoreError> {
@@ -30,6 +30,7 @@ pub(crate) fn step(view: &impl View, now: Now, trim: TrimArchive) -> Result<Step
         while let Some((key, bucket)) = view.next_bucket(Some(&after))?
             && key.queue == after.queue
             && bucket.archived_ns < trim.before_ns
+            && !retained_parts::is_relinking(view)
         {
             more = deleted + kept >= limit;
             if more {
@@ -89,7 +90,9 @@ impl RetentionPolicy {
         Ok(Self {
             has_results: results::any_stored(view)?,
             keeps_results: trim.keeps_results,
-            keeps_parts: trim.keeps_results && links::has_live_joins(view)?,
+            keeps_parts: trim.keeps_results
+                && !retained_parts::is_enabled(view)
+                && links::has_live_joins(view)?,
             keeps_client_uuids: trim.keeps_client_uuids,
             recent_since_ns: now.wall_ns.saturating_sub(RECENT_NS),
         })
@@ -101,18 +104,9 @@ impl RetentionPolicy {
         view: &impl View,
         bucket: &Bucket,
     ) -> Result<Vec<Arc<Task>>, StoreError> {
-        let mut needed = Vec::new();
-        if !(self.has_results || self.keeps_parts || self.keeps_client_uuids) {
-            return Ok(needed);
-        }
-        for uuid in &bucket.uuids {
-            let missing = || StoreError::corrupt("archive", format!("task {uuid} is missing"));
-            let task = view.archived(*uuid)?.ok_or_else(missing)?;
-            if self.retains(view, &task)? {
-                needed.push(task);
-            }
-        }
-        Ok(needed)
+        let may_retain = self.has_results || self.keeps_parts || self.keeps_client_uuids;
+        let retains: retained_parts::TaskPredicate<'_> = &|task| self.retains(view, task);
+        retained_parts::retained_tasks(view, bucket, may_retain.then_some(retains))
     }
 
     fn retains(&self, view: &impl View, task: &Task) -> Result<bool, StoreError> {

@@ -40,7 +40,6 @@ pub fn for_each_part(
     mut goes_on: impl FnMut(&Part) -> bool,
 ) -> Result<(), StoreError> {
     let all = join.extras.join.as_ref().map_or(0, |join| join.parts);
-    let now = view.header().now;
     for number in from / PARTS_PER_LINK..all.div_ceil(PARTS_PER_LINK) {
         let link = view
             .link(&parts_key(join.uuid, number))?
@@ -52,8 +51,8 @@ pub fn for_each_part(
             }
             let row = lookup::find_by_uuid(view, uuid)?;
             let found = match &row {
-                Some(row) => results::get(view, now, row)?,
-                None => None,
+                Some(row) if row.extras.keeps_result => results::get_even_if_expired(view, uuid)?,
+                _ => None,
             };
             if !goes_on(&Part { uuid, row, found }) {
                 return Ok(());

@@ -122,6 +122,7 @@ fn the_rest_is_not_remembered() {
             resume: Some(Deadline { at_ns: 1, seq: 1 }),
         },
         Outcome::Purged {
+            kept: 0,
             tasks: 1,
             more: false,
         },

@@ -47,6 +47,8 @@ enum Act {
     Requeue,
     TimeOut,
     Forget,
+    Purge,
+    Trim,
 }
 
 fn draft() -> impl Strategy<Value = Draft> {
@@ -78,6 +80,8 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
             2 => Just(Act::Requeue),
             1 => Just(Act::TimeOut),
             1 => Just(Act::Forget),
+            1 => Just(Act::Purge),
+            1 => Just(Act::Trim),
         ],
         1..60,
     )
@@ -97,6 +101,22 @@ fn cancel_run(run: &str, undo: bool) -> Kind {
     })
 }
 
+fn purge_all() -> Kind {
+    Kind::PurgeArchive(durable::PurgeArchive {
+        queue: "default".into(),
+        before_ns: i64::MAX,
+        limit: 0,
+    })
+}
+
+fn trim_all() -> Kind {
+    Kind::TrimArchive(durable::TrimArchive {
+        queues: vec!["default".into()],
+        before_ns: i64::MAX,
+        ..durable::TrimArchive::default()
+    })
+}
+
 #[derive(Default)]
 struct Run {
     store: MemoryStore,
@@ -108,12 +128,15 @@ struct Run {
 impl Run {
     fn new() -> Self {
         let mut run = Self::default();
-        let version = version::NEWEST;
-        run.apply(Kind::RaiseVersion(RaiseVersion {
+        run.raise_version(version::NEWEST);
+        run
+    }
+
+    fn raise_version(&mut self, version: u32) {
+        self.apply(Kind::RaiseVersion(RaiseVersion {
             version,
             ..RaiseVersion::default()
         }));
-        run
     }
 
     fn apply(&mut self, kind: Kind) -> Outcome {
@@ -210,6 +233,8 @@ impl Run {
                 self.now_s += 20;
                 Kind::TimeOut(TimeOut::default())
             }
+            Act::Purge => purge_all(),
+            Act::Trim => trim_all(),
             Act::Forget => {
                 self.now_s += 5000;
                 Kind::Forget(durable::Forget::default())
@@ -229,7 +254,8 @@ impl Run {
                         task.current_state == interned_names::dead() && !task.is_in_flight();
                     is_dead && !waits
                 }
-                _ => true,
+                Some(TaskRow::Archived(_)) => true,
+                None => panic!("{part:?} of {join:?} was deleted"),
             };
             parts.push((part.uuid, is_over));
             true
@@ -386,4 +412,67 @@ fn a_task_has_a_limit_of_links() {
         refused += u32::from(matches!(run.apply(Kind::Submit(join)), Outcome::Refused(_)));
     }
     assert_eq!(refused, 10);
+}
+
+/// Submits the task `join`, whose parts have ended before.
+fn join_canceled_parts(run: &mut Run, count: usize) {
+    let parts: Vec<_> = (0..count).map(|part| submit(&format!("{part}"))).collect();
+    let after = parts.iter().map(|part| part.uuid.clone()).collect();
+    for part in parts {
+        run.apply(Kind::Submit(part));
+        run.perform(&Act::Cancel(0));
+    }
+    run.apply(Kind::Submit(Submit {
+        after,
+        ..submit("join")
+    }));
+}
+
+#[test]
+fn version_5_still_deletes_the_parts_of_a_live_join() {
+    for delete in [purge_all(), trim_all()] {
+        let mut run = Run::default();
+        run.raise_version(5);
+        join_canceled_parts(&mut run, 2);
+        run.apply(delete);
+        run.raise_version(version::NEWEST);
+        run.perform(&Act::Forget);
+        assert_eq!(run.store.archived_tasks().count(), 0);
+        assert_eq!(run.store.links().count(), 1);
+    }
+}
+
+#[test]
+fn parts_of_a_large_join_are_retained_across_an_upgrade_until_it_ends() {
+    const PARTS: usize = 3100;
+    for (version, delete) in [(5, purge_all()), (5, trim_all()), (6, purge_all())] {
+        let mut run = Run::default();
+        run.raise_version(version);
+        join_canceled_parts(&mut run, PARTS);
+        run.raise_version(version::NEWEST);
+        let remaining = |run: &mut Run| {
+            for _ in 0..10 {
+                run.apply(delete.clone());
+            }
+            assert!(!cascade::has_pending(&run.store));
+            run.store.archived_tasks().count()
+        };
+        assert_eq!(remaining(&mut run), PARTS);
+        run.perform(&Act::Cancel(0));
+        assert_eq!(run.store.links().count(), PARTS - 1000);
+        assert_eq!((remaining(&mut run), run.store.links().count()), (0, 0));
+        super::assert_consistent(&run.store);
+    }
+}
+
+#[test]
+fn join_that_ends_while_its_links_are_rebuilt_leaves_none() {
+    let mut run = Run::default();
+    run.raise_version(5);
+    join_canceled_parts(&mut run, 1500);
+    run.raise_version(version::NEWEST);
+    run.perform(&Act::Cancel(0));
+    run.perform(&Act::Forget);
+    assert!(!cascade::has_pending(&run.store));
+    assert_eq!(run.store.links().count(), 0);
 }

@@ -946,7 +946,9 @@ impl Model {
         } else {
             u64::from(expire.limit)
         };
-        let mut tasks = 0;
+        let live = self.tasks.iter().filter(|entry| entry.archived.is_none());
+        let parts: Vec<Uuid> = live.flat_map(|entry| entry.parts.clone()).collect();
+        let (mut tasks, mut kept) = (0, 0);
         loop {
             let is_meant = |entry: &&Entry| entry.row.queue == expire.queue;
             let meant = self.tasks.iter().filter(is_meant);
@@ -955,13 +957,19 @@ impl Model {
             let Some((oldest, _)) = old.min() else {
                 return ModelResponse::Expired(tasks, false);
             };
-            if tasks >= limit {
+            if tasks + kept >= limit {
                 return ModelResponse::Expired(tasks, true);
             }
             let left = |entry: &Entry| {
                 let is_oldest = entry.archived.is_some_and(|(index, _)| index == oldest);
                 !(is_oldest && is_meant(&entry))
             };
+            for entry in &mut self.tasks {
+                if self.version >= 6 && !left(entry) && parts.contains(&entry.row.uuid) {
+                    entry.archived = Some((self.index, self.steady));
+                    kept += 1;
+                }
+            }
             let before = self.tasks.len();
             self.tasks.retain(left);
             tasks += (before - self.tasks.len()) as u64;

@@ -340,7 +340,7 @@ impl From<&Outcome> for ModelResponse {
                     schedule.map(|value| Schedule::decode(value.clone()).unwrap()),
                 )
             }
-            Outcome::Purged { tasks, more } => ModelResponse::Expired(*tasks, *more),
+            Outcome::Purged { tasks, more, .. } => ModelResponse::Expired(*tasks, *more),
             Outcome::Ripened { tasks, more } => ModelResponse::Ripened(*tasks, *more),
             Outcome::Forgotten { answers, more } => ModelResponse::Forgotten(*answers, *more),
             Outcome::Regrouped { tasks, more } => ModelResponse::Regrouped(*tasks, *more),

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::links::{join_links, linked_join};
-use super::results;
+use super::{results, retained_parts};
 use crate::now::Now;
 use crate::queue::TaskRow;
 use crate::queue::base::{interned_names, lookup};
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::release::with_error;
 use crate::queue::rules::transition;
-use crate::store::rows::{IfPartFails, Join, LinkDirection, Task, TransitionKind};
+use crate::store::rows::{IfPartFails, Join, Link, LinkDirection, LinkKey, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 
 /// The status of a part.
@@ -74,14 +74,28 @@ pub(crate) fn changed_part(view: &impl View, change: &Change) -> Result<Option<U
 
 /// Re-evaluates a part's joins, and returns the changes that follow from the part's status.
 pub(crate) fn evaluate_joins(view: &impl View, part: Uuid) -> Result<Vec<Change>, StoreError> {
+    evaluate_links(view, part, join_links(view, part)?)
+}
+
+/// Evaluates only the join of a new link from a finished part, which may have any number of other joins.
+pub(crate) fn evaluate_new_link(view: &impl View, key: LinkKey) -> Result<Vec<Change>, StoreError> {
+    evaluate_links(view, key.from, view.link(&key)?.map(|link| (key, link)))
+}
+
+fn evaluate_links(
+    view: &impl View,
+    part: Uuid,
+    links: impl IntoIterator<Item = (LinkKey, Link)>,
+) -> Result<Vec<Change>, StoreError> {
     let now = view.header().now;
     let row = lookup::find_by_uuid(view, part)?;
     let fate = row.as_ref().map_or(PartStatus::Ended, PartStatus::of);
     let is_live = matches!(row, Some(TaskRow::Live(_)));
     let stays = is_live || results::exists(view, part)?;
     let mut changes = Vec::new();
-    for link in join_links(view, part)? {
+    for link in links {
         let join = linked_join(view, &link)?;
+        let stays = stays || (join.is_some() && retained_parts::is_enabled(view));
         let (key, before) = link;
         let mut after = before.clone();
         if let Some(task) = join

@@ -48,19 +48,27 @@ pub(crate) fn join_links(
     part: Uuid,
 ) -> Result<Vec<(LinkKey, Link)>, StoreError> {
     let mut links = Vec::new();
-    // A join's sequence number is never 0, because its parts were submitted before it.
-    let mut after = LinkKey {
-        leads: LinkDirection::ToJoin,
-        from: part,
-        number: 0,
-    };
-    while let Some((key, link)) = view.next_link(&after)?
-        && (key.leads, key.from) == (LinkDirection::ToJoin, part)
-    {
-        links.push((key, link));
-        after = key;
+    let mut after = 0;
+    while let Some(link) = next_join_link(view, part, after)? {
+        after = link.0.number;
+        links.push(link);
     }
     Ok(links)
+}
+
+/// The link from a part to its first join with a sequence number above `after`. A join's sequence number is never 0,
+/// because its parts were submitted before it.
+fn next_join_link(
+    view: &(impl View + ?Sized),
+    part: Uuid,
+    after: u64,
+) -> Result<Option<(LinkKey, Link)>, StoreError> {
+    let next = view.next_link(&LinkKey {
+        leads: LinkDirection::ToJoin,
+        from: part,
+        number: after,
+    })?;
+    Ok(next.filter(|(key, _)| (key.leads, key.from) == (LinkDirection::ToJoin, part)))
 }
 
 /// The live join that a link leads to.
@@ -98,16 +106,23 @@ pub(crate) fn unlink_parts(view: &impl View, change: &Change) -> Result<Vec<Chan
 /// Whether any join is live.
 pub(crate) fn has_live_joins(view: &impl View) -> Result<bool, StoreError> {
     let start = parts_key(Uuid::nil(), 0);
-    let next = view.next_link(&start)?;
-    Ok(
-        next.is_some_and(|(key, _)| key.leads == LinkDirection::ToParts)
-            || view.link(&start)?.is_some(),
-    )
+    Ok(next_parts_key(view, &start)?.is_some() || view.link(&start)?.is_some())
 }
 
-/// Whether a live join depends on a part that has ended, in which case the part's result is retained.
+/// The key of the next block of parts, which may belong to another join.
+pub(crate) fn next_parts_key(
+    view: &impl View,
+    after: &LinkKey,
+) -> Result<Option<LinkKey>, StoreError> {
+    let next = view.next_link(after)?.map(|(key, _)| key);
+    Ok(next.filter(|key| key.leads == LinkDirection::ToParts))
+}
+
+/// Whether a live join depends on a part that has ended, in which case the part and its result are retained.
 pub(crate) fn has_live_join(view: &impl View, part: Uuid) -> Result<bool, StoreError> {
-    for link in join_links(view, part)? {
+    let mut after = 0;
+    while let Some(link) = next_join_link(view, part, after)? {
+        after = link.0.number;
         if linked_join(view, &link)?.is_some() {
             return Ok(true);
         }

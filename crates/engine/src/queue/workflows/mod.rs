@@ -5,4 +5,5 @@ pub(super) mod dependencies;
 pub(super) mod joins;
 pub(super) mod links;
 pub mod results;
+pub(super) mod retained_parts;
 pub mod runs;

@@ -48,9 +48,9 @@ pub fn get(
     kept.map(decode).transpose()
 }
 
-/// Returns a result that is still stored. A parent task gets its child's result however short the retention is.
+/// Returns a result that is still stored. Parents and joins get their results however short the retention is.
 pub(crate) fn get_even_if_expired(
-    view: &impl View,
+    view: &(impl View + ?Sized),
     task: Uuid,
 ) -> Result<Option<Found>, StoreError> {
     view.expiring_row(&row_key(task))?.map(decode).transpose()

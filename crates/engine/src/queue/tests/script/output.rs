@@ -249,7 +249,7 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
                 print_time(*at_ns)
             )
         }
-        Outcome::Purged { tasks, more } => {
+        Outcome::Purged { tasks, more, .. } => {
             format!("{tasks} forgotten{}", only_if(*more, ", there are more"))
         }
         Outcome::Trimmed { .. } => format!("{outcome:?}"),
