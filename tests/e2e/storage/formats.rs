@@ -1,7 +1,9 @@
 //! Earlier releases' files can be read: a backup, a data directory without its checkpoint, and from version 4 on also with it.
 //!
-//! `tests/formats/N` holds the files written by the first binary with cluster version N. `CORNDOGS_NEW_FORMAT=N` writes that
-//! directory.
+//! `tests/formats/N` holds the files written by the first release with cluster version N. `CORNDOGS_NEW_FORMAT=N` writes that
+//! directory instead of checking any; set `CORNDOGS_BIN` to the released binary.
+
+mod version_5;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,12 +11,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use corndogs::proto::v1alpha1::*;
+use corndogs::version;
 use serde_json::{Value, json};
 
-use crate::common::{Server, ServerSetup, binary, wait_until, with_idempotency_key};
+use crate::common::{Api, Server, ServerSetup, binary, wait_until, with_idempotency_key};
 use crate::limits::keyed_limits;
 use crate::security::access::{by, caller, role};
 use crate::security::teams;
+use version_5::{Fixture, large_payload};
 
 /// How the names of files begin that a later program may build anew, or that belong to a running process.
 const NOT_KEPT: [&str; 4] = ["LOCK", "checkpoint", "redo", "spare"];
@@ -54,9 +58,8 @@ fn corndogs(args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {stderr}");
 }
 
-/// Everything that clients see and that doesn't depend on the time.
-async fn told(server: &Server) -> Value {
-    let mut api = server.api().await;
+/// All tasks, with a placeholder for each intact large payload.
+async fn all_tasks(api: &mut Api) -> Vec<ListedTask> {
     let everything = ListTasksRequest {
         filter: Some(TaskFilter {
             or_archived: true,
@@ -65,8 +68,20 @@ async fn told(server: &Server) -> Value {
         with_payload: true,
         ..Default::default()
     };
-    let (tasks, _) = api.list(everything).await.unwrap();
+    let (mut tasks, _) = api.list(everything).await.unwrap();
+    for task in tasks.iter_mut().filter_map(|listed| listed.task.as_mut()) {
+        if task.payload == large_payload() {
+            task.payload = "the large payload".into();
+        }
+    }
+    tasks
+}
+
+/// Everything that clients see of the tasks.
+async fn task_details(api: &mut Api) -> Value {
+    let tasks = all_tasks(api).await;
     let (mut histories, mut results, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut error_details, mut steps) = (Vec::new(), Vec::new());
     for task in &tasks {
         let uuid = &task.task.as_ref().unwrap().uuid;
         histories.push(api.task_history(uuid).await.unwrap());
@@ -76,13 +91,33 @@ async fn told(server: &Server) -> Value {
         };
         let found = api.client.get_task(request).await.unwrap().into_inner();
         results.push(found.result);
+        error_details.push(found.error_details);
         let request = GetPartsRequest {
             uuid: uuid.clone(),
             ..Default::default()
         };
         let found = api.client.get_parts(request).await.unwrap().into_inner();
         parts.push(found.parts);
+        let request = GetStepsRequest {
+            uuid: uuid.clone(),
+            ..Default::default()
+        };
+        steps.push(api.client.get_steps(request).await.unwrap().into_inner());
     }
+    json!({
+        "tasks": tasks,
+        "histories": histories,
+        "results": results,
+        "error_details": error_details,
+        "parts": parts,
+        "steps": steps,
+    })
+}
+
+/// Everything that clients see and that doesn't depend on the time.
+async fn told(server: &Server) -> Value {
+    let mut api = server.api().await;
+    let mut told = task_details(&mut api).await;
     let mut runs = Vec::new();
     for run in ["a-run", "canceled"] {
         let request = GetRunRequest {
@@ -106,17 +141,12 @@ async fn told(server: &Server) -> Value {
         .client
         .submit_task(with_idempotency_key("a-key", by_key()))
         .await;
-    json!({
-        "tasks": tasks,
-        "histories": histories,
-        "results": results,
-        "parts": parts,
-        "runs": runs,
-        "settings": settings,
-        "schedules": schedules,
-        "limits": limits,
-        "again": again.unwrap().into_inner(),
-    })
+    told["runs"] = json!(runs);
+    told["settings"] = json!(settings);
+    told["schedules"] = json!(schedules);
+    told["limits"] = json!(limits);
+    told["again"] = json!(again.unwrap().into_inner());
+    told
 }
 
 fn by_key() -> SubmitTaskRequest {
@@ -436,15 +466,15 @@ async fn write(format: &Path, version: u32) {
     let home = tempfile::tempdir().unwrap();
     let (data, access) = (home.path().join("data"), home.path().join("access.toml"));
     fs::write(&access, caller("ops", &role("admin", "*"))).unwrap();
-    let setup = ServerSetup::new(&data)
-        .arg("--snapshot-every", "5")
-        .arg("--result-retention", "36500d");
+    let without_snapshots = ServerSetup::new(&data).arg("--result-retention", "36500d");
+    let setup = without_snapshots.clone().arg("--snapshot-every", "5");
     let guarded = setup.clone().arg("--access", access.to_str().unwrap());
     let mut server = guarded.start().await;
     teams::version(&server, version).await;
     fill_by_callers(&server).await;
     server.stop().await;
-    let server = server.restart_with(setup).await;
+    let mut server = server.restart_with(setup).await;
+    Fixture::new(&server, "snapshot").await.fill().await;
     fill(&server).await;
     fill_with_answers(&server).await;
     fill_with_joins(&server).await;
@@ -465,7 +495,9 @@ async fn write(format: &Path, version: u32) {
     })
     .await;
     server.api().await.submit(by_key()).await.unwrap();
-    let mut server = server;
+    server.stop().await;
+    let mut server = server.restart_with(without_snapshots).await;
+    Fixture::new(&server, "log").await.fill().await;
     server.stop().await;
     let _ = fs::remove_dir_all(format);
     copy(&data, &format.join("data"));
@@ -478,14 +510,24 @@ async fn write(format: &Path, version: u32) {
     fs::write(format.join("told.json"), told + "\n").unwrap();
 }
 
+/// The newest cluster version counts as released, unless the changelog introduces it under an unreleased heading.
+fn newest_released_version() -> u32 {
+    let changelog = fs::read_to_string(formats().join("../../CHANGELOG.md")).unwrap();
+    let newest_section = changelog.split("\n## ").nth(1).unwrap();
+    let introduction = format!("introduces [cluster version {}]", version::NEWEST);
+    let is_unreleased =
+        newest_section.contains("(unreleased)") && newest_section.contains(&introduction);
+    version::NEWEST - u32::from(is_unreleased)
+}
+
 #[tokio::test]
 async fn what_was_written_by_each_version_is_read() {
     if let Ok(version) = std::env::var("CORNDOGS_NEW_FORMAT") {
-        write(&formats().join(&version), version.parse().unwrap()).await;
+        return write(&formats().join(&version), version.parse().unwrap()).await;
     }
-    let mut versions = 0;
-    for format in fs::read_dir(formats()).unwrap().map(Result::unwrap) {
-        let format = format.path();
+    for version in version::FIRST..=newest_released_version() {
+        let format = formats().join(version.to_string());
+        assert!(format.is_dir(), "tests/formats/{version} is missing");
         let wanted = fs::read_to_string(format.join("told.json")).unwrap();
         let wanted: Value = serde_json::from_str(&wanted).unwrap();
         let home = tempfile::tempdir().unwrap();
@@ -511,13 +553,16 @@ async fn what_was_written_by_each_version_is_read() {
         }
         for data in directories {
             let server = ServerSetup::new(&data).start().await;
+            teams::version(&server, version::NEWEST).await;
             let what = data.display().to_string();
             assert_holds(&told(&server).await, &wanted, &what);
             if wanted.get("limits").is_some() {
                 assert_limits_hold(&server).await;
             }
+            if version >= version::WITH_STEPS {
+                let check = async |prefix| Fixture::new(&server, prefix).await.check().await;
+                tokio::join!(check("snapshot"), check("log"));
+            }
         }
-        versions += 1;
     }
-    assert!(versions > 0, "tests/formats is empty");
 }
