@@ -45,9 +45,9 @@ class Release:
             status = json.dumps({"status": {"phase": "Failed" if fails else "Succeeded"}})
             self.namespace.kubectl("patch", "pod", name, "--subresource=status", "--type=merge", "--patch", status)
 
-    def deploy(self, *layers, chart=CHART):
+    def deploy(self, *layers, chart=CHART, options=()):
         self.hooks = []
-        _, output = self.namespace.deploy(UNSCHEDULABLE, *layers, chart=chart, options=TIMEOUT)
+        _, output = self.namespace.deploy(UNSCHEDULABLE, *layers, chart=chart, options=(*TIMEOUT, *options))
         assert "PodSecurity" not in output
 
     def reject(self, *layers, failing=None):

@@ -9,11 +9,14 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 import yaml
 from chart import CHART, RELEASE, helm_program
 from servers import ROOT
 
-EARLIER_RELEASE = "08efa797"
+EARLIER_RELEASE = "2a6c522d"
+# Its chart has no hooks, and keeps the credentials in its manifest.
+RELEASE_0_1_0 = "08efa797"
 OWNER_LABEL = "corndogs.test/owned"
 NODES = f"app.kubernetes.io/name=corndogs,app.kubernetes.io/instance={RELEASE}"
 
@@ -41,11 +44,15 @@ def wait_for(what, condition, seconds, interval=2.0):
     return value
 
 
-def extract_earlier_chart(directory):
-    archive = subprocess.run(["git", "archive", EARLIER_RELEASE, "statefulset/chart"], cwd=ROOT, capture_output=True)
-    assert archive.returncode == 0, f"the history lacks {EARLIER_RELEASE}; run `git fetch --unshallow`"
+def extract_earlier_chart(directory, commit=EARLIER_RELEASE):
+    archive = subprocess.run(["git", "archive", commit, "statefulset/chart"], cwd=ROOT, capture_output=True)
+    assert archive.returncode == 0, f"the history lacks {commit}; run `git fetch --unshallow`"
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
     return directory / "statefulset" / "chart"
+
+
+class HelmInterrupted(Exception):
+    pass
 
 
 class Namespace:
@@ -109,6 +116,27 @@ class Namespace:
                 file.write_text(yaml.safe_dump(layer))
                 files += ["--values", file]
             return self.helm("upgrade", "--install", RELEASE, chart, "--reset-values", *files, *options, check=check)
+
+    @contextmanager
+    def interrupting_helm(self, condition):
+        """Stops the enclosed Helm command once the condition holds, which fails its revision as a timeout would."""
+        supervise = self.supervise
+
+        def interrupt():
+            supervise()
+            time.sleep(2)
+            if condition():
+                raise HelmInterrupted
+
+        self.supervise = interrupt
+        try:
+            with pytest.raises(HelmInterrupted):
+                yield
+        finally:
+            self.supervise = supervise
+
+    def deployed_revision(self):
+        return max(each["revision"] for each in self.history() if each["status"] == "deployed")
 
     def history(self):
         command = [helm_program(), "--namespace", self.name, "history", RELEASE, "-o", "json"]

@@ -14,6 +14,7 @@ from load import RETRY_SECONDS, acknowledged, client_pod, parse_calls
 # Generous, because the node may be emulated. Crashing pods end a step sooner.
 PATIENCE = 480
 TIMEOUT = ("--timeout", f"{PATIENCE}s")
+BUSYBOX = setting("BUSYBOX_IMAGE") or "busybox:1.37"
 HOPELESS = {"ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 HEADER = (
     f"Calls are retried for {RETRY_SECONDS} s.\n\n"
@@ -26,6 +27,7 @@ VALUES = {
     "topologySpread": {"hostname": "ScheduleAnyway"},
     "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
     "persistence": {"size": "1Gi"},
+    "electionTimeout": "2s",
     "minReadySeconds": 1,
     "preStopSleepSeconds": 2,
     "startupProbe": {"periodSeconds": 2, "timeoutSeconds": 10, "failureThreshold": 300},
@@ -82,7 +84,7 @@ class Release:
                 assert status["state"].get("waiting", {}).get("reason") not in HOPELESS, f"{name}: {status['state']}"
 
     def deploy(self, values=None, check=True):
-        layers = [VALUES, {"electionTimeout": "2s"}, image_values(setting("IMAGE")), extra_values(), values or {}]
+        layers = [VALUES, image_values(setting("IMAGE")), extra_values(), values or {}]
         return self.namespace.deploy(*layers, chart=CHART, options=("--wait", *TIMEOUT), check=check)
 
     def deploy_earlier(self, chart):
@@ -166,7 +168,7 @@ class Load:
         # The final dot keeps the resolver from trying other domains while the service is missing.
         url = f"http://{RELEASE}.{self.namespace.name}.svc.{domain}.:5080"
         self.stop()
-        self.namespace.create(client_pod(setting("BUSYBOX_IMAGE") or "busybox:1.37", url, self.queue))
+        self.namespace.create(client_pod(BUSYBOX, url, self.queue))
 
         def is_running():
             self.release.supervise()

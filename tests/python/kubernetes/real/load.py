@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-RETRY_SECONDS = 300
+RETRY_SECONDS = 600
 CALL = re.compile(r"^call (\w+) (ok|failed) (\d+) (\S+)\n", re.MULTILINE)
 
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 from control_plane import Release
-from kube import backup_claim, extract_earlier_chart, own_namespace, wait_for
+from kube import NODES, RELEASE_0_1_0, backup_claim, extract_earlier_chart, own_namespace, wait_for
 
 TLS = {"tls": {"certificates": "chart"}}
 BACKUPS = {"backup": {"volumeClaim": "backups"}, "topologySpread": {"hostname": "ScheduleAnyway"}}
@@ -68,7 +68,7 @@ def test_rotated_credentials_survive_upgrade_and_rollback(release, namespace):
 
 
 def test_earlier_release_upgrades_in_place_and_rolls_back(release, namespace, tmp_path):
-    release.deploy(TLS, chart=extract_earlier_chart(tmp_path))
+    release.deploy(TLS, chart=extract_earlier_chart(tmp_path, RELEASE_0_1_0))
     release.await_pods(3)
 
     def kept():
@@ -171,6 +171,29 @@ def test_restore_verifies_then_stops_all_nodes_and_happens_once(release, namespa
 
     release.deploy(BACKUPS, RESTORE)
     assert release.state() == restored
+
+
+def test_rollback_of_a_failed_restore_replaces_each_pod_once_the_previous_one_is_ready(release, namespace):
+    def restoring():
+        return ["CORNDOGS_RESTORE_FROM" in json.dumps(pod["spec"]) for pod in namespace.items("pods", NODES).values()]
+
+    namespace.create(backup_claim())
+    release.deploy(BACKUPS)
+    release.await_pods(3)
+    before = release.state()
+    with namespace.interrupting_helm(lambda: restoring() == [True] * 3):
+        release.deploy(BACKUPS, RESTORE, options=["--wait"])
+    assert namespace.history()[-1]["status"] == "failed"
+
+    release.helm("rollback", namespace.deployed_revision())
+    condition = {"type": "Ready", "status": "True", "lastTransitionTime": "2020-01-01T00:00:00Z"}
+    ready = json.dumps({"status": {"phase": "Running", "conditions": [condition]}})
+    for ordinal in (2, 1, 0):
+        expected = [other < ordinal for other in range(3)]
+        wait_for(f"the replacement of pod {ordinal}", lambda expected=expected: restoring() == expected, 60)
+        namespace.kubectl("patch", "pod", f"corndogs-{ordinal}", "--subresource=status", "--patch", ready)
+    after = release.state()
+    assert (after["volumes"], after["members"]) == (before["volumes"], before["members"])
 
 
 def test_install_with_a_restore_starts_no_node_before_the_verification(release, namespace):

@@ -4,8 +4,8 @@ import re
 import secrets
 
 import pytest
-from kube import NODES, backup_claim, extract_earlier_chart, own_namespace, setting, wait_for
-from lifecycle import PATIENCE, Load, Release, Table, extra_values
+from kube import EARLIER_RELEASE, NODES, backup_claim, extract_earlier_chart, own_namespace, setting, wait_for
+from lifecycle import BUSYBOX, PATIENCE, Load, Release, Table, extra_values
 from load import acknowledged, discarded_by_restore
 
 needs_earlier_image = pytest.mark.skipif(not setting("EARLIER_IMAGE"), reason="CORNDOGS_TEST_EARLIER_IMAGE is not set")
@@ -53,7 +53,7 @@ def test_fresh_install_with_tls(table):
 
 
 def test_first_install(step, release, tmp_path):
-    with step("Install 08efa797" if setting("EARLIER_IMAGE") else "Install"):
+    with step(f"Install {EARLIER_RELEASE}" if setting("EARLIER_IMAGE") else "Install"):
         if setting("EARLIER_IMAGE"):
             release.deploy_earlier(extract_earlier_chart(tmp_path))
         else:
@@ -63,7 +63,7 @@ def test_first_install(step, release, tmp_path):
 
 @needs_earlier_image
 def test_first_upgrade(step, release):
-    with step("Upgrade from 08efa797"):
+    with step(f"Upgrade from {EARLIER_RELEASE}"):
         version = release.status()["cluster_version"]
         # The earlier binary cannot read the data of a higher cluster version.
         release.deploy({"options": {"hold-version": version}})
@@ -73,7 +73,7 @@ def test_first_upgrade(step, release):
 
 @needs_earlier_image
 def test_rollback(step, release):
-    with step("Roll back to 08efa797"):
+    with step(f"Roll back to {EARLIER_RELEASE}"):
         release.helm("rollback", 1, "--wait")
         release.settle()
         assert release.images() == {setting("EARLIER_IMAGE")}
@@ -199,6 +199,42 @@ def test_missing_backup(step, release):
         assert "missing.backup" in output + failed_hook_logs(release), output
         assert release.processes() == before
         assert release.namespace.get("statefulset", "corndogs")["spec"]["replicas"] == 3
+
+
+# Hooks don't inherit init containers, so the backup passes its verification, and the other nodes begin the restore.
+FIRST_POD_FAILS = {
+    "name": "fault",
+    "image": BUSYBOX,
+    "imagePullPolicy": "IfNotPresent",
+    "command": ["sh", "-c", "hostname | grep -vx corndogs-0"],
+    "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+}
+
+
+def is_restore_stuck(namespace):
+    """Whether the first pod has failed repeatedly, while the other two nodes run with the restore's settings."""
+    failures, started = 0, 0
+    for pod in namespace.items("pods", NODES).values():
+        for init in pod["status"].get("initContainerStatuses", []):
+            if init["name"] == FIRST_POD_FAILS["name"]:
+                failures += init["restartCount"]
+                started += any(each.get("started") for each in pod["status"].get("containerStatuses", []))
+    return failures >= 2 and started == 2
+
+
+def test_failed_restore_is_rolled_back(step, release, load):
+    namespace = release.namespace
+    with step("Backup, failed restore and rollback"):
+        backup = back_up(release)
+        not_in_backup = acknowledged(load.await_progress())[-1]
+        before = release.status()["cluster_id"], namespace.uids("pvc")
+        revision = namespace.deployed_revision()
+        with namespace.interrupting_helm(lambda: is_restore_stuck(namespace)):
+            release.deploy({"restore": {"from": backup}, "extraInitContainers": [FIRST_POD_FAILS]})
+        # This replaces one pod at a time, so the second node must give up the restore for the third to become ready.
+        release.helm("rollback", revision, "--wait")
+        assert (release.settle()["cluster_id"], namespace.uids("pvc")) == before
+        assert not_in_backup in load.stored()
 
 
 def test_restore(step, release, load):
