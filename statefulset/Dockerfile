@@ -19,7 +19,9 @@ RUN case "$TARGETARCH" in \
 COPY . .
 # The Cargo profile. `dev` compiles fastest, and incrementally thanks to the cache mounts; Cargo calls its directory `debug`.
 ARG PROFILE=dist
-RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,id=corndogs-$TARGETARCH,target=/src/target \
+# Cargo's lock for the registry is outside the mount, so concurrent builds must not share it.
+RUN --mount=type=cache,id=corndogs-registry-$TARGETARCH,sharing=locked,target=/usr/local/cargo/registry \
+    --mount=type=cache,id=corndogs-$TARGETARCH,target=/src/target \
     cargo zigbuild --locked --profile "$PROFILE" --bin corndogs --target "$(cat /target-triple)" && \
     case "$PROFILE" in dev) directory=debug ;; *) directory=$PROFILE ;; esac && \
     mkdir -p /image/data && cp "target/$(cat /target-triple)/$directory/corndogs" /image/corndogs

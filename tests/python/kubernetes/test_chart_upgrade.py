@@ -303,6 +303,13 @@ def test_restore_verifies_then_stops_the_nodes_once_for_each_attempt(upgrade):
     assert steps(upgrade({"restore": {**RESTORE["restore"], "attempt": 2}})) == restoring
 
 
+def test_restore_renders_no_objects_that_kustomize_rejects_as_duplicates(upgrade):
+    install(upgrade, TLS)
+    docs = upgrade({**TLS, **RESTORE})
+    ids = [(doc["kind"], doc["metadata"].get("namespace", "default"), doc["metadata"]["name"]) for doc in docs]
+    assert ["placeholder"] in steps(docs) and len(set(ids)) == len(ids)
+
+
 def test_interrupted_restore_can_be_repeated_or_abandoned(upgrade):
     install(upgrade)
     Kubernetes.stateful_set = named(hooks(upgrade(RESTORE), "pre-upgrade"), "StatefulSet")

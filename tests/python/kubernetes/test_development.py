@@ -33,6 +33,16 @@ def test_skaffold_installs_the_development_values_on_the_kind_cluster():
     assert SKAFFOLD["deploy"]["kubeContext"] == f"kind-{load(DEV / 'kind.yaml')['name']}"
 
 
+def test_skaffold_loads_the_image_into_the_cluster_that_it_deploys_to():
+    variables = (ROOT / "skaffold.env").read_text(encoding="utf-8").splitlines()
+    assert f"SKAFFOLD_KUBE_CONTEXT={SKAFFOLD['deploy']['kubeContext']}" in variables
+
+
+def test_concurrent_builds_for_two_architectures_share_no_cache():
+    mounts = re.findall(r"--mount=type=cache\S*", DOCKERFILE)
+    assert mounts and all(re.search(r",id=[\w-]+\$TARGETARCH,", mount) for mount in mounts)
+
+
 def test_workflow_creates_the_cluster_that_skaffold_deploys_to():
     steps = load(ROOT / ".github" / "workflows" / "kubernetes.yml")["jobs"]["kind"]["steps"]
     [kind] = [step["with"] for step in steps if step.get("uses", "").startswith("helm/kind-action@")]

@@ -7,7 +7,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "corndogs.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  {{- /* Helm supplies the namespace. With it, a Kustomize post-renderer such as Flux's would reject this hook as a duplicate. */}}
   labels:
     {{- include "corndogs.labels" . | nindent 4 }}
   annotations:
