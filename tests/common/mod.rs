@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod corruption;
 mod failure;
 pub mod history;
+pub mod hung_disk;
 mod random;
 pub mod schedules;
 pub mod small_disk;

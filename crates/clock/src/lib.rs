@@ -4,6 +4,7 @@
 pub mod background;
 pub mod blocking;
 pub mod clock;
+pub mod disk_activity;
 pub mod durations;
 pub mod io_throttle;
 pub mod output;

@@ -5,12 +5,15 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
 /// How often a slow startup requests more time.
 const EXTEND_TIMEOUT_INTERVAL: Duration = Duration::from_secs(20);
+
+static IS_ALIVE: AtomicBool = AtomicBool::new(true);
 
 /// Sends a state, such as `READY=1`. Does nothing if systemd didn't request notifications, and never blocks.
 pub fn notify(state: &str) {
@@ -49,9 +52,16 @@ pub async fn feed_watchdog() {
         return;
     };
     loop {
-        notify("WATCHDOG=1");
+        if IS_ALIVE.load(Ordering::Relaxed) {
+            notify("WATCHDOG=1");
+        }
         tokio::time::sleep(Duration::from_micros(limit_us) / 2).await;
     }
+}
+
+/// Suspends or resumes the watchdog keep-alives.
+pub fn set_alive(is_alive: bool) {
+    IS_ALIVE.store(is_alive, Ordering::Relaxed);
 }
 
 /// Reports that the configuration is being reloaded, for `Type=notify-reload`. `READY=1` ends the reload.

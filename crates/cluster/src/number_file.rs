@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::disk_activity;
+
 /// The file size: the magic, the number, and the checksum of both.
 const FILE_BYTES: usize = 16;
 
@@ -61,6 +63,7 @@ pub fn read(path: &Path, magic: Magic) -> io::Result<u64> {
 /// # Errors
 /// If the file can't be written.
 pub fn write(path: &Path, magic: Magic, number: u64) -> io::Result<File> {
+    let _disk = disk_activity::begin();
     let mut options = File::options();
     // Overwrite in a single write without truncating, so that the file always holds a number.
     let options = options.create(true).truncate(false).write(true);

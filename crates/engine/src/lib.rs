@@ -10,5 +10,5 @@ pub mod store;
 pub mod testing;
 pub mod traces;
 
-use corndogs_clock::{blocking, clock, io_throttle, simulation, version};
+use corndogs_clock::{blocking, clock, disk_activity, io_throttle, simulation, version};
 use corndogs_protocol::{now, proto};

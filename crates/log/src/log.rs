@@ -17,6 +17,9 @@ use crate::state::{EntryId, LogState};
 
 /// Locked while the log is open.
 const LOCK: &str = "LOCK";
+/// The limits of the jobs that wait for the disk.
+const MAX_QUEUED_JOBS: u64 = 1024;
+const MAX_QUEUED_BYTES: u64 = 128 << 20;
 
 /// The size settings of a log.
 #[derive(Debug, Clone, Copy)]
@@ -137,6 +140,22 @@ impl Log {
         self.done.bytes.load(Ordering::Relaxed)
     }
 
+    /// The writer's progress, which can be read without access to the log.
+    pub fn write_stats(&self) -> Arc<WriteStats> {
+        self.done.clone()
+    }
+
+    /// Whether so much is waiting for the disk that the caller must add no more entries for now.
+    pub fn is_backlogged(&self) -> bool {
+        self.done.pending_job().is_some_and(|oldest| {
+            let jobs = self.done.submitted_jobs.load(Ordering::Relaxed) - oldest;
+            let bytes = self
+                .end
+                .saturating_sub(self.done.written.load(Ordering::Relaxed));
+            jobs >= MAX_QUEUED_JOBS || bytes >= MAX_QUEUED_BYTES
+        })
+    }
+
     /// The statistics of each segment, oldest first. The last segment is still growing.
     pub fn segment_stats(&self) -> Vec<SegmentStats> {
         let next = self.files.iter().skip(1);
@@ -232,7 +251,7 @@ impl Log {
     /// If the log has stopped.
     pub fn flush(&mut self, waiting: Option<OnSynced>) -> io::Result<()> {
         let records = std::mem::take(&mut self.pending);
-        (self.hand)(DiskJob::Write(records, waiting))?;
+        self.submit(DiskJob::Write(records, waiting))?;
         let is_purged = |next: &Segment| next.last_before <= self.state.purged;
         let purged = self.files.iter().skip(1).take_while(|next| is_purged(next));
         let purged = purged.count();
@@ -240,14 +259,15 @@ impl Log {
             return Ok(());
         }
         let removed = self.files.drain(..purged).map(|file| file.path);
-        (self.hand)(DiskJob::Remove(removed.collect()))
+        let job = DiskJob::Remove(removed.collect());
+        self.submit(job)
     }
 
     /// Starts a new segment file.
     fn rotate_segment(&mut self) -> io::Result<()> {
         if !self.pending.is_empty() {
             let records = std::mem::take(&mut self.pending);
-            (self.hand)(DiskJob::Write(records, None))?;
+            self.submit(DiskJob::Write(records, None))?;
         }
         let (start, path) = (self.end, self.dir.join(segment_name(self.end)));
         let mut options = File::options();
@@ -261,7 +281,12 @@ impl Log {
         });
         self.buffer_record(&LogRecord::State(self.state.clone()));
         let begin = std::mem::take(&mut self.pending);
-        (self.hand)(DiskJob::Next(file, begin))
+        self.submit(DiskJob::Next(file, begin))
+    }
+
+    fn submit(&self, job: DiskJob) -> io::Result<()> {
+        self.done.submitted_jobs.fetch_add(1, Ordering::Relaxed);
+        (self.hand)(job)
     }
 
     fn buffer_record(&mut self, record: &LogRecord) -> RecordLocation {

@@ -5,12 +5,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
-
-/// The maximum number of queued disk jobs. Beyond that, the sender blocks.
-const MAX_QUEUED_JOBS: usize = 1024;
 
 /// Called once a write, and all writes before it, have been synced. If it is dropped without being called, the log has
 /// stopped.
@@ -31,11 +28,24 @@ pub type JobSender = Box<dyn Fn(DiskJob) -> io::Result<()> + Send + Sync>;
 
 /// Write progress and statistics, for readers of the log and for operators.
 #[derive(Debug, Default)]
-pub(crate) struct WriteStats {
+pub struct WriteStats {
     /// The log offset up to which the files can be read.
-    pub written: AtomicU64,
-    pub syncs: AtomicU64,
-    pub bytes: AtomicU64,
+    pub(crate) written: AtomicU64,
+    pub(crate) syncs: AtomicU64,
+    pub(crate) bytes: AtomicU64,
+    pub(crate) submitted_jobs: AtomicU64,
+    pub(crate) finished_jobs: AtomicU64,
+    /// Whether the writer has ended, so that the remaining jobs will never run.
+    pub(crate) has_stopped: AtomicBool,
+}
+
+impl WriteStats {
+    /// The number of the oldest job that is waiting for the disk, if any.
+    pub fn pending_job(&self) -> Option<u64> {
+        let finished = self.finished_jobs.load(Ordering::Relaxed);
+        let is_pending = self.submitted_jobs.load(Ordering::Relaxed) > finished;
+        (is_pending && !self.has_stopped.load(Ordering::Relaxed)).then_some(finished)
+    }
 }
 
 /// The writer of the newest segment file.
@@ -105,6 +115,7 @@ impl SegmentWriter {
                 sync_dir(&self.dir)?;
             }
         }
+        self.done.finished_jobs.fetch_add(1, Ordering::Relaxed);
         Ok(None)
     }
 
@@ -117,6 +128,7 @@ impl SegmentWriter {
             return Err(report_error(waiting, error));
         }
         self.done.syncs.fetch_add(1, Ordering::Relaxed);
+        self.done.finished_jobs.fetch_add(1, Ordering::Relaxed);
         waiting(Ok(()));
         Ok(())
     }
@@ -170,6 +182,12 @@ impl SegmentWriter {
     }
 }
 
+impl Drop for SegmentWriter {
+    fn drop(&mut self) {
+        self.done.has_stopped.store(true, Ordering::Relaxed);
+    }
+}
+
 /// Reports an error to the waiting callback, and returns it.
 fn report_error(waiting: OnSynced, error: io::Error) -> io::Error {
     waiting(Err(io::Error::new(error.kind(), error.to_string())));
@@ -182,7 +200,7 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
 
 /// The log's writer thread.
 struct WriterThread {
-    jobs: Option<SyncSender<DiskJob>>,
+    jobs: Option<Sender<DiskJob>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -202,7 +220,7 @@ impl Drop for WriterThread {
 /// # Errors
 /// If no thread can be started.
 pub fn spawn_writer_thread(disk: SegmentWriter) -> io::Result<JobSender> {
-    let (sender, jobs) = mpsc::sync_channel(MAX_QUEUED_JOBS);
+    let (sender, jobs) = mpsc::channel();
     let run = move || {
         if let Err(error) = disk.run(&jobs) {
             tracing::error!(%error, "log write failed");

@@ -4,6 +4,7 @@ pub mod connection;
 pub mod idle_timeout;
 pub mod net;
 pub mod reload;
+pub mod shared_listener;
 pub mod tls;
 
 use corndogs_clock::{blocking, clock};

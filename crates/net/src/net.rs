@@ -4,11 +4,13 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener as SystemListener, TcpStream as SystemStream};
+
+use crate::shared_listener::{SharedListener, SharedStream};
 
 /// The maximum number of unsent bytes that [`TcpStream::limit_unsent_bytes`] allows.
 #[cfg(target_os = "linux")]
@@ -49,7 +51,7 @@ pub fn install_simulated_network(network: impl SimulatedNetwork + 'static) {
 /// Accepts connections.
 pub enum TcpListener {
     /// An operating system listener.
-    System(SystemListener),
+    System(Arc<SharedListener>),
     /// A listener on a simulated network.
     Simulated(Box<dyn SimulatedListener>),
 }
@@ -62,7 +64,10 @@ impl TcpListener {
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         match SIMULATED.get() {
             Some(network) => network.bind(address).await.map(Self::Simulated),
-            None => SystemListener::bind(address).await.map(Self::System),
+            None => SystemListener::bind(address)
+                .await
+                .map(SharedListener::new)
+                .map(Self::System),
         }
     }
 
@@ -95,7 +100,7 @@ impl TcpListener {
 /// A connection.
 pub enum TcpStream {
     /// An operating system connection.
-    System(SystemStream),
+    System(SharedStream),
     /// A connection on a simulated network.
     Simulated(Box<dyn SimulatedStream>),
 }
@@ -111,7 +116,7 @@ impl TcpStream {
                 let connected = network.connect(address.to_owned()).await;
                 connected.map(Self::Simulated)
             }
-            None => SystemStream::connect(address).await.map(Self::System),
+            None => SystemStream::connect(address).await.map(Self::from),
         }
     }
 
@@ -121,7 +126,7 @@ impl TcpStream {
     /// If the system call fails.
     pub fn set_nodelay(&self) -> io::Result<()> {
         match self {
-            Self::System(tcp) => tcp.set_nodelay(true),
+            Self::System(tcp) => tcp.lock().set_nodelay(true),
             Self::Simulated(_) => Ok(()),
         }
     }
@@ -131,7 +136,8 @@ impl TcpStream {
     pub fn limit_unsent_bytes(&self) {
         #[cfg(target_os = "linux")]
         if let Self::System(tcp) = self
-            && let Err(error) = socket2::SockRef::from(tcp).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)
+            && let Err(error) =
+                socket2::SockRef::from(&*tcp.lock()).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)
         {
             tracing::debug!(%error, "cannot limit the socket buffer size");
         }
@@ -143,7 +149,7 @@ impl TcpStream {
     /// If the connection is closed.
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         match self {
-            Self::System(tcp) => tcp.peer_addr(),
+            Self::System(tcp) => tcp.lock().peer_addr(),
             Self::Simulated(tcp) => tcp.peer_addr(),
         }
     }
@@ -156,7 +162,7 @@ impl TcpStream {
         let mut byte = [0];
         let mut byte = ReadBuf::new(&mut byte);
         let peeked = std::future::poll_fn(|cx| match self {
-            Self::System(tcp) => tcp.poll_peek(cx, &mut byte),
+            Self::System(tcp) => tcp.lock().poll_peek(cx, &mut byte),
             Self::Simulated(tcp) => tcp.poll_peek(cx, &mut byte),
         });
         Ok(peeked.await? > 0)
@@ -165,7 +171,7 @@ impl TcpStream {
 
 impl From<SystemStream> for TcpStream {
     fn from(tcp: SystemStream) -> Self {
-        Self::System(tcp)
+        Self::System(Arc::new(tcp.into()))
     }
 }
 
@@ -176,7 +182,7 @@ impl AsyncRead for TcpStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::System(tcp) => Pin::new(tcp).poll_read(cx, buf),
+            Self::System(tcp) => Pin::new(&mut *tcp.lock()).poll_read(cx, buf),
             Self::Simulated(tcp) => Pin::new(tcp).poll_read(cx, buf),
         }
     }
@@ -189,21 +195,21 @@ impl AsyncWrite for TcpStream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::System(tcp) => Pin::new(tcp).poll_write(cx, buf),
+            Self::System(tcp) => Pin::new(&mut *tcp.lock()).poll_write(cx, buf),
             Self::Simulated(tcp) => Pin::new(tcp).poll_write(cx, buf),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::System(tcp) => Pin::new(tcp).poll_flush(cx),
+            Self::System(tcp) => Pin::new(&mut *tcp.lock()).poll_flush(cx),
             Self::Simulated(tcp) => Pin::new(tcp).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::System(tcp) => Pin::new(tcp).poll_shutdown(cx),
+            Self::System(tcp) => Pin::new(&mut *tcp.lock()).poll_shutdown(cx),
             Self::Simulated(tcp) => Pin::new(tcp).poll_shutdown(cx),
         }
     }
@@ -214,14 +220,14 @@ impl AsyncWrite for TcpStream {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::System(tcp) => Pin::new(tcp).poll_write_vectored(cx, bufs),
+            Self::System(tcp) => Pin::new(&mut *tcp.lock()).poll_write_vectored(cx, bufs),
             Self::Simulated(tcp) => Pin::new(tcp).poll_write_vectored(cx, bufs),
         }
     }
 
     fn is_write_vectored(&self) -> bool {
         match self {
-            Self::System(tcp) => tcp.is_write_vectored(),
+            Self::System(tcp) => tcp.lock().is_write_vectored(),
             Self::Simulated(tcp) => tcp.is_write_vectored(),
         }
     }

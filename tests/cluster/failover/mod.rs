@@ -1,5 +1,6 @@
 //! Crashes, restarts and loss of the majority.
 
+pub mod disk_stalls;
 pub mod election_timeout;
 pub mod failures;
 pub mod faults;

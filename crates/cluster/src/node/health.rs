@@ -15,6 +15,8 @@ pub enum Health {
     ReadOnly(String),
     /// The node is isolated: it has known no leader with a quorum for a while.
     Cut(String),
+    /// An operation on the node's disk is not completing.
+    Stalled(String),
     /// The node's state differs from that of the other nodes.
     Diverged(String),
     /// The node is shutting down gracefully: it finishes requests in flight and accepts no new ones.
@@ -46,7 +48,7 @@ impl Health {
         match self {
             Self::Ready | Self::Tight(_) | Self::ReadOnly(_) => None,
             Self::Starting(what) => Some(format!("the node is starting: {what}")),
-            Self::Cut(why) | Self::Diverged(why) => Some(why.clone()),
+            Self::Cut(why) | Self::Stalled(why) | Self::Diverged(why) => Some(why.clone()),
             Self::Draining => Some("the node is shutting down".into()),
             Self::Failed(why) => Some(format!("the node has failed and is stopping: {why}")),
         }
@@ -103,6 +105,20 @@ impl HealthState {
         })
     }
 
+    /// Begins or ends a disk stall. Afterwards the node returns to `Starting`, because it must catch up before it serves.
+    pub fn set_stalled(&self, why: Option<String>) {
+        if let Some(why) = why {
+            return self.set(Health::Stalled(why));
+        }
+        self.health.send_if_modified(|health| {
+            let was_stalled = matches!(health, Health::Stalled(_));
+            if was_stalled {
+                *health = Health::Starting("catching up after a disk stall".into());
+            }
+            was_stalled
+        });
+    }
+
     /// Waits until the node has failed permanently, and returns the reason.
     pub async fn wait_for_failure(&self) -> String {
         let mut changes = self.subscribe();
@@ -133,6 +149,7 @@ impl HealthState {
 
     /// Changes the health, with exceptions: `Failed` stays until a restart, `Draining` changes only
     /// to `Failed`, and `Diverged` only to `Draining` or `Failed`, or by [`Self::clear_diverged`].
+    /// `Stalled` changes only to one of these three, or by [`Self::set_stalled`].
     pub fn set(&self, to: Health) {
         self.health.send_if_modified(|health| {
             let stays = match health {
@@ -144,6 +161,10 @@ impl HealthState {
                         Health::Failed(_) | Health::Draining | Health::Diverged(_)
                     ) || *health == to
                 }
+                Health::Stalled(_) => !matches!(
+                    to,
+                    Health::Failed(_) | Health::Draining | Health::Diverged(_)
+                ),
                 _ => *health == to,
             };
             if !stays {

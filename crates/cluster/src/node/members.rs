@@ -39,7 +39,9 @@ impl Node {
                 nodes.push(self.describe());
             }
             nodes.sort_unstable_by_key(|node| node.id);
-            let leader = status.leader.map(MemberId::id);
+            let leader = self
+                .reported_leader(&nodes)
+                .or(status.leader.map(MemberId::id));
             let leader = nodes.iter().find(|node| Some(node.id) == leader);
             let last = leader
                 .map(|leader| leader.last_log_index)
@@ -49,6 +51,12 @@ impl Node {
             }
             nodes
         })
+    }
+
+    /// The leader according to the other nodes, if this one has withdrawn and so follows none.
+    pub fn reported_leader(&self, nodes: &[cluster::Node]) -> Option<u64> {
+        let leader = nodes.iter().find(|node| node.role == "leader")?;
+        self.raft.withdrawal().is_active().then_some(leader.id)
     }
 
     async fn describe_member(&self, member: MemberId) -> cluster::Node {

@@ -19,6 +19,7 @@ mod clock_skew;
 mod compaction;
 mod disk_growth;
 mod disk_space;
+pub mod disk_stall;
 mod error;
 pub mod health;
 pub mod history;
@@ -57,6 +58,7 @@ use crate::store::rows::{Name, Task};
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
 pub use clock_skew::describe_skew;
+use disk_stall::DiskMonitor;
 pub use error::NodeError;
 use health::{Health, HealthState};
 pub use presence::{WorkerRegistration, WorkerRegistry};
@@ -83,6 +85,7 @@ pub struct Node(Arc<NodeInner>);
 pub struct NodeInner {
     clock: Arc<Clock>,
     health: Arc<HealthState>,
+    disk: Arc<DiskMonitor>,
     store: Store,
     raft: Raft,
     peers: Peers,
@@ -327,6 +330,11 @@ impl Node {
     /// Whether the node serves, and if not, why.
     pub fn health(&self) -> &HealthState {
         &self.health
+    }
+
+    /// The monitor for disk stalls.
+    pub fn disk(&self) -> &Arc<DiskMonitor> {
+        &self.disk
     }
 
     /// The Raft group as this node sees it.

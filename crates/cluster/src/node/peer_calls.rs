@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::disk_stall::DiskStatus;
 use super::health::Health;
 use super::remedy::data_loss_message;
 use super::{Node, ReplicationState, member_changes, scrub};
@@ -15,7 +16,7 @@ use crate::raft::network::host::{ForwardedBatch, PeerHost};
 use crate::raft::network::state_hashes::PeerHashes;
 use crate::raft::network::wait_stream::FollowerClaims;
 use crate::raft::pending_batches::ReadIndex;
-use crate::raft::{ChangeFailure, Leadership, NodeRole, RaftFailure};
+use crate::raft::{ChangeFailure, GroupStatus, Leadership, NodeRole, RaftFailure};
 use crate::store::View;
 
 /// How long a greeting waits for the leader to confirm the membership. After that, the response omits the membership
@@ -103,6 +104,11 @@ impl Node {
     /// This node's own status.
     pub fn describe(&self) -> cluster::Node {
         let status = self.raft.status();
+        let disk = self.disk.status();
+        // A thread that is blocked on the disk may hold the locks of the state and the log.
+        if disk.needs_standby {
+            return self.describe_without_storage(&status, disk);
+        }
         let header = self.store.lock().header().clone();
         let (syncs, space) = (self.raft.log().sync_times(), self.space());
         let members_at_least = |least| {
@@ -112,18 +118,9 @@ impl Node {
                 .collect()
         };
         cluster::Node {
-            id: status.id.id(),
-            role: role_name(status.role).into(),
-            address: self.peers.address(status.id).unwrap_or_default(),
-            version: env!("CARGO_PKG_VERSION").into(),
-            last_log_index: status.last_log_index,
             applied_index: header.position.index,
-            snapshot_index: status.snapshot_index,
             disk_bytes: self.disk_bytes(),
             state_hash: header.state_hash,
-            lag: None,
-            refuses_writes: self.health.get().growth_rejection().unwrap_or_default(),
-            agreed_version: self.agreed_version,
             sync_p50_us: syncs.quantile_us(50),
             sync_p99_us: syncs.quantile_us(99),
             disk_free_bytes: space.free_bytes,
@@ -133,9 +130,29 @@ impl Node {
             clock_is_off: self.is_clock_skewed(),
             lagging_members: members_at_least(ReplicationState::Lagging),
             stalled_members: members_at_least(ReplicationState::Stalled),
-            is_empty: false,
-            unreachable_since: 0,
             has_log_conflict: self.raft.log_conflict().is_some(),
+            ..self.describe_without_storage(&status, disk)
+        }
+    }
+
+    fn describe_without_storage(&self, status: &GroupStatus, disk: DiskStatus) -> cluster::Node {
+        let is_silent = disk.is_withdrawn || disk.needs_standby && !status.is_only_voter();
+        let role = match status.role {
+            NodeRole::Leader | NodeRole::Candidate if is_silent => NodeRole::Follower,
+            role => role,
+        };
+        cluster::Node {
+            id: status.id.id(),
+            role: role_name(role).into(),
+            address: self.peers.address(status.id).unwrap_or_default(),
+            version: env!("CARGO_PKG_VERSION").into(),
+            last_log_index: status.last_log_index,
+            snapshot_index: status.snapshot_index,
+            refuses_writes: self.health.get().growth_rejection().unwrap_or_default(),
+            agreed_version: self.agreed_version,
+            disk_wait_ms: u64::try_from(disk.recent_wait.as_millis()).unwrap_or(u64::MAX),
+            is_disk_stalled: disk.stalled.is_some(),
+            ..cluster::Node::default()
         }
     }
 }

@@ -85,7 +85,9 @@ async fn catch_up(raft: &Raft, peers: &Peers) -> Result<(), NodeError> {
 async fn read_index(raft: &Raft, peers: &Peers) -> Result<ReadIndex, String> {
     match raft.leadership() {
         Leadership::Mine { .. } => {
-            let index = raft.read_index().await;
+            // Raft's core does not respond while it waits for the log.
+            let index = tokio::time::timeout(leader_timeout(raft), raft.read_index()).await;
+            let index = index.map_err(|_| "timed out waiting for a quorum or for the disk")?;
             index.map_err(|failure| failure.to_string())
         }
         Leadership::Of { leader, .. } => {

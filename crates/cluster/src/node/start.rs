@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::disk_stall::{self, DiskMonitor};
 use super::health::HealthState;
 use super::history::{self, HistoryLimits, HistoryOptions};
 use super::read_barrier::ReadBarrier;
@@ -56,9 +57,10 @@ impl Node {
     ) -> Self {
         let node = Self(Arc::new(NodeInner {
             other_cluster: Mutex::new(SplitBrainStatus::initial(&peers)),
-            proposer: propose::start(raft.clone(), peers.clone(), clock.clone()),
+            proposer: propose::start(raft.clone(), peers.clone(), clock.clone(), health.clone()),
             reader: ReadBarrier::start(raft.clone(), peers.clone()),
             waits: WaitingClaims::start(&raft, &peers, &store, &clock, &health),
+            disk: DiskMonitor::new(&raft, health.clone()),
             asks: Arc::default(),
             reports: ProgressReports::default(),
             presence: presence::Presence::new(clock.clone()),
@@ -91,6 +93,7 @@ impl Node {
         background::spawn(replication_watch::run(node.clone()));
         background::spawn(replication_watch::probe(node.clone()));
         disk_space::start(&node, &options.data_dir);
+        disk_stall::start(&node);
         background::spawn(scrub::watch_divergence(node.clone()));
         if let Some(every) = options.scrub_every {
             background::spawn(scrub::scrub_periodically(node.clone(), every));

@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::disk_activity;
 use crate::number_file::{self, Magic};
 
 const FILE_NAME: &str = "snapshot-installed";
@@ -24,6 +25,7 @@ fn path(dir: &Path) -> PathBuf {
 /// # Errors
 /// If the marker can't be written.
 pub(super) fn write(dir: &Path, index: u64) -> io::Result<()> {
+    let _disk = disk_activity::begin();
     let path = path(dir);
     number_file::write(&path, MAGIC, index)?.sync_all()?;
     // The file may be new, so sync its directory, too.

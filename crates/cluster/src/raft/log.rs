@@ -7,8 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use corndogs_log::{JobSender, Log, LogOptions, LogRecord, OnSynced, SegmentWriter};
+use corndogs_log::{JobSender, Log, LogOptions, LogRecord, OnSynced, SegmentWriter, WriteStats};
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::alias::SnapshotMetaOf;
@@ -23,6 +24,7 @@ use super::space_reserve::SpaceReserve;
 use super::sync_marker::{self, SyncMarker};
 use super::sync_times::SyncTimes;
 use super::types::{Commands, Entry, LogId, Payload, TypeConfig, Vote};
+use crate::disk_activity;
 use crate::store::stats::Histogram;
 use crate::{clock, io_throttle, simulation};
 
@@ -43,6 +45,8 @@ const MAX_READ_BYTES: usize = 4 << 20;
 /// openraft reads 1,024 entries ahead of the state machine, whatever their size. To bound their memory, entries above
 /// this size are read only when they are applied.
 const MAX_READ_AHEAD_ENTRY_BYTES: usize = 16 << 10;
+/// How often an append checks whether the disk has caught up.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The sync marker: a file next to the log that records how far the log was synced.
 pub(super) const SYNC_MARKER_FILE: &str = "log-synced";
@@ -179,6 +183,11 @@ impl LogStore {
         self.log.lock().state().last.map_or(0, |last| last.index)
     }
 
+    /// The writer's progress.
+    pub fn write_stats(&self) -> Arc<WriteStats> {
+        self.log.lock().write_stats()
+    }
+
     /// Statistics for operators.
     pub fn stats(&self) -> LogStats {
         let log = self.log.lock();
@@ -228,6 +237,7 @@ impl LogStore {
 
     /// Starts writing and syncing a record and all earlier ones. The returned receiver reports completion.
     fn write(&self, record: LogRecord) -> Result<oneshot::Receiver<io::Result<()>>, io::Error> {
+        let _disk = disk_activity::begin();
         let (tx, rx) = oneshot::channel();
         let mut log = self.log.lock();
         let (end, synced) = (log.add(record)?, self.synced.clone());
@@ -278,6 +288,7 @@ impl LogStore {
     }
 
     fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, io::Error> {
+        let _disk = disk_activity::begin();
         let found = self.log.lock().find(from, to, max_bytes);
         let entries = found.into_iter().map(|found| {
             Ok(Entry {
@@ -392,6 +403,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        while self.log.lock().is_backlogged() {
+            tokio::time::sleep(BACKLOG_POLL_INTERVAL).await;
+        }
+        // Adding a record may create a file.
+        let _disk = disk_activity::begin();
         let stopped = |error| io::Error::other(format!("{STOPPED_MESSAGE}: {error}"));
         let mut log = self.log.lock();
         let (mut last_index, mut end) = (0, log.end());
@@ -426,6 +442,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 fn directory_id(dir: &Path) -> Option<(u64, u64)> {
+    let _disk = disk_activity::begin();
     let found = std::fs::metadata(dir).ok()?;
     Some((found.dev(), found.ino()))
 }

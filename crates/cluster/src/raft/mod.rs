@@ -66,6 +66,7 @@ pub use failure::{ChangeFailure, RaftFailure};
 use log::LogStore;
 use member_id::MemberId;
 use network::PeerNetwork;
+use network::withdrawal::Withdrawal;
 use partial_snapshot::PartialSnapshot;
 use pending_batches::{PendingBatches, ReadIndex};
 pub use position::{LastEntry, begin_log_at, last_entry_at, members_at, single_node_position};
@@ -104,6 +105,7 @@ pub struct Raft {
     /// As in [`RaftOptions`].
     keep_entries: u64,
     timeout_scale: TimeoutScale,
+    withdrawal: Withdrawal,
 }
 
 impl Raft {
@@ -123,6 +125,7 @@ impl Raft {
             let mut config = config(timeout_scale).validate().map_err(io::Error::other)?;
             let log_conflict = read_log_conflict_marker(store.directory())?;
             config.enable_elect = log_conflict.is_none();
+            let withdrawal = network.withdrawal.clone();
             let batches = Arc::new(PendingBatches::default());
             let news = Arc::new(ClaimableHook::default());
             let machine =
@@ -148,6 +151,7 @@ impl Raft {
                 step_times,
                 keep_entries: options.keep_entries,
                 timeout_scale,
+                withdrawal,
             };
             let is_only_voter = started.is_bootstrapped().await && started.status().is_only_voter();
             if is_only_voter && started.vote().leader_id.node_id != me {
@@ -276,7 +280,12 @@ impl Raft {
 
     /// Whether this node is the leader, as far as it knows.
     pub fn is_leader(&self) -> bool {
-        self.raft.is_leader()
+        self.raft.is_leader() && !self.withdrawal.is_active()
+    }
+
+    /// The switch that stops this node from leading and campaigning.
+    pub fn withdrawal(&self) -> &Withdrawal {
+        &self.withdrawal
     }
 
     /// Whether the group has no other node.
@@ -290,6 +299,8 @@ impl Raft {
         let metrics = self.server.borrow_watched();
         let term = metrics.vote.leader_id.term;
         match metrics.current_leader {
+            // Raft's core may be waiting for the disk, and then learns of no later leader.
+            _ if self.withdrawal.is_active() => Leadership::Nobody,
             Some(leader) if leader == metrics.id => Leadership::Mine { term },
             Some(leader) if self.is_in_contact() => Leadership::Of { leader, term },
             _ => Leadership::Nobody,
@@ -329,7 +340,7 @@ impl Raft {
     }
 
     /// Why log entries are applied slowly, if this node's disk is the reason.
-    pub fn disk_stall_reason(&self) -> Option<String> {
+    pub fn backpressure_reason(&self) -> Option<String> {
         let bytes = self.store.backpressure_bytes()?;
         Some(format!(
             "the disk cannot keep up: {} MiB of changes are waiting for earlier changes to be written",

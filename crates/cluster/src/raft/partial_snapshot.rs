@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::disk_activity;
+
 /// The part of a snapshot received so far. If the connection breaks, the next one resumes from here.
 pub struct PartialSnapshot {
     /// Distinguishes this snapshot from others.
@@ -14,6 +16,7 @@ pub struct PartialSnapshot {
 
 impl Drop for PartialSnapshot {
     fn drop(&mut self) {
+        let _disk = disk_activity::begin();
         // The file no longer exists if it was moved into place.
         let _ = std::fs::remove_file(&self.path);
     }

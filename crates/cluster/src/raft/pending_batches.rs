@@ -26,6 +26,8 @@ pub enum BatchFailure {
     Unknown,
     /// Like `Unknown`, because applying is blocked on a checkpoint that can't be written to this node's disk.
     HeldUp,
+    /// Like `Unknown`, because this node's disk is stalled.
+    DiskStalled,
 }
 
 /// Receives the outcomes of a batch, in the order of its commands.

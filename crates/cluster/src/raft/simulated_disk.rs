@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::background;
-use crate::clock;
+use crate::{clock, simulation};
 
 /// The maximum duration of a sync.
 const MAX_SYNC_TIME: Duration = Duration::from_millis(8);
@@ -51,6 +51,7 @@ async fn run(simulated: Weak<SimulatedDisk>, has_job: Arc<Notify>) {
         };
         let share = clock::random_u64() as f64 / u64::MAX as f64;
         tokio::time::sleep(MAX_SYNC_TIME.mul_f64(share)).await;
+        simulation::wait_for_disk().await;
         if let Some(now) = simulated.upgrade() {
             now.with_disk(|disk| disk.sync(waiting));
         }

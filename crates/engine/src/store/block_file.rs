@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
+use crate::disk_activity;
 use crate::store::durable_fs::io_error;
 use crate::store::error::{Result, StoreError};
 use crate::store::incremental_sync::{IncrementalSyncFile, WRITEBACK_BYTES};
@@ -39,6 +40,7 @@ pub struct BlockWriter {
 impl BlockWriter {
     /// Creates a file, or replaces an existing one.
     pub fn create(path: &Path, format: Format) -> Result<Self> {
+        let _disk = disk_activity::begin();
         let file = File::create(path).map_err(io_error("create", path))?;
         let mut writer = Self {
             path: path.to_owned(),
@@ -88,6 +90,7 @@ pub struct BlockReader {
 impl BlockReader {
     /// Opens a file.
     pub fn open(path: &Path, format: Format) -> Result<Self> {
+        let _disk = disk_activity::begin();
         let file = File::open(path).map_err(io_error("open", path))?;
         let left = file.metadata().map_err(io_error("open", path))?.len();
         let mut reader = Self {
@@ -141,6 +144,7 @@ impl BlockReader {
     }
 
     fn read_into(&mut self, bytes: &mut [u8]) -> Result<()> {
+        let _disk = disk_activity::begin();
         let length = bytes.len() as u64;
         match self.left.checked_sub(length) {
             Some(left) => self.left = left,

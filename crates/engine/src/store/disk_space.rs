@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use crate::disk_activity;
 use crate::simulation;
 
 /// The size and free space of a simulated disk. Using the real free space would make simulations nondeterministic.
@@ -29,6 +30,7 @@ impl DiskSpace {
     /// # Errors
     /// If the operating system does not report the values.
     pub fn of(path: &Path) -> io::Result<Self> {
+        let _disk = disk_activity::begin();
         if simulation::is_enabled() {
             return Ok(Self {
                 free_bytes: SIMULATED_BYTES,

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use crate::disk_activity;
 use crate::store::error::{Result, StoreError};
 
 /// Turns an I/O error into a [`StoreError`] that names the failed action.
@@ -18,18 +19,21 @@ pub fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> 
 
 /// Syncs the entries of a directory.
 pub fn sync_dir(path: &Path) -> Result<()> {
+    let _disk = disk_activity::begin();
     let synced = File::open(path).and_then(|dir| dir.sync_all());
     synced.map_err(io_error("sync", path))
 }
 
 /// Syncs the contents of a file.
 pub fn sync_file(path: &Path) -> Result<()> {
+    let _disk = disk_activity::begin();
     let synced = File::open(path).and_then(|file| file.sync_all());
     synced.map_err(io_error("sync", path))
 }
 
 /// Durably renames a file or directory to its final name.
 pub fn publish(from: &Path, to: &Path) -> Result<()> {
+    let _disk = disk_activity::begin();
     fs::rename(from, to).map_err(io_error("rename", from))?;
     sync_dir(parent(to))
 }
@@ -46,6 +50,7 @@ pub fn move_file(from: &Path, to: &Path) -> Result<()> {
 
 /// Durably removes a file if it exists.
 pub fn remove_file(path: &Path) -> Result<()> {
+    let _disk = disk_activity::begin();
     match fs::remove_file(path) {
         Ok(()) => sync_dir(parent(path)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -64,12 +69,14 @@ pub fn remove_dir(path: &Path) -> Result<()> {
 
 /// Creates an empty marker file, durably.
 pub fn create_marker(path: &Path) -> Result<()> {
+    let _disk = disk_activity::begin();
     File::create(path).map_err(io_error("create", path))?;
     sync_dir(parent(path))
 }
 
 /// Creates a directory and its parents.
 pub fn create_dir(path: &Path) -> Result<()> {
+    let _disk = disk_activity::begin();
     fs::create_dir_all(path).map_err(io_error("create", path))?;
     sync_dir(parent(path))
 }

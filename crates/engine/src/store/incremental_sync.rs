@@ -7,6 +7,8 @@
 use std::fs::File;
 use std::io::{self, Write};
 
+use crate::disk_activity;
+
 /// The maximum number of bytes submitted to the disk at a time.
 pub const WRITEBACK_BYTES: usize = 64 << 10;
 /// The number of bytes written between two syncs. Syncing every chunk would overload a slow disk.
@@ -66,12 +68,14 @@ impl IncrementalSyncFile {
     /// # Errors
     /// If it can't be synced.
     pub fn finish(&self) -> io::Result<()> {
+        let _disk = disk_activity::begin();
         self.file.sync_all()
     }
 }
 
 impl<F: Writeback> Write for IncrementalSyncFile<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let _disk = disk_activity::begin();
         let room = WRITEBACK_BYTES - (self.at % WRITEBACK_BYTES as u64) as usize;
         let written = self.file.write(&bytes[..bytes.len().min(room)])?;
         self.at += written as u64;

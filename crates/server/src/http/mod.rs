@@ -37,7 +37,7 @@ pub fn router(site: HttpState, config: &Config) -> Router {
     Router::new()
         .merge(dashboard::router(config))
         .route("/metrics", get(scrape))
-        .route("/livez", get(|| async { "ok\n" }))
+        .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .with_state(site)
 }
@@ -56,17 +56,34 @@ pub async fn serve_metrics(
     _ = axum::serve(listener, pages).await;
 }
 
+/// Returns 200, unless the disk has been stalled for so long that the process should be restarted.
+async fn livez(State(site): State<HttpState>) -> Response {
+    let disk = site.node.get().map(|node| node.disk().status());
+    match disk
+        .filter(|disk| disk.fails_liveness)
+        .and_then(|disk| disk.stall_message())
+    {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        None => "ok\n".into_response(),
+    }
+}
+
 /// Returns 200 while the node accepts reads and writes, and otherwise 503 with the reason. The body also reports which
 /// writes are rejected, and any clock problems.
 async fn readyz(State(site): State<HttpState>) -> Response {
     let health = site.health.get();
-    let clocks = site.node.get().map(Node::clock_warning);
     match health.write_rejection() {
         None => {
+            let stall = site
+                .node
+                .get()
+                .and_then(|node| node.disk().status().stall_message());
+            let clocks = site.node.get().map(Node::clock_warning);
             let clocks = clocks.filter(|trouble| !trouble.is_empty());
             let wrong: Vec<String> = health
                 .growth_rejection()
                 .into_iter()
+                .chain(stall)
                 .chain(clocks)
                 .collect();
             match &wrong[..] {

@@ -69,7 +69,9 @@ impl ClientServer {
                 door: Some(door),
                 connections: connections.clone(),
             };
-            serve(listener, dispatch.handler(), stopping.clone())
+            let handler = dispatch.handler();
+            limits.standby.register(&listener, &handler);
+            serve(listener, handler, stopping.clone())
         });
         let served = join_all(servers.collect::<Vec<_>>());
         Self {

@@ -151,6 +151,10 @@ pub async fn serve(
                 }
             }
             Err(error) if is_client_disconnect(&error) => {}
+            // The disk watchdog has closed the listener, and the process is exiting.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                sleep(ACCEPT_RETRY_DELAY).await
+            }
             Err(error) => {
                 if let Some(untold) = accept_failures.check() {
                     let who = connections.client_kind();

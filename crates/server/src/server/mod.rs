@@ -13,6 +13,7 @@ mod config_checks;
 mod connection_limiter;
 mod connection_threads;
 pub mod data_dir;
+mod disk_watchdog;
 mod dispatcher;
 mod error;
 mod grpc_compression;
@@ -31,6 +32,7 @@ mod reload_on_sighup;
 mod resource_limits;
 mod restore;
 mod services;
+mod signals;
 mod start;
 mod startup_restore;
 mod verify;
@@ -55,6 +57,7 @@ pub use certificates::NodeTls;
 use client_server::ClientServer;
 use connection_threads::ConnectionThreads;
 use error::start_error;
+use signals::shutdown_signal;
 use start::start;
 pub use start::{RunningServer, open_data_dir, start_node};
 use startup_restore::StartupRestore;
@@ -163,18 +166,6 @@ async fn serve(
     // No other process may lock the directory before the final checkpoint is written.
     drop(directory);
     served
-}
-
-async fn shutdown_signal() {
-    let wait = async |kind| match signal(kind) {
-        Ok(mut signals) => drop(signals.recv().await),
-        // Without a handler, the signal's default action terminates the process, so there is nothing to wait for.
-        Err(_) => std::future::pending().await,
-    };
-    tokio::select! {
-        () = wait(SignalKind::terminate()) => {}
-        () = wait(SignalKind::interrupt()) => {}
-    }
 }
 
 /// Finishes the calls of a failed node and transfers leadership, both within [`FAILURE_DRAIN_TIMEOUT`]. No checkpoint

@@ -48,6 +48,7 @@ pub fn serve(tcp: TcpListener, tls: Option<PeerTls>, server: &PeerServer, limits
         door: None,
         connections: limits.peers.clone(),
     };
+    limits.standby.register(&listener, &handler);
     limits.threads.spawn(async move {
         let (_never, stop) = watch::channel(false);
         serve_connections(listener, handler, stop).await;

@@ -8,6 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::connection_limiter::ConnectionLimiter;
 use super::connection_threads::ConnectionThreads;
+use super::disk_watchdog::Standby;
 use crate::blocking;
 use crate::config::Config;
 
@@ -46,6 +47,8 @@ pub struct ResourceLimits {
     pub operators: Arc<ConnectionLimiter>,
     /// The threads that serve all of them.
     pub threads: ConnectionThreads,
+    /// Takes over if those threads are blocked on the disk.
+    pub standby: Standby,
 }
 
 impl ResourceLimits {
@@ -61,6 +64,7 @@ impl ResourceLimits {
             peers: ConnectionLimiter::new("peers", MAX_PEERS, messages(entries)),
             operators: ConnectionLimiter::new("operators", MAX_OPERATORS, OPERATOR_MEMORY_BYTES),
             threads,
+            standby: Standby::default(),
         }
     }
 

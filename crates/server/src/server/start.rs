@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, watch};
 use super::certificates::NodeTls;
 use super::client_server::{ClientServer, KEEPALIVE, MAX_STREAMS, WINDOW_BYTES};
 use super::connection_threads::ConnectionThreads;
+use super::disk_watchdog;
 use super::dispatcher::Dispatcher;
 use super::error::{ServerError, start_error};
 use super::listener::{ListenerOptions, http_builder, serve};
@@ -102,6 +103,7 @@ pub async fn start(
     let listener = operator_listener(web, config, &limits);
     let dispatch = build_dispatcher(config, &health, router(site.clone(), config));
     let all = dispatch.handler();
+    limits.standby.register(&listener, &all);
     limits.threads.spawn(async move {
         let (_never, stop) = watch::channel(false);
         serve(listener, all, stop).await;
@@ -123,6 +125,8 @@ pub async fn start(
     .await?;
     // This cannot fail: no other code sets the cell.
     let _ = site.node.set(started.node.clone());
+    disk_watchdog::start(started.node.disk().clone(), limits.standby)
+        .map_err(|error| start_error("cannot start the disk watchdog")(error.to_string()))?;
     Ok(started)
 }
 

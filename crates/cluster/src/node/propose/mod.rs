@@ -38,14 +38,15 @@ use std::sync::Arc;
 
 use crate::background;
 use crate::clock::Clock;
+use crate::node::health::HealthState;
 use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
 pub use proposer::{Proposer, leader_timeout};
 
 /// Starts the orderer and the forwarder.
-pub fn start(raft: Raft, peers: Peers, clock: Arc<Clock>) -> Proposer {
+pub fn start(raft: Raft, peers: Peers, clock: Arc<Clock>, health: Arc<HealthState>) -> Proposer {
     let (proposer, to_order, to_forward) = Proposer::new(raft);
-    background::spawn(orderer::run(proposer.clone(), clock, to_order));
+    background::spawn(orderer::run(proposer.clone(), clock, health, to_order));
     background::spawn(forwarder::run(proposer.clone(), peers, to_forward));
     proposer
 }

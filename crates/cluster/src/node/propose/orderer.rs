@@ -18,6 +18,7 @@ use super::proposal::{OrdererInput, Proposal, reject_all};
 use super::proposer::{MAX_WAITING, Proposer, leader_timeout, timeout_error};
 use crate::clock::{self, Clock};
 use crate::node::error::NodeError;
+use crate::node::health::{Health, HealthState};
 use crate::raft::network::host::ForwardedBatch;
 use crate::raft::pending_batches::BatchFailure;
 use crate::raft::types::{Commands, LeaderId};
@@ -57,6 +58,7 @@ struct InFlightEntry {
 pub async fn run(
     proposer: Proposer,
     clock: Arc<Clock>,
+    health: Arc<HealthState>,
     mut items_in: mpsc::Receiver<OrdererInput>,
 ) {
     let entry_commands = metrics::histogram!("corndogs_entry_commands");
@@ -101,7 +103,7 @@ pub async fn run(
             }
             // A leader without a quorum may wait a long time for its entry, but the commands queued behind it must not.
             () = sleep(OVERDUE_CHECK_INTERVAL), if !is_idle => {
-                reject_overdue(proposer.raft(), &mut items_in, &mut waiting, since);
+                reject_overdue(proposer.raft(), &health, &mut items_in, &mut waiting, since);
             }
         }
     }
@@ -117,15 +119,20 @@ fn should_start_entry(waiting: &[OrdererInput], under_way: Option<&InFlightEntry
 }
 
 /// Rejects this node's commands that have waited too long behind the entry proposed at `since`. Once that entry itself
-/// is overdue, also returns the followers' batches to them. In both cases, nothing was done.
+/// is overdue, also returns the followers' batches to them. If the disk is stalled, nothing waits. In all cases,
+/// nothing was done.
 fn reject_overdue(
     raft: &Raft,
+    health: &HealthState,
     items: &mut mpsc::Receiver<OrdererInput>,
     waiting: &mut Vec<OrdererInput>,
     since: Duration,
 ) {
     drain_available(items, waiting, MAX_WAITING);
-    let held_up = raft.disk_stall_reason();
+    let (is_stalled, held_up) = match health.get() {
+        Health::Stalled(why) => (true, Some(why)),
+        _ => (false, raft.backpressure_reason()),
+    };
     let patience = match held_up {
         Some(_) => DISK_TIMEOUT,
         None => Duration::ZERO,
@@ -133,6 +140,7 @@ fn reject_overdue(
     let now = clock::monotonic().saturating_sub(patience);
     let is_stuck = now.saturating_sub(since) >= leader_timeout(raft);
     let is_overdue = |item: &mut OrdererInput| match item {
+        _ if is_stalled => true,
         OrdererInput::Own(proposal) => proposal.is_overdue(now),
         OrdererInput::Forwarded(_) => is_stuck,
     };

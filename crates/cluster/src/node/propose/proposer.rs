@@ -175,6 +175,10 @@ impl Proposer {
                 let why = "the leader was lost before it confirmed that the command was committed";
                 reject_all(proposals, &NodeError::Unknown(why.into()));
             }
+            Err(BatchFailure::DiskStalled) => {
+                let why = "the disk is stalled, so this node cannot confirm that the command was committed";
+                reject_all(proposals, &NodeError::Unknown(why.into()));
+            }
             Err(BatchFailure::HeldUp) => {
                 let why = "a required checkpoint cannot be written to disk; if the command is in the log, it will be applied after that checkpoint";
                 reject_all(proposals, &NodeError::Unknown(why.into()));

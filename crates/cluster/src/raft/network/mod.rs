@@ -16,6 +16,7 @@ pub mod state_hashes;
 pub mod survey;
 pub mod wait_stream;
 mod wire;
+pub mod withdrawal;
 
 pub use raft_client::PeerNetwork;
 

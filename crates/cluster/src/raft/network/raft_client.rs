@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::peers::{ChannelPurpose, PeerClient, Peers, format_status, with_timeout};
 use super::wire;
+use super::withdrawal::Withdrawal;
 use crate::clock::Clock;
 use crate::proto::peer;
 use crate::raft::TimeoutScale;
@@ -39,6 +40,7 @@ pub struct PeerNetwork {
     clock: Arc<Clock>,
     log: LogStore,
     store: Store,
+    pub(in crate::raft) withdrawal: Withdrawal,
 }
 
 impl PeerNetwork {
@@ -50,6 +52,7 @@ impl PeerNetwork {
             clock,
             log,
             store,
+            withdrawal: Withdrawal::default(),
         }
     }
 
@@ -64,6 +67,7 @@ impl PeerNetwork {
             target,
             purpose,
             peers: self.peers.clone(),
+            withdrawal: self.withdrawal.clone(),
             clock: self.clock.clone(),
             log: self.log.clone(),
             store: self.store.clone(),
@@ -96,6 +100,7 @@ pub struct RaftPeer {
     pub(super) target: MemberId,
     purpose: ChannelPurpose,
     pub(super) peers: Peers,
+    withdrawal: Withdrawal,
     clock: Arc<Clock>,
     pub(super) log: LogStore,
     pub(super) store: Store,
@@ -104,7 +109,19 @@ pub struct RaftPeer {
 
 impl RaftPeer {
     pub(super) fn client(&self) -> Result<PeerClient, Status> {
+        if self.withdrawal.is_active() {
+            return Err(Status::unavailable(
+                "this node sends no requests while its disk is stalled",
+            ));
+        }
         self.peers.client(self.target, self.purpose)
+    }
+
+    /// The failures of a withdrawn node are not the peer's.
+    fn record_response<T>(&self, response: &Result<T, Status>) {
+        if !self.withdrawal.is_active() {
+            self.peers.record_response(self.target, response);
+        }
     }
 
     /// Makes one call with a timeout. Logs when the peer stops responding, and when it responds again.
@@ -117,7 +134,7 @@ impl RaftPeer {
             Ok(client) => with_timeout(option.soft_ttl(), call(client)).await,
             Err(status) => Err(status),
         };
-        self.peers.record_response(self.target, &answer);
+        self.record_response(&answer);
         answer.map_err(|status| unreachable_error(&status))
     }
 }
@@ -247,11 +264,14 @@ impl RaftPeer {
                     request.lacks_quorum = peers.leader_lacks_quorum();
                     request
                 });
+            let withdrawal = self.withdrawal.clone();
+            let requests =
+                requests.take_while(move |_| std::future::ready(!withdrawal.is_active()));
             let opened = match self.client() {
                 Ok(mut client) => client.append(requests).await,
                 Err(status) => Err(status),
             };
-            self.peers.record_response(self.target, &opened);
+            self.record_response(&opened);
             let answers = opened
                 .map_err(|status| unreachable_error(&status))?
                 .into_inner();

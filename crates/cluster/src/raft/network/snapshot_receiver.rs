@@ -14,6 +14,7 @@ use tonic::{Status, Streaming};
 use super::wire;
 use crate::background;
 use crate::blocking;
+use crate::disk_activity;
 use crate::proto::durable;
 use crate::proto::peer::{SnapshotChunk, SnapshotResponse, SnapshotStart, snapshot_chunk::Part};
 use crate::raft::Raft;
@@ -195,6 +196,7 @@ async fn save_chunks(
 }
 
 fn open_at(path: &Path, offset: u64) -> io::Result<File> {
+    let _disk = disk_activity::begin();
     let mut file = File::options()
         .create(true)
         .truncate(false)

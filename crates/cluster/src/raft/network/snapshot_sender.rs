@@ -22,6 +22,7 @@ use super::wire;
 use crate::background;
 use crate::blocking;
 use crate::clock;
+use crate::disk_activity;
 use crate::proto::peer::{self, SnapshotStart, snapshot_chunk::Part};
 use crate::raft::codec::{log_id_to_proto, membership_to_proto};
 use crate::raft::member_id::MemberId;
@@ -109,7 +110,10 @@ impl RaftPeer {
     ) -> Result<SnapshotResponse<TypeConfig>, SendFailure> {
         let failed = |error: io::Error| SendFailure::Network(NetworkError::new(&error));
         // While open, the file can be read even if a newer snapshot replaces it.
-        let file = Arc::new(File::open(&snapshot.snapshot.path).map_err(failed)?);
+        let file = {
+            let _disk = disk_activity::begin();
+            Arc::new(File::open(&snapshot.snapshot.path).map_err(failed)?)
+        };
         let mut start = SnapshotStart {
             vote: Some(wire::encode_vote(vote)),
             last_log_id: wire::encode_log_id(snapshot.meta.last_log_id),
@@ -273,7 +277,11 @@ async fn send_chunks(
         all_sent_bytes.store(offset + sent_bytes, Ordering::Relaxed);
         let due = started + Duration::from_secs_f64(sent_bytes as f64 / BYTES_PER_S);
         tokio::time::sleep(due.saturating_sub(clock::monotonic())).await;
-        let read = blocking::run(move || (pieces.next(), pieces)).await;
+        let read = blocking::run(move || {
+            let _disk = disk_activity::begin();
+            (pieces.next(), pieces)
+        })
+        .await;
         part = match read {
             Ok((Some(Ok(data)), rest)) => {
                 pieces = rest;

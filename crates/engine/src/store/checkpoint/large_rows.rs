@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::disk_activity;
 use crate::store::block_file::{BlockReader, BlockWriter, Format};
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
@@ -68,6 +69,7 @@ impl LargeRows {
 
     /// Writes a row, replacing any earlier one with the same key.
     pub fn put(&self, table: Table, key: &[u8], value: &[u8]) -> Result<()> {
+        let _disk = disk_activity::begin();
         let path = self.dir.join(file_name(table, key));
         let tmp = path.with_extension(TEMP_EXTENSION);
         let written = BlockWriter::create(&tmp, FORMAT).and_then(|mut file| {
@@ -106,6 +108,7 @@ impl LargeRows {
 
     /// Removes the file of a row, if it has one.
     pub fn remove(&self, table: Table, key: &[u8]) -> Result<()> {
+        let _disk = disk_activity::begin();
         let mut files = self.files.lock();
         let of_table = files.get_mut(&table);
         if of_table.and_then(|rows| rows.remove(key)).is_none() {

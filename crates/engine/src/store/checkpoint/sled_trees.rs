@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::bundles::{Bundles, valid_rows};
 use super::large_rows::{LARGE_BYTES, LargeRows};
 use super::raw_rows::{ByteBound, ByteRow};
+use crate::disk_activity;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
 use crate::store::incremental_sync::SYNC_INTERVAL_BYTES;
@@ -263,7 +264,10 @@ impl Trees {
     pub fn row_count(&self, table: Table) -> Result<u64> {
         self.with_sled(|| {
             let mut rows = self.rows(table, Bound::Unbounded, Bound::Unbounded)?;
-            rows.try_fold(0, |count, row| row.map(|_| count + 1))
+            rows.try_fold(0, |count, row| {
+                disk_activity::record_progress();
+                row.map(|_| count + 1)
+            })
         })
     }
 
@@ -332,6 +336,7 @@ impl Trees {
     }
 
     fn sync_blobs(&self) -> Result<()> {
+        let _disk = disk_activity::begin();
         let dir = self.path.join("blobs");
         let mut known = self.blobs.lock();
         let mut there = HashSet::new();
@@ -386,6 +391,7 @@ impl Trees {
     }
 
     fn with_sled<T>(&self, action: impl FnOnce() -> sled::Result<T>) -> Result<T> {
+        let _disk = disk_activity::begin();
         self.track_corruption(catch_sled_errors(&self.path, action))
     }
 

@@ -15,6 +15,7 @@ use std::thread::JoinHandle;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
+use crate::simulation;
 use crate::store::checkpoint::frozen::WRITE_AMPLIFICATION;
 use crate::store::disk_space::DiskSpace;
 use crate::store::durable_fs::{self, io_error};
@@ -193,6 +194,10 @@ impl Store {
 
     /// Waits until the next log entry may be applied, so that memory stays bounded.
     pub async fn wait_for_capacity(&self) {
+        if simulation::is_enabled() && self.inner.state.lock().is_frozen() {
+            // A simulation writes too little to fill the memtable, so it counts as full behind a hung checkpoint.
+            simulation::wait_for_disk().await;
+        }
         let mut progress = self.inner.progress.subscribe();
         loop {
             progress.borrow_and_update();

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::disk_activity;
 use crate::store::Store;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::Result;
@@ -69,6 +70,7 @@ pub fn read_log_conflict_marker(group: &Path) -> Result<Option<String>> {
 }
 
 fn write_marker(path: &Path, why: &str) -> Result<()> {
+    let _disk = disk_activity::begin();
     let tmp = path.with_extension("tmp");
     fs::write(&tmp, why).map_err(io_error("write", &tmp))?;
     durable_fs::sync_file(&tmp)?;
@@ -76,6 +78,7 @@ fn write_marker(path: &Path, why: &str) -> Result<()> {
 }
 
 fn read_marker(path: &Path) -> Result<Option<String>> {
+    let _disk = disk_activity::begin();
     match fs::read(path) {
         Ok(why) => Ok(Some(String::from_utf8_lossy(&why).into_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use crate::disk_activity;
 use crate::store::block_file::{BlockReader, BlockWriter, Format, first_block};
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
@@ -231,6 +232,7 @@ pub fn snapshot_path(dir: &Path, index: u64) -> PathBuf {
 
 /// All snapshots of a directory, the newest first.
 pub fn list_snapshots(dir: &Path) -> Result<Vec<SnapshotFile>> {
+    let _disk = disk_activity::begin();
     let mut snapshots = Vec::new();
     for entry in fs::read_dir(dir).map_err(io_error("read", dir))? {
         let entry = entry.map_err(io_error("read", dir))?;

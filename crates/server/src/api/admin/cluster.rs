@@ -40,7 +40,10 @@ pub async fn get_status(
     let (leader, term) = match node.raft().leadership() {
         Leadership::Mine { term } => (node.status().id.id(), term),
         Leadership::Of { leader, term } => (leader.id(), term),
-        Leadership::Nobody => (0, node.status().term),
+        Leadership::Nobody => (
+            node.reported_leader(&nodes).unwrap_or(0),
+            node.status().term,
+        ),
     };
     let cluster_id = node.peers().cluster_id();
     let leading = nodes.iter().find(|node| node.id == leader);

@@ -38,7 +38,9 @@ fn impairment(node: &Node, leader: Option<&Node>) -> Option<&'static str> {
     let leader_lists =
         |list: fn(&Node) -> &Vec<u64>| leader.is_some_and(|leader| list(leader).contains(&node.id));
     let is_behind = node.lag.is_none_or(|lag| lag > MAX_RESTART_LAG);
-    if leader_lists(|leader| &leader.stalled_members) {
+    if node.is_disk_stalled {
+        Some("has a stalled disk")
+    } else if leader_lists(|leader| &leader.stalled_members) {
         Some("is not receiving log entries (replication is stalled)")
     } else if is_behind || leader_lists(|leader| &leader.lagging_members) {
         Some("is still catching up")
@@ -83,6 +85,7 @@ pub fn describe_availability(status: &StatusResponse) -> String {
         (_, 1.., _) if !impaired.is_empty() => format!("{who} In addition, {reasons}, so do not restart any other node."),
         (Some(0), 1.., _) => format!("{who} The cluster is available, but cannot tolerate another node failure."),
         (Some(spare), 1.., _) => format!("{who} The cluster is available and can tolerate the failure of {spare} more."),
+        (Some(0), ..) if impaired.iter().any(|(node, _)| node.is_disk_stalled) => format!("Writes cannot complete: {reasons}."),
         (_, _, 1) => "The only node is reachable. Restarting it would interrupt the service.".to_owned(),
         (Some(0), ..) => "Both nodes are reachable, and both are required for a quorum: reads and writes are unavailable while either restarts.".to_owned(),
         (_, _, nodes) if impaired.is_empty() => format!("All {nodes} nodes are reachable; any one may be restarted."),

@@ -101,6 +101,10 @@ impl Metrics {
     /// If no thread can be started to write it.
     pub async fn render(self: Arc<Self>, node: Option<&Node>) -> io::Result<String> {
         let mut text = MetricsText::default();
+        if let Some(node) = node.filter(|node| node.disk().status().needs_standby) {
+            node_stats::write_without_storage(&mut text, node);
+            return Ok(text.0);
+        }
         self.write_process_info(&mut text).await;
         self.record_tls_reload_failures().await;
         let mut counted = None;

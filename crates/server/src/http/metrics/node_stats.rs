@@ -7,10 +7,26 @@ use crate::node::{Node, ReplicationState};
 use crate::raft::Member;
 use crate::store::rows::ExpiringKind;
 
-/// Writes the node's metrics.
-pub fn write(text: &mut MetricsText, node: &Node) {
+/// Writes the metrics that need no lock that a thread may hold while it is blocked on the disk.
+pub fn write_without_storage(text: &mut MetricsText, node: &Node) {
     write_raft(text, node);
     write_disk(text, node);
+    let disk = node.disk().status();
+    text.gauge(
+        "corndogs_disk_stalled",
+        "1 while a read, write or sync in the data directory is not completing",
+        u8::from(disk.stalled.is_some()),
+    );
+    text.gauge(
+        "corndogs_disk_wait_seconds",
+        "Time that the oldest pending disk operation has taken so far, in seconds",
+        disk.wait.as_secs_f64(),
+    );
+}
+
+/// Writes the node's metrics.
+pub fn write(text: &mut MetricsText, node: &Node) {
+    write_without_storage(text, node);
     write_backup(text, node);
     write_replication(text, node);
     write_history(text, node);
@@ -183,7 +199,7 @@ fn write_disk(text: &mut MetricsText, node: &Node) {
 fn write_raft(text: &mut MetricsText, node: &Node) {
     let status = node.status();
     let compared = node.state_comparison();
-    let leads = node.raft().is_leader();
+    let leads = node.raft().is_leader() && !node.disk().status().needs_standby;
     // A node that is being replaced has two incarnations; report only the later one.
     let members = status.members.iter();
     let members: BTreeMap<u64, &Member> = members.map(|member| (member.id.id(), member)).collect();
