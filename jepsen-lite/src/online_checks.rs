@@ -10,6 +10,8 @@ use crate::check::{CheckerSummary, Verdict, Violation};
 pub enum OnlineCheck {
     /// Every member catches up with the leader.
     Liveness,
+    /// A majority accepts writes while the other nodes have a fault.
+    Availability,
     /// A node that serves after a corruption has all its rows.
     CompleteState,
 }
@@ -19,6 +21,7 @@ impl OnlineCheck {
     pub fn name(self) -> &'static str {
         match self {
             Self::Liveness => "liveness",
+            Self::Availability => "availability",
             Self::CompleteState => "complete state",
         }
     }
@@ -26,6 +29,7 @@ impl OnlineCheck {
     fn guarantee(self) -> &'static str {
         match self {
             Self::Liveness => "after a fault is repaired, every member catches up with the leader",
+            Self::Availability => "a healthy, connected majority accepts writes",
             Self::CompleteState => "a node that serves after a corruption has all its rows",
         }
     }

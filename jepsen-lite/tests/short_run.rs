@@ -60,6 +60,7 @@ fn a_short_run_under_all_nemeses_is_valid() {
     let operations = read(BufReader::new(history)).unwrap();
     let mut history_checkers = report.checkers;
     assert!(history_checkers.remove("liveness").is_some());
+    history_checkers.remove("availability");
     assert_eq!(check(&operations).checkers, history_checkers);
     let page = std::fs::read_to_string(out.path().join("report.html")).unwrap();
     assert!(page.contains("<svg") && page.contains("valid: "));

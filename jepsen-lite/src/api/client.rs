@@ -14,8 +14,8 @@ use crate::RunError;
 use crate::history::{
     Claim, ObservedTask, OperationKind, Outcome, Request, Response, Totals, WorkerOperation,
 };
-use crate::proto::cluster::StatusRequest;
 use crate::proto::cluster::cluster_service_client::ClusterServiceClient;
+use crate::proto::cluster::{NoteBackupRequest, StatusRequest};
 use crate::proto::v1alpha1::corndogs_service_client::CorndogsServiceClient;
 use crate::proto::v1alpha1::*;
 
@@ -71,6 +71,15 @@ impl NodeClient {
             Ok(answer) => Outcome::Ok(answer),
             Err(status) => classify_failure(&status),
         }
+    }
+
+    /// Makes a write that changes no task, and returns whether it was acknowledged.
+    pub async fn probe_write(&self) -> bool {
+        let request = NoteBackupRequest {
+            bytes: 1,
+            ..NoteBackupRequest::default()
+        };
+        self.cluster.clone().note_backup(request).await.is_ok()
     }
 
     async fn try_call(&self, request: &Request, key: Option<&str>) -> Result<Response, Status> {

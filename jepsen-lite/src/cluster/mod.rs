@@ -13,6 +13,7 @@ use crate::api::NodeAddrs;
 use crate::check::Verdict;
 
 mod admin;
+mod availability;
 pub mod clock;
 pub mod files;
 pub mod link;

@@ -12,6 +12,9 @@ use crate::random::Random;
 use crate::recorder::Recorder;
 use crate::timeline::{Fault, Timeline};
 
+/// Shorter faults end on time, so that some still end during an election.
+const LASTING_FROM_MS: u64 = 1_500;
+
 /// One fault, from the choice of its victims to its end.
 pub struct FaultContext<'a> {
     /// The cluster.
@@ -157,6 +160,21 @@ impl<'a> FaultContext<'a> {
     /// Waits for as long as the fault lasts.
     pub async fn wait_for_duration(&self) {
         tokio::time::sleep(self.duration()).await;
+    }
+
+    /// Whether the fault continues until the other nodes have coped with it.
+    pub fn is_lasting(&self) -> bool {
+        self.planned.lasts_ms >= LASTING_FROM_MS
+    }
+
+    /// Waits for the planned duration and then, if the fault is a lasting one, until all other nodes accept writes.
+    pub async fn wait_for_majority(&mut self) -> Result<(), RunError> {
+        self.wait_for_duration().await;
+        let Some(place) = self.place.filter(|_| self.is_lasting()) else {
+            return Ok(());
+        };
+        let victims = self.timeline.lock().faults[place].nodes.clone();
+        self.cluster.check_availability(&victims).await
     }
 
     /// Returns true in this percentage of cases.

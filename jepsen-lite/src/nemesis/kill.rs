@@ -15,7 +15,7 @@ pub async fn inject(scene: &mut FaultContext<'_>) -> Result<(), RunError> {
     if is_at_once {
         scene.record_detail("restarted immediately");
     } else {
-        scene.wait_for_duration().await;
+        scene.wait_for_majority().await?;
     }
     let node = scene.cluster.node(id)?;
     node.start()?;

@@ -39,6 +39,8 @@ pub enum Nemesis {
     NoInodes,
     /// Syncs and writes of a node's files fail
     FailingDisk,
+    /// Syncs, writes or reads of a node's files stop returning
+    HungDisk,
     /// One node loses power and all unsynced data
     Power,
     /// Two nodes lose power simultaneously
@@ -82,6 +84,7 @@ impl Nemesis {
             Self::DiskFull => "disk-full",
             Self::NoInodes => "no-inodes",
             Self::FailingDisk => "failing-disk",
+            Self::HungDisk => "hung-disk",
             Self::Power => "power",
             Self::PowerTwo => "power-two",
             Self::PowerAll => "power-all",

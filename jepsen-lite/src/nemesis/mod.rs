@@ -19,6 +19,7 @@ mod context;
 mod corruption;
 mod disk_full;
 mod failing_disk;
+mod hung_disk;
 mod kill;
 mod kind;
 mod membership;
@@ -60,6 +61,7 @@ impl Nemesis {
             Self::DiskFull => disk_full::inject(scene, DiskResource::Bytes).await,
             Self::NoInodes => disk_full::inject(scene, DiskResource::Inodes).await,
             Self::FailingDisk => failing_disk::inject(scene).await,
+            Self::HungDisk => hung_disk::inject(scene).await,
             Self::Power => power_loss::inject(scene, 1).await,
             Self::PowerTwo => power_loss::inject(scene, 2).await,
             Self::PowerAll => power_loss::inject(scene, usize::MAX).await,

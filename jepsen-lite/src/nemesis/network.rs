@@ -149,7 +149,10 @@ async fn disrupt_links(
         LinkMode::Cut => scene.record_detail("connections are reset"),
         LinkMode::Refused => scene.record_detail("connections are refused"),
     }
-    scene.wait_for_duration().await;
+    match flow {
+        LinkMode::Slow { .. } | LinkMode::Narrow { .. } => scene.wait_for_duration().await,
+        _ => scene.wait_for_majority().await?,
+    }
     heal_links(scene, ways, before).await
 }
 

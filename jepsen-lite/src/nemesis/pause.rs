@@ -10,7 +10,7 @@ pub async fn inject(scene: &mut FaultContext<'_>) -> Result<(), RunError> {
     let id = scene.victim()?;
     scene.begin(&[id]);
     scene.cluster.node(id)?.signal(Signal::STOP)?;
-    scene.wait_for_duration().await;
+    scene.wait_for_majority().await?;
     let node = scene.cluster.node(id)?;
     node.signal(Signal::CONT)?;
     node.wait_ready().await

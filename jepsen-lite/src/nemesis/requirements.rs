@@ -35,7 +35,7 @@ impl Nemesis {
             | Self::Slow
             | Self::Narrow => &[Requirement::Peers, Requirement::Links],
             Self::ClockJump | Self::ClockDrift => &[Requirement::Clocks],
-            Self::FailingDisk => &[Requirement::Tracer],
+            Self::FailingDisk | Self::HungDisk => &[Requirement::Tracer],
             Self::DiskFull | Self::NoInodes | Self::Power | Self::PowerAll => {
                 &[Requirement::Volumes]
             }

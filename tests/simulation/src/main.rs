@@ -9,6 +9,7 @@ mod empty_majority;
 mod invariants;
 mod join_faults;
 mod joins;
+mod lasting_fault;
 mod leader_clock;
 mod libc_overrides;
 mod liveness;

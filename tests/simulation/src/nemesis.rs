@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use corndogs_clock::simulation;
 use corndogs_cluster::node::health::Health;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -32,6 +33,10 @@ pub struct Nemesis {
     volumes: Volumes,
     /// Whether the voters were being changed at the last check.
     was_changing: bool,
+    /// Whether the random faults include hung disks.
+    may_hang_disks: bool,
+    /// When the hung disk works again.
+    disk_recovers_ms: Option<u64>,
 }
 
 enum LinkRepair {
@@ -41,7 +46,7 @@ enum LinkRepair {
 
 impl Nemesis {
     /// Begins without faults.
-    pub fn new(chance: StdRng, home: &Path) -> Self {
+    pub fn new(chance: StdRng, home: &Path, may_hang_disks: bool) -> Self {
         Self {
             chance,
             next_ms: 1500,
@@ -51,6 +56,8 @@ impl Nemesis {
             behind: None,
             volumes: Volumes::new(home),
             was_changing: false,
+            may_hang_disks,
+            disk_recovers_ms: None,
         }
     }
 
@@ -85,6 +92,9 @@ impl Nemesis {
             self.skew_clock(node);
         }
         let node = self.choose_victim();
+        if self.may_hang_disks && self.disk_recovers_ms.is_none() && self.chance.random_bool(0.25) {
+            return self.hang_disk(node, now_ms);
+        }
         match self.chance.random_range(0..17) {
             0..2 => self.crash(sim, node, false, now_ms),
             2..4 => self.crash(sim, node, true, now_ms),
@@ -108,6 +118,15 @@ impl Nemesis {
             13..16 => self.inject_volume_fault(sim, node, now_ms),
             _ => self.skew_clock(node),
         }
+    }
+
+    /// Lets the node's syncs hang for a while, or until it restarts.
+    pub fn hang_disk(&mut self, node: u64, now_ms: u64) {
+        with_world(|world| {
+            world.record_event("disk hangs", &host_name(node));
+            simulation::set_hung_disk(world.nodes[&node].host);
+        });
+        self.disk_recovers_ms = Some(now_ms + self.chance.random_range(500..6000));
     }
 
     /// Makes the node's disk fail at some sync.
@@ -293,7 +312,10 @@ impl Nemesis {
     /// Whether all nodes run, and all links and disks work. Wrong clocks and one wrong volume must not stop replication.
     pub fn is_fault_free(&self) -> bool {
         let has_bad_disk = with_world(|world| world.nodes.values().any(|slot| slot.may_fail));
-        self.heals_ms.is_empty() && self.starts_ms.is_empty() && !has_bad_disk
+        self.heals_ms.is_empty()
+            && self.starts_ms.is_empty()
+            && self.disk_recovers_ms.is_none()
+            && !has_bad_disk
     }
 
     /// Holds back all messages from and to the node.
@@ -431,6 +453,13 @@ impl Nemesis {
 
     /// Ends the faults that are due, or all faults.
     pub fn repair(&mut self, sim: &mut Sim<'_>, now_ms: u64, all: bool) {
+        if self
+            .disk_recovers_ms
+            .is_some_and(|at_ms| all || at_ms <= now_ms)
+        {
+            self.disk_recovers_ms = None;
+            simulation::set_hung_disk(None);
+        }
         for (_, node) in self
             .starts_ms
             .extract_if(.., |(at_ms, _)| all || *at_ms <= now_ms)

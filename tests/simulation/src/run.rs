@@ -12,6 +12,7 @@ use turmoil::{Builder, Sim};
 use crate::client::{Caller, ExplainClient, StreamWorker, with_history};
 use crate::invariants::Invariants;
 use crate::joins::{self, Joins};
+use crate::lasting_fault::LastingFault;
 use crate::leader_clock::LeaderClocks;
 use crate::liveness::Liveness;
 use crate::nemesis::Nemesis;
@@ -26,8 +27,10 @@ const CLIENTS: u64 = 4;
 const STREAM_WORKERS: u64 = 2;
 /// How long random faults happen.
 const FAULT_PHASE_MS: u64 = 12_000;
-/// How long the cluster may take to recover from them.
-const RECOVERY_PHASE_MS: u64 = 40_000;
+/// How long the cluster may take to recover from them, including ten seconds for a lasting fault.
+const RECOVERY_PHASE_MS: u64 = 50_000;
+/// The planted bugs rely on the random faults of the lower seeds.
+const FIRST_SEED_WITH_HUNG_DISKS: u64 = 61;
 
 /// Runs a seed. The shared state then has the result.
 pub fn run(seed: u64) -> std::io::Result<()> {
@@ -38,6 +41,8 @@ pub fn run(seed: u64) -> std::io::Result<()> {
     libc_overrides::set_now_ns(0);
     let mut chance = StdRng::seed_from_u64(seed);
     let tail_loss = TailLoss::new(seed);
+    let lasting = LastingFault::new(seed);
+    let may_hang_disks = seed >= FIRST_SEED_WITH_HUNG_DISKS && !lasting.is_finished();
     disk::init(home.path());
     with_world(|world| world.home = home.path().display().to_string());
     std::panic::set_hook(Box::new(panic_hook));
@@ -61,10 +66,12 @@ pub fn run(seed: u64) -> std::io::Result<()> {
     let joins = Joins::new(seed);
     add_clients(&mut sim, &mut chance);
     let seed = chance.random();
+    let writer = lasting.clone();
     sim.client("operator", async move {
         joins::remove_nodes().await;
         volumes::run_operator(StdRng::seed_from_u64(seed)).await?;
         tail_loss::write_entries().await;
+        writer.write().await;
         Ok(())
     });
     let is_at_rest = Rc::new(Cell::new(false));
@@ -82,8 +89,8 @@ pub fn run(seed: u64) -> std::io::Result<()> {
         last.check_final_steps(&tasks, quiet_since_ms).await;
         Ok(())
     });
-    let nemesis = Nemesis::new(chance, home.path());
-    run_steps(&mut sim, nemesis, tail_loss, joins, &is_at_rest);
+    let nemesis = Nemesis::new(chance, home.path(), may_hang_disks);
+    run_steps(&mut sim, nemesis, tail_loss, &lasting, joins, &is_at_rest);
     with_world(|world| {
         world
             .counts
@@ -134,6 +141,7 @@ fn run_steps(
     sim: &mut Sim<'_>,
     mut nemesis: Nemesis,
     mut tail_loss: TailLoss,
+    lasting: &LastingFault,
     mut joins: Option<Joins>,
     is_at_rest: &Cell<bool>,
 ) {
@@ -151,11 +159,13 @@ fn run_steps(
             }
             _ => {
                 tail_loss.advance(sim, &mut nemesis, now_ms);
-                if !tail_loss.keeps_node_down() {
+                lasting.advance(sim, &mut nemesis, now_ms);
+                if !tail_loss.keeps_node_down() && !lasting.is_active() {
                     nemesis.repair(sim, now_ms, true);
                 }
                 nemesis.advance_volume_fault(sim, now_ms);
-                is_at_rest.set(is_at_rest.get() || tail_loss.is_finished() && has_converged());
+                let is_finished = tail_loss.is_finished() && lasting.is_finished();
+                is_at_rest.set(is_at_rest.get() || is_finished && has_converged());
             }
         }
         if let Some(joins) = &mut joins {
