@@ -43,6 +43,15 @@ groups:
           runbook: >-
             The leader restarts replication automatically. Do not restart another node until `corndogs cluster status` reports that all voters are caught up.
             If the alert persists, check the log and the disk of the lagging node.
+      - alert: CorndogsDiskStalled
+        expr: max_over_time(corndogs_disk_stalled[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The disk of {{ $labels.instance }} has stalled.
+          runbook: >-
+            A read, write or sync in the data directory is not completing. The other nodes take over if they have a quorum, and the node recovers
+            when its disk does. Check the volume and the kernel log, and do not restart another node. If the volume is lost, replace the node.
       - alert: CorndogsStatesDiffer
         expr: max by (namespace, job) (corndogs_state_differs) > 0
         labels:

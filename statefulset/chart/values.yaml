@@ -130,7 +130,7 @@ securityContext:
     drop:
       - ALL
 
-# /livez responds while the process is running. Startup can be slow if a corrupt checkpoint must be rebuilt from the
+# /livez fails only if the process or its disk hangs. Startup can be slow if a corrupt checkpoint must be rebuilt from the
 # snapshot and the log. Killing the pod would only restart the rebuild, so the probe allows 20 minutes.
 startupProbe:
   httpGet:

@@ -77,6 +77,17 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsRetentionAtRisk",alertstate="firing",job="c",severity="warning"}', value: 1}]
 
+  - name: a disk stalls for one scrape
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_disk_stalled{job="c",instance="1"}', values: '0x5 1 0x23'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsDiskStalled",alertstate="firing",instance="1",job="c",severity="warning"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
+
   - name: a disk fills up, and another one is slow
     interval: 1m
     input_series:

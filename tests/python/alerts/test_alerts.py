@@ -33,7 +33,13 @@ needs_prometheus = pytest.mark.skipif(None in (PROMETHEUS, PROMTOOL), reason="ne
 # Small disks and slow syncs need root, and strace.
 CAN_HARM_DISKS = os.geteuid() == 0 and shutil.which("strace") is not None
 DISK_BYTES = 512 << 20
-SIMULATED_ALERTS = {"CorndogsStatesDiffer", "CorndogsClockIsWrong", "CorndogsReplicationStalled", "CorndogsRetentionAtRisk"}
+SIMULATED_ALERTS = {
+    "CorndogsStatesDiffer",
+    "CorndogsClockIsWrong",
+    "CorndogsReplicationStalled",
+    "CorndogsRetentionAtRisk",
+    "CorndogsDiskStalled",
+}
 RELAY_ALERTS = {"CorndogsRelayLags", "CorndogsRelayRefusedRows", "CorndogsNoRelay"}
 
 
