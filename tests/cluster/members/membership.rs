@@ -221,7 +221,67 @@ async fn a_wiped_node_is_replaced_by_a_new_one() {
     assert!(cluster.api(4).get(&task.uuid).await.unwrap().is_some());
 }
 
-/// The leader dies while it gives a node its vote, when there are two sets of voters. The next leader finishes the change.
+/// Runs a command, and kills the leader while it promotes a learner. Returns the command's stderr.
+async fn kill_leader_at_promotion(
+    cluster: &Cluster,
+    leader: u64,
+    asked: u64,
+    words: &[&str],
+    random: &mut Random,
+) -> String {
+    let promotions = || {
+        let log = cluster.node(leader).stderr();
+        log.matches("to voter, since it has caught up").count()
+    };
+    let before = promotions();
+    let killed = async {
+        while promotions() == before {
+            tokio::time::sleep(Duration::from_micros(100)).await;
+        }
+        tokio::time::sleep(Duration::from_micros(random.below(1500))).await;
+        cluster.node(leader).signal(Signal::KILL);
+    };
+    let (output, ()) = tokio::join!(cluster.run_command(asked, words), killed);
+    output.stderr
+}
+
+/// Unlike an addition, a replacement passes through a joint configuration.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn replacement_whose_leader_is_lost_is_finished() {
+    let mut random = Random::seeded("lost in a replacement");
+    let mut cluster = Cluster::start(3).await;
+    for _ in 0..4 {
+        let (id, leader) = cluster.follower_and_leader(&mut random).await;
+        let node = cluster.node_mut(id);
+        node.kill();
+        node.wipe();
+        node.start();
+        wait_until("the empty node", async || {
+            let nodes = cluster.node(leader).status().await?.nodes;
+            nodes.iter().any(|node| node.is_empty).then_some(())
+        })
+        .await;
+        let words = ["replace-node", &id.to_string(), "--deadline", "10s"];
+        kill_leader_at_promotion(&cluster, leader, leader, &words, &mut random).await;
+        cluster.node_mut(leader).kill();
+        cluster.node_mut(leader).start();
+        cluster.wait_all_ready().await;
+        wait_until("the end of the change", async || {
+            let status = cluster.node(leader).status().await?;
+            (status.changes.is_empty() && status.is_restart_safe).then_some(())
+        })
+        .await;
+        let logs: String = cluster.serving_nodes().map(|node| node.stderr()).collect();
+        println!(
+            "joint configurations resumed: {}",
+            logs.matches("finishing an interrupted").count()
+        );
+    }
+    cluster.assert_same_state().await;
+}
+
+/// The leader dies while it gives a node its vote. The next leader finishes the change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_change_whose_leader_is_lost_is_finished() {
@@ -233,22 +293,10 @@ async fn a_change_whose_leader_is_lost_is_finished() {
         node.start();
         node.wait_for_message(&["add-node"]).await;
         let member = node.member_arg();
-        let votes = |cluster: &Cluster| {
-            let said = cluster.node(leader).stderr();
-            said.matches("to voter, since it has caught up").count()
-        };
-        let before = votes(&cluster);
         let words = ["add-node", &member, "--deadline", "60s"];
         let asked = cluster.other_ids(leader)[0];
-        let killed = async {
-            while votes(&cluster) == before {
-                tokio::time::sleep(Duration::from_micros(100)).await;
-            }
-            tokio::time::sleep(Duration::from_micros(random.below(1500))).await;
-            cluster.node(leader).signal(Signal::KILL);
-        };
-        let (said, ()) = tokio::join!(cluster.run_command(asked, &words), killed);
-        println!("round {round}: {}", said.stderr.trim());
+        let said = kill_leader_at_promotion(&cluster, leader, asked, &words, &mut random).await;
+        println!("round {round}: {}", said.trim());
         cluster.node_mut(leader).kill();
 
         // Repeated under another leader, the command succeeds, also while the old leader is away.
