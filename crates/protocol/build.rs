@@ -154,6 +154,7 @@ fn compile_durable() -> Result<(), Box<dyn Error>> {
         [
             "corndogs/durable/v1/log.proto",
             "corndogs/durable/v1/queues.proto",
+            "corndogs/durable/v1/restore.proto",
         ],
         [PROTO_DIR],
     )?;

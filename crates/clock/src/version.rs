@@ -27,6 +27,10 @@ pub const WITH_STEPS: u32 = 5;
 pub const WITH_FAIR_QUEUES: u32 = 5;
 /// From this version on, the parts of a live join stay in the archive.
 pub const WITH_RETAINED_PARTS: u32 = 6;
+/// From this version on, the state records the restores that led to the cluster, and the clusters that they superseded.
+pub const WITH_ANCESTRY: u32 = 6;
+/// From this version on, the state records removed nodes, so that they cannot add themselves again.
+pub const WITH_REMOVALS: u32 = 6;
 /// The newest version that this binary supports.
 pub const NEWEST: u32 = 6;
 /// A version for tests, which no release will use. Only debug builds support it.

@@ -1,4 +1,4 @@
-//! Nodes join, heal and restore without an operator, and `corndogs cluster reconcile` makes the members match a list.
+//! Nodes join and heal without an operator, and `corndogs cluster reconcile` makes the members match a list.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -10,23 +10,23 @@ use corndogs::tls::secret;
 use tokio::time::sleep;
 
 use crate::common::cluster::{Cluster, CommandOutput, Node, run_corndogs};
-use crate::common::{Api, Server, ServerSetup, wait_until};
+use crate::common::{Api, ServerSetup, wait_until};
 
 /// How long a node is watched that must not join: several of its attempts.
-const OBSERVATION: Duration = Duration::from_secs(2);
+pub(super) const OBSERVATION: Duration = Duration::from_secs(2);
 
-fn automatic(setup: ServerSetup) -> ServerSetup {
+pub(super) fn automatic(setup: ServerSetup) -> ServerSetup {
     setup
         .arg("--auto-join", "true")
         .arg("--auto-replace", "true")
 }
 
-fn text(path: &Path) -> &str {
+pub(super) fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
 /// Submits a few tasks. Retries, because a leader may be changing.
-async fn submit(address: SocketAddr) -> Vec<Task> {
+pub(super) async fn submit(address: SocketAddr) -> Vec<Task> {
     let mut api = Api::connect_lazy(address);
     let mut tasks = Vec::new();
     for _ in 0..5 {
@@ -38,7 +38,7 @@ async fn submit(address: SocketAddr) -> Vec<Task> {
     tasks
 }
 
-async fn find(address: SocketAddr, tasks: &[Task]) -> Vec<Task> {
+pub(super) async fn find(address: SocketAddr, tasks: &[Task]) -> Vec<Task> {
     let mut api = Api::connect_lazy(address);
     let mut found = Vec::new();
     for task in tasks {
@@ -48,7 +48,7 @@ async fn find(address: SocketAddr, tasks: &[Task]) -> Vec<Task> {
 }
 
 /// Waits until exactly these nodes are ready voters, and no change is in progress.
-async fn wait_for_voters(cluster: &mut Cluster, ids: &[u64]) {
+pub(super) async fn wait_for_voters(cluster: &mut Cluster, ids: &[u64]) {
     for &id in ids {
         cluster.node_mut(id).wait_ready().await;
         cluster.wait_for_members(id, ids).await;
@@ -64,21 +64,15 @@ async fn member_ids(cluster: &Cluster, asked: u64) -> Vec<u64> {
     cluster.roles(asked).await.into_keys().collect()
 }
 
-async fn cluster_id(cluster: &Cluster, asked: u64) -> String {
+pub(super) async fn cluster_id(cluster: &Cluster, asked: u64) -> String {
     let status = wait_until("a status", async || cluster.node(asked).status().await);
     status.await.cluster_id
 }
 
-fn restart_empty(node: &mut Node) {
+pub(super) fn restart_empty(node: &mut Node) {
     node.kill();
     node.wipe();
     node.start();
-}
-
-/// Kills all nodes before the first of them starts again.
-fn restart_all(cluster: &mut Cluster) {
-    cluster.nodes.values_mut().for_each(Node::kill);
-    cluster.nodes.values_mut().for_each(Node::start);
 }
 
 /// Checks that these nodes run, but neither join nor bootstrap a cluster.
@@ -107,7 +101,7 @@ async fn wait_for_empty_status(cluster: &Cluster, asked: u64, id: u64) {
     .await;
 }
 
-fn members_arg(cluster: &Cluster, ids: &[u64]) -> String {
+pub(super) fn members_arg(cluster: &Cluster, ids: &[u64]) -> String {
     let members = ids.iter().map(|id| cluster.node(*id).member_arg());
     members.collect::<Vec<_>>().join(",")
 }
@@ -125,23 +119,6 @@ async fn reconcile(cluster: &Cluster, ids: &[u64], options: &[&str]) -> CommandO
 async fn reconcile_ok(cluster: &Cluster, ids: &[u64], options: &[&str]) {
     let output = reconcile(cluster, ids, options).await;
     assert_eq!(output.code, Some(0), "{ids:?} {options:?}: {output:?}");
-}
-
-async fn back_up(address: SocketAddr, file: &Path) {
-    let address = address.to_string();
-    let output = run_corndogs(&["backup", "--out", text(file), "-a", &address]).await;
-    assert_eq!(output.code, Some(0), "{output:?}");
-}
-
-/// The number of directories that hold data from before a restore.
-fn count_kept_dirs(data_dir: &Path) -> usize {
-    let entries = fs::read_dir(data_dir).unwrap().map(Result::unwrap);
-    let kept = entries.filter(|entry| {
-        let name = entry.file_name();
-        name.to_string_lossy().starts_with("before-restore-")
-            && entry.path().join("group-0").is_dir()
-    });
-    kept.count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,7 +157,8 @@ async fn cluster_grows_automatically_and_shrinks_by_reconcile() {
 
     cluster.node_mut(4).kill();
     cluster.node_mut(4).start();
-    wait_for_voters(&mut cluster, &[1, 2, 3, 4]).await;
+    cluster.node(4).wait_for_message(&["add-node 4="]).await;
+    assert_eq!(member_ids(&cluster, 1).await, [1, 2, 3]);
     reconcile_ok(&cluster, &[1, 2, 3, 4, 5], &options).await;
     wait_for_voters(&mut cluster, &[1, 2, 3, 4, 5]).await;
     cluster.assert_same_state().await;
@@ -283,80 +261,6 @@ async fn wiped_node_without_auto_replace_is_reported_as_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
-async fn cluster_restores_a_backup_exactly_once() {
-    let home = tempfile::tempdir().unwrap();
-    let backup = home.path().join("backup");
-    let mut cluster = Cluster::start_with(3, automatic).await;
-    let address = cluster.node(1).grpc;
-    let mut tasks = submit(address).await;
-    back_up(address, &backup).await;
-    let discarded = submit(address).await;
-
-    for node in cluster.nodes.values_mut() {
-        node.configure(|setup| setup.arg("--restore-from", text(&backup)));
-    }
-    // The second round must keep the tasks that were submitted after the first.
-    for _ in 0..2 {
-        restart_all(&mut cluster);
-        wait_for_voters(&mut cluster, &[1, 2, 3]).await;
-        for node in cluster.nodes.values() {
-            assert_eq!(find(node.grpc, &tasks).await, tasks);
-            assert!(find(node.grpc, &discarded).await.is_empty());
-            assert_eq!(count_kept_dirs(node.data_dir()), 1, "node {}", node.id);
-        }
-        tasks.extend(submit(address).await);
-    }
-
-    let restored = cluster_id(&cluster, 2).await;
-    restart_empty(cluster.node_mut(1));
-    wait_for_voters(&mut cluster, &[1, 2, 3]).await;
-    assert_eq!(cluster_id(&cluster, 1).await, restored);
-    assert_eq!(find(address, &tasks).await, tasks);
-    cluster.assert_same_state().await;
-
-    // The healed volume must not look like one from before the restore.
-    cluster.node_mut(1).kill();
-    cluster.node_mut(1).start();
-    wait_for_voters(&mut cluster, &[1, 2, 3]).await;
-    assert_eq!(count_kept_dirs(cluster.node(1).data_dir()), 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn single_node_restores_only_a_valid_backup_and_only_once() {
-    let home = tempfile::tempdir().unwrap();
-    let [backup, corrupt] = ["backup", "corrupt"].map(|name| home.path().join(name));
-    let mut server = Server::start().await;
-    let mut tasks = submit(server.grpc).await;
-    back_up(server.grpc, &backup).await;
-    let discarded = submit(server.grpc).await;
-    let mut bytes = fs::read(&backup).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 0xff;
-    fs::write(&corrupt, bytes).unwrap();
-
-    server.kill();
-    let setup = server.setup().arg("--restore-from", text(&corrupt));
-    let (code, stderr) = setup.expect_start_failure();
-    assert!(code.is_some_and(|code| code != 0), "{code:?}: {stderr}");
-    assert!(stderr.contains(text(&corrupt)), "{stderr}");
-    assert_eq!(count_kept_dirs(server.data_dir()), 0);
-    server = server.restart().await;
-    assert_eq!(find(server.grpc, &discarded).await, discarded);
-
-    let setup = server.setup().arg("--restore-from", text(&backup));
-    // The second round must keep the tasks that were submitted after the first.
-    for _ in 0..2 {
-        server.kill();
-        server = server.restart_with(setup.clone()).await;
-        assert_eq!(find(server.grpc, &tasks).await, tasks);
-        assert!(find(server.grpc, &discarded).await.is_empty());
-        assert_eq!(count_kept_dirs(server.data_dir()), 1);
-        tasks.extend(submit(server.grpc).await);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_wrong_cluster_secret_cannot_join() {
     let home = tempfile::tempdir().unwrap();
     let [right, wrong] = ["right", "wrong"].map(|name| home.path().join(name));
@@ -385,40 +289,21 @@ async fn node_with_a_wrong_cluster_secret_cannot_join() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn volumes_from_before_a_restore_do_not_revive_their_cluster() {
-    let home = tempfile::tempdir().unwrap();
-    let backup = home.path().join("backup");
-    let patient = |setup| automatic(setup).arg("--election-timeout", "1s");
-    let mut cluster = Cluster::start_with(3, patient).await;
-    let address = cluster.node(1).grpc;
-    let mut tasks = submit(address).await;
-    back_up(address, &backup).await;
-    cluster.nodes.values_mut().for_each(Node::kill);
-
-    let alone = members_arg(&cluster, &[1]);
-    let first = cluster.node_mut(1);
-    let all = std::mem::replace(&mut first.members, alone);
-    first.configure(|setup| setup.arg("--restore-from", text(&backup)));
-    first.start();
-    tasks.extend(submit(address).await);
-
-    for id in [2, 3] {
-        cluster.node_mut(id).start();
-        let message = ["serves a different cluster"];
-        cluster.node(id).wait_for_message(&message).await;
-    }
-    // The old majority must also keep waiting while the restored node restarts.
-    cluster.node_mut(1).kill();
-    sleep(OBSERVATION).await;
-    cluster.node_mut(1).members = all;
-    cluster.node_mut(1).start();
-    tasks.extend(submit(address).await);
-    for id in [2, 3] {
-        let (status, reason) = cluster.node(id).readyz().await;
-        assert_eq!(status, 503, "{reason}");
-        assert!(reason.contains("empty data directory"), "{reason}");
-        restart_empty(cluster.node_mut(id));
-    }
+async fn removed_node_rejoins_only_when_it_is_readmitted() {
+    let mut cluster = Cluster::start_with(3, automatic).await;
+    let rejection = ["was removed from the cluster; to add it again"];
+    cluster.run_command_ok(1, &["remove-node", "2"]).await;
+    cluster.node_mut(2).kill();
+    cluster.node_mut(2).start();
+    cluster.node(2).wait_for_message(&rejection).await;
+    restart_empty(cluster.node_mut(2));
     wait_for_voters(&mut cluster, &[1, 2, 3]).await;
-    assert_eq!(find(cluster.node(3).grpc, &tasks).await, tasks);
+
+    // After a scale-down, the id is not available to an empty node either.
+    reconcile_ok(&cluster, &[1, 2], &[]).await;
+    restart_empty(cluster.node_mut(3));
+    cluster.node(3).wait_for_message(&rejection).await;
+    assert_eq!(member_ids(&cluster, 1).await, [1, 2]);
+    reconcile_ok(&cluster, &[1, 2, 3], &[]).await;
+    wait_for_voters(&mut cluster, &[1, 2, 3]).await;
 }

@@ -6,6 +6,7 @@ pub mod incarnations;
 pub mod membership;
 pub mod mistakes;
 pub mod operators;
+pub mod restore;
 pub mod rolled_back_majority;
 pub mod upgrade;
 pub mod versions;

@@ -101,7 +101,7 @@ impl Thresholds {
 }
 
 /// The bytes that are reserved for writes in flight.
-fn reserve_bytes(total_bytes: u64) -> u64 {
+pub fn reserve_bytes(total_bytes: u64) -> u64 {
     RESERVE_BYTES.min(total_bytes / RESERVE_DIVISOR)
 }
 

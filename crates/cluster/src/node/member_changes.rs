@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use super::Node;
-use super::{clock_skew, scrub};
+use super::{clock_skew, removals, scrub};
 use crate::clock;
 use crate::proto::MAX_NODE_ID;
 use crate::proto::cluster::{self, ChangeRequest, ChangeResponse, change_request::Change};
 use crate::raft::member_id::MemberId;
 use crate::raft::network::handshake::PeerInfo;
+use crate::raft::network::host::Requester;
 use crate::raft::quorum::{Voters, format_nodes};
 use crate::raft::{ChangeFailure, GroupStatus};
 use crate::store::View;
@@ -30,12 +31,13 @@ fn rejected(why: String) -> ChangeFailure {
 pub async fn apply_change(
     node: &Node,
     request: ChangeRequest,
+    requester: Requester,
 ) -> Result<ChangeResponse, ChangeFailure> {
     let mut clock = None;
     match request.change {
-        Some(Change::Add(new)) => add(node, &new).await?,
-        Some(Change::Remove(id)) => remove(node, id).await?,
-        Some(Change::Replace(replace)) => self::replace(node, replace).await?,
+        Some(Change::Add(new)) => add(node, &new, requester).await?,
+        Some(Change::Remove(id)) => remove(node, id, requester).await?,
+        Some(Change::Replace(replace)) => self::replace(node, replace, requester).await?,
         Some(Change::TransferLeader(to)) => {
             let to = (to != 0).then_some(to);
             node.raft.transfer_leader(to, TRANSFER_TIMEOUT).await?;
@@ -52,26 +54,32 @@ pub async fn apply_change(
 
 /// Replaces a node with another one, or with a new incarnation of itself if it has lost its data. A retry resumes where
 /// the last attempt stopped.
-async fn replace(node: &Node, replace: cluster::Replace) -> MemberChangeResult {
+async fn replace(
+    node: &Node,
+    replace: cluster::Replace,
+    requester: Requester,
+) -> MemberChangeResult {
     let old = replace.old;
     let status = node.raft.status();
     let member = status.member(old).cloned();
     match (member, replace.new) {
-        (Some(member), None) => replace_incarnation(node, old, &member.address).await,
-        (Some(_), Some(new)) if new.id == old => replace_incarnation(node, old, &new.address).await,
+        (Some(member), None) => replace_incarnation(node, old, &member.address, requester).await,
+        (Some(_), Some(new)) if new.id == old => {
+            replace_incarnation(node, old, &new.address, requester).await
+        }
         (Some(_), Some(new)) => {
             check_replacement(&status, old, new.id)?;
-            add(node, &new).await?;
+            add(node, &new, requester).await?;
             let done = format!(
                 "node {} was added, but node {old} has not been removed yet",
                 new.id
             );
-            remove(node, old)
+            remove(node, old, requester)
                 .await
                 .map_err(|failure| failure.after(&done))
         }
         // An earlier attempt has already removed the old node.
-        (None, Some(new)) if status.member(new.id).is_some() => add(node, &new).await,
+        (None, Some(new)) if status.member(new.id).is_some() => add(node, &new, requester).await,
         (None, _) => Err(rejected(format!(
             "node {old} is not a member; to add a removed node again, run `corndogs cluster add-node {old}=HOST:PORT`"
         ))),
@@ -93,7 +101,12 @@ fn check_replacement(status: &GroupStatus, old: u64, new: u64) -> MemberChangeRe
 
 /// Replaces a member that has lost its data with a later incarnation of itself. The step that promotes the new
 /// incarnation to voter also removes the old one.
-async fn replace_incarnation(node: &Node, id: u64, address: &str) -> MemberChangeResult {
+async fn replace_incarnation(
+    node: &Node,
+    id: u64,
+    address: &str,
+    requester: Requester,
+) -> MemberChangeResult {
     let me = node.peers.me();
     if id == me.id() {
         // The new incarnation is already the leader, but the old one counts as a member until it is removed.
@@ -120,7 +133,7 @@ async fn replace_incarnation(node: &Node, id: u64, address: &str) -> MemberChang
             "node {id} at {address} already has data of this cluster; stop it and {START_EMPTY_HINT}"
         )));
     }
-    admit(node, greeted, address).await
+    admit(node, greeted, address, requester).await
 }
 
 /// The hint for errors about a joining node.
@@ -128,7 +141,7 @@ const START_EMPTY_HINT: &str =
     "start it with an empty data directory first (the old directory can be moved aside)";
 
 /// Adds a node and waits until it is a voter. A retry resumes where the last attempt stopped.
-async fn add(node: &Node, new: &cluster::Member) -> MemberChangeResult {
+async fn add(node: &Node, new: &cluster::Member, requester: Requester) -> MemberChangeResult {
     let (id, address) = (new.id, new.address.as_str());
     if !(1..=MAX_NODE_ID).contains(&id) || !address.contains(':') {
         return Err(rejected(format!(
@@ -145,7 +158,7 @@ async fn add(node: &Node, new: &cluster::Member) -> MemberChangeResult {
         Some(_) => wait_until_voter(node, id).await,
         None => {
             let greeted = greet(node, id, address).await?;
-            admit(node, greeted, address).await
+            admit(node, greeted, address, requester).await
         }
     }
 }
@@ -174,7 +187,12 @@ async fn greet(node: &Node, id: u64, address: &str) -> Result<PeerInfo, ChangeFa
 }
 
 /// Lets a node join, and waits until it is a voter.
-async fn admit(node: &Node, greeted: PeerInfo, address: &str) -> MemberChangeResult {
+async fn admit(
+    node: &Node,
+    greeted: PeerInfo,
+    address: &str,
+    requester: Requester,
+) -> MemberChangeResult {
     let id = greeted.member.id();
     let joining = node.joining.lock().await;
     let ours = node.peers.cluster_id();
@@ -185,7 +203,10 @@ async fn admit(node: &Node, greeted: PeerInfo, address: &str) -> MemberChangeRes
             greeted.known_version
         )));
     }
-    let newcomer = match greeted.cluster_id {
+    if requester == Requester::Automation {
+        removals::check_automatic_join(node, &greeted, address).await?;
+    }
+    let known = match greeted.cluster_id {
         Some(theirs) if Some(theirs) != ours => {
             return Err(rejected(format!(
                 "node {id} belongs to a different cluster ({theirs})"
@@ -198,12 +219,15 @@ async fn admit(node: &Node, greeted: PeerInfo, address: &str) -> MemberChangeRes
         }
         // Either the node was invited and the leader was lost before adding it, or the node was removed and is
         // rejoining with its data.
-        Some(_) => greeted.member,
-        None => {
-            // The node persists the invitation, so check first that the remaining steps can succeed.
-            node.raft.check_majority().await?;
-            invite(node, id, address).await?
-        }
+        Some(_) => Some(greeted.member),
+        None => None,
+    };
+    // The next steps are durable, so check first that the remaining ones can succeed.
+    node.raft.check_majority().await?;
+    removals::readmit(node, vec![id]).await?;
+    let newcomer = match known {
+        Some(member) => member,
+        None => invite(node, id, address).await?,
     };
     node.raft.add_learner(newcomer, address).await?;
     drop(joining);
@@ -248,7 +272,7 @@ async fn wait_until_voter(node: &Node, id: u64) -> MemberChangeResult {
     }
 }
 
-async fn remove(node: &Node, id: u64) -> MemberChangeResult {
+async fn remove(node: &Node, id: u64, requester: Requester) -> MemberChangeResult {
     let status = node.raft.status();
     let member = status
         .member(id)
@@ -260,10 +284,14 @@ async fn remove(node: &Node, id: u64) -> MemberChangeResult {
         )));
     }
     check_consistent_majority(node, &status, id)?;
+    node.raft.check_removal(id).await?;
+    // A concurrent join of the same node would erase the record of its removal.
+    let joining = node.joining.lock().await;
+    removals::record(node, id, requester).await?;
     if id != status.id.id() {
         return node.raft.remove(id).await;
     }
-    node.raft.check_removal(id).await?;
+    drop(joining);
     // A node must not remain leader of a cluster that it has left, so transfer leadership first and let the new leader
     // remove this node.
     let leader = node.raft.transfer_leader(None, TRANSFER_TIMEOUT).await?;

@@ -11,6 +11,7 @@ use super::readiness::no_leader_reason;
 use crate::clock;
 use crate::proto::cluster::{self, ChangeRequest, ChangeResponse};
 use crate::raft::member_id::MemberId;
+use crate::raft::network::host::Requester;
 use crate::raft::quorum::{ResponsiveMembers, format_ids};
 use crate::raft::{ChangeFailure, Leadership};
 
@@ -129,7 +130,9 @@ impl Node {
     ) -> BoxFuture<'_, Result<ChangeResponse, ChangeFailure>> {
         Box::pin(async move {
             match self.raft.leadership() {
-                Leadership::Mine { .. } => member_changes::apply_change(self, change).await,
+                Leadership::Mine { .. } => {
+                    member_changes::apply_change(self, change, Requester::Operator).await
+                }
                 Leadership::Of { leader, .. } => self.peers.change(leader, change).await,
                 Leadership::Nobody => {
                     Err(ChangeFailure::Unavailable(self.diagnose_no_leader().await))

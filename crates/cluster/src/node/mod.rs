@@ -34,12 +34,12 @@ mod propose;
 mod read_barrier;
 mod readiness;
 pub mod remedy;
+mod removals;
 mod replication_lag;
 mod replication_watch;
 mod retry_rejected;
 pub mod schedules;
 mod scrub;
-mod split_brain;
 mod start;
 mod step_throttle;
 mod sweep;
@@ -58,6 +58,7 @@ use crate::store::rows::{Name, Task};
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
 pub use clock_skew::describe_skew;
+pub use disk_space::reserve_bytes;
 use disk_stall::DiskMonitor;
 pub use error::NodeError;
 use health::{Health, HealthState};
@@ -68,7 +69,6 @@ use replication_lag::ReplicationLag;
 pub use replication_watch::ReplicationState;
 use replication_watch::ReplicationWatch;
 use scrub::StateComparison;
-use split_brain::SplitBrainStatus;
 pub use start::NodeOptions;
 use task_progress::ProgressReports;
 pub use wait::WaitTime;
@@ -102,8 +102,6 @@ pub struct NodeInner {
     /// Held while a node joins and while the cluster version is raised, because a node must support the version at
     /// which it joins.
     joining: tokio::sync::Mutex<()>,
-    /// Whether other configured members belong to another cluster; checked while this node is the only voter.
-    other_cluster: Mutex<SplitBrainStatus>,
     /// Whether the cluster reports that this node was removed.
     removed: AtomicBool,
     /// The replication lag of the other members, while this node is the leader.

@@ -7,12 +7,12 @@ use futures::future::BoxFuture;
 use super::disk_stall::DiskStatus;
 use super::health::Health;
 use super::remedy::data_loss_message;
-use super::{Node, ReplicationState, member_changes, scrub};
+use super::{Node, ReplicationState, member_changes, removals, scrub};
 use crate::background;
 use crate::blocking;
 use crate::proto::{cluster, peer};
 use crate::raft::network::handshake::MembershipStatus;
-use crate::raft::network::host::{ForwardedBatch, PeerHost};
+use crate::raft::network::host::{ForwardedBatch, PeerHost, Requester};
 use crate::raft::network::state_hashes::PeerHashes;
 use crate::raft::network::wait_stream::FollowerClaims;
 use crate::raft::pending_batches::ReadIndex;
@@ -46,9 +46,7 @@ impl PeerHost for Node {
         Box::pin(async move {
             let fresh = tokio::time::timeout(MEMBERSHIP_READ_TIMEOUT, self.reader.wait()).await;
             fresh.ok()?.ok()?;
-            let status = self.raft.status();
-            let member = status.member(id).map(|member| member.id);
-            Some(member.map_or(MembershipStatus::NoMember, MembershipStatus::Member))
+            Some(MembershipStatus::of(&self.raft.status(), id))
         })
     }
 
@@ -85,8 +83,13 @@ impl PeerHost for Node {
     fn change(
         &self,
         change: cluster::ChangeRequest,
+        requester: Requester,
     ) -> BoxFuture<'_, Result<cluster::ChangeResponse, ChangeFailure>> {
-        Box::pin(member_changes::apply_change(self, change))
+        Box::pin(member_changes::apply_change(self, change, requester))
+    }
+
+    fn readmit(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<(), ChangeFailure>> {
+        Box::pin(removals::readmit(self, ids))
     }
 }
 

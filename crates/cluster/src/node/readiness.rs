@@ -62,7 +62,9 @@ pub async fn watch(node: Node) {
             node.raft.batches().fail_all(BatchFailure::Unknown);
         }
         let health = node.health.get();
-        match (&health, trouble) {
+        let fence = node.peers.fence();
+        let is_cut = is_cut || fence.is_some();
+        match (&health, fence.or(trouble)) {
             // The node may learn the reason later, for example that it was removed.
             (
                 Health::Ready | Health::Tight(_) | Health::ReadOnly(_) | Health::Cut(_),
@@ -140,6 +142,9 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         node.health.set(Health::Starting(what));
         return;
     }
+    if node.peers.fence().is_some() {
+        return;
+    }
     node.health.set(health);
     tracing::info!(
         term = status.term,
@@ -190,10 +195,7 @@ fn catch_up_target(first: u64, last: u64) -> u64 {
 /// Why no call can be served now.
 fn unavailable_reason(node: &Node, status: &GroupStatus) -> Option<String> {
     match node.raft.leadership() {
-        Leadership::Mine { .. } if status.is_only_voter() => {
-            let is_starting = matches!(node.health.get(), Health::Starting(_));
-            node.other_cluster.lock().rejection_reason(is_starting)
-        }
+        Leadership::Mine { .. } if status.is_only_voter() => None,
         Leadership::Mine { .. } => match node.raft.quorum_age() {
             Some(age) if age < isolated_after(node) => None,
             _ => Some("this node is the leader, but cannot reach a quorum".into()),

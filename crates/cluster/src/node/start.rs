@@ -11,13 +11,11 @@ use super::health::HealthState;
 use super::history::{self, HistoryLimits, HistoryOptions};
 use super::read_barrier::ReadBarrier;
 use super::replication_lag::ReplicationLag;
-use super::split_brain::SplitBrainStatus;
 use super::task_progress::ProgressReports;
 use super::wait::WaitingClaims;
 use super::{
     Node, NodeInner, clock_skew, compaction, disk_space, leader_changes, membership_reconciler,
-    presence, propose, readiness, replication_watch, schedules, scrub, split_brain, sweep,
-    task_progress,
+    presence, propose, readiness, replication_watch, schedules, scrub, sweep, task_progress,
 };
 use crate::background;
 use crate::clock::Clock;
@@ -56,7 +54,6 @@ impl Node {
         options: &NodeOptions,
     ) -> Self {
         let node = Self(Arc::new(NodeInner {
-            other_cluster: Mutex::new(SplitBrainStatus::initial(&peers)),
             proposer: propose::start(raft.clone(), peers.clone(), clock.clone(), health.clone()),
             reader: ReadBarrier::start(raft.clone(), peers.clone()),
             waits: WaitingClaims::start(&raft, &peers, &store, &clock, &health),
@@ -85,7 +82,6 @@ impl Node {
         }));
         scrub::restore_diverged_flag(&node);
         background::spawn(readiness::watch(node.clone()));
-        background::spawn(split_brain::watch(node.clone()));
         background::spawn(leader_changes::watch(node.clone()));
         background::spawn(compaction::run(node.clone(), options.snapshot_every));
         background::spawn(compaction::write_sync_markers(node.clone()));

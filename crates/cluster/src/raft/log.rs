@@ -154,7 +154,7 @@ impl LogStore {
     ///
     /// # Errors
     /// If it can't be written, or the log is not empty.
-    pub fn begin_at(&self, log_id: LogId) -> Result<(), io::Error> {
+    pub fn begin_at(self, log_id: LogId) -> Result<(), io::Error> {
         let vote = Vote {
             leader_id: log_id.leader_id,
             committed: false,
@@ -163,6 +163,8 @@ impl LogStore {
             .lock()
             .add(LogRecord::Vote(to_stored_vote(&vote)))?;
         let purged = self.write(LogRecord::PurgeUpTo(to_stored_id(log_id)))?;
+        // A simulated disk makes no progress while this thread blocks, but finishes its writes when it is closed.
+        drop(self);
         purged.blocking_recv().map_err(|_| stopped_error())?
     }
 

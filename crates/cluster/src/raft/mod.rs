@@ -69,7 +69,9 @@ use network::PeerNetwork;
 use network::withdrawal::Withdrawal;
 use partial_snapshot::PartialSnapshot;
 use pending_batches::{PendingBatches, ReadIndex};
-pub use position::{LastEntry, begin_log_at, last_entry_at, members_at, single_node_position};
+pub use position::{
+    LastEntry, begin_log_at, last_entry_at, members_at, restored_position, single_node_position,
+};
 use state_machine::StateMachine;
 pub use status::{GroupStatus, Leadership, Member, NodeRole};
 pub use step_times::StepTimes;

@@ -13,29 +13,43 @@ use super::quorum::Voters;
 use super::types::{Membership, StoredMembership};
 use crate::store::rows::Position;
 
-/// The position for a backup that is restored as a single node. It is one entry past the backup's position: that entry
-/// makes this node the only member, and starts a new cluster.
+/// The position for a backup that is restored as a single node.
 ///
 /// # Errors
 /// If the position is malformed.
 pub fn single_node_position(node_id: u64, position: &Position) -> Result<Position, io::Error> {
-    let me = MemberId::founder(node_id);
-    let membership = codec::membership_from_bytes(&position.membership)?;
+    let member = members_at(position)?
+        .into_iter()
+        .find(|(id, _)| id.id() == node_id);
+    let address = member.map_or_else(|| "127.0.0.1:5080".to_owned(), |(_, address)| address);
+    restored_position(&BTreeMap::from([(node_id, address)]), position)
+}
+
+/// The position of a restored cluster. It is one entry past the backup's position: that entry makes `members` the
+/// voters, and starts a new cluster.
+///
+/// # Errors
+/// If the position is malformed.
+pub fn restored_position(
+    members: &BTreeMap<u64, String>,
+    position: &Position,
+) -> Result<Position, io::Error> {
     let log_id = codec::log_id_from_bytes(&position.log_id)?;
     let Some(mut log_id) = log_id else {
         return Ok(position.clone());
     };
     let behind_all = || io::Error::other("the position is already at the highest possible index");
     log_id.index = log_id.index.checked_add(1).ok_or_else(behind_all)?;
-    let address = membership.nodes().find(|(id, _)| id.id() == node_id);
-    let address = address.map_or("127.0.0.1:5080", |(_, node)| node.addr.as_str());
-    let nodes = BTreeMap::from([(me, BasicNode::new(address))]);
-    let alone = Membership::new(vec![[me].into()], nodes);
-    let alone = alone.map_err(|error| io::Error::other(error.to_string()))?;
+    let nodes: BTreeMap<_, _> = members
+        .iter()
+        .map(|(id, address)| (MemberId::founder(*id), BasicNode::new(address)))
+        .collect();
+    let voters = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+    let voters = voters.map_err(|error| io::Error::other(error.to_string()))?;
     Ok(Position {
         index: log_id.index,
         log_id: codec::log_id_to_bytes(Some(log_id)),
-        membership: codec::membership_to_bytes(&StoredMembership::new(Some(log_id), alone)),
+        membership: codec::membership_to_bytes(&StoredMembership::new(Some(log_id), voters)),
     })
 }
 

@@ -161,6 +161,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::TakeOver(take_over)) => Ok(tasks::take_over::step(take_over)),
         Some(Kind::Audit(audit)) => Ok(admin::audit::step(view, now, audit)),
         Some(Kind::CancelRun(run)) => workflows::cancel_run::step(view, run),
+        Some(Kind::SetRemovals(set)) => admin::lineage::set_removals(view, set),
         Some(Kind::NoteBackup(note)) => admin::backup_status::step(view, note),
         Some(Kind::SetLimit(set)) => limits::set_limit::step(view, set),
         Some(Kind::PauseLimit(pause)) => limits::pause_limit::step(view, now, pause),

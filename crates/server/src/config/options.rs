@@ -70,7 +70,7 @@ options! {
     "auto-join", "true|false", "false", "Join the running cluster of --members at startup if this node is not a member yet, without `corndogs cluster add-node`", |d, t| parse_bool(t).map(|v| d.config.auto_join = v);
     "auto-replace", "true|false", "false", "Rejoin the cluster after this node has lost its data, without `corndogs cluster replace-node`, if all other voters are healthy", |d, t| parse_bool(t).map(|v| d.config.auto_replace = v);
     "election-timeout", "DURATION", "300ms", "Minimum Raft election timeout, which also scales the other timeouts between nodes. A higher value tolerates slow machines, but delays failover", |d, t| parse_election_timeout(t).map(|v| d.config.election_timeout = v);
-    "restore-from", "FILE|URL", "", "Backup to create the cluster from. On the first start with this value, existing data is moved aside within the data directory, not deleted", |d, t| check_file_path(t).map(|()| d.config.restore_from = Some(t.to_owned()));
+    "restore-from", "FILE|URL", "", "Backup to create the cluster from. Once all members have restored it, their earlier data is moved aside within the data directory, not deleted", |d, t| check_file_path(t).map(|()| d.config.restore_from = Some(t.to_owned()));
     "restore-id", "NAME", "", "Name of the restore, which is performed only once for each name; the default is the value of --restore-from", |d, t| parse_name(t, 2048).map(|v| d.config.restore_id = Some(v));
     "tls-cert", "FILE", "", "Certificate that enables TLS for client connections, followed by its intermediate certificates (PEM)", |_, t| check_file_path(t);
     "tls-key", "FILE", "", "Private key for --tls-cert (PEM)", |_, t| check_file_path(t);

@@ -109,6 +109,12 @@ impl Config {
         Some(self.restore_id.as_deref().unwrap_or(source))
     }
 
+    /// The highest cluster version that the node agrees to.
+    pub fn agreed_version(&self) -> u32 {
+        self.known_version
+            .min(self.hold_version.unwrap_or(u32::MAX))
+    }
+
     /// Whether the operator has set an option, as opposed to a built-in or package default.
     pub fn is_explicit(&self, option: &str) -> bool {
         let setting = self.settings.iter().find(|setting| setting.name == option);

@@ -9,6 +9,7 @@ mod bodies;
 mod certificates;
 mod check;
 mod client_server;
+mod cluster_identity;
 mod config_checks;
 mod connection_limiter;
 mod connection_threads;
@@ -34,7 +35,6 @@ mod restore;
 mod services;
 mod signals;
 mod start;
-mod startup_restore;
 mod verify;
 mod web;
 
@@ -43,8 +43,9 @@ pub use error::ServerError;
 pub use logging::log_config_error;
 pub use membership::reconcile::{PreviousConfig, ReconcileOptions, reconcile};
 pub use offline_backup::{OfflineBackup, back_up_offline};
-pub use restore::{RestoreError, RestoreSummary, restore, restore_fetched};
-pub use startup_restore::{FetchBackup, FetchedBackup};
+pub use restore::{
+    FetchBackup, FetchedBackup, RestoreError, RestoreSummary, restore, restore_fetched,
+};
 pub use verify::{CheckedPart, VerificationResult, verify, verify_backup};
 
 use crate::background;
@@ -60,7 +61,6 @@ use error::start_error;
 use signals::shutdown_signal;
 use start::start;
 pub use start::{RunningServer, open_data_dir, start_node};
-use startup_restore::StartupRestore;
 
 /// The number of async tasks polled between two checks of the sockets. With this many, the responses of one group
 /// commit are written, and a connection's requests read, in a single batch. Tokio's default of 61 is about 10% slower
@@ -90,12 +90,7 @@ pub fn run(config: &Config, greet: fn(&Config), fetch: FetchBackup) -> Result<()
         .map_err(|error| start_error("cannot start the runtime")(error.to_string()))?;
     let served = {
         let threads = ConnectionThreads::new(connections.as_ref());
-        let serving = serve(
-            config,
-            threads,
-            greet,
-            StartupRestore::from_config(config, fetch),
-        );
+        let serving = serve(config, threads, greet, fetch);
         // Box the future, because the runtime would otherwise have a copy of it in each of its loops.
         runtime.block_on(serving.boxed_local())
     };
@@ -125,7 +120,7 @@ async fn serve(
     config: &Config,
     threads: ConnectionThreads,
     greet: fn(&Config),
-    restore: Option<StartupRestore>,
+    fetch: FetchBackup,
 ) -> Result<(), ServerError> {
     // From here on, SIGHUP doesn't terminate the process, even before `reload_on_sighup::run` handles it.
     let _hangups = signal(SignalKind::hangup());
@@ -137,7 +132,7 @@ async fn serve(
         directory,
         config,
     } = tokio::select! {
-        started = start(config, threads, restore) => started?,
+        started = start(config, threads, fetch) => started?,
         never = systemd::extend_start_timeout() => match never {},
         () = shutdown_signal() => return Ok(()),
     };

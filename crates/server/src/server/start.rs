@@ -14,31 +14,32 @@ use super::dispatcher::Dispatcher;
 use super::error::{ServerError, start_error};
 use super::listener::{ListenerOptions, http_builder, serve};
 use super::log_loss_check::check_no_entries_lost;
-use super::membership::auto_join::{self, JoinPolicy};
-use super::membership::{bootstrap, foreign_cluster};
+use super::membership::auto_join::JoinPolicy;
+use super::membership::bootstrap;
+use super::membership::fencing::Fencing;
 use super::open_storage::{health_progress_reporter, open_log_and_store, report_replay};
 use super::resource_limits::ResourceLimits;
-use super::startup_restore::StartupRestore;
+use super::restore::{FetchBackup, Participant};
 use super::web::WebHandler;
-use super::{config_checks, peer_listener, reload_on_sighup};
+use super::{cluster_identity, config_checks, peer_listener, reload_on_sighup};
 use crate::access::{AccessGuard, AuthRequirement, ListenerPolicy};
 use crate::api::connect::ConnectAdapter;
 use crate::background;
-use crate::clock::{self, Clock};
+use crate::clock::Clock;
 use crate::config::Config;
 use crate::connection::Connection;
 use crate::http::{HttpState, metrics::Metrics, router};
 use crate::net::TcpListener;
-use crate::node::health::{Health, HealthState};
+use crate::node::health::HealthState;
 use crate::node::history::HistoryOptions;
 use crate::node::remedy::Remedy;
 use crate::node::{Node, NodeOptions};
 use crate::queue::admin::clock_epoch;
 use crate::raft::network::PeerNetwork;
 use crate::raft::network::peers::Peers;
-use crate::raft::network::service::{Invitation, PeerServer};
+use crate::raft::network::service::PeerServer;
 use crate::raft::{self, Raft};
-use crate::server::data_dir::{DataDir, Identity, check_no_misplaced_data};
+use crate::server::data_dir::{DataDir, RestoreFiles, check_no_misplaced_data, is_initialized};
 use crate::store::Store;
 use crate::{systemd, traces};
 
@@ -65,7 +66,7 @@ pub struct RunningServer {
 pub async fn start(
     config: &Config,
     threads: ConnectionThreads,
-    restore: Option<StartupRestore>,
+    fetch: FetchBackup,
 ) -> Result<RunningServer, ServerError> {
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -75,9 +76,6 @@ pub async fn start(
     config_checks::check_config(config)?;
     let certificates = NodeTls::load(config)?;
     background::spawn(reload_on_sighup::run(certificates.clone()));
-    if let Some(restore) = &restore {
-        restore.prepare().await?;
-    }
     let directory = open_data_dir(config)?;
     let grpc = bind(config.listen).await?;
     let web = bind(config.http_listen).await?;
@@ -117,7 +115,7 @@ pub async fn start(
         &limits,
         config,
         certificates,
-        (directory, restore),
+        (directory, fetch),
         grpc,
         health,
         dispatch,
@@ -162,7 +160,12 @@ pub fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
     let cluster = config.cluster.as_ref();
     let node_id = cluster.map_or(peer_listener::SINGLE_NODE_ID, |cluster| cluster.node_id);
     check_no_misplaced_data(&config.data_dir, config.usual_data_dir.as_deref(), node_id)?;
-    Ok(DataDir::open(&config.data_dir, node_id)?)
+    let may_restore =
+        config.restore_from.is_some() || RestoreFiles::new(&config.data_dir).has_state();
+    Ok(match may_restore {
+        true => DataDir::lock(&config.data_dir)?,
+        false => DataDir::open(&config.data_dir, node_id)?,
+    })
 }
 
 /// Starts everything except the HTTP endpoints for operators.
@@ -173,6 +176,7 @@ pub async fn start_node(
     config: &Config,
     certificates: NodeTls,
     directory: DataDir,
+    fetch: FetchBackup,
     grpc: TcpListener,
     health: Arc<HealthState>,
 ) -> Result<RunningServer, ServerError> {
@@ -182,7 +186,7 @@ pub async fn start_node(
         &limits,
         config,
         certificates,
-        (directory, None),
+        (directory, fetch),
         grpc,
         health,
         dispatch,
@@ -200,7 +204,7 @@ async fn start_node_with(
     limits: &ResourceLimits,
     config: &Config,
     certificates: NodeTls,
-    (directory, restore): (DataDir, Option<StartupRestore>),
+    (mut directory, fetch): (DataDir, FetchBackup),
     grpc: TcpListener,
     health: Arc<HealthState>,
     dispatch: Dispatcher,
@@ -210,7 +214,7 @@ async fn start_node_with(
         peers: peer_tls,
     } = certificates;
     let guard = match &config.access {
-        Some(file) => AccessGuard::load(file.clone(), directory.identity().is_none())?,
+        Some(file) => AccessGuard::load(file.clone(), !is_initialized(&config.data_dir))?,
         None => {
             if config.is_exposed_without_auth() {
                 let (listen, http) = (config.listen, config.http_listen);
@@ -235,15 +239,14 @@ async fn start_node_with(
         config.known_version,
         invitations,
     );
+    let restore = Participant::load(config, &peers, fetch)?;
     if let Some(cluster) = cluster {
         let listener = bind(cluster.peer_listen).await?;
         peer_listener::serve(listener, peer_tls, &peer_server, limits);
-        background::spawn(auto_join::run(
-            peers.clone(),
-            JoinPolicy::from_config(config),
-        ));
     }
-    let directory = acquire_identity(config, directory, restore, &peers, invited, &health).await?;
+    cluster_identity::acquire(config, &mut directory, restore, &peers, invited, &health).await?;
+    let files = RestoreFiles::new(&config.data_dir);
+    let fencing = Fencing::new(&peers, files, JoinPolicy::from_config(config).may_join);
     let (raft, store) = start_raft(config, &directory, &peers, &clock, &health).await?;
     let node = Node::start(
         raft.clone(),
@@ -255,6 +258,7 @@ async fn start_node_with(
     );
     peer_server.run(raft.clone(), Arc::new(node.clone()));
     if cluster.is_some() {
+        background::spawn(fencing.run(node.clone()));
         background::spawn(bootstrap::bootstrap_group(raft, peers));
     }
     calls.open(config, guard, &node)?;
@@ -264,53 +268,6 @@ async fn start_node_with(
         directory,
         config: config.clone(),
     })
-}
-
-/// Makes an empty node part of a cluster: a running one, a restored one or a new one.
-async fn acquire_identity(
-    config: &Config,
-    mut directory: DataDir,
-    restore: Option<StartupRestore>,
-    peers: &Peers,
-    mut invited: mpsc::Receiver<Invitation>,
-    health: &HealthState,
-) -> Result<DataDir, ServerError> {
-    let node_id = peers.me().id();
-    let policy = JoinPolicy::from_config(config);
-    let has_data = directory.identity().is_some();
-    if config.cluster.is_some() && !has_data {
-        let restores = restore.is_some();
-        bootstrap::join(
-            &mut directory,
-            peers,
-            &mut invited,
-            health,
-            policy,
-            restores,
-        )
-        .await?;
-        let is_founder = peers.configured().keys().next() == Some(&node_id);
-        if restores && is_founder && directory.identity().is_some() {
-            tracing::warn!(
-                "the backup was not restored, because the other members are running a cluster; joining that cluster instead"
-            );
-        }
-    }
-    drop(invited);
-    if let Some(restore) = restore.filter(|_| directory.identity().is_none()) {
-        health.set(Health::Starting("restoring the backup".into()));
-        directory = restore.perform(directory, node_id).await?;
-    }
-    let identity = directory.identity_or_init(Identity {
-        cluster_id: clock::random_uuid(),
-        node_id,
-        incarnation: 0,
-    })?;
-    peers.join(identity.cluster_id, identity.incarnation);
-    if has_data && policy.may_join {
-        foreign_cluster::wait_until_absent(peers, health).await;
-    }
-    Ok(directory)
 }
 
 /// The listeners for clients, each with its access policy.
@@ -397,9 +354,7 @@ fn node_options(config: &Config) -> NodeOptions {
     NodeOptions {
         timeout_sweep: config.timeout_sweep,
         as_original: config.as_original,
-        agreed_version: config
-            .known_version
-            .min(config.hold_version.unwrap_or(u32::MAX)),
+        agreed_version: config.agreed_version(),
         history: HistoryOptions {
             archive_retention: config.archive_retention,
             is_retention_explicit: config.is_explicit("archive-retention"),

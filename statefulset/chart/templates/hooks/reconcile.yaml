@@ -1,15 +1,15 @@
 {{- if and .Values.hooks.enabled .Values.replicas }}
 {{- $plan := include "corndogs.plan" . | fromJson }}
 {{- $wait := .Values.hooks.waitSeconds }}
-{{- if or $plan.leaving $plan.restores (not $plan.members) }}
+{{- if or $plan.restores (ne $plan.members (include "corndogs.members" .)) }}
 {{- $job := dict "root" . "suffix" "prepare" "events" "pre-upgrade" "weight" 3 "wait" $wait "installed" $plan.statefulSet }}
 {{- if $plan.restores }}
 {{- $source := dict "name" "CORNDOGS_RESTORE_FROM" "value" (include "corndogs.restore" . | fromJson).source }}
 {{- $_ := set $job "more" (list $source (dict "name" "CORNDOGS_RESTORE_ID" "value" (include "corndogs.restoreId" .))) }}
 {{- $_ := set $job "wait" (add $wait .Values.terminationGracePeriodSeconds) }}
 {{- end }}
-# Removes voters before their pods are deleted; before a restore, waits until all nodes have stopped. It is omitted if the chart can see
-# that neither is needed.
+# Removes voters before their pods are deleted, and readmits removed nodes before their pods start; before a restore, waits until all
+# nodes have stopped. It is omitted if the chart can see that none of this is needed.
 {{ include "corndogs.reconcileJob" $job }}
 ---
 {{- end }}

@@ -222,7 +222,14 @@ fn seeds() -> Vec<Vec<u8>> {
     };
     let part = Some(peer::snapshot_chunk::Part::Start(start));
     seeds.push(seed(4, &peer::SnapshotChunk { part }));
-    seeds.push(seed(5, &peer::GreetRequest { from: 1, members }));
+    seeds.push(seed(
+        5,
+        &peer::GreetRequest {
+            from: 1,
+            members,
+            is_probe: false,
+        },
+    ));
     let forward = super::forward::forward_request(
         durable::Origin::default(),
         Bytes::from_static(b"commands"),

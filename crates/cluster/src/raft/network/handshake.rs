@@ -9,13 +9,14 @@ use uuid::Uuid;
 use super::peers::{PeerClient, Peers, format_status, with_timeout};
 use crate::proto::{durable, peer};
 use crate::raft::member_id::MemberId;
+use crate::raft::status::GroupStatus;
 
 /// The timeout for each call to a node that may not be a member yet.
 const GREET_TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_GREET_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A node's response to a greeting.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PeerInfo {
     /// The node that responded.
     pub member: MemberId,
@@ -35,6 +36,37 @@ pub struct PeerInfo {
     pub learners: BTreeMap<u64, String>,
     /// Whether the responding process started without its data, and asked to be replaced.
     pub is_self_replaced: bool,
+    /// The node's part in restores.
+    pub restore: durable::RestoreState,
+    /// Whether the node rejects calls because of another cluster, or has yet to check for one.
+    pub is_fenced: bool,
+}
+
+impl PeerInfo {
+    fn parse(answer: peer::GreetResponse) -> Result<Self, String> {
+        let cluster_id = match answer.cluster_id.as_str() {
+            "" => None,
+            id => Some(
+                Uuid::parse_str(id).map_err(|_| "the peer's cluster id is malformed".to_owned())?,
+            ),
+        };
+        Ok(Self {
+            member: MemberId::from(answer.member_id),
+            cluster_id,
+            founded: answer.founded,
+            members: members_from_proto(answer.members),
+            standing: answer.standing.map(|member| match member {
+                0 => MembershipStatus::NoMember,
+                member => MembershipStatus::Member(MemberId::from(member)),
+            }),
+            known_version: answer.known_version,
+            voters: members_from_proto(answer.voters),
+            learners: members_from_proto(answer.learners),
+            is_self_replaced: answer.is_self_replaced,
+            restore: answer.restore.unwrap_or_default(),
+            is_fenced: answer.is_fenced,
+        })
+    }
 }
 
 /// Whether a node's id belongs to a member of a cluster.
@@ -44,6 +76,15 @@ pub enum MembershipStatus {
     NoMember,
     /// This member has its id: the node itself, or another incarnation of it.
     Member(MemberId),
+}
+
+impl MembershipStatus {
+    /// The status of node `id` in a group.
+    pub fn of(group: &GroupStatus, id: u64) -> Self {
+        group
+            .member(id)
+            .map_or(Self::NoMember, |member| Self::Member(member.id))
+    }
 }
 
 impl Peers {
@@ -60,33 +101,56 @@ impl Peers {
         let request = peer::GreetRequest {
             from,
             members: members_to_proto(self.configured()),
+            is_probe: false,
         };
         let answer = self
             .call_address(address, None, async |mut client| {
                 client.greet(request).await
             })
             .await?;
-        let answer = answer.into_inner();
-        let cluster_id = match answer.cluster_id.as_str() {
-            "" => None,
-            id => Some(
-                Uuid::parse_str(id).map_err(|_| "the peer's cluster id is malformed".to_owned())?,
-            ),
+        PeerInfo::parse(answer.into_inner())
+    }
+
+    /// A greeting that is cheap enough to repeat: it reuses a connection, and no leader confirms the response.
+    ///
+    /// # Errors
+    /// As [`Peers::greet`].
+    pub async fn probe(&self, id: u64, address: &str) -> Result<PeerInfo, String> {
+        let request = peer::GreetRequest {
+            from: self.me().id(),
+            members: Vec::new(),
+            is_probe: true,
         };
-        Ok(PeerInfo {
-            member: MemberId::from(answer.member_id),
-            cluster_id,
-            founded: answer.founded,
-            members: members_from_proto(answer.members),
-            standing: answer.standing.map(|member| match member {
-                0 => MembershipStatus::NoMember,
-                member => MembershipStatus::Member(MemberId::from(member)),
-            }),
-            known_version: answer.known_version,
-            voters: members_from_proto(answer.voters),
-            learners: members_from_proto(answer.learners),
-            is_self_replaced: answer.is_self_replaced,
+        let limit = self
+            .timeout_scale()
+            .apply_up_to(GREET_TIMEOUT, MAX_GREET_TIMEOUT);
+        let call = async { self.probe_client(id, address)?.greet(request).await };
+        let response = with_timeout(limit, call).await;
+        PeerInfo::parse(
+            response
+                .map_err(|status| format_status(&status))?
+                .into_inner(),
+        )
+    }
+
+    /// Asks the member at `address` to allow these nodes to add themselves again.
+    ///
+    /// # Errors
+    /// If the member can't be reached, or its cluster has no leader.
+    pub async fn readmit(
+        &self,
+        address: &str,
+        cluster_id: Uuid,
+        node_ids: Vec<u64>,
+    ) -> Result<(), String> {
+        self.call_address(address, Some(cluster_id), async |mut client| {
+            match client.readmit(peer::ReadmitRequest { node_ids }).await {
+                // Versions before 0.3.0 record no removals.
+                Err(status) if status.code() == Code::Unimplemented => Ok(()),
+                response => response.map(drop),
+            }
         })
+        .await
     }
 
     /// Invites a node with an empty data directory to join this node's cluster: as incarnation 0 during bootstrap, and

@@ -46,6 +46,15 @@ impl RejectionSender {
     }
 }
 
+/// The origin of a membership change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Requester {
+    /// An operator's command for one node.
+    Operator,
+    /// `--auto-join` or `cluster reconcile`, which derive the change from `--members`.
+    Automation,
+}
+
 /// The part of the service that the `node` layer implements.
 pub trait PeerHost: Send + Sync {
     /// Proposes a follower's commands.
@@ -68,9 +77,12 @@ pub trait PeerHost: Send + Sync {
     fn presence(&self, with_workers: bool) -> peer::PresenceResponse;
     /// The node's own status.
     fn describe(&self) -> cluster::Node;
+    /// Allows removed nodes to add themselves again.
+    fn readmit(&self, ids: Vec<u64>) -> BoxFuture<'_, Result<(), ChangeFailure>>;
     /// Changes the cluster, if this node is the leader.
     fn change(
         &self,
         change: cluster::ChangeRequest,
+        requester: Requester,
     ) -> BoxFuture<'_, Result<cluster::ChangeResponse, ChangeFailure>>;
 }

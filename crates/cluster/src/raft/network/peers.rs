@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::dialer::Dialer;
 use super::headers::CallHeaders;
 use crate::clock;
+use crate::proto::durable::RestoreState;
 use crate::proto::peer::peer_service_client::PeerServiceClient;
 use crate::raft::TimeoutScale;
 use crate::raft::member_id::MemberId;
@@ -96,6 +97,8 @@ struct KnownPeers {
     is_replaced: bool,
     /// This process started without its data, and asked to be replaced.
     is_self_replaced: bool,
+    restore: RestoreState,
+    fence: Option<String>,
     /// Addresses from the membership.
     learned: BTreeMap<MemberId, String>,
     channels: BTreeMap<(MemberId, ChannelPurpose), (String, Channel)>,
@@ -217,6 +220,26 @@ impl Peers {
     /// Whether this process has asked to be replaced.
     pub fn is_self_replaced(&self) -> bool {
         self.inner.state.lock().is_self_replaced
+    }
+
+    /// Sets this node's part in restores, as it is reported to peers.
+    pub fn announce(&self, restore: RestoreState) {
+        self.inner.state.lock().restore = restore;
+    }
+
+    /// This node's part in restores.
+    pub fn restore_state(&self) -> RestoreState {
+        self.inner.state.lock().restore.clone()
+    }
+
+    /// Sets or clears [`Peers::fence`].
+    pub fn set_fence(&self, reason: Option<String>) {
+        self.inner.state.lock().fence = reason;
+    }
+
+    /// Why this node must reject calls: another cluster may be serving its clients.
+    pub fn fence(&self) -> Option<String> {
+        self.inner.state.lock().fence.clone()
     }
 
     /// Records a member and its address from the Raft membership.
@@ -348,6 +371,13 @@ impl Peers {
             self.connection(address)?,
             self.headers(None, cluster),
         ))
+    }
+
+    /// A client on the status connection to node `id`, whose calls a node of any cluster accepts.
+    pub(super) fn probe_client(&self, id: u64, address: &str) -> Result<PeerClient, Status> {
+        let member = self.latest_incarnation(id).unwrap_or(MemberId::founder(id));
+        let channel = self.channel(member, address, ChannelPurpose::Status)?;
+        Ok(client(channel, self.headers(None, None)))
     }
 
     fn headers(&self, to: Option<MemberId>, cluster: Option<Uuid>) -> CallHeaders {

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::gate::{Gate, SameCluster};
 use super::handshake::{MembershipStatus, members_from_proto, members_to_proto};
 use super::headers::sender;
-use super::host::{ForwardedBatch, PeerHost, RejectionSender};
+use super::host::{ForwardedBatch, PeerHost, RejectionSender, Requester};
 use super::peers::Peers;
 use super::wait_stream::FollowerClaims;
 use super::{snapshot_receiver, state_hashes, wire};
@@ -179,9 +179,14 @@ impl PeerService for PeerServer {
         &self,
         request: Request<peer::GreetRequest>,
     ) -> Result<Response<peer::GreetResponse>, Status> {
-        let from = request.into_inner().from;
+        let peer::GreetRequest { from, is_probe, .. } = request.into_inner();
         let cluster_id = self.peers.cluster_id();
         let (founded, standing) = match (self.running.get(), cluster_id) {
+            (Some(node), _) if is_probe => {
+                let status = node.raft.status();
+                let standing = status.leader.map(|_| MembershipStatus::of(&status, from));
+                (!status.members.is_empty(), standing)
+            }
             (Some(node), _) if node.raft.is_bootstrapped().await => {
                 (true, node.host.membership_status(from).await)
             }
@@ -204,7 +209,19 @@ impl PeerService for PeerServer {
             voters: self.current_members(true),
             learners: self.current_members(false),
             is_self_replaced: self.peers.is_self_replaced(),
+            restore: Some(self.peers.restore_state()),
+            is_fenced: self.peers.fence().is_some(),
         }))
+    }
+
+    async fn readmit(
+        &self,
+        request: Request<peer::ReadmitRequest>,
+    ) -> Result<Response<peer::ReadmitResponse>, Status> {
+        let host = self.running_node(&request)?.host.clone();
+        let readmitted = host.readmit(request.into_inner().node_ids).await;
+        readmitted.map_err(|failure| Status::unavailable(failure.to_string()))?;
+        Ok(Response::new(peer::ReadmitResponse {}))
     }
 
     async fn invite(
@@ -438,7 +455,12 @@ impl PeerService for PeerServer {
         request: Request<cluster::ChangeRequest>,
     ) -> Result<Response<cluster::ChangeResponse>, Status> {
         let host = self.running_node(&request)?.host.clone();
-        match host.change(request.into_inner()).await {
+        // Members forward operators' commands; other callers have no node id.
+        let requester = match sender(request.metadata()).map(MemberId::id) {
+            None | Some(0) => Requester::Automation,
+            Some(_) => Requester::Operator,
+        };
+        match host.change(request.into_inner(), requester).await {
             Ok(response) => Ok(Response::new(response)),
             Err(ChangeFailure::Refused(why)) => Err(Status::failed_precondition(why)),
             Err(ChangeFailure::Unavailable(why)) => Err(Status::unavailable(why)),

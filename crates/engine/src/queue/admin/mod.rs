@@ -4,6 +4,6 @@ pub mod audit;
 pub mod backup_status;
 pub mod clock_epoch;
 pub mod lineage;
-pub(super) mod raise_version;
+pub mod raise_version;
 #[cfg(debug_assertions)]
 pub(super) mod test_version;

@@ -9,9 +9,9 @@ use crate::queue::workflows::retained_parts;
 use crate::store::{Change, StoreError, View};
 use crate::version::WITH_SHARING;
 
-pub(crate) fn step(view: &impl View, raise: RaiseVersion) -> Result<Step, StoreError> {
+/// Returns the changes that raise the state to `version`, unless it already has that or a later one.
+pub fn changes(view: &impl View, version: u32) -> Vec<Change> {
     let before = view.header().version;
-    let version = before.max(raise.version);
     let mut changes = Vec::new();
     if version > before {
         changes.push(Change::RaiseVersion(version));
@@ -20,6 +20,12 @@ pub(crate) fn step(view: &impl View, raise: RaiseVersion) -> Result<Step, StoreE
             changes.extend(set_queue::regroup_by_run(view));
         }
     }
+    changes
+}
+
+pub(crate) fn step(view: &impl View, raise: RaiseVersion) -> Result<Step, StoreError> {
+    let version = view.header().version.max(raise.version);
+    let mut changes = changes(view, version);
     if version >= WITH_SHARING && !raise.cluster_id.is_empty() {
         changes.extend(lineage::record_cluster_id(view, raise.cluster_id)?);
     }

@@ -248,9 +248,11 @@ impl Model {
             Kind::RunTimers(_) | Kind::TrimArchive(_) | Kind::ForgetEarly(_) => {
                 unreachable!("the model has no bursts")
             }
-            Kind::TakeOver(_) | Kind::Audit(_) | Kind::NoteBackup(_) | Kind::CancelRun(_) => {
-                ModelResponse::Task(None)
-            }
+            Kind::TakeOver(_)
+            | Kind::Audit(_)
+            | Kind::NoteBackup(_)
+            | Kind::SetRemovals(_)
+            | Kind::CancelRun(_) => ModelResponse::Task(None),
         }
     }
 

@@ -4,21 +4,34 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::error::DataDirError;
+use super::error::{DataDirError, io_error};
 use super::identity::{
     GROUP_DIR, IDENTITY_FILE, IDENTITY_TMP_FILE, Identity, RESTORING_FILE, has_unfinished_restore,
-    parse, write_identity,
+    read_identity, write_identity,
 };
 use super::lock::{LOCK_FILE, lock};
 use super::permissions;
 
-pub(super) const BEGUN_MARKER: &str = "begun";
+const BEGUN_MARKER: &str = "begun";
 pub(super) const ASIDE_PREFIX: &str = "before-restore-";
-pub(super) const MARKER_PREFIX: &str = "restore-started-";
+pub(super) const LEGACY_MARKER_PREFIX: &str = "restore-started-";
 pub(super) const DOWNLOAD_FILE: &str = "restore-download";
+pub(super) const STAGED_DIR: &str = "restore-staged";
+pub(super) const STATE_FILE: &str = "restore-state";
+pub(super) const STATE_TMP_FILE: &str = "restore-state.tmp";
+/// A node's data. The identity is moved last, so that a partly moved directory is never mistaken for an empty one.
+pub(super) const DATA_ENTRIES: [&str; 4] = [GROUP_DIR, BEGUN_MARKER, RESTORING_FILE, IDENTITY_FILE];
 const LOG_DIR: &str = "log";
 /// Files that are ignored when a directory must be empty.
-const IGNORED_FILES: [&str; 4] = [LOCK_FILE, IDENTITY_TMP_FILE, DOWNLOAD_FILE, "lost+found"];
+const IGNORED_FILES: [&str; 7] = [
+    LOCK_FILE,
+    IDENTITY_TMP_FILE,
+    DOWNLOAD_FILE,
+    STAGED_DIR,
+    STATE_FILE,
+    STATE_TMP_FILE,
+    "lost+found",
+];
 
 /// A data directory that this process has locked, until this is dropped.
 #[derive(Debug)]
@@ -34,36 +47,48 @@ impl DataDir {
     /// # Errors
     /// If it is in use, contains foreign files, has a newer format, belongs to another node, or is corrupt.
     pub fn open(path: &Path, node_id: u64) -> Result<Self, DataDirError> {
-        let io = |action| {
-            move |source| DataDirError::Io {
-                path: path.to_owned(),
-                action,
-                source,
-            }
-        };
-        permissions::create_private_dir(path).map_err(io("cannot create it"))?;
-        let identity_path = path.join(IDENTITY_FILE);
-        let look = || {
-            let exists = identity_path.try_exists();
-            let exists = exists.map_err(io("cannot check for the identity file"))?;
-            if !exists {
-                check_no_foreign_files(path)?;
-            }
-            Ok(exists)
-        };
-        look()?;
-        let lock = lock(path)?;
-        // Check again: another process may have used the directory before the lock was acquired.
-        let exists = look()?;
+        let mut directory = Self::lock_allowing(path, &[])?;
+        directory.load(node_id)?;
+        Ok(directory)
+    }
+
+    /// Locks the directory without reading its data, which a restore may replace even if it is corrupt.
+    ///
+    /// # Errors
+    /// If it is in use, or contains foreign files.
+    pub fn lock(path: &Path) -> Result<Self, DataDirError> {
+        Self::lock_allowing(path, &DATA_ENTRIES)
+    }
+
+    fn lock_allowing(path: &Path, allowed: &[&str]) -> Result<Self, DataDirError> {
+        permissions::create_private_dir(path).map_err(io_error(path, "cannot create it"))?;
+        // A restore may have moved the identity aside.
+        if !has_identity(path)? && !path.join(STATE_FILE).exists() {
+            check_no_foreign_files(path, allowed)?;
+        }
+        Ok(Self::new(path, lock(path)?))
+    }
+
+    /// Reads and checks the identity, unless that is already known.
+    ///
+    /// # Errors
+    /// As [`DataDir::open`].
+    pub fn load(&mut self, node_id: u64) -> Result<(), DataDirError> {
+        let path = &self.path.clone();
+        if self.identity.is_some() {
+            return Ok(());
+        }
+        let exists = has_identity(path)?;
+        if !exists {
+            check_no_foreign_files(path, &[])?;
+        }
         if has_unfinished_restore(path) {
             return Err(DataDirError::Unfinished {
                 path: path.to_owned(),
             });
         }
-        let mut directory = Self::new(path, lock);
         if exists {
-            let text = fs::read(&identity_path).map_err(io("cannot read the identity file"))?;
-            let identity = parse(path, &String::from_utf8_lossy(&text))?;
+            let identity = read_identity(path)?;
             if identity.node_id != node_id {
                 return Err(DataDirError::OtherNode {
                     path: path.to_owned(),
@@ -71,16 +96,16 @@ impl DataDir {
                     expected: node_id,
                 });
             }
-            directory.identity = Some(identity);
-            directory.check_data_present(node_id)?;
+            self.identity = Some(identity);
+            self.check_data_present(node_id)?;
         }
-        if permissions::is_world_accessible(path, &directory.group_dir(0)) {
+        if permissions::is_world_accessible(path, &self.group_dir(0)) {
             let path = path.display();
             tracing::warn!(
                 "data directory {path} contains all payloads and is accessible to all users of this machine; restrict it with `chmod 700 {path}`"
             );
         }
-        Ok(directory)
+        Ok(())
     }
 
     /// A directory without an identity.
@@ -163,21 +188,15 @@ impl DataDir {
         })
     }
 
-    /// Returns its identity, after storing `fresh` if it has none yet.
-    ///
-    /// # Errors
-    /// If it can't be written.
-    pub fn identity_or_init(&mut self, fresh: Identity) -> Result<Identity, DataDirError> {
-        if self.identity.is_none() {
-            self.set_identity(fresh)?;
-        }
-        Ok(self.identity.unwrap_or(fresh))
-    }
-
     /// Where a Raft group keeps its files.
     pub fn group_dir(&self, group: u32) -> PathBuf {
         self.path.join(format!("group-{group}"))
     }
+}
+
+fn has_identity(path: &Path) -> Result<bool, DataDirError> {
+    let exists = path.join(IDENTITY_FILE).try_exists();
+    exists.map_err(io_error(path, "cannot check for the identity file"))
 }
 
 /// Whether a directory is empty or doesn't exist.
@@ -191,7 +210,7 @@ fn is_empty_dir(path: &Path) -> bool {
 /// Whether this is the name of one of a node's own files or subdirectories in its data directory.
 pub fn is_data_dir_entry(name: &Path) -> bool {
     let own = [IDENTITY_FILE, IDENTITY_TMP_FILE, LOCK_FILE, BEGUN_MARKER];
-    let restored = [RESTORING_FILE, GROUP_DIR];
+    let restored = [RESTORING_FILE, GROUP_DIR, STAGED_DIR, STATE_FILE];
     own.iter()
         .chain(&restored)
         .any(|own| name == Path::new(own))
@@ -201,7 +220,7 @@ pub fn is_data_dir_entry(name: &Path) -> bool {
 ///
 /// # Errors
 /// If it contains such files, or can't be read.
-pub fn check_no_foreign_files(path: &Path) -> Result<(), DataDirError> {
+pub fn check_no_foreign_files(path: &Path, allowed: &[&str]) -> Result<(), DataDirError> {
     let io = |source| DataDirError::Io {
         path: path.to_owned(),
         action: "cannot list its contents",
@@ -218,10 +237,11 @@ pub fn check_no_foreign_files(path: &Path) -> Result<(), DataDirError> {
         let is_unused = found == GROUP_DIR
             && path.join(IDENTITY_TMP_FILE).exists()
             && is_empty_dir(&path.join(GROUP_DIR));
-        let is_set_aside = found.starts_with(ASIDE_PREFIX) || found.starts_with(MARKER_PREFIX);
+        let is_set_aside =
+            found.starts_with(ASIDE_PREFIX) || found.starts_with(LEGACY_MARKER_PREFIX);
         if !is_unused
             && !is_set_aside
-            && ![&IGNORED_FILES, restored]
+            && ![&IGNORED_FILES, restored, allowed]
                 .concat()
                 .contains(&found.as_ref())
         {
@@ -247,7 +267,11 @@ mod tests {
     };
 
     fn open(path: &Path) -> Result<Identity, DataDirError> {
-        DataDir::open(path, FRESH.node_id)?.identity_or_init(FRESH)
+        let mut directory = DataDir::open(path, FRESH.node_id)?;
+        if directory.identity().is_none() {
+            directory.set_identity(FRESH)?;
+        }
+        read_identity(path)
     }
 
     #[test]
@@ -255,11 +279,7 @@ mod tests {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join("new");
         assert_eq!(open(&path)?, FRESH);
-        let other = Identity {
-            cluster_id: Uuid::from_u128(8),
-            ..FRESH
-        };
-        assert_eq!(DataDir::open(&path, 1)?.identity_or_init(other)?, FRESH);
+        assert_eq!(DataDir::open(&path, 1)?.identity(), Some(FRESH));
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The errors for a data directory that can't be used.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::node::remedy::os_error_hint;
 
@@ -100,4 +100,12 @@ pub enum DataDirError {
         /// What is wrong with it.
         reason: &'static str,
     },
+}
+
+pub(super) fn io_error(path: &Path, action: &'static str) -> impl Fn(io::Error) -> DataDirError {
+    move |source| DataDirError::Io {
+        path: path.to_owned(),
+        action,
+        source,
+    }
 }

@@ -5,8 +5,10 @@
 //! identity                    magic, format version, cluster id, node id, incarnation, checksum
 //! restoring                   the same, until a restore is complete: its last step renames this file to `identity`
 //! begun                       marks that the node has opened its log; from then on, the log must exist
-//! restore-started-KEY         marks that the node has started with that `--restore-id`
-//! before-restore-KEY/         the data directory as it was before that restore
+//! restore-state               the phase of `--restore-from`, and the clusters that restores have superseded
+//! restore-staged/             the restored data directory, until the members have committed to it
+//! before-restore-KEY/         the data directory as it was before a restore
+//! restore-started-KEY         written by version 0.2.0 when it began a restore
 //! restore-download            a temporary copy of a backup from a bucket
 //! group-0/log/                the Raft log, in files of 8 MiB, with a checksum for each record
 //! group-0/log-synced          the position up to which the log is known to be synced
@@ -28,7 +30,7 @@ mod lock;
 mod misplaced_data;
 mod permissions;
 mod restore_dir;
-mod set_aside;
+mod restore_files;
 
 pub use directory::{DataDir, is_data_dir_entry};
 pub use error::DataDirError;
@@ -36,4 +38,4 @@ pub use identity::{Identity, has_unfinished_restore, is_initialized, read_identi
 pub use lock::lock_existing;
 pub use misplaced_data::check_no_misplaced_data;
 pub use restore_dir::{RestoreDir, check_restore_target};
-pub use set_aside::SetAside;
+pub use restore_files::RestoreFiles;

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::directory::{DataDir, check_no_foreign_files};
-use super::error::DataDirError;
+use super::error::{DataDirError, io_error};
 use super::identity::{
     IDENTITY_FILE, Identity, RESTORING_FILE, has_unfinished_restore, write_identity,
 };
@@ -110,17 +110,9 @@ pub fn check_restore_target(path: &Path) -> Result<(), DataDirError> {
         });
     }
     if path.try_exists().map_err(&look)? {
-        check_no_foreign_files(path)?;
+        check_no_foreign_files(path, &[])?;
     }
     Ok(())
-}
-
-fn io_error(path: &Path, action: &'static str) -> impl Fn(io::Error) -> DataDirError {
-    move |source| DataDirError::Io {
-        path: path.to_owned(),
-        action,
-        source,
-    }
 }
 
 /// Creates a directory durably if it doesn't exist. Returns whether it was created.
@@ -145,6 +137,6 @@ fn sync_tree(path: &Path) -> io::Result<()> {
     sync(path)
 }
 
-fn sync(path: &Path) -> io::Result<()> {
+pub(super) fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use uuid::Uuid;
 
+use super::discovery::Discovery;
 use super::reason_logger::ReasonLogger;
 use crate::config::Config;
 use crate::proto::cluster::change_request::Change;
@@ -35,7 +35,7 @@ pub struct JoinPolicy {
 impl JoinPolicy {
     pub fn from_config(config: &Config) -> Self {
         Self {
-            // Only one node restores the backup, so the others must join it.
+            // A node that was not part of the restore joins the restored cluster.
             may_join: config.auto_join || config.restore_from.is_some(),
             may_replace: config.auto_replace,
         }
@@ -50,7 +50,7 @@ enum Step {
     Finish,
 }
 
-/// Runs until this node is a member. It never runs again, so a node that is removed later stays removed.
+/// Runs until this node is a member. The leader rejects the requests of a removed node until it is readmitted.
 pub async fn run(peers: Peers, policy: JoinPolicy) {
     if !policy.may_join && !policy.may_replace {
         return;
@@ -114,13 +114,19 @@ async fn find_cluster(
     peers: &Peers,
     own_cluster: Option<Uuid>,
 ) -> Result<Option<(Uuid, String, PeerInfo)>, String> {
-    let greetings = peers.configured().iter().map(async |(id, address)| {
-        let greeted = peers.greet(address).await.ok()?;
-        let is_serving = greeted.member.id() == *id && greeted.standing.is_some();
-        let cluster_id = greeted.cluster_id.filter(|_| is_serving)?;
-        Some((cluster_id, address.clone(), greeted))
-    });
-    let mut found: Vec<_> = join_all(greetings).await.into_iter().flatten().collect();
+    let discovery = Discovery::run(peers).await;
+    let serving = discovery
+        .running()
+        .filter(|(.., peer)| peer.standing.is_some());
+    let mut found: Vec<_> = serving
+        .filter_map(|(id, cluster_id, peer)| {
+            Some((
+                cluster_id,
+                peers.configured().get(&id)?.clone(),
+                peer.clone(),
+            ))
+        })
+        .collect();
     let Some(&(first, ..)) = found.first() else {
         return Ok(None);
     };

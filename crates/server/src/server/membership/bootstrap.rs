@@ -14,18 +14,14 @@
 //! A crash at any step leaves nodes with a cluster id but no log; the node with the lowest id then resumes the
 //! bootstrap with them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::auto_join::JoinPolicy;
+use super::discovery::{Discovery, members_mismatch_message};
 use super::reason_logger::ReasonLogger;
-use crate::clock;
-use crate::config::value::format_members;
-use crate::node::health::{Health, HealthState};
+use crate::proto::durable::restore_state::Phase;
 use crate::raft::Raft;
 use crate::raft::network::handshake::{MembershipStatus, PeerInfo};
 use crate::raft::network::peers::Peers;
@@ -34,13 +30,13 @@ use crate::server::data_dir::{DataDir, Identity};
 use crate::server::error::ServerError;
 
 /// The delay between two rounds of greetings.
-const GREETING_INTERVAL: Duration = Duration::from_millis(500);
+pub const GREETING_INTERVAL: Duration = Duration::from_millis(500);
 
-type MemberResponses = BTreeMap<u64, Result<PeerInfo, String>>;
+const PURPOSE: &str = "bootstrap the cluster";
 
 /// The next step for an empty node, based on the members' responses.
 #[derive(Debug, PartialEq, Eq)]
-enum JoinStep {
+pub enum JoinStep {
     /// Resume the interrupted bootstrap of this cluster.
     GoOn(Uuid),
     /// Bootstrap a new cluster.
@@ -51,50 +47,7 @@ enum JoinStep {
     Refuse(String),
 }
 
-/// Waits until an empty node belongs to a cluster, and stores its identity in the data directory. With `restores`, it
-/// returns without an identity where it would bootstrap a new cluster.
-///
-/// # Errors
-/// If the identity can't be stored.
-pub async fn join(
-    directory: &mut DataDir,
-    peers: &Peers,
-    invitations: &mut mpsc::Receiver<Invitation>,
-    health: &HealthState,
-    policy: JoinPolicy,
-    restores: bool,
-) -> Result<(), ServerError> {
-    let mut said = ReasonLogger::default();
-    loop {
-        let answers = greet_all(peers).await;
-        let cluster_id = match next_join_step(peers, &answers, policy) {
-            JoinStep::GoOn(cluster_id) => Some(cluster_id),
-            JoinStep::Found if restores => return Ok(()),
-            JoinStep::Found => Some(clock::random_uuid()),
-            JoinStep::Wait(why) => {
-                health.set(Health::Starting(why.clone()));
-                said.log_info(why);
-                None
-            }
-            JoinStep::Refuse(why) => {
-                health.set(Health::Starting(why.clone()));
-                said.log_error(why);
-                None
-            }
-        };
-        if let Some(cluster_id) = cluster_id {
-            return store_identity(directory, peers, cluster_id, 0);
-        }
-        let invited = tokio::time::timeout(GREETING_INTERVAL, invitations.recv()).await;
-        if let Ok(Some(invitation)) = invited
-            && accept_invitation(directory, peers, invitation)?
-        {
-            return Ok(());
-        }
-    }
-}
-
-fn store_identity(
+pub fn store_identity(
     directory: &mut DataDir,
     peers: &Peers,
     cluster_id: Uuid,
@@ -106,20 +59,24 @@ fn store_identity(
         node_id,
         incarnation,
     })?;
-    tracing::info!(%cluster_id, node_id, "node is a member of the cluster");
+    peers.join(cluster_id, incarnation);
+    if !peers.configured().is_empty() {
+        tracing::info!(%cluster_id, node_id, "node is a member of the cluster");
+    }
     Ok(())
 }
 
-/// Accepts an invitation into a running cluster, or into a new one that matches this node's configuration. Returns
-/// whether it was accepted.
-fn accept_invitation(
+/// Accepts an invitation into a running cluster, or into a new one that matches this node's configuration.
+pub fn answer_invitation(
     directory: &mut DataDir,
     peers: &Peers,
     invitation: Invitation,
-) -> Result<bool, ServerError> {
+) -> Result<(), ServerError> {
     let founder = peers.configured().keys().next().copied();
     let refusal = if invitation.incarnation > 0 {
         None
+    } else if peers.restore_state().phase() != Phase::Idle {
+        Some(unfinished_restore_message(peers.me().id()))
     } else if Some(invitation.from) != founder {
         Some(format!(
             "node {} does not have the lowest id in --members",
@@ -127,7 +84,7 @@ fn accept_invitation(
         ))
     } else if invitation.members != *peers.configured() {
         Some(members_mismatch_message(
-            peers,
+            peers.configured(),
             invitation.from,
             &invitation.members,
         ))
@@ -137,7 +94,7 @@ fn accept_invitation(
     if let Some(why) = refusal {
         // If the inviting node has disconnected, it will retry.
         let _ = invitation.answer.send(Err(why));
-        return Ok(false);
+        return Ok(());
     }
     let Invitation {
         cluster_id,
@@ -147,7 +104,7 @@ fn accept_invitation(
     } = invitation;
     store_identity(directory, peers, cluster_id, incarnation)?;
     let _ = answer.send(Ok(()));
-    Ok(true)
+    Ok(())
 }
 
 /// Bootstraps the Raft group once all members have the cluster id, if this node has the lowest id.
@@ -158,7 +115,7 @@ pub async fn bootstrap_group(raft: Raft, peers: Peers) {
     }
     let mut said = ReasonLogger::default();
     while !raft.is_bootstrapped().await {
-        let answers = greet_all(&peers).await;
+        let answers = Discovery::run(&peers).await;
         match check_bootstrap_ready(&peers, &answers) {
             Ok(newcomers) if newcomers.is_empty() => {
                 tracing::info!(
@@ -191,13 +148,12 @@ async fn invite_newcomers(peers: &Peers, newcomers: Vec<u64>, said: &mut ReasonL
 }
 
 /// The members that don't have the cluster id yet, or an error if the cluster can't be bootstrapped now.
-fn check_bootstrap_ready(peers: &Peers, answers: &MemberResponses) -> Result<Vec<u64>, String> {
-    check_members_agree(peers, answers)?;
+fn check_bootstrap_ready(peers: &Peers, answers: &Discovery) -> Result<Vec<u64>, String> {
+    answers.check_complete(peers.configured(), PURPOSE)?;
     let mut newcomers = Vec::new();
-    for (id, greeted) in answers.iter().filter(|(id, _)| **id != peers.me().id()) {
-        let Ok(greeted) = greeted else { continue };
+    for (id, greeted) in answers.others() {
         match greeted.cluster_id {
-            None => newcomers.push(*id),
+            None => newcomers.push(id),
             theirs if theirs != peers.cluster_id() => {
                 return Err(format!("node {id} belongs to another cluster"));
             }
@@ -212,29 +168,12 @@ fn check_bootstrap_ready(peers: &Peers, answers: &MemberResponses) -> Result<Vec
     Ok(newcomers)
 }
 
-async fn greet_all(peers: &Peers) -> MemberResponses {
-    let greetings = peers.configured().iter().map(async |(id, address)| {
-        let answer = peers.greet(address).await;
-        let answer = answer.and_then(|greeted| match greeted.member {
-            other if other.id() != *id => Err(format!(
-                "the address belongs to node {other}, not node {id}"
-            )),
-            _ => Ok(greeted),
-        });
-        (*id, answer)
-    });
-    join_all(greetings).await.into_iter().collect()
-}
-
-fn next_join_step(peers: &Peers, answers: &MemberResponses, policy: JoinPolicy) -> JoinStep {
+/// The next step for an empty node.
+pub fn next_join_step(peers: &Peers, answers: &Discovery, policy: JoinPolicy) -> JoinStep {
     let me = peers.me().id();
-    let others = answers.iter().filter(|(id, _)| **id != me);
-    let others: Vec<(&u64, &PeerInfo)> = others
-        .filter_map(|(id, answer)| Some((id, answer.as_ref().ok()?)))
-        .collect();
-    let mut clusters = others
-        .iter()
-        .filter_map(|(id, greeted)| Some((id, greeted.cluster_id?)));
+    let mut clusters = answers
+        .started()
+        .map(|(id, cluster_id, _)| (id, cluster_id));
     if let Some((first, cluster_id)) = clusters.next()
         && let Some((other, theirs)) = clusters.find(|(_, theirs)| *theirs != cluster_id)
     {
@@ -242,24 +181,48 @@ fn next_join_step(peers: &Peers, answers: &MemberResponses, policy: JoinPolicy) 
             "--members lists nodes of two clusters: node {first} belongs to {cluster_id}, node {other} to {theirs}"
         ));
     }
-    let founded: Vec<&PeerInfo> = others
-        .iter()
-        .filter_map(|(_, greeted)| greeted.founded.then_some(*greeted))
-        .collect();
+    let founded: Vec<&PeerInfo> = answers.running().map(|(.., peer)| peer).collect();
     if let Some(cluster_id) = founded.iter().find_map(|greeted| greeted.cluster_id) {
         return wait_for_invitation(peers, cluster_id, &founded, policy);
     }
-    if let Err(why) = check_members_agree(peers, answers) {
+    if let Some(why) = restore_obstacle(answers) {
+        return JoinStep::Refuse(why);
+    }
+    if let Err(why) = answers.check_complete(peers.configured(), PURPOSE) {
         return JoinStep::Wait(why);
     }
-    if peers.configured().keys().next() != Some(&me) {
+    if peers.configured().keys().any(|id| *id < me) {
         return JoinStep::Wait(
             "waiting for the node with the lowest id to bootstrap the cluster".into(),
         );
     }
     // An interrupted bootstrap resumes with the same cluster id.
-    let begun = others.iter().find_map(|(_, greeted)| greeted.cluster_id);
+    let begun = answers.others().find_map(|(_, greeted)| greeted.cluster_id);
     begun.map_or(JoinStep::Found, JoinStep::GoOn)
+}
+
+/// Why a restore forbids a new, empty cluster, although no member runs one that this node could join.
+fn restore_obstacle(answers: &Discovery) -> Option<String> {
+    if answers.own.phase() != Phase::Idle {
+        return Some(unfinished_restore_message(answers.id));
+    }
+    answers.others().find_map(|(id, peer)| {
+        if peer.restore.phase() != Phase::Idle {
+            return Some(unfinished_restore_message(id));
+        }
+        let is_opening = peer.cluster_id.is_none() && !peer.restore.cluster_id.is_empty();
+        let has_data = peer.founded || is_opening || peer.restore.ancestry.is_some();
+        has_data.then(|| {
+            format!("node {id} has data, but no cluster that this node can join; see its log")
+        })
+    })
+}
+
+fn unfinished_restore_message(id: u64) -> String {
+    format!(
+        "node {id} has an unfinished restore, so no empty cluster is created; to resume it, start all nodes with --restore-from; to \
+         abandon it, move the contents of before-restore-* back into each data directory, or empty the directories if they have no earlier data"
+    )
 }
 
 /// The step when the cluster is already running: this node has to be added, or to replace its earlier incarnation.
@@ -297,35 +260,10 @@ fn member_address(peers: &Peers, id: u64) -> String {
     peers.configured().get(&id).cloned().unwrap_or_default()
 }
 
-/// Checks that all members responded and have the same member list.
-fn check_members_agree(peers: &Peers, answers: &MemberResponses) -> Result<(), String> {
-    for (id, answer) in answers {
-        let address = member_address(peers, *id);
-        match answer {
-            Err(why) => {
-                return Err(format!(
-                    "waiting for node {id} at {address} to bootstrap the cluster: {why}"
-                ));
-            }
-            Ok(greeted) if greeted.members != *peers.configured() => {
-                return Err(members_mismatch_message(peers, *id, &greeted.members));
-            }
-            Ok(_) => {}
-        }
-    }
-    Ok(())
-}
-
-fn members_mismatch_message(peers: &Peers, id: u64, theirs: &BTreeMap<u64, String>) -> String {
-    format!(
-        "node {id} was started with different --members ({}) from this node ({}); use the same value on all nodes",
-        format_members(theirs),
-        format_members(peers.configured())
-    )
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use crate::raft::member_id::MemberId;
 
@@ -339,14 +277,8 @@ mod tests {
     fn empty_node(id: u64) -> PeerInfo {
         PeerInfo {
             member: MemberId::founder(id),
-            cluster_id: None,
-            founded: false,
             members: members(),
-            standing: None,
-            known_version: 1,
-            voters: BTreeMap::new(),
-            learners: BTreeMap::new(),
-            is_self_replaced: false,
+            ..PeerInfo::default()
         }
     }
 
@@ -365,7 +297,7 @@ mod tests {
     }
 
     fn step_for(me: u64, greeted: Vec<PeerInfo>) -> JoinStep {
-        let mut answers: MemberResponses = members()
+        let mut answers: BTreeMap<_, _> = members()
             .into_keys()
             .map(|id| (id, Err("connection refused".to_owned())))
             .collect();
@@ -374,7 +306,11 @@ mod tests {
         }
         next_join_step(
             &Peers::new(me, members(), None),
-            &answers,
+            &Discovery {
+                id: me,
+                own: Default::default(),
+                responses: answers,
+            },
             JoinPolicy::default(),
         )
     }
@@ -388,6 +324,19 @@ mod tests {
         assert!(
             matches!(step_for(1, two), JoinStep::Wait(why) if why.contains("node 3 at host3:5090"))
         );
+    }
+
+    #[test]
+    fn unfinished_restore_or_superseded_data_prevents_an_empty_cluster() {
+        let mut abandoned = empty_node(2);
+        abandoned.restore.set_phase(Phase::Abandoned);
+        let mut superseded = cluster_node(2, A, true, Some(MembershipStatus::NoMember));
+        superseded.restore.cluster_id = A.to_string();
+        superseded.restore.superseded_by = B.to_string();
+        for other in [abandoned, superseded] {
+            let step = step_for(1, vec![empty_node(1), other, empty_node(3)]);
+            assert!(matches!(step, JoinStep::Refuse(why) if why.contains("node 2")));
+        }
     }
 
     #[test]

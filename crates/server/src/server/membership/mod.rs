@@ -2,6 +2,7 @@
 
 pub(super) mod auto_join;
 pub(super) mod bootstrap;
-pub(super) mod foreign_cluster;
-mod reason_logger;
+pub(super) mod discovery;
+pub(super) mod fencing;
+pub(super) mod reason_logger;
 pub(super) mod reconcile;

@@ -114,6 +114,7 @@ impl Reconciler<'_> {
             let survey = self.survey(&peers).await?;
             let leaving = self.leaving(&survey);
             let Some(id) = next_to_remove(&survey, &leaving)? else {
+                self.allow_joins(&peers, &survey).await?;
                 self.readmit(&peers, &survey, &responses).await;
                 return Ok("no member has to be removed".to_owned());
             };
@@ -151,7 +152,10 @@ impl Reconciler<'_> {
     async fn survey(&self, peers: &Peers) -> Result<ClusterSurvey, Obstacle> {
         let responses = self.greet_all(peers).await;
         let running = responses.iter().filter_map(|(address, greeted)| {
-            let greeted = greeted.as_ref().ok().filter(|greeted| greeted.founded)?;
+            let greeted = greeted
+                .as_ref()
+                .ok()
+                .filter(|greeted| greeted.founded && greeted.restore.superseded_by.is_empty())?;
             Some((greeted.cluster_id?, address, greeted))
         });
         let (confirmed, unconfirmed): (Vec<_>, Vec<_>) =
@@ -210,6 +214,25 @@ impl Reconciler<'_> {
         !self.wanted.contains_key(&id) && domain.is_none_or(|domain| is_in_domain(address, domain))
     }
 
+    /// Allows the listed nodes to join when they start, even if they were removed before.
+    async fn allow_joins(&self, peers: &Peers, survey: &ClusterSurvey) -> Result<(), Obstacle> {
+        let listed = self.wanted.keys().copied();
+        let absent: Vec<u64> = listed
+            .filter(|id| !survey.members.contains_key(id))
+            .collect();
+        if absent.is_empty() {
+            return Ok(());
+        }
+        let failed = |why: &str| Obstacle::Blocked(format!("cannot admit the new nodes: {why}"));
+        let (leader, _) = survey
+            .leader()
+            .ok_or_else(|| failed("the cluster has no leader"))?;
+        peers
+            .readmit(leader, survey.cluster_id, absent)
+            .await
+            .map_err(|why| failed(&why))
+    }
+
     /// Adds listed nodes that were removed and are still running, since a node asks to join only when it starts.
     async fn readmit(
         &mut self,
@@ -252,7 +275,7 @@ async fn request(peers: &Peers, survey: &ClusterSurvey, change: Change) -> Resul
     }
 }
 
-/// A node that started a restore beside running nodes would only copy their data again.
+/// A node that started a restore beside running nodes would decline it.
 fn check_stopped(
     responses: &BTreeMap<String, Result<PeerInfo, String>>,
 ) -> Result<String, Obstacle> {

@@ -10,7 +10,8 @@ use crate::proto::durable::{
     self, Audit, AuditRecord, Backoff, BackupAttempt, Bulk, CancelAll, Claim, ClaimTasks, Command,
     Complete, CompleteTasks, Extend, Fail, Forget, NoteBackup, OrderBy, PauseLimit, Progress,
     PurgeArchive, PutSchedule, RaiseVersion, Regroup, Ripen, RunSchedule, Schedule, SetLimit,
-    SetQueue, SubmitTasks, TakeOver, Target, Tick, TimeOut, Update, bulk::Act, command::Kind,
+    SetQueue, SetRemovals, SubmitTasks, TakeOver, Target, Tick, TimeOut, Update, bulk::Act,
+    command::Kind,
 };
 use crate::queue::tests::{request_key, submit, uuid_of};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -189,6 +190,10 @@ fn settings_and_schedules() -> Vec<Kind> {
             ..RaiseVersion::default()
         }),
         Kind::TakeOver(TakeOver::default()),
+        Kind::SetRemovals(SetRemovals {
+            removed: [(3, true)].into(),
+            readmitted: vec![2],
+        }),
         Kind::Audit(Audit {
             records: vec![AuditRecord::default()],
         }),

@@ -1,23 +1,34 @@
-//! `corndogs restore`: creates a new data directory from a backup.
+//! Creates a new data directory from a backup.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::error::{ServerError, start_error};
-use super::open_storage::log_dir;
-use super::peer_listener::SINGLE_NODE_ID;
+use uuid::Uuid;
+
 use crate::clock;
 use crate::node::remedy::os_error_hint;
-use crate::proto::durable::LogPoint;
-use crate::queue::admin::lineage;
+use crate::node::reserve_bytes;
+use crate::proto::durable::{Ancestry, LogPoint, RestorePlan};
+use crate::queue::admin::{lineage, raise_version};
 use crate::raft;
 use crate::server::data_dir::{self, DataDirError, Identity, RestoreDir};
+use crate::server::error::{ServerError, start_error};
+use crate::server::open_storage::log_dir;
+use crate::server::peer_listener::SINGLE_NODE_ID;
 use crate::store::rows::Position;
 use crate::store::verify::{VerifiedSummary, check_backup};
-use crate::store::{self, Store, StoreError, View, ViewMut};
+use crate::store::{self, DiskSpace, Store, StoreError, View, ViewMut};
 
 /// The name of the backup's temporary copy, which is needed because installing a snapshot moves the file.
 const BACKUP_COPY_FILE: &str = "restore.tmp";
+
+/// A backup that is available as a local file.
+pub struct FetchedBackup {
+    /// The file: either the original, or the copy that was requested.
+    pub path: PathBuf,
+    /// The id of the backed-up cluster, if the backup's name has it.
+    pub cluster_id: Option<String>,
+}
 
 /// What was restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,12 +66,20 @@ impl From<StoreError> for RestoreError {
     }
 }
 
-/// A verified backup, and the log position from which a single node continues.
+/// A verified backup, and the log position from which the new cluster continues.
 struct VerifiedBackup {
     sound: VerifiedSummary,
-    alone: Position,
+    start: Position,
     /// The id of the backed-up cluster, according to the backup's name.
     cluster_id: Option<String>,
+}
+
+/// The result of installing a backup.
+struct Installed {
+    summary: RestoreSummary,
+    ancestry: Ancestry,
+    /// Equal on all nodes that installed the same backup for the same cluster.
+    hash: u64,
 }
 
 /// Creates a data directory for a single node from a backup. The directory must be new, empty, or left over from an
@@ -77,16 +96,66 @@ pub fn restore(
     backup: &Path,
     cluster_id: Option<String>,
 ) -> Result<RestoreSummary, RestoreError> {
-    restore_as(SINGLE_NODE_ID, data_dir, backup, cluster_id)
+    let backup = FetchedBackup {
+        path: backup.to_owned(),
+        cluster_id,
+    };
+    let installed = restore_file(SINGLE_NODE_ID, data_dir, &backup, &single_node_plan())?;
+    Ok(installed.summary)
 }
 
-/// Like [`restore`], for a node with the given id.
-pub(super) fn restore_as(
+/// A plan without members leaves the restoring node as the only voter, and version 0 keeps the backup's version.
+fn single_node_plan() -> RestorePlan {
+    RestorePlan {
+        cluster_id: clock::random_uuid().to_string(),
+        ..RestorePlan::default()
+    }
+}
+
+/// Creates one member's data directory for a planned cluster, and adds the backup's ancestry to the plan. Returns a hash
+/// of the state. Without a backup, the directory has only an identity.
+pub(super) fn stage(
     node_id: u64,
     data_dir: &Path,
-    backup: &Path,
-    cluster_id: Option<String>,
-) -> Result<RestoreSummary, RestoreError> {
+    backup: Option<FetchedBackup>,
+    plan: &mut RestorePlan,
+) -> Result<Option<u64>, RestoreError> {
+    let Some(backup) = backup else {
+        return populate_data_dir(node_id, data_dir, plan, |_| Ok(None));
+    };
+    let volume = data_dir.parent().unwrap_or(data_dir);
+    let backup_bytes = fs::metadata(&backup.path).map_err(restore_error)?.len();
+    // The snapshot and the checkpoint each hold the data once.
+    check_free_space(volume, backup_bytes.saturating_mul(2))?;
+    let installed = restore_file(node_id, data_dir, &backup, plan)?;
+    check_free_space(volume, 0)?;
+    plan.ancestry = Some(installed.ancestry);
+    Ok(Some(installed.hash))
+}
+
+/// Checks that the node could still run after writing this much.
+fn check_free_space(volume: &Path, bytes: u64) -> Result<(), ServerError> {
+    let space = DiskSpace::of(volume).unwrap_or_default();
+    let needed = bytes.saturating_add(2 * reserve_bytes(space.total_bytes));
+    if space.total_bytes == 0 || space.free_bytes >= needed {
+        return Ok(());
+    }
+    let missing_mib = (needed - space.free_bytes).div_ceil(1 << 20);
+    Err(start_error("not enough disk space")(format!(
+        "{} needs at least {missing_mib} MiB more to hold both the earlier and the restored data; free some space, or enlarge the volume",
+        volume.display()
+    )))
+}
+
+fn restore_file(
+    node_id: u64,
+    data_dir: &Path,
+    FetchedBackup {
+        path: backup,
+        cluster_id,
+    }: &FetchedBackup,
+    plan: &RestorePlan,
+) -> Result<Installed, RestoreError> {
     data_dir::check_restore_target(data_dir)?;
     // Open the backup now, so that it stays readable even if it is deleted in the meantime.
     let mut file = fs::File::open(backup).map_err(|source| StoreError::Io {
@@ -94,12 +163,12 @@ pub(super) fn restore_as(
         path: backup.to_owned(),
         source,
     })?;
-    let checked = validate_backup(node_id, backup, cluster_id)?;
-    populate_data_dir(node_id, data_dir, |directory, id| {
+    let checked = validate_backup(plan, backup, cluster_id.clone())?;
+    populate_data_dir(node_id, data_dir, plan, |directory| {
         let copy = directory.group_dir(0).join(BACKUP_COPY_FILE);
         let copied = fs::File::create(&copy).and_then(|mut copy| io::copy(&mut file, &mut copy));
         copied.map_err(restore_error)?;
-        install_backup(directory, id, checked)
+        install_backup(directory, plan, checked)
     })
 }
 
@@ -113,25 +182,24 @@ pub fn restore_fetched(
     cluster_id: Option<String>,
     fetch: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<RestoreSummary, RestoreError> {
-    populate_data_dir(SINGLE_NODE_ID, data_dir, |directory, id| {
+    let plan = &single_node_plan();
+    populate_data_dir(SINGLE_NODE_ID, data_dir, plan, |directory| {
         let copy = directory.group_dir(0).join(BACKUP_COPY_FILE);
         fetch(&copy).map_err(restore_error)?;
-        install_backup(
-            directory,
-            id,
-            validate_backup(SINGLE_NODE_ID, &copy, cluster_id)?,
-        )
+        let checked = validate_backup(plan, &copy, cluster_id)?;
+        Ok(install_backup(directory, plan, checked)?.summary)
     })
 }
 
-/// Locks the directory for a new cluster and passes its id to `fill`. Commits the directory once `fill` has written
-/// everything.
-fn populate_data_dir(
+/// Locks the directory for a new cluster, and commits it once `fill` has written everything.
+fn populate_data_dir<T>(
     node_id: u64,
     data_dir: &Path,
-    fill: impl FnOnce(&RestoreDir, String) -> Result<RestoreSummary, RestoreError>,
-) -> Result<RestoreSummary, RestoreError> {
-    let cluster_id = clock::random_uuid();
+    plan: &RestorePlan,
+    fill: impl FnOnce(&RestoreDir) -> Result<T, RestoreError>,
+) -> Result<T, RestoreError> {
+    let cluster_id = Uuid::parse_str(&plan.cluster_id)
+        .map_err(|error| restore_error(io::Error::other(error)))?;
     let directory = RestoreDir::begin(
         data_dir,
         Identity {
@@ -142,7 +210,7 @@ fn populate_data_dir(
     )?;
     let made = fs::create_dir_all(directory.group_dir(0)).map_err(restore_error);
     let filled = made.map_err(RestoreError::from);
-    match filled.and_then(|()| fill(&directory, cluster_id.to_string())) {
+    match filled.and_then(|()| fill(&directory)) {
         Ok(restored) => {
             directory.commit()?;
             Ok(restored)
@@ -162,7 +230,7 @@ fn populate_data_dir(
 }
 
 fn validate_backup(
-    node_id: u64,
+    plan: &RestorePlan,
     backup: &Path,
     cluster_id: Option<String>,
 ) -> Result<VerifiedBackup, RestoreError> {
@@ -171,10 +239,13 @@ fn validate_backup(
         StoreError::Damaged { detail, .. } => RestoreError::Damaged(detail),
         error => error.into(),
     })?;
-    let alone = raft::single_node_position(node_id, &sound.position).map_err(restore_error)?;
+    let start = match plan.members.is_empty() {
+        true => raft::single_node_position(SINGLE_NODE_ID, &sound.position),
+        false => raft::restored_position(&plan.members, &sound.position),
+    };
     Ok(VerifiedBackup {
         sound,
-        alone,
+        start: start.map_err(restore_error)?,
         cluster_id,
     })
 }
@@ -182,18 +253,26 @@ fn validate_backup(
 /// Installs the backup's copy as the state of a new cluster, and creates a log that continues from there.
 fn install_backup(
     directory: &RestoreDir,
-    cluster_id: String,
+    plan: &RestorePlan,
     checked: VerifiedBackup,
-) -> Result<RestoreSummary, RestoreError> {
-    let VerifiedBackup { sound, alone, .. } = checked;
+) -> Result<Installed, RestoreError> {
+    let VerifiedBackup { sound, start, .. } = checked;
     let group = directory.group_dir(0);
     let store = Store::open(&group, store::StoreOptions::default())?;
     store.install_snapshot(&group.join(BACKUP_COPY_FILE))?;
     let last_entry_ns = store.lock().header().now.wall_ns;
-    let known = lineage::read(&*store.lock())?.cluster_id;
+    let source = lineage::read(&*store.lock())?;
     let theirs = checked
         .cluster_id
-        .or_else(|| (!known.is_empty()).then_some(known));
+        .or_else(|| Some(source.cluster_id.clone()).filter(|id| !id.is_empty()));
+    // The backup's restore ids are not inherited, since they may be those of another installation.
+    let mut inherited = Ancestry {
+        restores: Vec::new(),
+        ..lineage::ancestry(&source)
+    };
+    inherited.superseded.extend(theirs.clone());
+    let ancestry = lineage::merge(plan.ancestry.iter().chain([&inherited]));
+
     if let Some(last) = raft::last_entry_at(&sound.position).map_err(restore_error)? {
         let point = theirs.clone().map(|cluster_id| LogPoint {
             cluster_id,
@@ -204,19 +283,34 @@ fn install_backup(
         let mut state = store.lock();
         let now = state.header().now;
         state.begin_entry(now);
-        let change = lineage::set_origin(&*state, cluster_id, point);
+        for change in raise_version::changes(&*state, plan.version) {
+            state.record(change)?;
+        }
+        let change = lineage::set_origin(
+            &*state,
+            plan.cluster_id.clone(),
+            point,
+            Some(ancestry.clone()),
+        );
         state.record(change)?;
-        state.end_entry(alone.clone())?;
+        state.end_entry(start.clone())?;
         drop(state);
         // The state may later be rebuilt from a snapshot, which must include this change too.
         store.write_snapshot(true)?;
     }
-    raft::begin_log_at(&log_dir(&group), &alone).map_err(restore_error)?;
-    Ok(RestoreSummary {
+    raft::begin_log_at(&log_dir(&group), &start).map_err(restore_error)?;
+
+    let hash = store.lock().header().state_hash ^ start.index;
+    let summary = RestoreSummary {
         live: sound.live,
         index: sound.position.index,
         last_entry_ns,
         cluster_id: theirs,
+    };
+    Ok(Installed {
+        summary,
+        ancestry,
+        hash,
     })
 }
 

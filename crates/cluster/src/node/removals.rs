@@ -1,0 +1,78 @@
+//! Keeps removed nodes from adding themselves again.
+//!
+//! A node that restarts between its removal and its shutdown still has the earlier `--members`. If it rejoined, its
+//! shutdown could cost the quorum. A later scale-up has the same `--members`, so only the operator can tell them apart.
+
+use super::Node;
+use crate::proto::durable::{Command, SetRemovals, command::Kind};
+use crate::queue::admin::lineage;
+use crate::raft::ChangeFailure;
+use crate::raft::network::handshake::PeerInfo;
+use crate::raft::network::host::Requester;
+use corndogs_clock::version;
+
+/// Records that a node is about to be removed. After `remove-node`, its id remains available to a new, empty node.
+pub async fn record(node: &Node, id: u64, requester: Requester) -> Result<(), ChangeFailure> {
+    let is_unlisted = requester == Requester::Automation;
+    let change = SetRemovals {
+        removed: [(id, is_unlisted)].into(),
+        readmitted: Vec::new(),
+    };
+    propose(node, change).await
+}
+
+/// Allows these nodes to join again.
+pub async fn readmit(node: &Node, mut ids: Vec<u64>) -> Result<(), ChangeFailure> {
+    let removed = read(node).await?;
+    ids.retain(|id| removed.contains_key(id));
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let change = SetRemovals {
+        readmitted: ids,
+        ..SetRemovals::default()
+    };
+    propose(node, change).await
+}
+
+/// Rejects a removed node's own request to join.
+pub async fn check_automatic_join(
+    node: &Node,
+    joiner: &PeerInfo,
+    address: &str,
+) -> Result<(), ChangeFailure> {
+    let id = joiner.member.id();
+    let removal = read(node).await?.get(&id).copied();
+    let is_barred = removal.is_some_and(|is_unlisted| is_unlisted || joiner.cluster_id.is_some());
+    // A removal can fail after it was recorded.
+    if is_barred && node.raft.status().member(id).is_none() {
+        return Err(ChangeFailure::Refused(format!(
+            "node {id} was removed from the cluster; to add it again, run `corndogs cluster add-node {id}={address}`, or \
+             `corndogs cluster reconcile` with --members that lists it"
+        )));
+    }
+    Ok(())
+}
+
+async fn read(node: &Node) -> Result<std::collections::BTreeMap<u64, bool>, ChangeFailure> {
+    node.reader.wait().await.map_err(unavailable)?;
+    let lineage = node.read_local(|view| lineage::read(view));
+    Ok(lineage.map_err(unavailable)?.removed_nodes)
+}
+
+/// Bypasses the node's health, because a membership change may be the remedy for it.
+async fn propose(node: &Node, change: SetRemovals) -> Result<(), ChangeFailure> {
+    if node.version() < version::WITH_REMOVALS {
+        return Ok(());
+    }
+    let command = Command {
+        kind: Some(Kind::SetRemovals(change)),
+        ..Command::default()
+    };
+    let proposed = node.proposer.propose(&command).await;
+    proposed.map(drop).map_err(unavailable)
+}
+
+fn unavailable(why: impl ToString) -> ChangeFailure {
+    ChangeFailure::Unavailable(why.to_string())
+}
