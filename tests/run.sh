@@ -91,6 +91,14 @@ jepsen_lite() {
         --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-90}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
 }
 
+# The simulation's result depends on no clock, so it uses the processor time that the other tests leave.
+simulation() {
+    local count=${CORNDOGS_SIMULATION_SEEDS:-$seeds} result=0
+    nice -n 19 "$target/debug/simulation" --seeds "0..$count" || result=$?
+    nice -n 19 "$target/debug/simulation" --seeds "0..$((count * 2 / 5))" --restores || result=$?
+    return "$result"
+}
+
 # A planted bug is useless once its patch no longer applies.
 planted_bugs() {
     local patch
@@ -114,8 +122,7 @@ fi
 start packages install "$@"
 part "Build" 780 build
 part "Packages" 30 finish packages
-# The simulation's result depends on no clock, so it uses the processor time that the other tests leave.
-start simulation nice -n 19 "$target/debug/simulation" --seeds "0..${CORNDOGS_SIMULATION_SEEDS:-$seeds}"
+start simulation simulation
 part "Rust tests" "$rust_budget" rust_tests
 part "Python tests" "$python_budget" python_tests
 ! $full || [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" 180 kubernetes

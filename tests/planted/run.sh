@@ -13,9 +13,10 @@ trap 'git worktree remove --force "$tree"' EXIT
 
 # Prints how many seeds fail, and the first of them. Returns 1 if none fails.
 simulation() {
-    local said
+    local said mode
+    mode=$(sed -n '2s/^Simulation: //p' "$patch")
     (cd "$tree" && cargo build --quiet --locked --package simulation --target-dir "$target") || exit
-    if said=$("$target/debug/simulation" --seeds "0..${SEEDS:-60}" --twice 1000000); then
+    if said=$("$target/debug/simulation" --seeds "0..${SEEDS:-60}" --twice 1000000 ${mode:+"$mode"}); then
         return 1
     fi
     printf 'simulation, %s of %s; %s' "$(grep -o '^[0-9]* seeds in .* failed$' <<<"$said" | sed 's/.*, //')" "${SEEDS:-60}" "$(grep -m1 '^seed' <<<"$said")"

@@ -71,6 +71,35 @@ enum DirChange {
     Unlink(PathBuf, Vec<u8>),
 }
 
+impl Disk {
+    /// Moves what is known about a file, or about the contents of a directory.
+    fn move_tree(&mut self, old: &Path, new: &Path) {
+        let moved = self.durable.extract_if(.., |path, _| path.starts_with(old));
+        for (mut path, bytes) in moved.collect::<Vec<_>>() {
+            match path == old {
+                true => path = new.to_owned(),
+                false => move_inner_path(&mut path, old, new),
+            }
+            self.durable.insert(path, bytes);
+        }
+        for change in &mut self.changes {
+            if let DirChange::Rename(from, ..) = change {
+                move_inner_path(from, old, new);
+            }
+            let (DirChange::Rename(_, path, _) | DirChange::Unlink(path, _)) = change;
+            move_inner_path(path, old, new);
+        }
+    }
+}
+
+fn move_inner_path(path: &mut PathBuf, old: &Path, new: &Path) {
+    if path != old
+        && let Ok(rest) = path.strip_prefix(old)
+    {
+        *path = new.join(rest);
+    }
+}
+
 impl DirChange {
     fn directory(&self) -> Option<&Path> {
         match self {
@@ -169,21 +198,7 @@ pub fn on_rename(from: &Path, to: &Path) {
     let Some(old) = old.filter(|_| !disk.is_over && !is_sled_internal(&new)) else {
         return;
     };
-    let moved: Vec<PathBuf> = disk
-        .durable
-        .keys()
-        .filter(|path| path.starts_with(&old))
-        .cloned()
-        .collect();
-    for path in moved {
-        if let (Some(bytes), Ok(rest)) = (disk.durable.remove(&path), path.strip_prefix(&old)) {
-            let path = match rest.as_os_str().is_empty() {
-                true => new.clone(),
-                false => new.join(rest),
-            };
-            disk.durable.insert(path, bytes);
-        }
-    }
+    disk.move_tree(&old, &new);
     disk.changes.push(DirChange::Rename(old, new, before));
 }
 
@@ -368,15 +383,22 @@ fn find_unsynced_log(disk: &Disk, next: &Path) -> std::io::Result<BTreeSet<PathB
 fn revert_dir_changes(disk: &mut Disk, next: &Path, chance: &mut StdRng) -> std::io::Result<u64> {
     let kept = chance.random_range(0..=disk.changes.len());
     let mut undone = 0;
-    for change in disk.changes.drain(kept..).rev() {
+    while disk.changes.len() > kept
+        && let Some(change) = disk.changes.pop()
+    {
         undone += 1;
+        // The whole directory was deleted later.
+        if change
+            .directory()
+            .is_some_and(|parent| !next.join(parent).is_dir())
+        {
+            continue;
+        }
         match change {
             DirChange::Rename(from, to, before) => {
                 // The file was renamed again or removed since; then that change was undone before.
                 let _ = fs::rename(next.join(&to), next.join(&from));
-                if let Some(bytes) = disk.durable.remove(&to) {
-                    disk.durable.insert(from, bytes);
-                }
+                disk.move_tree(&to, &from);
                 if let Some(before) = before {
                     fs::write(next.join(&to), &before)?;
                     disk.durable.insert(to, before);

@@ -1,6 +1,6 @@
 //! Nodes join and replace themselves (`--auto-join`, `--auto-replace`), while faults interrupt each step of the protocol.
 //!
-//! Only one node joins at a time, so that every committed entry survives. The operator's only command is the removal of a node.
+//! Only one node joins at a time, so that every committed entry survives. The operator only removes a node, and allows it to return.
 
 use std::time::Duration;
 
@@ -265,11 +265,27 @@ pub async fn remove_nodes() {
             Ok(Err(status)) => status.message().contains("is not a member"),
             Err(_) => false,
         };
-        if is_removed {
+        if is_removed && readmit(id).await {
             with_world(|world| {
                 world.record_event("removed", &host_name(id));
                 world.to_remove = None;
             });
         }
     }
+}
+
+/// Allows a removed node to add itself again, as `corndogs cluster reconcile` does before a scale-up.
+async fn readmit(id: u64) -> bool {
+    let Some(leader) = ready_leader() else {
+        return false;
+    };
+    let peers = leader.peers();
+    let address = peers.address(peers.me()).unwrap_or_default();
+    let cluster_id = peers.cluster_id().unwrap_or_default();
+    let outsider = peers.as_outsider();
+    drop(leader);
+    outsider
+        .readmit(&address, cluster_id, vec![id])
+        .await
+        .is_ok()
 }

@@ -16,6 +16,7 @@ mod liveness;
 mod nemesis;
 mod network;
 mod node;
+mod restores;
 mod run;
 mod tail_loss;
 mod threads;
@@ -46,6 +47,9 @@ struct Args {
     /// Range of seeds with an exclusive end, such as 0..1000.
     #[arg(long, default_value = "0..100", value_parser = range)]
     seeds: (u64, u64),
+    /// Simulate restores, rollbacks and scaling instead of the task workload.
+    #[arg(long)]
+    restores: bool,
     /// Number of concurrent processes.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -69,15 +73,15 @@ fn range(text: &str) -> Result<(u64, u64), String> {
 fn main() -> ExitCode {
     let args = Args::parse();
     match args.seed {
-        Some(seed) => run_seed(seed, args.quiet),
+        Some(seed) => run_seed(seed, &args),
         None => run_seeds(&args),
     }
 }
 
-fn run_seed(seed: u64, quiet: bool) -> ExitCode {
+fn run_seed(seed: u64, args: &Args) -> ExitCode {
     corndogs_clock::simulation::enable();
     corndogs_net::net::install_simulated_network(network::TurmoilNetwork);
-    match quiet {
+    match args.quiet {
         true => start_watchdog(),
         false => with_world(|world| world.is_told = true),
     }
@@ -87,7 +91,7 @@ fn run_seed(seed: u64, quiet: bool) -> ExitCode {
         let told = told.with_ansi(false).with_filter(filter);
         tracing_subscriber::registry().with(told).init();
     }
-    if let Err(error) = run::run(seed) {
+    if let Err(error) = run::run(seed, args.restores) {
         eprintln!("seed {seed}: {error}");
         return ExitCode::FAILURE;
     }
@@ -132,10 +136,11 @@ struct SeedOutput {
     failed: bool,
 }
 
-fn run_seed_process(seed: u64) -> std::io::Result<SeedOutput> {
+fn run_seed_process(seed: u64, args: &Args) -> std::io::Result<SeedOutput> {
     let program = std::env::current_exe()?;
     let mut command = Command::new(&program);
     command.args(["--quiet", "--seed", &seed.to_string()]);
+    command.args(args.restores.then_some("--restores"));
     let output = command.stdin(Stdio::null()).output().map_err(|error| {
         // A new build may have replaced this program's file.
         let what = format!("cannot start {}: {error}", program.display());
@@ -172,7 +177,7 @@ fn run_seeds(args: &Args) -> ExitCode {
                     if seed >= args.seeds.1 {
                         return;
                     }
-                    let is_good = check_seed(seed, args.twice, &counts);
+                    let is_good = check_seed(seed, args, &counts);
                     bad.fetch_add(u64::from(!is_good), Ordering::Relaxed);
                 }
             });
@@ -193,8 +198,8 @@ fn run_seeds(args: &Args) -> ExitCode {
 }
 
 /// Runs a seed, some twice; returns false and prints why if something is wrong.
-fn check_seed(seed: u64, twice: u64, counts: &Mutex<BTreeMap<String, u64>>) -> bool {
-    let said = match run_seed_process(seed) {
+fn check_seed(seed: u64, args: &Args, counts: &Mutex<BTreeMap<String, u64>>) -> bool {
+    let said = match run_seed_process(seed, args) {
         Ok(said) => said,
         Err(error) => {
             println!("seed {seed}: {error}");
@@ -213,8 +218,8 @@ fn check_seed(seed: u64, twice: u64, counts: &Mutex<BTreeMap<String, u64>>) -> b
         }
     }
     let again = seed
-        .is_multiple_of(twice.max(1))
-        .then(|| run_seed_process(seed));
+        .is_multiple_of(args.twice.max(1))
+        .then(|| run_seed_process(seed, args));
     let differs = again.is_some_and(|again| again.map_or(true, |again| again.trace != said.trace));
     if !said.failed && !differs {
         return true;
@@ -234,6 +239,7 @@ fn check_seed(seed: u64, twice: u64, counts: &Mutex<BTreeMap<String, u64>>) -> b
     } else {
         " --release"
     };
-    println!("    reproduce with: cargo run{profile} -p simulation -- --seed {seed}");
+    let mode = if args.restores { " --restores" } else { "" };
+    println!("    reproduce with: cargo run{profile} -p simulation -- --seed {seed}{mode}");
     false
 }

@@ -9,7 +9,7 @@ use corndogs_clock::version;
 use corndogs_cluster::node::health::HealthState;
 use corndogs_net::net::TcpListener;
 use corndogs_server::config::{ClusterConfig, Config};
-use corndogs_server::server::{NodeTls, open_data_dir, start_node};
+use corndogs_server::server::{FetchBackup, FetchedBackup, NodeTls, open_data_dir, start_node};
 use tokio::runtime::Handle;
 
 use crate::world::with_world;
@@ -31,9 +31,9 @@ fn listed_nodes() -> u64 {
     NODES - u64::from(with_world(|world| world.is_last_node_unlisted))
 }
 
-fn config(id: u64) -> Config {
-    let is_automatic = with_world(|world| world.is_automatic);
-    let members = (1..=listed_nodes()).map(|id| (id, format!("{}:{PEER_PORT}", host_name(id))));
+/// The options of a node whose `--members` lists this many nodes.
+pub fn base_config(id: u64, listed: u64) -> Config {
+    let members = (1..=listed).map(|id| (id, format!("{}:{PEER_PORT}", host_name(id))));
     let at = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
     Config {
         data_dir: with_world(|world| world.nodes[&id].dir.clone()),
@@ -44,12 +44,19 @@ fn config(id: u64) -> Config {
             peer_listen: at(PEER_PORT),
             members: members.collect::<BTreeMap<_, _>>(),
         }),
+        ..Config::default()
+    }
+}
+
+fn config(id: u64) -> Config {
+    let is_automatic = with_world(|world| world.is_automatic);
+    Config {
         auto_join: is_automatic,
         auto_replace: is_automatic,
         snapshot_every: with_world(|world| world.snapshot_every),
         timeout_sweep: Some(Duration::from_millis(200)),
         known_version: choose_binary_version(id),
-        ..Config::default()
+        ..base_config(id, listed_nodes())
     }
 }
 
@@ -137,11 +144,18 @@ pub async fn run(id: u64) -> turmoil::Result {
     }
 }
 
-async fn start(config: &Config) -> Result<corndogs_server::server::RunningServer, String> {
+/// Starts a node. Backups are local files.
+pub async fn start(config: &Config) -> Result<corndogs_server::server::RunningServer, String> {
     let directory = open_data_dir(config).map_err(|error| error.to_string())?;
     let grpc = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT).into()).await;
     let grpc = grpc.map_err(|error| error.to_string())?;
     let health = Arc::new(HealthState::default());
-    let started = start_node(config, NodeTls::default(), directory, grpc, health).await;
+    let fetch: FetchBackup = |path, _| {
+        Ok(FetchedBackup {
+            path: path.into(),
+            cluster_id: None,
+        })
+    };
+    let started = start_node(config, NodeTls::default(), directory, fetch, grpc, health).await;
     started.map_err(|error| error.to_string())
 }

@@ -1,6 +1,7 @@
 //! One simulated run, from its seed to its verdict.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::nemesis::Nemesis;
 use crate::node::{self, NODES, host_name};
 use crate::tail_loss::{self, TailLoss};
 use crate::world::{NodeSlot, has_converged, with_world};
-use crate::{disk, libc_overrides, volumes};
+use crate::{disk, libc_overrides, restores, volumes};
 
 const TICK: Duration = Duration::from_millis(1);
 const CLIENTS: u64 = 4;
@@ -33,19 +34,27 @@ const RECOVERY_PHASE_MS: u64 = 50_000;
 const FIRST_SEED_WITH_HUNG_DISKS: u64 = 61;
 
 /// Runs a seed. The shared state then has the result.
-pub fn run(seed: u64) -> std::io::Result<()> {
+pub fn run(seed: u64, has_restores: bool) -> std::io::Result<()> {
     let home = tempfile::Builder::new()
         .prefix("simulation")
         .tempdir_in(tmpfs_dir())?;
     libc_overrides::seed_thread(seed);
     libc_overrides::set_now_ns(0);
+    disk::init(home.path());
+    with_world(|world| world.home = home.path().display().to_string());
+    std::panic::set_hook(Box::new(panic_hook));
+    match has_restores {
+        true => restores::run(seed, home.path()),
+        false => run_workload(seed, home.path()),
+    }
+    Ok(())
+}
+
+fn run_workload(seed: u64, home: &Path) {
     let mut chance = StdRng::seed_from_u64(seed);
     let tail_loss = TailLoss::new(seed);
     let lasting = LastingFault::new(seed);
     let may_hang_disks = seed >= FIRST_SEED_WITH_HUNG_DISKS && !lasting.is_finished();
-    disk::init(home.path());
-    with_world(|world| world.home = home.path().display().to_string());
-    std::panic::set_hook(Box::new(panic_hook));
     let mut sim = Builder::new()
         .rng_seed(seed)
         .tick_duration(TICK)
@@ -58,7 +67,7 @@ pub fn run(seed: u64) -> std::io::Result<()> {
     let snapshot_every = chance.random_range(20..130);
     with_world(|world| world.snapshot_every = snapshot_every);
     for id in 1..=NODES {
-        let dir = home.path().join(format!("{}.0", host_name(id)));
+        let dir = home.join(format!("{}.0", host_name(id)));
         let slot = NodeSlot::new(dir, chance.random_range(-50_000_000..50_000_000));
         with_world(|world| world.nodes.insert(id, slot));
         sim.host(host_name(id), move || node::run(id));
@@ -89,7 +98,7 @@ pub fn run(seed: u64) -> std::io::Result<()> {
         last.check_final_steps(&tasks, quiet_since_ms).await;
         Ok(())
     });
-    let nemesis = Nemesis::new(chance, home.path(), may_hang_disks);
+    let nemesis = Nemesis::new(chance, home, may_hang_disks);
     run_steps(&mut sim, nemesis, tail_loss, &lasting, joins, &is_at_rest);
     with_world(|world| {
         world
@@ -101,7 +110,6 @@ pub fn run(seed: u64) -> std::io::Result<()> {
     });
     disk::shut_down();
     drop(sim);
-    Ok(())
 }
 
 fn add_clients(sim: &mut Sim<'_>, chance: &mut StdRng) {
