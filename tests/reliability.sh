@@ -7,8 +7,9 @@ cd "$(dirname "$0")/.."
 
 simulation() {
     # Optimized, but with assertions: a seed takes about half the processor time.
-    cargo run --config profile.dev.opt-level=2 --config 'profile.dev.package."*".opt-level=3' --package simulation -- \
-        --seeds "0..${SEEDS:-10000}" --twice 100
+    local run=(cargo run --config profile.dev.opt-level=2 --config 'profile.dev.package."*".opt-level=3' --package simulation --
+        --seeds "0..${SEEDS:-10000}" --twice 100)
+    "${run[@]}" && "${run[@]}" --restores
 }
 jepsen-lite() {
     cargo run --package jepsen-lite -- --nemesis all --time "${SECONDS_OF_FAULTS:-7200}" --seed "${SEED:-1}"

@@ -110,6 +110,13 @@ fn apply_command<S: ViewMut>(
     }
 }
 
+fn may_end_other_tasks(kind: &Kind) -> bool {
+    matches!(
+        kind,
+        Kind::Submit(_) | Kind::SubmitTasks(_) | Kind::Complete(_) | Kind::Fail(_)
+    )
+}
+
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
@@ -117,10 +124,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     }
     let view = &*store;
     let has_steps = view.header().version >= crate::version::WITH_STEPS;
-    let may_end_more = matches!(
-        kind,
-        Some(Kind::Submit(_) | Kind::SubmitTasks(_) | Kind::Complete(_) | Kind::Fail(_))
-    );
+    let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let submitted = match &kind {
         Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),
         _ => 1,

@@ -143,7 +143,8 @@ impl Participant {
     }
 
     async fn enter(&mut self, phase: Phase) -> Result<(), ServerError> {
-        let was_staged = matches!(self.state.phase(), Phase::Staged | Phase::Promised);
+        let before = self.state.phase();
+        let was_staged = matches!(before, Phase::Staged | Phase::Promised);
         let discards = self.state.plan.is_none();
         // The remains of an interrupted attempt may fill the disk. Staged data must outlast the state that refers to it.
         if discards && !was_staged {
@@ -159,11 +160,12 @@ impl Participant {
         }
         match phase {
             Phase::Idle => {}
+            Phase::Abandoned if before == Phase::Declined => {}
             Phase::Requested if was_staged => {
                 tracing::info!("restore withdrawn; the staged data was deleted")
             }
             Phase::Declined => tracing::warn!(
-                "the backup was not restored, because the other members are running a cluster; joining that cluster instead (to restore it, stop all nodes, and start them with a new --restore-id)"
+                "the backup was not restored, because the other members are running a cluster; joining that cluster instead (to replace that cluster, stop all nodes, and start them with a new --restore-id)"
             ),
             Phase::Abandoned => tracing::warn!(
                 "--restore-from was removed before this node restored the backup; its data is unchanged"
