@@ -133,16 +133,31 @@ def test_questions(project):
     """) == "refunded 42\n"
 
 
+def test_celery_chord_with_a_failed_part_skips_its_callback(project):
+    project.write("celery.md")
+    project.workers.append(project.command("corndogs-worker shop.checked:app"))
+    assert project.script("""
+        from corndogs_client import TaskFailed
+        from shop.checked import report_or_alert
+        from shop.tasks import app, ship, ship_all
+        try:
+            app.result(ship_all([1, -1]))
+        except TaskFailed as failed:
+            print(failed.state)
+        for order in (-1, 2):
+            print(app.result(app.client.gather([ship.task(1), ship.task(order)], then=report_or_alert.task())))
+    """) == "canceled\n1 not shipped\nall shipped\n"
+
+
 def test_celery(project):
     text, _ = project.write("celery.md")
     project.workers.append(project.command("corndogs-worker shop.tasks:app"))
     project.script("""
         from datetime import timedelta
-        from shop.tasks import app, charge, report, ship
+        from shop.tasks import app, charge, ship, ship_all
         charge.using(run="r").submit(13)
         assert app.client.run("r", timeout=timedelta(minutes=1)).completed == 2
-        task = app.client.gather([ship.task(number) for number in range(9)], then=report.task())
-        assert app.result(task)[8] == "shipped 8"
+        assert app.result(ship_all(list(range(9))))[8] == "shipped 8"
         ship.using(delay=timedelta(minutes=1), queue="slow").submit(7)
         app.client.submit_many([ship.task(number) for number in range(9)])
     """)
