@@ -11,7 +11,7 @@ hooks:
 
 extra:
   # Not `repo_url`, with which the theme would call GitHub's API from each page.
-  repository: https://github.com/catalystcommunity/corndogs
+  repository: !ENV [MANUAL_REPOSITORY_URL, ""]
 
 theme:
   name: material

@@ -30,7 +30,8 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 # The oldest version that Rust supports.
 GLIBC = "2.17"
-MAINTAINER = "Catalyst Community <catalystcommunity@users.noreply.github.com>"
+# Debian requires a maintainer with an address. It is the person who builds the package.
+MAINTAINER = f"{os.environ.get('DEBFULLNAME', 'Unknown')} <{os.environ.get('DEBEMAIL', 'unknown@unknown.invalid')}>"
 LICENSES = ("LICENSE-APACHE", "LICENSE-MIT")
 # The name of each architecture in each package format.
 NAMES = {"x86_64": {"deb": "amd64", "npm": "x64"}, "aarch64": {"deb": "arm64", "npm": "arm64"}}
@@ -96,7 +97,7 @@ def packages(given: argparse.Namespace, tools: Path, work: Path) -> Iterator[Pat
         yield wheel(program, tools, work / architecture / "wheel", given.into)
         yield npm_program(program, work / architecture / "npm", given.into)
         yield deb(program, work / architecture / "deb", given.into)
-    yield npm_command(program, work / "npm-command", given.into)
+    yield npm_command(program, given.target, work / "npm-command", given.into)
     yield python_client(tools, given.into)
     yield typescript_client(work / "npm-client", given.into)
 
@@ -152,7 +153,7 @@ def strip(binary: Path, work: Path) -> Path:
 
 
 def wheel(program: Program, tools: Path, work: Path, into: Path) -> Path:
-    """`pip install corndogs` installs the binary next to Python's. The wheel has no module: pycorndogs uses that name."""
+    """A wheel that installs the binary next to Python's. It has no module: pycorndogs uses that name."""
     name = f"corndogs-{program.about['version']}"
     scripts, info = work / f"{name}.data" / "scripts", work / f"{name}.dist-info"
     scripts.mkdir(parents=True)
@@ -164,7 +165,7 @@ def wheel(program: Program, tools: Path, work: Path, into: Path) -> Path:
     description = (HERE / "README.md").read_text()
     (info / "METADATA").write_text(
         f"Metadata-Version: 2.4\nName: corndogs\nVersion: {program.about['version']}\nSummary: {program.about['description']}\n"
-        f"License-Expression: {program.about['license']}\n{files}Project-URL: Source, {program.about['repository']}\n"
+        f"License-Expression: {program.about['license']}\n{files}"
         f"Description-Content-Type: text/markdown\n\n{description}"
     )
     tag = f"py3-none-manylinux_{program.glibc.replace('.', '_')}_{program.architecture}"
@@ -201,11 +202,11 @@ def npm_program(program: Program, work: Path, into: Path) -> Path:
     return npm_pack(told, work, into, program.compression)
 
 
-def npm_command(program: Program, work: Path, into: Path) -> Path:
-    """Packages the launcher that `npx corndogs` runs."""
+def npm_command(program: Program, architectures: list[str], work: Path, into: Path) -> Path:
+    """Packages the launcher. It names only the binaries built with it, since npm would seek others in its registry."""
     shutil.copytree(HERE / "npm", work)
     version = program.about["version"]
-    programs = {f"@corndogs/linux-{names['npm']}": version for names in NAMES.values()}
+    programs = {f"@corndogs/linux-{NAMES[architecture]['npm']}": version for architecture in architectures}
     told = {**npm_about(program, "corndogs"), "bin": {"corndogs": "corndogs.js"}, "optionalDependencies": programs}
     return npm_pack(told, work, into, program.compression)
 
@@ -213,7 +214,7 @@ def npm_command(program: Program, work: Path, into: Path) -> Path:
 def npm_about(program: Program, name: str) -> dict[str, object]:
     """The metadata shared by all npm packages."""
     about = {key: program.about[key] for key in ("version", "description", "license")}
-    return {"name": name, **about, "repository": program.about["repository"]}
+    return {"name": name, **about}
 
 
 def npm_pack(told: dict[str, object], work: Path, into: Path, compression: int, readme: Path = HERE / "README.md") -> Path:
@@ -238,7 +239,6 @@ def deb(program: Program, work: Path, into: Path) -> Path:
         "architecture": architecture,
         "glibc": program.glibc,
         "maintainer": MAINTAINER,
-        "homepage": program.about["repository"],
     }
     control.write_text(control.read_text().format(**told))
     put(program.path, work / "usr" / "bin" / "corndogs", 0o755)
@@ -253,10 +253,10 @@ def deb(program: Program, work: Path, into: Path) -> Path:
 
 
 def write_changelog(program: Program, path: Path) -> None:
-    """Writes the Debian changelog: the version, and a link to its changes."""
-    version, home = program.about["version"], program.about["repository"]
+    """Writes the Debian changelog: the version, and where to find its changes."""
+    version = program.about["version"]
     date = formatdate(float(os.environ.get("SOURCE_DATE_EPOCH", time.time())))
-    text = f"corndogs ({version}) unstable; urgency=medium\n\n  * Changes: {home}/blob/main/CHANGELOG.md\n\n -- {MAINTAINER}  {date}\n"
+    text = f"corndogs ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the source.\n\n -- {MAINTAINER}  {date}\n"
     path.write_bytes(gzip.compress(text.encode(), mtime=0))
 
 

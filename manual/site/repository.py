@@ -16,6 +16,7 @@ OUTSIDE_PAGES = ("statefulset/README.md", "cluster/README.md", "clients/*/README
 _CODE_OR_LINK = re.compile(
     r"^ *```(?s:.*?)^ *```|``.+?``|`[^`\n]*`|(\]\(|^\[[^\]\n]+\]: +)(?![\w+]+:)([^)#\s]+)", re.MULTILINE
 )
+_LINK_WITHOUT_REPOSITORY = re.compile(r"\[([^\[\]]*)\]\(/(?:tree|blob)/HEAD/[^)]*\)")
 
 
 def outside_pages(config: MkDocsConfig) -> list[File]:
@@ -25,7 +26,10 @@ def outside_pages(config: MkDocsConfig) -> list[File]:
 
 
 def rewrite_links(markdown: str, page: File, files: Files, repository_url: str) -> str:
-    """Points each relative link to its target in the site, or else in the repository."""
+    """Points each relative link to its target in the site, or else in the repository.
+
+    If the repository has no URL, a link to it becomes plain text.
+    """
     in_site = {_source(file): file.src_uri for file in files if file.abs_src_path}
 
     def rewrite(match: re.Match[str]) -> str:
@@ -41,7 +45,7 @@ def rewrite_links(markdown: str, page: File, files: Files, repository_url: str) 
         view = "tree" if target.is_dir() else "blob"
         return f"{start}{repository_url}/{view}/HEAD/{target.relative_to(ROOT).as_posix()}"
 
-    return _CODE_OR_LINK.sub(rewrite, markdown)
+    return _LINK_WITHOUT_REPOSITORY.sub(r"\1", _CODE_OR_LINK.sub(rewrite, markdown))
 
 
 def _source(file: File) -> Path:

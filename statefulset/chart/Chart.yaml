@@ -7,9 +7,6 @@ version: 0.3.0
 appVersion: 0.3.0
 # From 1.30 on, Kubernetes itself can sleep before SIGTERM; the image has no shell for that.
 kubeVersion: ">=1.30.0-0"
-home: https://github.com/catalystcommunity/corndogs
-sources:
-  - https://github.com/catalystcommunity/corndogs
 keywords:
   - queue
   - tasks

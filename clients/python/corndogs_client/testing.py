@@ -59,15 +59,13 @@ class Server:
 
 
 def program() -> str:
-    """Returns the path of the server binary: the environment variable CORNDOGS_BIN, else the binary from
-    `pip install corndogs`, else the one on the PATH.
+    """Returns the path of the server binary: the environment variable CORNDOGS_BIN, else the binary in
+    this Python environment, else the one on the PATH.
     """
     if named := os.environ.get("CORNDOGS_BIN"):
         return named
     scripts = sysconfig.get_path("scripts")
     found = shutil.which("corndogs", path=scripts) or shutil.which("corndogs")
     if found is None:
-        raise RuntimeError(
-            "the `corndogs` binary was not found; run `pip install corndogs`, or set CORNDOGS_BIN to its path"
-        )
+        raise RuntimeError("the `corndogs` binary was not found; add it to PATH, or set CORNDOGS_BIN to its path")
     return found

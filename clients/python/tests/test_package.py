@@ -63,6 +63,9 @@ def test_a_wheel_can_be_built(tmp_path):
     names = set(zipfile.ZipFile(wheel).namelist())
     assert {"corndogs_client/py.typed", "corndogs_client/worker.py", str(GENERATED / "corndogs_pb2.py")} <= names
     assert not [name for name in names if name.startswith("tests")]
+    for license in ("LICENSE-APACHE", "LICENSE-MIT"):
+        [name] = [name for name in names if name.endswith(f"/licenses/{license}")]
+        assert zipfile.ZipFile(wheel).read(name) == (ROOT / license).read_bytes()
 
 
 def test_workers_report_the_packages_version():

@@ -62,7 +62,7 @@ ANSWERS = {
 
 
 def run(*arguments):
-    variables = {**os.environ, "MANUAL_SITE_URL": ""}
+    variables = {**os.environ, "MANUAL_SITE_URL": "", "MANUAL_REPOSITORY_URL": "https://git.example/corndogs"}
     command = [sys.executable, "-m", *arguments]
     ran = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
@@ -115,8 +115,17 @@ def test_anchors_equal_githubs(site):
 def test_links_lead_to_the_site_or_else_to_the_repository(site):
     architecture = html(site, "ARCHITECTURE.md")
     assert 'href="../concepts/"' in architecture
-    assert 'href="https://github.com/catalystcommunity/corndogs/tree/HEAD/crates/log/src"' in architecture
+    assert 'href="https://git.example/corndogs/tree/HEAD/crates/log/src"' in architecture
     assert 'href="clients/python/"' in html(site, "README.md")
+
+
+def test_links_to_a_repository_without_a_url_become_text():
+    from mkdocs.structure.files import File, Files
+
+    from manual.site.repository import rewrite_links
+
+    page = File("ARCHITECTURE.md", str(ROOT), "site", True)
+    assert rewrite_links("[`log`](crates/log) and [top](#top)", page, Files([page]), "") == "`log` and [top](#top)"
 
 
 @pytest.mark.skipif(not shutil.which("chromium"), reason="Chromium is not installed")

@@ -81,8 +81,8 @@ def shop(tmp_path, server):
 
 
 def test_what_the_pages_show_works(shop):
-    (init, get, replace, *runs), nameless = shop.write(PAGES / "README.md")
-    for command in (init, replace, get):
+    (init, replace, require, *runs), nameless = shop.write(PAGES / "README.md")
+    for command in (init, replace, require):
         shop.run(command)
     assert runs == ["go run ./cmd/worker", "go run ./cmd/submit"]
     others = {page.name: shop.write(page)[1] for page in PAGES.glob("*.md") if page.name != "README.md"}
@@ -140,10 +140,8 @@ def publish_to_proxy(proxy):
 def test_a_release_can_be_fetched_and_runs_the_first_example(tmp_path, server, publish):
     places = {**publish(tmp_path / "source"), "GOMODCACHE": str(tmp_path / "modules")}
     project = Project(tmp_path / "hello", **places, CORNDOGS_ADDRESS=f"127.0.0.1:{server.port}")
-    (tag, get), _ = Project(tmp_path / "page").write(PAGES / "production.md")
-    assert tag == f"git tag {CLIENT.relative_to(ROOT)}/v{VERSION}"
     project.run("go mod init hello")
-    project.run(get)
+    project.run(f"go get {MODULE}@v{VERSION}")
     assert project.write(CLIENT / "README.md") == ([], 0)
     project.run("go build")
     project.work("hello", "started", "got hello")

@@ -166,7 +166,7 @@ def test_installs_from_an_unbuilt_checkout_and_runs_the_readme(way, address, tmp
     for name in ("package.json", ".gitignore"):
         shutil.copy(ROOT / name, checkout)
     if way == "pack":
-        source = client / run("npm", "pack", "--prefer-offline", cwd=client).splitlines()[-1]
+        source = tmp_path / run("npm", "pack", "--prefer-offline", client, cwd=tmp_path).splitlines()[-1]
     else:
         for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "Test"]):
             run("git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *command, cwd=checkout)

@@ -27,7 +27,8 @@ def run(*command, **options):
 def packages(tmp_path_factory):
     """All packages of the program that the tests use."""
     into = tmp_path_factory.mktemp("packages")
-    run(sys.executable, str(BUILD), "--binary", BINARY, "--quick", "--into", str(into))
+    variables = {**os.environ, "DEBFULLNAME": "Test Packager", "DEBEMAIL": "packager@example.com"}
+    run(sys.executable, str(BUILD), "--binary", BINARY, "--quick", "--into", str(into), env=variables)
     return into
 
 

@@ -40,6 +40,7 @@ NOT_RUN = {
     ("docs/operations/dashboard.md", "location /corndogs/"): "it is a part of nginx's configuration",
     ("docs/operations/proxies.md", "upstream corndogs"): "test_relay_proxies.py runs it",
     ("docs/operations/proxies.md", "listen corndogs"): "the same",
+    ("docs/operations/install.md", "cargo install"): "it builds the project",
     ("docs/operations/install.md", "python3 packaging/build.py"): "it builds the project; test_packages.py packages the program",
     ("docs/operations/docker.md", "docker build"): "it needs a Docker engine; test_chart.py checks the Dockerfile",
     ("docs/operations/docker.md", "corndogs access init"): "the same",

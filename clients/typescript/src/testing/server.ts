@@ -48,9 +48,7 @@ function untilReady(child: ChildProcess): Promise<Omit<TestServer, "stop">> {
     const fail = () => reject(new Error(`the server failed to start:\n${log}`));
     setTimeout(fail, PATIENCE_MS).unref();
     child.on("close", fail).on("error", (cause) => {
-      reject(
-        new Error("cannot start `corndogs`; run `npm install --save-dev corndogs`, or set CORNDOGS_BIN to its path", { cause }),
-      );
+      reject(new Error("cannot start `corndogs`; add it to PATH, or set CORNDOGS_BIN to its path", { cause }));
     });
     createInterface(child.stderr as Readable).on("line", (line) => {
       log = `${log.slice(-4000)}${line}\n`;
