@@ -56,6 +56,7 @@ nav:
       - README.md
       - tutorial.md
       - concepts.md
+      - guides/command-line.md
   - Guides:
       - guides/workers.md
       - guides/retries.md
@@ -136,5 +137,6 @@ nav:
   - Design:
       - design/guarantees.md
       - design/performance.md
+      - design/alternatives.md
       - design/testing.md
       - ARCHITECTURE.md

@@ -1,8 +1,10 @@
 """Runs the commands in the documents like a reader who follows them."""
 
+from pathlib import Path
+
 import pytest
 from document_reader import DOCUMENTS, NOT_RUN, WITH_DATABASE, Reader, blocks, read
-from servers import Cluster, Server
+from servers import BINARY, Cluster, Server
 
 
 @pytest.fixture(scope="module")
@@ -16,6 +18,11 @@ def nodes(tmp_path_factory):
     cluster.stop()
 
 
+def test_the_rust_hello_example_processes_its_task(nodes, tmp_path):
+    example = "examples/hello"
+    Reader(tmp_path, *nodes).run(str(Path(BINARY).parent / example), example)
+
+
 @pytest.mark.parametrize(
     "document",
     [
@@ -26,11 +33,6 @@ def nodes(tmp_path_factory):
 )
 def test_what_a_document_shows_works(document, nodes, tmp_path):
     read(document, Reader(tmp_path, *nodes))
-
-
-@pytest.mark.parametrize("client", ["go", "typescript"])
-def test_the_first_example_is_that_of_its_client(client):
-    assert blocks(f"clients/{client}/README.md")[0] in blocks("README.md")
 
 
 def test_nothing_is_left_out_that_is_not_there():

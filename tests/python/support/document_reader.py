@@ -26,10 +26,7 @@ WITH_DATABASE = ["docs/operations/import.md", "docs/guides/outbox.md"]
 # How the blocks begin that are not run, and why they aren't.
 NOT_RUN = {
     ("README.md", "cargo run --release -- run"): "it builds the project",
-    ("README.md", "./cluster/run.sh"): "it builds the project; test_cluster_script.py runs it",
     ("README.md", "./tests/run.sh"): "it tests the project",
-    ("README.md", "package main"): "it is that of the client's README, which test_go.py runs",
-    ("README.md", "import { Client"): "it is that of the client's README, which test_typescript.py runs",
     ("docs/operations/backups.md", "export AWS_ACCESS_KEY_ID"): "it needs a bucket; test_backups.py has one",
     ("docs/guides/outbox-orms.md", "from corndogs_client import Submit"): "test_outbox_pages.py runs it",
     ("docs/guides/outbox-orms.md", "package orders"): "the same",
@@ -73,7 +70,7 @@ SHOWS = {
     "corndogs work ": 'grep "got hello" $OUTPUT',
     "app.worker().run()": 'grep "got hello" $OUTPUT',
     "node:http2": 'grep "got hello" $OUTPUT',
-    "Submits a task, and works": 'grep "got hello" $OUTPUT',
+    "examples/hello": 'grep "got hello" $OUTPUT',
     "cli-worker.sh": "grep hello $OUTPUT",
     "GetNextTask(": "grep hello $OUTPUT",
     "curl -sf --json": "grep hello $OUTPUT",
@@ -195,9 +192,6 @@ class Reader:
         if block.language == "js":
             (self.home / "shown.mjs").write_text(self.fill(block.text), encoding="utf-8")
             return self.run("node shown.mjs", block.text)
-        if block.language == "rust":
-            assert block.text == (ROOT / "clients" / "rust" / "examples" / "hello.rs").read_text(encoding="utf-8")
-            return self.run(os.path.join(os.path.dirname(BINARY), "examples", "hello"), block.text)
         if block.language == "toml":
             (self.home / "shown.toml").write_text(self.fill(block.text), encoding="utf-8")
             return self.run("corndogs access check shown.toml", block.text)
