@@ -15,6 +15,15 @@ python_packages() {
     cp "tests/python/$1" "$installed"
 }
 
+# unavailable REASON: tests skip themselves if a program is missing, which must not go unnoticed in CI.
+unavailable() {
+    if [ "${CI:-}" = true ]; then
+        echo "error: $1; CI must not skip the tests that need them" >&2
+        exit 1
+    fi
+    echo "$1; the tests that need them are skipped"
+}
+
 # Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay, and jq for the manual: PyPI has none of them.
 system_packages() {
     local missing=()
@@ -29,11 +38,11 @@ system_packages() {
     [ -d /usr/share/gocode/src/github.com/jinzhu/gorm ] || missing+=(golang-github-jinzhu-gorm-dev)
     [ ${#missing[@]} = 0 ] && return
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-        echo "install ${missing[*]}, or some tests are skipped"
+        unavailable "these packages are missing, and installing them requires root and apt-get: ${missing[*]}"
         return
     fi
     if ! { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null; }; then
-        echo "${missing[*]} can't be installed: some tests are skipped"
+        unavailable "these packages could not be installed: ${missing[*]}"
     fi
 }
 
