@@ -36,7 +36,6 @@ markdown_extensions:
       toc_depth: 3
 
 plugins:
-  # manual/site/search.py ranks the pages, and prepares queries.
   - search:
       separator: '[\s\-.,:;!?=/()\[\]{}"''`]+|&\w+;'
       pipeline: [stemmer, stopWordFilter, trimmer]
@@ -57,6 +56,7 @@ nav:
       - tutorial.md
       - concepts.md
       - guides/command-line.md
+      - faq.md
   - Guides:
       - guides/workers.md
       - guides/retries.md

@@ -13,7 +13,7 @@ from mkdocs.structure.pages import Page
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from manual.anchors import PageAnchors
-from manual.site import llms, repository, search
+from manual.site import llms, repository
 
 _anchors = PageAnchors()
 _navigation = Navigation([], [])
@@ -39,7 +39,6 @@ def on_nav(nav: Navigation, config: MkDocsConfig, files: Files) -> None:
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
     """Prepares a page for rendering."""
     _anchors.clear()
-    page.meta["search"] = {"boost": search.boost(page.file.src_uri)}
     # MkDocs takes a page's title from its heading only if no comment precedes it.
     markdown = re.sub(r"\A<!--.*-->\n+", "", markdown)
     # Python-Markdown does not recognize fences with rustdoc's attributes, such as `rust,no_run`.
@@ -53,7 +52,8 @@ def on_page_content(html: str, page: Page, config: MkDocsConfig, files: Files) -
 
 
 def on_post_build(config: MkDocsConfig) -> None:
-    """Writes the files for language models, and extends the search."""
+    """Writes the files for language models, and makes the search stem its queries."""
     llms.write(_navigation, config)
-    search.add_questions(Path(config.site_dir))
-    search.extend_worker(Path(config.site_dir))
+    [worker] = Path(config.site_dir).glob("assets/javascripts/workers/search.*.min.js")
+    script = Path(__file__).with_name("stem_query.js").read_bytes()
+    worker.write_bytes(script + worker.read_bytes().removeprefix(script))
