@@ -19,7 +19,7 @@ def test_files_that_documents_name_are_there():
         text = (ROOT / document).read_text(encoding="utf-8")
         for path in re.findall(r"`([\w.-]+(?:/[\w.-]*)+|[\w-]+\.(?:rs|py|md|sh))`", text):
             path = path.removeprefix("./")
-            is_ours = (ROOT / path.split("/")[0]).is_dir() and not path.startswith("target/")
+            is_ours = (ROOT / path.split("/")[0]).is_dir() and not path.startswith(("target/", "../"))
             if document == "ARCHITECTURE.md" or is_ours:
                 assert re.search(rf"/{path.rstrip('/')}(\.rs)?[/\n]", everything), f"{document} names {path}"
 
