@@ -12,7 +12,7 @@ use super::automatic::{
     wait_for_voters,
 };
 use crate::common::cluster::{Cluster, Node, run_corndogs};
-use crate::common::{Server, ServerSetup};
+use crate::common::{Server, ServerSetup, wait_until};
 
 /// A stopped cluster, the tasks in its backup, and those that were submitted afterwards.
 async fn backed_up_cluster(backup: &Path) -> (Cluster, Vec<Task>, Vec<Task>) {
@@ -233,10 +233,10 @@ async fn empty_nodes_without_the_backup_copy_it_from_the_first_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn restore_command_supersedes_the_old_cluster_once_its_node_has_served() {
+async fn backup_restored_into_one_of_three_nodes_never_supersedes_the_others() {
     let home = tempfile::tempdir().unwrap();
     let backup = home.path().join("backup");
-    let (mut cluster, mut tasks, _) = backed_up_cluster(&backup).await;
+    let (mut cluster, _, later) = backed_up_cluster(&backup).await;
     let first = cluster.node_mut(1);
     first.wipe();
     let output = run_corndogs(&[
@@ -248,22 +248,21 @@ async fn restore_command_supersedes_the_old_cluster_once_its_node_has_served() {
     .await;
     assert_eq!(output.code, Some(0), "{output:?}");
     first.start();
-    tasks.extend(submit(first.grpc).await);
+    first.wait_ready().await;
 
-    first.pause();
     for id in [2, 3] {
         cluster.node_mut(id).start();
     }
-    cluster.wait_all_ready().await;
-    cluster.node_mut(1).resume();
-    for id in [2, 3] {
-        cluster
-            .node(id)
-            .wait_for_message(&["`corndogs backup --data-dir`; rejecting calls"])
-            .await;
-        assert_eq!(cluster.node(id).readyz().await.0, 503);
-    }
-    assert_eq!(find(cluster.node(1).grpc, &tasks).await, tasks);
+    // Which side yields depends on whether the first probes succeed.
+    wait_until("a node that reports the other cluster", async || {
+        let mut logs = cluster.nodes.values().map(Node::stderr);
+        logs.any(|log| log.contains("belongs to a different cluster"))
+            .then_some(())
+    })
+    .await;
+    restart_empty(cluster.node_mut(1));
+    wait_for_voters(&mut cluster, &[1, 2, 3]).await;
+    assert_eq!(find(cluster.node(1).grpc, &later).await, later);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

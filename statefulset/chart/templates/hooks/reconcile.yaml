@@ -1,7 +1,10 @@
 {{- if and .Values.hooks.enabled .Values.replicas }}
 {{- $plan := include "corndogs.plan" . | fromJson }}
 {{- $wait := .Values.hooks.waitSeconds }}
-{{- if or $plan.restores (ne $plan.members (include "corndogs.members" .)) }}
+{{- /* A scale-up that could not readmit its nodes leaves them unready, and is repaired by the next upgrade. */}}
+{{- $ready := dig "status" "readyReplicas" 0 $plan.statefulSet | int }}
+{{- $isIncomplete := and (gt $ready 0) (lt $ready (int .Values.replicas)) }}
+{{- if or $plan.restores $isIncomplete (ne $plan.members (include "corndogs.members" .)) }}
 {{- $job := dict "root" . "suffix" "prepare" "events" "pre-upgrade" "weight" 3 "wait" $wait "installed" $plan.statefulSet }}
 {{- if $plan.restores }}
 {{- $source := dict "name" "CORNDOGS_RESTORE_FROM" "value" (include "corndogs.restore" . | fromJson).source }}

@@ -77,9 +77,10 @@ async fn has_faster_quorum(node: &Node, wait: Duration) -> bool {
     }
     let mut faster = ResponsiveMembers::default();
     while let Some((id, response)) = responses.next().await {
-        if response
-            .is_ok_and(|peer| Duration::from_millis(peer.disk_wait_ms) < wait / FASTER_FACTOR)
-        {
+        if response.is_ok_and(|peer| {
+            !peer.has_log_conflict
+                && Duration::from_millis(peer.disk_wait_ms) < wait / FASTER_FACTOR
+        }) {
             faster.ready.insert(id);
         }
         if status.voters.iter().all(|voters| faster.has_quorum(voters)) {

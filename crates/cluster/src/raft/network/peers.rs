@@ -188,6 +188,8 @@ impl Peers {
         let mut state = self.inner.state.lock();
         state.cluster_id = Some(cluster_id);
         state.incarnation = incarnation;
+        // Until now, a call for any incarnation above 0 seemed to be for a later one.
+        state.is_replaced = false;
     }
 
     /// Records whether the leader lacks a quorum. The leader detects this itself and reports it to its followers.

@@ -5,6 +5,7 @@
 //! the node that is more likely to be misplaced waits. Silence never lifts a fence.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -13,12 +14,12 @@ use parking_lot::Mutex;
 use super::discovery::{check_node_id, successor};
 use crate::blocking;
 use crate::node::Node;
-use crate::node::health::Health;
 use crate::proto::durable::RestoreState;
 use crate::queue::admin::lineage;
 use crate::raft::network::handshake::PeerInfo;
 use crate::raft::network::peers::Peers;
 use crate::server::data_dir::RestoreFiles;
+use corndogs_clock::version;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Short, because a silent member delays every start by this long.
@@ -31,6 +32,7 @@ pub struct Fencing {
     peers: Peers,
     files: RestoreFiles,
     joins_automatically: bool,
+    has_served: AtomicBool,
     /// The members that are unchecked (`None`) or belong to a rival cluster.
     obstacles: Mutex<BTreeMap<u64, Option<String>>>,
     saving: tokio::sync::Mutex<()>,
@@ -47,6 +49,7 @@ impl Fencing {
             peers: peers.clone(),
             files,
             joins_automatically,
+            has_served: AtomicBool::default(),
             obstacles: Mutex::new(others.map(|id| (*id, None)).collect()),
             saving: tokio::sync::Mutex::default(),
         };
@@ -65,8 +68,8 @@ impl Fencing {
         join(self.adopt_ancestry(&node), join_all(watches)).await;
     }
 
-    /// Copies the ancestry from the replicated state. A node does so only once it serves, so that a backup that was
-    /// restored into one node by mistake does not supersede the running cluster.
+    /// Copies the ancestry from the replicated state. The only voter among several `--members` doesn't, so that a backup
+    /// that was restored into one node by mistake never supersedes the other nodes.
     async fn adopt_ancestry(&self, node: &Node) {
         let mut health = node.health().subscribe();
         drop(
@@ -74,6 +77,11 @@ impl Fencing {
                 .wait_for(|health| health.read_rejection().is_none())
                 .await,
         );
+        self.has_served.store(true, Ordering::Relaxed);
+        while self.peers.configured().len() > 1 && node.status().is_only_voter() {
+            tokio::time::sleep(INTERVAL).await;
+        }
+
         let Ok(lineage) = node.read_local(|view| lineage::read(view)) else {
             return;
         };
@@ -118,10 +126,12 @@ impl Fencing {
             .cluster_id
             .filter(|_| peer.founded)
             .map(|id| id.to_string());
-        let is_unrelated = theirs.is_some_and(|theirs| {
-            theirs != state.cluster_id && successor(&state, &theirs).is_none()
+        let is_rival = theirs.is_some_and(|theirs| {
+            let fences_itself = successor(&state, &theirs).is_some()
+                && peer.known_version >= version::WITH_ANCESTRY;
+            theirs != state.cluster_id && !fences_itself
         });
-        if !is_unrelated {
+        if !is_rival {
             self.obstacles.lock().remove(&id);
         } else if self.must_yield(node, peer) {
             let why = rival_message(self.peers.me().id(), id);
@@ -134,9 +144,9 @@ impl Fencing {
         }
     }
 
-    /// Whether this node yields to a node of an unrelated cluster. One wrong address must not stop a running cluster.
+    /// Whether this node yields to a node of a rival cluster. One wrong address must not stop a running cluster.
     fn must_yield(&self, node: &Node, peer: &PeerInfo) -> bool {
-        let is_starting = matches!(node.health().get(), Health::Starting(_));
+        let is_starting = !self.has_served.load(Ordering::Relaxed);
         match node.status().is_only_voter() {
             true => is_starting || !peer.is_fenced,
             false => {
@@ -172,7 +182,7 @@ impl Fencing {
 fn superseded_message(state: &RestoreState) -> String {
     format!(
         "this node's data is from before a restore: cluster {} has superseded its cluster {}; to join the restored cluster, start \
-         this node with an empty data directory (on Kubernetes, delete its volume claim and its pod); to save its tasks first, \
+         this node with an empty data directory (on Kubernetes, delete its volume claim and its pod) and follow its log; to save its tasks first, \
          stop it and run `corndogs backup --data-dir`",
         state.superseded_by, state.cluster_id
     )

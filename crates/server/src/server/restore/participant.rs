@@ -6,7 +6,7 @@ use std::path::Path;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::install::{self, FetchedBackup, RestoreError};
-use super::protocol::{Situation, Step, is_in_progress};
+use super::protocol::{Situation, Step, has_completed, is_in_progress};
 use crate::config::Config;
 use crate::node::health::{Health, HealthState};
 use crate::proto::durable::restore_state::Phase;
@@ -59,6 +59,14 @@ impl Participant {
                 .restores
                 .push(hash(name));
         }
+        if config
+            .restore_name()
+            .is_some_and(|name| has_completed(&state, hash(name)))
+        {
+            tracing::info!(
+                "ignoring --restore-from, because this restore is complete; to repeat it, set a new --restore-id"
+            );
+        }
         peers.announce(state.clone());
         Ok(Self {
             peers: peers.clone(),
@@ -87,7 +95,14 @@ impl Participant {
             };
             let step = match situation.local_step() {
                 Some(step) => step,
-                None => situation.shared_step(&Discovery::run(&self.peers).await),
+                None => {
+                    let peers = Discovery::run(&self.peers).await;
+                    let step = situation.shared_step(&peers);
+                    if !situation.has_data {
+                        self.follow_founder(&peers);
+                    }
+                    step
+                }
             };
             match step {
                 Step::Proceed => {
@@ -168,7 +183,7 @@ impl Participant {
                 "the backup was not restored, because the other members are running a cluster; joining that cluster instead (to replace that cluster, stop all nodes, and start them with a new --restore-id)"
             ),
             Phase::Abandoned => tracing::warn!(
-                "--restore-from was removed before this node restored the backup; its data is unchanged"
+                "--restore-from was removed before the restore was committed; the node's data is unchanged"
             ),
             _ => tracing::info!("restore {}", phase.as_str_name().to_lowercase()),
         }

@@ -23,7 +23,7 @@ use crate::proto::durable::restore_state::Phase;
 use crate::proto::durable::{Ancestry, RestorePlan, RestoreState};
 use crate::queue::admin::lineage;
 use crate::raft::network::handshake::PeerInfo;
-use crate::server::membership::discovery::Discovery;
+use crate::server::membership::discovery::{Discovery, successor};
 use corndogs_clock::version;
 
 /// What a node does next.
@@ -69,7 +69,8 @@ pub fn is_in_progress(state: &RestoreState) -> bool {
     )
 }
 
-fn has_completed(state: &RestoreState, restore: u64) -> bool {
+/// Whether this restore led to the node's cluster.
+pub fn has_completed(state: &RestoreState, restore: u64) -> bool {
     state
         .ancestry
         .as_ref()
@@ -197,10 +198,15 @@ impl Situation<'_> {
         let restore = self.state.restore;
         let clusters = peers.running().filter_map(|(_, cluster_id, peer)| {
             let is_ours = cluster_id.to_string() == self.state.cluster_id;
-            let has_given_up = peer.restore.restore == restore && (is_ours || !self.has_data);
-            let continues =
-                peer.standing.is_some() || has_given_up || has_completed(&peer.restore, restore);
-            continues.then_some(is_ours)
+            let is_done = has_completed(&peer.restore, restore);
+            let has_given_up = peer.restore.restore == restore;
+            let continues = is_done || has_given_up || peer.standing.is_some();
+            // Data is never moved aside for an unrelated cluster.
+            let may_join = is_ours
+                || is_done
+                || self.state.cluster_id.is_empty()
+                || successor(&peer.restore, &self.state.cluster_id).is_some();
+            (continues && may_join).then_some(is_ours)
         });
         Some(match clusters.max()? {
             _ if !self.has_data => Step::Proceed,
@@ -212,7 +218,11 @@ impl Situation<'_> {
 
     /// The cluster to create, if all members have requested the restore.
     fn plan(&self, peers: &Discovery) -> Result<RestorePlan, String> {
-        peers.check_complete(self.members, "restore the backup")?;
+        peers
+            .check_complete(self.members, "restore the backup")
+            .map_err(|why| {
+                format!("{why}; to cancel the restore, restart all nodes without --restore-from")
+            })?;
         let mut states = BTreeMap::from([(self.id, self.state)]);
         for (id, peer) in peers.others() {
             let is_willing = matches!(peer.restore.phase(), Phase::Requested | Phase::Staged);

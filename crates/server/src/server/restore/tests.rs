@@ -170,3 +170,16 @@ fn restored_cluster_inherits_the_ancestry_of_every_member() {
     restored.restore.ancestry = Some(ancestry);
     assert_eq!(step(true, &[restored]), Step::Proceed);
 }
+
+#[test]
+fn data_is_moved_aside_only_for_the_cluster_that_superseded_it() {
+    let mut other = running(Idle);
+    (other.cluster_id, other.standing) = (Some(Uuid::max()), Some(MembershipStatus::NoMember));
+    other.restore.cluster_id = Uuid::max().to_string();
+    assert!(waits(true, &[node(Requested), other.clone()]));
+    other.restore.ancestry = plan().ancestry;
+    assert_eq!(
+        step(true, &[node(Requested), other]),
+        Step::Enter(Committed)
+    );
+}
