@@ -1,7 +1,7 @@
 //! After kill -9 at any moment under load, every acknowledged task exists exactly once.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use corndogs::proto::v1alpha1::*;
@@ -12,7 +12,7 @@ use crate::common::workload::{
     QUEUE, check_history, completion_request, drain, random_submit_request, resolve_unknown,
     sort_submits_first,
 };
-use crate::common::{Api, Random, Server, env_number};
+use crate::common::{Api, Random, Server, env_number, wait_until};
 
 const CLIENTS: usize = 16;
 
@@ -23,6 +23,8 @@ struct Client {
     random: Random,
     /// Set just before the server is killed: no call may fail before that.
     killed: Arc<AtomicBool>,
+    /// The number of events that all clients have recorded while the server was alive.
+    progress: Arc<AtomicUsize>,
     events: Vec<Event>,
 }
 
@@ -31,6 +33,7 @@ impl Client {
         let mut number = 0;
         while !self.killed.load(Ordering::SeqCst) {
             number += 1;
+            let before = self.events.len();
             let alive = match self.random.below(100) {
                 0..52 => self.submit(number).await,
                 _ => self.work(number).await,
@@ -38,6 +41,8 @@ impl Client {
             if !alive {
                 break;
             }
+            self.progress
+                .fetch_add(self.events.len() - before, Ordering::SeqCst);
         }
         self.events
     }
@@ -109,15 +114,21 @@ impl Client {
 /// Puts load on the server until it is killed at a random moment.
 async fn killed_under_load(server: &mut Server, round: usize, random: &mut Random) -> Vec<Event> {
     let killed = Arc::new(AtomicBool::new(false));
+    let progress = Arc::new(AtomicUsize::new(0));
     let clients = (0..CLIENTS).map(|number| Client {
         api: Api::connect_lazy(server.grpc),
         name: format!("r{round}c{number}"),
         random: Random(random.next_u64()),
         killed: killed.clone(),
+        progress: progress.clone(),
         events: Vec::new(),
     });
     let clients: Vec<_> = clients.map(|client| tokio::spawn(client.run())).collect();
-    tokio::time::sleep(Duration::from_millis(50 + random.below(750))).await;
+    wait_until("load", async || {
+        (progress.load(Ordering::SeqCst) > CLIENTS).then_some(())
+    })
+    .await;
+    tokio::time::sleep(Duration::from_millis(random.below(750))).await;
     killed.store(true, Ordering::SeqCst);
     server.kill();
     let events = join_all(clients).await;
