@@ -248,9 +248,10 @@ def steps(docs):
     return [[one["name"] for one in doc["spec"]["template"]["spec"]["containers"]] for doc in workloads]
 
 
-def test_voters_are_removed_after_the_check_and_only_if_members_leave(upgrade):
+def test_members_are_reconciled_after_the_check_and_only_if_they_change(upgrade):
     install(upgrade)
-    assert steps(upgrade()) == steps(upgrade({"replicas": 5})) == steps(upgrade({"replicas": 0})) == [["check"]]
+    assert steps(upgrade()) == steps(upgrade({"replicas": 0})) == [["check"]]
+    assert steps(upgrade({"replicas": 5})) == [["check"], ["reconcile"]]
     assert steps(upgrade({"replicas": 1})) == steps(upgrade({"nodeIds": {"2": 13}})) == [["check"], ["reconcile"]]
 
 
