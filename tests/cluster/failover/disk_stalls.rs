@@ -106,6 +106,7 @@ async fn hung_disk_under_load_loses_nothing() {
         load.progress().await;
         let (follower, leader) = cluster.follower_and_leader(&mut random).await;
         let victim = if role == "leader" { leader } else { follower };
+        let before = wait_until("a status", async || cluster.node(victim).status().await).await;
         let hung_at = Instant::now();
         disks[&victim].hang(calls);
         assert_others_take_over(&cluster, victim).await;
@@ -121,6 +122,11 @@ async fn hung_disk_under_load_loses_nothing() {
             "{role}, {calls:?} hung: longest pause {:.2?}",
             pauses.max().unwrap()
         );
+        // A node whose thread is blocked rejects this call.
+        if let Some(own) = cluster.node(victim).status().await {
+            let is_same_leader = [0, leader, before.leader].contains(&own.leader);
+            assert!(is_same_leader || own.term > before.term, "{own:?}");
+        }
         disks[&victim].recover();
         cluster.wait_all_ready().await;
         check_everywhere(&cluster, &mut history, &record).await;

@@ -37,20 +37,21 @@ pub async fn get_status(
             .find(|it| it.node_id == absent.id && it.until_ns == 0);
         absent.unreachable_since = ongoing.map_or(0, |outage| outage.since_ns);
     }
-    let (leader, term) = match node.raft().leadership() {
-        Leadership::Mine { term } => (node.status().id.id(), term),
-        Leadership::Of { leader, term } => (leader.id(), term),
-        Leadership::Nobody => (
-            node.reported_leader(&nodes).unwrap_or(0),
-            node.status().term,
-        ),
-    };
+    // The leader and the term must come from one observation, because a stalled disk delays the stored vote.
+    let group = node.status();
+    let known_leader = group
+        .leader
+        .filter(|_| node.raft().leadership() != Leadership::Nobody);
+    let known_leader = known_leader.map(|leader| leader.id());
+    let leader = known_leader
+        .or_else(|| node.reported_leader(&nodes))
+        .unwrap_or(0);
     let cluster_id = node.peers().cluster_id();
     let leading = nodes.iter().find(|node| node.id == leader);
     let changes = leading.map(|leader| leader.changes.clone());
     let mut status = StatusResponse {
         leader,
-        term,
+        term: group.term,
         cluster_id: cluster_id.map(|id| id.to_string()).unwrap_or_default(),
         // A leader that runs an older version reports no changes.
         changes: changes
@@ -67,6 +68,8 @@ pub async fn get_status(
     status.clock_trouble = describe_skew(&status.nodes, leader);
     status.outlook = status_messages::describe_availability(&status);
     status.is_restart_safe = status_messages::is_restart_safe(&status);
+    // A leader that only the other nodes know belongs to a later term.
+    status.leader = known_leader.unwrap_or(0);
     Ok(status)
 }
 
