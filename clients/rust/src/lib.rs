@@ -1,4 +1,4 @@
-//! A client for submitting and processing [Corndogs](https://github.com/catalystcommunity/corndogs) tasks.
+//! A client for submitting and processing Corndogs tasks.
 //!
 //! A [`Client`] knows all nodes of a cluster, and retries a call on the next node if it fails on one. Every write
 //! carries an idempotency key, so it takes effect once however often it is retried. A leader failover therefore causes
