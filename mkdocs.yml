@@ -137,6 +137,7 @@ nav:
   - Design:
       - design/guarantees.md
       - design/performance.md
+      - design/background-work.md
       - design/alternatives.md
       - design/testing.md
       - ARCHITECTURE.md
