@@ -59,6 +59,7 @@ nav:
       - faq.md
   - Guides:
       - guides/workers.md
+      - guides/client-libraries.md
       - guides/retries.md
       - guides/dead-letter-queue.md
       - guides/delayed-tasks.md
