@@ -18,8 +18,8 @@ const QUEUE_FILTERS: [&str; 7] = [
     "worker list",
 ];
 
-/// Verbs and flags of other job queues that have no exact counterpart. Each line has the form
-/// `COMMAND, COMMAND | WORD WORD | TIP`.
+/// The equivalents of other job queues' verbs and flags. Each line has the form `COMMAND, COMMAND | WORD WORD | TIP`,
+/// and each tip has at least one complete command in backticks.
 const TIPS: &str = include_str!("tips.txt");
 /// The Jaro similarity from which a flag counts as a misspelling of another. The parser's own threshold is so low that it
 /// offers `--format` for `--terminate`.
@@ -145,6 +145,7 @@ fn resolve<'a>(root: &'a Command, words: &[OsString]) -> (Vec<&'a str>, &'a Comm
 
 #[cfg(test)]
 mod tests {
+    use super::TIPS;
     use crate::cli::{Command, parse_words};
 
     const UUID: &str = "01900000-0000-7000-8000-000000000001";
@@ -188,11 +189,22 @@ mod tests {
     }
 
     #[test]
+    fn every_tip_names_an_equivalent_that_parses() {
+        for tip in TIPS.lines() {
+            assert!(tip.contains("`corndogs "), "{tip}");
+            for line in tip.replace("UUID", UUID).split('`').skip(1).step_by(2) {
+                let error = parse_words(&line.split(' ').map(Into::into).collect::<Vec<_>>()).err();
+                assert_eq!(error.map(|error| error.to_string()), None, "{line}");
+            }
+        }
+    }
+
+    #[test]
     fn errors_show_what_is_possible() {
         for (line, tip) in [
             ("task frobnicate", "use one of submit, list,"),
             ("get-run", "required arguments"),
-            ("worker quiet w1", "SIGTERM"),
+            ("task purge", "corndogs queue purge"),
             (
                 "queue set mail --speed 5",
                 "for example: corndogs queue set",

@@ -175,17 +175,12 @@ def test_queue_commands_show_the_limit_and_latency(sh):
 def test_errors_name_the_alternative_and_no_unrelated_flag(sh):
     for line, tip in [
         ("task submit --job-id 7", "--unique-key"),
-        ("task submit --unique-for=10m", "has no duration"),
-        (f"task cancel {UNKNOWN} --terminate", "omit this option"),
         (f"task get {UNKNOWN} --terminate", "for example"),
         ("task submit --priorty 1", "'--priority'"),
         ("task retry -q mail", "--all"),
         ("queue set mail --time-limit 300", "work --time-limit"),
         ("queue clean mail", "--retention"),
-        ("schedule update night --name day", "--function"),
-        ("worker ping", "worker list"),
         ("work -x", "for example"),
-        ("events", "no event stream"),
     ]:
         shown = sh.text(line, code=USAGE)
         assert tip in shown and "--format" not in shown and "-- -" not in shown, shown
