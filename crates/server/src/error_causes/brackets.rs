@@ -32,20 +32,6 @@ fn closing_bracket(open: char) -> Option<char> {
     }
 }
 
-/// Whether the text looks like `Ann Lee, Ghent`, or is in a script that is written without spaces.
-fn is_name_list(text: &str) -> bool {
-    if text.starts_with(|c| c >= '\u{2e80}') {
-        return true;
-    }
-    let is_capital =
-        |word: &&str| word.starts_with(char::is_uppercase) && word.contains(char::is_lowercase);
-    let words = text.split([' ', ',']).filter(|word| !word.is_empty());
-    let (all, capitals) = words.fold((0, 0), |(all, capitals), word| {
-        (all + 1, capitals + usize::from(is_capital(&word)))
-    });
-    all > 1 && capitals * 2 >= all
-}
-
 impl BracketStack {
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
@@ -102,10 +88,8 @@ impl BracketStack {
         let Some(group) = self.open.pop() else {
             return;
         };
-        let said = out.get(group.start + 1..).unwrap_or("");
-        let is_described = group.is_behind_data || is_name_list(said);
-        let is_aside =
-            (group.has_data || is_described || out.len() == group.start + 1) && !group.is_needed;
+        let is_aside = (group.has_data || group.is_behind_data || out.len() == group.start + 1)
+            && !group.is_needed;
         if is_aside || group.is_statement {
             super::truncate_bytes(out, group.start);
             let kept = out.trim_end_matches([' ', '=']).len();

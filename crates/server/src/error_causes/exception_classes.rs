@@ -37,11 +37,6 @@ pub fn strip(text: &str) -> &str {
         }
         rest = behind;
     }
-    // The details of a decoding error differ from file to file.
-    if let Some((_, byte)) = message.split_once("codec can't decode ") {
-        let end = byte.find(": ").unwrap_or(byte.len());
-        message = &message[..message.len() - byte.len() + end];
-    }
     message
 }
 

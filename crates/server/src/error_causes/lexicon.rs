@@ -9,51 +9,47 @@ pub type WordRoles = u32;
 
 /// The next word is a code.
 pub const CODE: WordRoles = 1;
-/// Adjacent quoted text is an identifier from a schema or a program.
+/// Adjacent quoted text is an identifier from a schema or a program. Databases translate these words.
 pub const SCHEMA: WordRoles = 1 << 1;
 /// The following text is user input.
 pub const INPUT: WordRoles = 1 << 2;
 /// The following text is the name of a person or organization.
 pub const PERSON: WordRoles = 1 << 3;
-/// A preposition that links something to its owner.
-pub const OWNER: WordRoles = 1 << 4;
 /// The unit of the adjacent amount.
-pub const UNIT: WordRoles = 1 << 5;
+pub const UNIT: WordRoles = 1 << 4;
 /// Reports a failure without giving its reason.
-pub const VAGUE: WordRoles = 1 << 6;
+pub const VAGUE: WordRoles = 1 << 5;
 /// Carries little information on its own.
-pub const COMMON: WordRoles = 1 << 7;
+pub const COMMON: WordRoles = 1 << 6;
 /// Indicates a failure.
-pub const FAILURE: WordRoles = 1 << 8;
+pub const FAILURE: WordRoles = 1 << 7;
 /// A log level that marks a line as the error.
-pub const ERROR_LEVEL: WordRoles = 1 << 9;
+pub const ERROR_LEVEL: WordRoles = 1 << 8;
 /// A log level that marks a line as an explanation, or as not an error.
-pub const NOISE_LEVEL: WordRoles = 1 << 10;
+pub const NOISE_LEVEL: WordRoles = 1 << 9;
 /// The failure affects a whole service, not a single URL.
-pub const SERVICE_WIDE: WordRoles = 1 << 11;
+pub const SERVICE_WIDE: WordRoles = 1 << 10;
 /// The failure affects a whole disk or machine, not a single file or function.
-pub const OUT_OF_RESOURCE: WordRoles = 1 << 12;
+pub const OUT_OF_RESOURCE: WordRoles = 1 << 11;
 /// A machine resource that can be exhausted; `EXHAUSTED` marks the words which report that it is.
-const MEMORY: WordRoles = 1 << 19;
-const EXHAUSTED: WordRoles = 1 << 20;
+const MEMORY: WordRoles = 1 << 12;
+const EXHAUSTED: WordRoles = 1 << 13;
 /// Occurs inside the names of people and companies.
-pub const PARTICLE: WordRoles = 1 << 13;
+pub const PARTICLE: WordRoles = 1 << 14;
 /// Is not a name, even when capitalized.
-pub const NOT_A_NAME: WordRoles = 1 << 14;
+pub const NOT_A_NAME: WordRoles = 1 << 15;
 /// The quoted text that follows is a program's own message.
-pub const MESSAGE_PREFIX: WordRoles = 1 << 15;
+pub const MESSAGE_PREFIX: WordRoles = 1 << 16;
 /// An HTTP status may follow.
-pub const STATUS_PREFIX: WordRoles = 1 << 16;
+pub const STATUS_PREFIX: WordRoles = 1 << 17;
 /// URLs belong to the individual recipient, not to an external service that all tasks share.
-pub const WEBHOOK: WordRoles = 1 << 17;
-/// Rejects an input, which may follow after a colon.
-pub const INVALID_INPUT: WordRoles = 1 << 18;
+pub const WEBHOOK: WordRoles = 1 << 18;
 
 const WORDS: &[(WordRoles, &str)] = &[
     (
         CODE,
         "http smtp ftp status code error errno exit signal sqlstate err fault statuscode errorcode exitcode \
-         returncode rc hresult sqlcode abend fehler fehlercode código codigo erreur compcode reason port",
+         returncode rc hresult sqlcode abend compcode reason port",
     ),
     (
         SCHEMA,
@@ -67,62 +63,52 @@ const WORDS: &[(WordRoles, &str)] = &[
     (
         INPUT,
         "value values data id input literal string text got received date datetime time number float int \
-         integer file filename wert eingabe valor valeur uuid address email e-mail phone near subject \
-         datei fichier archivo fecha datum token url entry",
+         integer file filename uuid address email e-mail phone near subject token url entry",
     ),
     (
         PERSON,
         "user customer client tenant account username login owner author patient employee student guest \
-         supplier member subscriber person name buyer seller vendor company organisation organization \
-         kunde kunden kundin mandant mandanten benutzer nutzer empfänger firma cliente usuario \
-         utilisateur nombre nom lieferant mitarbeiter fournisseur proveedor klant gebruiker utente \
-         fornitore kund city street driver recipient contact channel merchant",
-    ),
-    (
-        OWNER,
-        "of de von for from by für di van do da du para pour to with mit per till til voor dla pro à au \
-         chez från fra bei zu od con avec",
+         supplier member subscriber person name buyer seller vendor company organisation organization city \
+         street driver recipient contact channel merchant",
     ),
     (
         UNIT,
-        "ns us µs μs ms msec s sec secs second seconds m min mins minute minutes h hr hrs hour hours d \
-         day days week weeks b byte bytes kb mb gb tb kib mib gib tib % percent px kg g km cm mm hz \
-         sekunde sekunden minuten stunde stunden tag tage tagen segundo segundos minuto minutos hora \
-         horas seconde secondes heure heures jours días mo ko go € $ £ ¥ eur usd gbp chf jpy sek nok dkk \
-         pln czk cny inr brl cad aud 秒 jan feb mar apr may jun jul aug sep oct nov dec january february \
-         march april june july august september october november december monday tuesday wednesday thursday friday saturday sunday mon tue wed thu fri sat sun am \
-         pm utc gmt cet cest milliseconds millisecond tokens",
+        "ns us µs μs ms msec s sec secs second seconds m min mins minute minutes h hr hrs hour hours d day \
+         days week weeks b byte bytes kb mb gb tb kib mib gib tib % percent px kg g km cm mm hz € $ £ ¥ eur \
+         usd gbp chf jpy sek nok dkk pln czk cny inr brl cad aud jan feb mar apr may jun jul aug sep oct nov \
+         dec january february march april june july august september october november december monday tuesday \
+         wednesday thursday friday saturday sunday mon tue wed thu fri sat sun am pm utc gmt cet cest \
+         milliseconds millisecond tokens",
     ),
     (
         VAGUE,
-        "failed fail fails failure error errors unable could couldn't exception problem aborted exited \
-         ended died crashed occurred fehler fehlgeschlagen konnte erreur échec falló impossible \
-         unsuccessful unexplained conversion",
+        "failed fail fails failure error errors unable could couldn't exception problem aborted exited ended \
+         died crashed occurred impossible unsuccessful unexplained conversion",
     ),
     (
         COMMON,
         "the a an of to in on at by for from with and or not no is are was were be been has have had this \
          that it its your our while during request operation process command job task code status exit \
-         response returned result unknown please try again see der die das ein eine la le les el los un \
-         une en et y e und oder nicht ne pas validation server program script some other trying sorry \
-         something went wrong unexpected invalid http call processing as via open read write parse load convert file image document upload download import \
-         export attachment save send create update delete get put find",
+         response returned result unknown please try again see validation server program script some other \
+         trying sorry something went wrong unexpected invalid http call processing as via open read write \
+         parse load convert file image document upload download import export attachment save send create \
+         update delete get put find",
     ),
     (
         FAILURE,
         "failed failure cannot unable denied invalid missing refused aborted aborting unexpected exceeded \
          expired timeout error fatal couldn't can't not no exhausted killed corrupt broken unknown \
-         unsupported violates rejected fehler fehlgeschlagen nicht kein keine impossible erreur falló \
-         cancelled canceled full conflict conflicting locked already lost blocked timed reset closed wrong undefined pas nie non",
+         unsupported violates rejected impossible cancelled canceled full conflict conflicting locked already \
+         lost blocked timed reset closed wrong undefined non",
     ),
     (
         ERROR_LEVEL,
-        "error fatal critical err panic severe crit emerg fehler erreur errore fout erro alert",
+        "error fatal critical err panic severe crit emerg alert",
     ),
     (
         NOISE_LEVEL,
-        "context usage statement background query parameters location where info debug trace notice \
-         warn warning note hint verbose detail détail tip help hinweis",
+        "context usage statement background query parameters location where info debug trace notice warn \
+         warning note hint verbose detail tip help",
     ),
     (
         SERVICE_WIDE,
@@ -154,19 +140,14 @@ const WORDS: &[(WordRoles, &str)] = &[
     ),
     (
         MESSAGE_PREFIX,
-        "message msg error err reason detail details description cause exception meldung fehler grund \
-         mensaje warning fatal output desc said returned failed says",
+        "message msg error err reason detail details description cause exception warning fatal output desc \
+         said returned failed says",
     ),
     (WEBHOOK, "webhook webhooks callback"),
     (
-        INVALID_INPUT,
-        "invalid not unknown unsupported valid valido válido válida ungültig ungültige gültig inválido invalide malformed \
-         duplicate unrecognized unbekannt unbekannte inconnu desconocido",
-    ),
-    (
         STATUS_PREFIX,
-        "returned answered answers returns gave got with response responded replied received said \
-         antwortet antwortete a an was is mit http",
+        "returned answered answers returns gave got with response responded replied received said a an was is \
+         http",
     ),
 ];
 

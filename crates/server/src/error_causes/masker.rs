@@ -3,7 +3,7 @@
 use super::brackets::BracketStack;
 use super::error_codes::{self, WordContext};
 use super::lexicon::{
-    self, CODE, COMMON, ERROR_LEVEL, FAILURE, INVALID_INPUT, SERVICE_WIDE, UNIT, VAGUE, WordRoles,
+    self, CODE, COMMON, ERROR_LEVEL, FAILURE, SERVICE_WIDE, UNIT, VAGUE, WordRoles,
 };
 use super::quotes::{self, QuotedKind};
 use super::{WILDCARD, proper_names, word_shapes};
@@ -23,7 +23,7 @@ pub struct Masker<'a> {
     /// The end offsets of quoted passages that are being scanned as ordinary text.
     quotes: Vec<usize>,
     /// The previous word; the next two fields are its end offset and its roles.
-    pub(super) before: &'a str,
+    before: &'a str,
     before_end: usize,
     pub(super) before_roles: WordRoles,
     pub(super) clause: Clause,
@@ -41,9 +41,6 @@ pub(super) struct Clause {
     /// The start of the current run of words that aren't in the lexicon, which may be the beginning of a file name.
     pub(super) unknown: Option<usize>,
     pub(super) words: usize,
-    /// Whether it reports that something is invalid.
-    is_wrong: bool,
-    has_data: bool,
     /// Whether it contains something that must be kept: a code, a host or a word that indicates failure.
     pub(super) is_needed: bool,
 }
@@ -128,7 +125,7 @@ impl<'a> Masker<'a> {
         }
         let is_free = self.groups.is_empty() && self.quotes.is_empty();
         if ":：".contains(c) && rest.starts_with(' ') || c == '：' {
-            self.scan_colon(rest);
+            self.scan_colon();
             return false;
         }
         let is_end = match c {
@@ -153,23 +150,12 @@ impl<'a> Masker<'a> {
     }
 
     /// Scans a colon. The text before it identifies what failed, and the reason follows.
-    fn scan_colon(&mut self, rest: &str) {
-        let speaks = rest.split_whitespace().nth(2).is_some();
-        let clause = &mut self.clause;
-        let is_label = self.out.get(..clause.start).unwrap_or("").trim().is_empty()
-            && clause.has_data
-            && clause.words <= 4
-            && !clause.is_needed;
-        if self.groups.is_empty() && speaks && is_label {
-            // A label such as `order *: ` only identifies the task.
-            self.out.clear();
-            self.reset_context();
-        } else if !self.out.is_empty() {
+    fn scan_colon(&mut self) {
+        if !self.out.is_empty() {
             self.out.push(':');
         }
         if self.groups.is_empty() {
             self.clause.start = self.out.len();
-            self.clause.has_data = false;
             self.clause.words = 0;
             self.clause.is_needed = false;
         }
@@ -207,15 +193,7 @@ impl<'a> Masker<'a> {
 
     fn scan_quoted(&mut self, open: char) {
         let rest = &self.text[self.at..];
-        let found = quotes::find_end(rest);
-        // `the answer is no number: "about five"`
-        let is_last = found.is_none_or(|(_, end)| rest[end..].trim().is_empty());
-        if is_last && self.clause.is_wrong && self.gap().ends_with(": ") {
-            self.write_wildcard();
-            self.at = self.text.len();
-            return;
-        }
-        let Some((length, end)) = found else {
+        let Some((length, end)) = quotes::find_end(rest) else {
             self.at += open.len_utf8();
             return;
         };
@@ -240,7 +218,7 @@ impl<'a> Masker<'a> {
                 if self.gap().ends_with('[') {
                     self.groups.mark_required();
                 }
-                self.write_word(text.trim(), &rest[end..]);
+                self.write_word(text.trim());
                 self.clause.reasons += 1;
                 self.clause.words += 1;
             }
@@ -276,7 +254,7 @@ impl<'a> Masker<'a> {
             };
             match error_codes::is_code(word, &around) {
                 true => self.write_code(word, around.before),
-                false => self.write_word(word, after),
+                false => self.write_word(word),
             }
         }
         self.clause.words += usize::from(self.groups.is_empty() && !self.out.ends_with(WILDCARD));
@@ -346,17 +324,11 @@ impl<'a> Masker<'a> {
         } else if roles & COMMON == 0 && !self.out.ends_with(WILDCARD) {
             self.clause.reasons += 1;
         }
-        self.clause.is_wrong |= roles & INVALID_INPUT != 0;
         let is_class = word.ends_with("Error") || word.ends_with("Exception");
         if roles & (FAILURE | VAGUE) != 0 || is_class {
             self.clause.is_needed = true;
             self.groups.mark_required();
         }
-    }
-
-    pub(super) fn mark_data(&mut self) {
-        self.clause.has_data = true;
-        self.groups.mark_data();
     }
 
     pub(super) fn mark_required(&mut self) {

@@ -1,10 +1,9 @@
 //! Recognizes the names of people and companies.
 
-use super::lexicon::{self, NOT_A_NAME, OWNER, PARTICLE, PERSON, WordRoles};
+use super::lexicon::{self, NOT_A_NAME, PARTICLE, PERSON, WordRoles};
 use super::word_shapes;
 
-/// If `word` starts a name, returns the length of the name's rest in `after`. A name follows a word such as `customer`,
-/// or consists of several capitalized words in lowercase text.
+/// If `word` starts a name, returns the length of the name's rest in `after`. A name follows a word such as `customer`.
 pub fn find_name(
     word: &str,
     before: &str,
@@ -12,26 +11,15 @@ pub fn find_name(
     gap: &str,
     after: &str,
 ) -> Option<usize> {
-    if gap.is_empty()
+    if roles & PERSON == 0
+        || gap.is_empty()
         || !gap.trim_matches([' ', ':', '=']).is_empty()
         || word_shapes::is_all_caps(before)
     {
         return None;
     }
-    if roles & PERSON != 0 {
-        let is_name =
-            is_name_part(word) || gap == "=" || word.contains(|c: char| c.is_ascii_digit());
-        return is_name.then(|| remaining_len(after));
-    }
-    let is_plain = before.starts_with(char::is_lowercase)
-        && lexicon::roles_of(word) == 0
-        && !word_shapes::is_all_caps(word);
-    if gap != " " || !is_name_part(word) || !(is_plain || roles & OWNER != 0) {
-        return None;
-    }
-    // `Dr. Ann Lee`
-    let dot = usize::from(word.len() <= 3 && after.starts_with('.'));
-    Some(dot + remaining_len(&after[dot..])).filter(|length| *length > dot)
+    let is_name = is_name_part(word) || gap == "=" || word.contains(|c: char| c.is_ascii_digit());
+    is_name.then(|| remaining_len(after))
 }
 
 /// The length of the capitalized words at the start of a text, with any particles between them: ` van der Berg`

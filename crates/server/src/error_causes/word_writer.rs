@@ -6,7 +6,7 @@ use super::word_shapes::{self, Shape};
 use super::{WILDCARD, paths};
 
 impl Masker<'_> {
-    pub(super) fn write_word(&mut self, word: &str, after: &str) {
+    pub(super) fn write_word(&mut self, word: &str) {
         if let Some((_, page)) = word.split_once("://") {
             self.write_url(page);
         } else if word_shapes::is_email(word) {
@@ -24,9 +24,7 @@ impl Masker<'_> {
             self.write_wildcard();
         } else {
             let is_host = is_host(word);
-            // Mail servers appear as `host mx1.shop.example[192.0.2.1] said`.
-            let is_mailer = self.before == "host" && after.starts_with('[');
-            if is_host && (is_mailer || self.reach & WEBHOOK != 0) {
+            if is_host && self.reach & WEBHOOK != 0 {
                 self.write_wildcard();
                 return;
             }
@@ -92,7 +90,6 @@ impl Masker<'_> {
 
     /// Writes a name with several segments: `mailer-x7k2q-9f`, `db4.shop.example`, `shop.Cart`.
     fn write_compound(&mut self, word: &str) {
-        let word = self.singularize(word);
         let mut last = ' ';
         for part in word.split_inclusive(|c: char| !c.is_alphanumeric() && c != WILDCARD) {
             let name = part.trim_end_matches(|c: char| !c.is_alphanumeric() && c != WILDCARD);
@@ -108,7 +105,7 @@ impl Masker<'_> {
                 Shape::After(letters) => {
                     self.out.push_str(&name[..letters]);
                     self.out.push(WILDCARD);
-                    self.mark_data();
+                    self.groups.mark_data();
                 }
             }
             last = part.chars().next_back().unwrap_or(last);
@@ -134,57 +131,13 @@ impl Masker<'_> {
 
     /// Writes the placeholder for a variable part. A list of such parts gets a single placeholder.
     pub(super) fn write_wildcard(&mut self) {
-        self.mark_data();
+        self.groups.mark_data();
         let kept = self
             .out
             .trim_end_matches([' ', ',', ';', '/', '-', ':', '+', '~', '#', '.', '–']);
-        let joined = kept.rsplit_once(' ').filter(|(_, join)| {
-            matches!(
-                *join,
-                "and" | "or" | "und" | "oder" | "et" | "ou" | "y" | "e" | "o" | "to" | "bis" | "of"
-            )
-        });
-        let kept = joined.map_or(kept, |(list, _)| {
-            list.trim_end_matches(" out").trim_end_matches([' ', ','])
-        });
         match kept.ends_with(WILDCARD) && kept.len() >= self.clause.start {
             true => self.out.truncate(kept.len()),
-            false => {
-                // `line 3` and `lines 3 and 7` must yield the same cause.
-                let last = self.out.trim_end().rsplit(' ').next().unwrap_or("");
-                let is_plural = last.len() > 4
-                    && self.out.ends_with("s ")
-                    && !["ss ", "us ", "is ", "as "]
-                        .iter()
-                        .any(|end| self.out.ends_with(end));
-                if is_plural {
-                    self.out.truncate(self.out.len() - 2);
-                    self.out.push(' ');
-                }
-                self.out.push(WILDCARD);
-            }
-        }
-    }
-
-    /// Converts a plural to the singular, so that `1 row is` and `3 rows are` yield the same cause.
-    fn singularize<'b>(&mut self, word: &'b str) -> &'b str {
-        if !self.out.trim_end().ends_with(WILDCARD) && !self.before.ends_with('s') {
-            return word;
-        }
-        match word {
-            "are" => "is",
-            "were" => "was",
-            "have" => "has",
-            "do" | "does" => "does",
-            _ if word.len() > 3
-                && self.out.ends_with("* ")
-                && !["ss", "us", "is", "as"]
-                    .iter()
-                    .any(|end| word.ends_with(end)) =>
-            {
-                word.strip_suffix('s').unwrap_or(word)
-            }
-            _ => word,
+            false => self.out.push(WILDCARD),
         }
     }
 }

@@ -34,11 +34,12 @@ pub fn parse(text: &str) -> Option<(Vec<BodyValue<'_>>, usize)> {
             || (!is_page && has_word(name, ERROR_FIELDS));
         if tag.starts_with("</") {
             around.pop();
-        } else if !tag.starts_with("<!") && !tag.starts_with("<?") {
-            parse_attributes(tag, is_wrong, &mut said);
-            if !tag.ends_with("/>") && !is_void(name) {
-                around.push((name, is_wrong));
-            }
+        } else if !tag.starts_with("<!")
+            && !tag.starts_with("<?")
+            && !tag.ends_with("/>")
+            && !is_void(name)
+        {
+            around.push((name, is_wrong));
         }
         at += end;
         let inner = text[at..].find('<').map_or(text.len(), |next| at + next);
@@ -84,29 +85,4 @@ fn is_element(text: &str) -> bool {
 fn is_void(name: &str) -> bool {
     let voids = ["br", "hr", "meta", "link", "img", "input"];
     voids.iter().any(|void| name.eq_ignore_ascii_case(void))
-}
-
-/// The values of an element's attributes.
-fn parse_attributes<'a>(tag: &'a str, is_wrong: bool, said: &mut Vec<BodyValue<'a>>) {
-    let mut rest = tag;
-    while let Some((before, after)) = rest.split_once('=') {
-        let name = before.rsplit([' ', '\n']).next().unwrap_or("");
-        let Some(quote) = after.chars().next().filter(|c| "\"'".contains(*c)) else {
-            break;
-        };
-        let Some((text, after)) = after[1..].split_once(quote) else {
-            break;
-        };
-        let is_telling = is_wrong
-            && (has_word(name, MESSAGE_FIELDS)
-                || has_word(name, CODE_FIELDS)
-                || has_word(name, LOCATION_FIELDS));
-        said.push(BodyValue {
-            text,
-            name,
-            is_wrong,
-            is_telling,
-        });
-        rest = after;
-    }
 }

@@ -8,7 +8,7 @@ fn a_body_is_what_it_says_is_wrong() {
             "got 422: no_stock: Not in stock",
         ),
         (
-            "<?xml version=\"1.0\"?><reply><item>17</item><fault code=\"T-12\">weight is missing</fault></reply>",
+            "<?xml version=\"1.0\"?><reply><item>17</item><fault><code>T-12</code><text>weight is missing</text></fault></reply>",
             "code T-12: weight is missing",
         ),
         (

@@ -67,7 +67,6 @@ const FRAGMENTS: &[&str] = &[
     "main.f(0x1)",
     "panicked at ",
     "thread '",
-    "codec can't decode ",
     "webhook",
     "timed out",
     "disk",
