@@ -7,7 +7,7 @@ import re
 import subprocess
 import time
 
-from axe_playwright_python.sync_playwright import Axe
+from accessibility import violations
 from dashboard_support import PAGES, call, fill
 from playwright.sync_api import expect
 from servers import BINARY
@@ -21,13 +21,10 @@ def test_every_page_is_accessible(start, open_page):
     call(server, "SubmitTask", {"queue": "mail", "run": "weekly"})
     for scheme, width in [("light", 1300), ("dark", 1300), ("light", 390)]:
         page = open_page(server, color_scheme=scheme, viewport={"width": width, "height": 800})
-        # Navigation changes only the URL's fragment, so axe is loaded once per window and not once per page.
-        page.evaluate(Axe().axe_script)
         for path in [*PAGES, f"task/{dead}"]:
             page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
             expect(page.locator("main table tbody tr").first).to_be_visible()
-            found = Axe(axe_script="null").run(page).response["violations"]
-            assert not found, (path, scheme, width, [(one["id"], one["nodes"][0]["html"]) for one in found])
+            assert violations(page) == [], (path, scheme, width)
 
 
 def test_page_weight_is_within_budget(start, open_page):

@@ -6,7 +6,7 @@ import re
 import time
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
+from accessibility import violations
 from dashboard_support import call
 from playwright.sync_api import expect
 from test_dashboard_phone import DESK, LEAST_TAP, LOW, PHONE, WIDER
@@ -99,8 +99,7 @@ def test_each_incident_suggests_an_action(start, open_page, screen):
     assert page.evaluate(WIDER) == 0
     if screen is PHONE:
         assert page.evaluate(LOW, LEAST_TAP) == []
-    found = Axe().run(page).response["violations"]
-    assert not found, [(one["id"], one["nodes"][0]["html"]) for one in found]
+    assert violations(page) == []
 
 
 def test_resuming_many_tasks_requires_confirmation(start, open_page):

@@ -5,7 +5,7 @@ import re
 import time
 import urllib.error
 
-from axe_playwright_python.sync_playwright import Axe
+from accessibility import violations
 from dashboard_support import call
 from playwright.sync_api import expect
 from test_dashboard_phone import LEAST_TAP, LOW, PHONE, WIDER
@@ -354,12 +354,7 @@ def test_limit_pages_are_accessible(start, open_page):
         ]:
             page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
             expect(page.get_by_text("tokens").or_(page.get_by_text("3 concurrent tasks")).first).to_be_visible()
-            found = Axe().run(page).response["violations"]
-            assert not found, (
-                path,
-                screen,
-                [(one["id"], one["nodes"][0]["html"]) for one in found],
-            )
+            assert violations(page) == [], (path, screen)
             if screen is PHONE:
                 assert page.evaluate(WIDER) == 0, path
                 assert page.evaluate(LOW, LEAST_TAP) == [], path

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from axe_playwright_python.sync_playwright import Axe
+from accessibility import violations
 from dashboard_support import PAGES, call, fill
 from playwright.sync_api import expect
 
@@ -19,8 +19,7 @@ WIDER = "() => [document.documentElement, ...document.querySelectorAll('.wide')]
 def assert_fits_a_phone(page) -> None:
     assert page.evaluate(WIDER) == 0, page.url
     assert page.evaluate(LOW, LEAST_TAP) == [], page.url
-    found = Axe().run(page).response["violations"]
-    assert not found, (page.url, [(one["id"], one["nodes"][0]["html"]) for one in found])
+    assert violations(page) == [], page.url
 
 
 def test_every_page_fits_a_phone(start, open_page):

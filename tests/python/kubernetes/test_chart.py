@@ -1,6 +1,7 @@
 """The Helm chart, the plain manifests, the Dockerfile and the shell scripts, as far as they can be checked without a cluster."""
 
 import base64
+import functools
 import json
 import re
 import shutil
@@ -100,12 +101,18 @@ def test_helm_finds_no_fault(values):
     assert "0 chart(s) failed" in helm("lint", "--strict", CHART, values=values).stdout
 
 
+@functools.cache
+def validate_once(doc_json):
+    """Most objects are the same for all values, and each validation loads the whole schema."""
+    for version in (OLDEST, NEWEST):
+        kubernetes_validate.validate(json.loads(doc_json), version, strict=True)
+
+
 def test_kubernetes_knows_every_field(values):
     docs = documents(values)
     for (kind, _), doc in docs.items():
         if kind not in FROM_OPERATORS:
-            for version in (OLDEST, NEWEST):
-                kubernetes_validate.validate(doc, version, strict=True)
+            validate_once(json.dumps(doc))
     more = {"": 0, "chart": 1, "cert-manager": 4}[values.get("tls", {}).get("certificates", "")]
     more += 2 if "backup" in values else 0
     manifest = [doc for doc in docs.values() if not events(doc)]

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 import yaml
-from chart import CHART, NAMESPACE, events, helm, hooks
+from chart import CHART, NAMESPACE, events, helm, hooks, parse
 
 STATEFULSET = CHART.parent
 TLS = {"tls": {"certificates": "chart"}}
@@ -76,7 +76,7 @@ class Kubernetes(BaseHTTPRequestHandler):
 def upgrade(monkeypatch, tmp_path):
     """Renders the chart as an upgrade of what `Kubernetes` has."""
     server = HTTPServer(("127.0.0.1", 0), Kubernetes)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
     reached = {"name": "test", "cluster": {"server": f"http://127.0.0.1:{server.server_port}"}}
     context = {"name": "test", "context": {"cluster": "test", "user": "test"}}
     config = {"apiVersion": "v1", "kind": "Config", "clusters": [reached], "contexts": [context], "current-context": "test"}
@@ -90,7 +90,7 @@ def upgrade(monkeypatch, tmp_path):
         assert (ran.returncode != 0) == fails, ran.stderr
         if fails:
             return ran.stderr
-        docs = [doc for doc in yaml.safe_load_all(ran.stdout) if doc]
+        docs = parse(ran.stdout)
         for doc in docs:
             doc["metadata"]["annotations"] = {**doc["metadata"].get("annotations", {}), **OWNER}
         return docs

@@ -2,6 +2,7 @@
 
 import json
 import os
+import runpy
 import shutil
 import signal
 import subprocess
@@ -28,7 +29,10 @@ def packages(tmp_path_factory):
     """All packages of the program that the tests use."""
     into = tmp_path_factory.mktemp("packages")
     variables = {**os.environ, "DEBFULLNAME": "Test Packager", "DEBEMAIL": "packager@example.com"}
-    run(sys.executable, str(BUILD), "--binary", BINARY, "--quick", "--into", str(into), env=variables)
+    # A debug build's symbol table is large, and each package would compress it.
+    binary = tmp_path_factory.mktemp("stripped") / "corndogs"
+    run("strip", "-o", binary, BINARY)
+    run(sys.executable, str(BUILD), "--binary", binary, "--quick", "--into", str(into), env=variables)
     return into
 
 
@@ -128,7 +132,7 @@ def test_supervisors_of_the_npm_package_have_the_program_itself(npm_home):
     assert started.wait(PATIENCE) == -signal.SIGKILL
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root makes process namespaces")
+@pytest.mark.skipif(os.geteuid() != 0, reason="optional: only root makes process namespaces")
 def test_the_npm_package_as_a_containers_first_process(npm_home):
     command = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child", npm_home / "node_modules" / ".bin" / "corndogs"]
     for end, code in ((signal.SIGKILL, 128 + signal.SIGKILL), (signal.SIGTERM, 0)):
@@ -199,8 +203,10 @@ def test_deb(packages, tmp_path):
 
 @pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="this system has no Debian packages")
 def test_each_architecture_has_manual_pages(tmp_path):
-    # The program is this machine's own: what counts is that the package is for another one.
-    run(sys.executable, str(BUILD), "--binary", BINARY, "--target", "aarch64", "--quick", "--into", str(tmp_path))
+    build = runpy.run_path(str(BUILD))
+    # Like a binary for another architecture, /bin/true cannot generate the pages.
+    program = build["Program"](Path("/bin/true"), "aarch64", build["about"](), speaker=Path(BINARY), compression=1)
+    build["deb"](program, tmp_path / "work", tmp_path)
     [package] = tmp_path.glob("*_arm64.deb")
     assert "man1/corndogs-work.1.gz" in run("dpkg-deb", "--contents", str(package))
 

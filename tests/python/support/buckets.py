@@ -73,7 +73,7 @@ class Buckets:
         self.gate = ThreadingHTTPServer(("127.0.0.1", 0), Gate)
         self.gate.behind = behind
         self.gate.decide = lambda _method, _path: None
-        threading.Thread(target=self.gate.serve_forever, daemon=True).start()
+        threading.Thread(target=self.gate.serve_forever, args=[0.05], daemon=True).start()
         self.environment = environment(**KEYS, AWS_ENDPOINT_URL=f"http://127.0.0.1:{self.gate.server_port}")
 
     def names(self, bucket):

@@ -44,9 +44,14 @@ def notes(values=None):
     return helm(*install, values=values or {}).stdout.split("NOTES:\n")[1].splitlines()
 
 
+def parse(manifests):
+    """The objects in Helm's output. The parser in C is ten times as fast as the default one."""
+    return [doc for doc in yaml.load_all(manifests, yaml.CSafeLoader) if doc]
+
+
 def documents(values=None, **names):
     """The objects that the chart creates, by kind and name."""
-    docs = [doc for doc in yaml.safe_load_all(render(values, **names).stdout) if doc]
+    docs = parse(render(values, **names).stdout)
     return {(doc["kind"], doc["metadata"]["name"]): doc for doc in docs}
 
 

@@ -72,7 +72,7 @@ class Collector(stubs.TraceServiceServicer):
             certificate.configure_cert(tls)
             self._http.socket = tls.wrap_socket(self._http.socket, server_side=True)
         self.http = f"{scheme}://127.0.0.1:{self._http.server_port}"
-        threading.Thread(target=self._http.serve_forever, daemon=True).start()
+        threading.Thread(target=self._http.serve_forever, args=[0.05], daemon=True).start()
 
     def Export(self, request, _):  # noqa: N802
         self.take(request)
