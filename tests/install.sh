@@ -24,12 +24,15 @@ unavailable() {
     echo "$1; the tests that need them are skipped"
 }
 
-# Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay, and jq for the manual: PyPI has none of them.
+# Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay,
+# lintian for the Debian package, ip for the pods, and jq for the manual: PyPI has none of them.
 system_packages() {
     local missing=()
     command -v jq >/dev/null || missing+=(jq)
     command -v chromium >/dev/null || missing+=(chromium)
     command -v promtool >/dev/null || missing+=(prometheus)
+    command -v lintian >/dev/null || missing+=(lintian)
+    command -v ip >/dev/null || missing+=(iproute2)
     command -v strace >/dev/null || missing+=(strace)
     command -v initdb >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     for proxy in pgbouncer nginx haproxy; do
@@ -62,6 +65,8 @@ other_clients() {
 }
 
 python_packages requirements.txt
+# The tests write no bytecode, so each of their worker processes would compile the client again.
+"$venv/bin/python" -m compileall -q -f --invalidation-mode checked-hash clients/python/corndogs_client
 case "${2:-}" in
 --full)
     system_packages

@@ -277,8 +277,9 @@ def test_what_no_type_names_arrives_as_json_has_it(given, found, places, caplog)
     assert [record.args[1] for record in caplog.records] == places
 
 
+@pytest.mark.slow
 def test_texts_and_numbers_of_other_classes():
-    numpy = pytest.importorskip("numpy", reason="its numbers are tried where it is installed")
+    numpy = pytest.importorskip("numpy")
     assert around(float, numpy.float32(0.5)) == (0.5, 0.5)
     assert around(list[int], [numpy.int64(7)]) == ([7], [7])
 

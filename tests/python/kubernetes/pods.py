@@ -44,18 +44,18 @@ libc = ctypes.CDLL(None, use_errno=True)
 def why_not():
     """Why this machine can't run such pods; None if it can."""
     if os.geteuid() != 0:
-        return "needs root, for network namespaces"
+        return "optional: needs root, for network namespaces"
     for program in ("ip", "unshare", "setpriv"):
         if shutil.which(program) is None:
             return f"needs the program {program} (iproute2, util-linux)"
     probe = f"corndogs-{os.getpid()}-probe"
     made = subprocess.run(["ip", "netns", "add", probe], capture_output=True, text=True, check=False)
     if made.returncode != 0:
-        return f"network namespaces can't be made here: {made.stderr.strip()}"
+        return f"optional: network namespaces can't be made here: {made.stderr.strip()}"
     entered = ["ip", "netns", "exec", probe, "unshare", "--uts", "true"]
     entered = subprocess.run(entered, capture_output=True, text=True, check=False)
     subprocess.run(["ip", "netns", "del", probe], check=True)
-    return None if entered.returncode == 0 else f"namespaces can't be entered here: {entered.stderr.strip()}"
+    return None if entered.returncode == 0 else f"optional: namespaces can't be entered here: {entered.stderr.strip()}"
 
 
 def ip(*arguments):

@@ -211,7 +211,7 @@ def issue_certificate(lab: Lab, tmp_path: Path):
 
 def test_version_1_certificate_encrypts_but_cannot_be_verified(lab: Lab, issue_certificate) -> None:
     if "Version: 1" not in issue_certificate("rsa:2048"):
-        pytest.skip("this OpenSSL doesn't issue version 1 certificates")
+        pytest.skip("optional: this OpenSSL doesn't issue version 1 certificates")
     for case in (
         "user=encrypted",
         "sslmode=require ssl_max_protocol_version=TLSv1.2",

@@ -66,7 +66,7 @@ def peak_memory(program: Program) -> int:
     return int(kib) << 10
 
 
-@pytest.mark.skipif(not Path("/proc").exists(), reason="needs Linux")
+@pytest.mark.skipif(not Path("/proc").exists(), reason="optional: needs Linux")
 def test_large_rows_are_not_all_held_in_memory(relay, outbox: str, queue: str) -> None:
     program, rows, size = relay(), 50, 2_000_000
     program.until_metric(POSTGRES, 1)

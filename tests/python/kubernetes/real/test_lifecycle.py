@@ -8,7 +8,7 @@ from kube import EARLIER_RELEASE, NODES, backup_claim, extract_earlier_chart, ow
 from lifecycle import BUSYBOX, PATIENCE, Load, Release, Table, extra_values
 from load import acknowledged, discarded_by_restore
 
-needs_earlier_image = pytest.mark.skipif(not setting("EARLIER_IMAGE"), reason="CORNDOGS_TEST_EARLIER_IMAGE is not set")
+needs_earlier_image = pytest.mark.skipif(not setting("EARLIER_IMAGE"), reason="optional: CORNDOGS_TEST_EARLIER_IMAGE is not set")
 
 
 @pytest.fixture(scope="module")
