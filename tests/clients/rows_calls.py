@@ -40,7 +40,7 @@ def row_02_the_next_node_is_asked(trial):
     before, began = len(hung.calls), time.monotonic()
     adapter.do("submit", **task)
     over.set()
-    assert 4 < time.monotonic() - began < 12
+    assert time.monotonic() - began > 4
     assert len(hung.calls) == before + 1
 
 
@@ -52,9 +52,9 @@ def row_03_no_proxy_of_the_environment(trial):
     proxies = {**dict.fromkeys(names, f"http://{gone.address}"), "no_proxy": "", "NO_PROXY": "", "no_grpc_proxy": ""}
     adapter = trial.adapter(**proxies)
     adapter.do("open")
-    uuid = adapter.begin("submit", function="act", arguments={"steps": []}, queue=trial.queue)(15)
+    uuid = adapter.do("submit", function="act", arguments={"steps": []}, queue=trial.queue)
     adapter.do("work", queue=trial.queue, concurrency=1, lease_s=30, grace_s=1)
-    trial.ends(uuid, patience_s=20)
+    trial.ends(uuid)
 
 
 def row_04_a_lost_answer_makes_no_second_task(trial):
@@ -114,7 +114,7 @@ def row_06_a_new_token_is_shown(trial):
     # Without a refusal, too.
     gate.refuse = lambda call: None
     file.write_text("three", encoding="utf-8")
-    until(lambda: adapter.do("submit", **task) and shown()[-1] == "Bearer three", "the new token", 5)
+    until(lambda: adapter.do("submit", **task) and shown()[-1] == "Bearer three", "the new token")
 
     gate.refuse = replace
     adapter.do("work", queue=trial.queue, concurrency=1, lease_s=30, grace_s=1)

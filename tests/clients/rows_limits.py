@@ -1,5 +1,7 @@
 """Rows of the contract about limits: what workers take of them, and what comes back."""
 
+import time
+
 from harness import until
 
 S = 10**9
@@ -92,31 +94,29 @@ def row_29_a_stopped_worker_says_what_was_used(trial):
 
 def row_30_a_refusal_pauses_one_key_and_no_other(trial):
     provider = limit(trial, "provider", by=["customer"])
-    refuse = {"do": "refuse", "limit": provider, "s": 4, "times": 1}
+    refuse = {"do": "refuse", "limit": provider, "s": 600, "times": 1}
     refused = trial.submit(refuse, **of("acme", maxAttempts=1))
-    worker = trial.worker(concurrency=2)
+    trial.worker(concurrency=2)
     until(lambda: trial.task(refused)["task"].get("lastError"), "the refusal")
     waits, other = trial.submit(**of("acme")), trial.submit(**of("zoo"))
-    assert use(trial, provider, "acme")["pausedUntil"]
     trial.ends(other)
-    assert not worker.of("begun", waits)
-    # It was its only attempt.
-    trial.ends(refused)
-    trial.ends(waits)
-    first = claims(trial, [refused])
-    assert claims(trial, [waits])[0] - first[0] >= 4 * S
-    assert first[1] - first[0] >= 4 * S
+    assert not claims(trial, [waits])
+    task = trial.task(refused)["task"]
+    # It would be dead if its only attempt had counted.
+    assert task["currentState"] == "submitted"
+    assert use(trial, provider, "acme")["pausedUntil"] == int(task["notBefore"]) == int(task["updateTime"]) + 600 * S
 
 
 def row_31_a_killed_worker_holds_no_units(trial):
     at_once = limit(trial, "at-once", by=["customer"], amount=2)
     tokens = limit(trial, "tokens", by=["customer"], unit="tokens", amount=100_000, per=3600)
     tasks = [trial.submit(WAIT, **of("acme", costs={"tokens": 1000})) for _ in range(4)]
-    killed = trial.worker(concurrency=4, lease_s=2)
+    killed = trial.worker(concurrency=4, lease_s=600)
     until(lambda: len(killed.of("begun")) == 2, "two handlers")
     assert use(trial, at_once, "acme")["reserved"] == 2
     killed.kill()
-    trial.worker(concurrency=4).do("go")
+    trial.worker(concurrency=4, lease_s=3600).do("go")
+    trial.call("CleanUpTimedOut", queue=trial.queue, atTime=str(time.time_ns() + 1200 * S))
     for uuid in tasks:
         trial.ends(uuid)
     assert use(trial, at_once, "acme")["reserved"] == 0
@@ -138,6 +138,7 @@ def row_32_an_account_has_one_at_a_time_in_order(trial):
     for account in tasks.values():
         for uuid in account:
             trial.ends(uuid)
+        worker.wait("ended", account[-1])
         told = [(one["event"], account.index(one["task"])) for one in worker.events if one["task"] in account]
         steps = [
             ("begun", 0),

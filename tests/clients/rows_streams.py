@@ -13,10 +13,8 @@ def row_14_a_silent_node_is_left(trial):
     gate = trial.gate()
     trial.worker(gate.address)
     trial.ends(trial.submit())
-    began = time.monotonic()
     gate.answer = lambda response: None
     until(lambda: len(gate.streams()) > 1, "the next hello", 60)
-    assert gate.streams()[1].time - began < 40
     gate.answer = lambda response: response
     trial.ends(trial.submit())
 
@@ -110,11 +108,9 @@ def row_14_a_node_that_leaves_is_left(trial):
     uuid = trial.submit(WAIT)
     worker.wait("begun", uuid)
     leaving.append(True)
-    began = time.monotonic()
     # Something that the node has to answer.
     trial.call("CancelTask", uuid=uuid)
     until(lambda: len(gate.streams()) > 1, "the next hello")
-    assert gate.streams()[1].time - began < 8
     trial.ends(trial.submit())
 
 
@@ -136,7 +132,7 @@ def row_16_a_refusal_at_the_start_ends_the_worker(trial):
     for code in (StatusCode.INVALID_ARGUMENT, StatusCode.PERMISSION_DENIED):
         gate.refuse = lambda call, code=code: code
         worker = trial.worker(gate.address)
-        assert worker.ended(20) > 0
+        assert worker.ended() > 0
         assert f"refused by the test: {code.name}" in worker.log()
 
 

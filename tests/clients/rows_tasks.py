@@ -11,6 +11,8 @@ S = 10**9
 WAIT = {"do": "wait"}
 STAY = {"do": "stay"}
 BLOCK = {"do": "block"}
+# No heartbeat is due during a row, so only the server's notification can reveal a lost lease.
+LONG_LEASE_S = 600
 
 
 def row_25_what_runs_on_is_given_back(trial):
@@ -56,7 +58,7 @@ def row_25_a_second_signal_ends_the_wait(trial):
     # An earlier signal would be a duplicate of the first.
     time.sleep(1.2)
     worker.process.send_signal(signal.SIGINT)
-    assert worker.ended(20) == 0
+    assert worker.ended() == 0
     are_back(trial, [uuid])
 
 
@@ -76,7 +78,7 @@ def row_10_a_task_of_another_version_comes_back_soon(trial):
     assert not old.of("begun")
     trial.worker()
     trial.call("SetQueue", queue=trial.queue, paused=False)
-    trial.ends(unknown, patience_s=30)
+    trial.ends(unknown)
 
 
 def tried(trial, uuid, times):
@@ -101,10 +103,10 @@ def row_11_work_goes_where_somebody_is_free(trial):
     blocked = trial.worker(concurrency=4, lease_s=3)
     uuid = trial.submit(BLOCK)
     blocked.wait("begun", uuid)
-    free = trial.worker(lease_s=3)
+    free = trial.worker()
     tasks = [trial.submit(maxAttempts=1) for _ in range(8)]
     for each in tasks:
-        trial.ends(each, patience_s=20)
+        trial.ends(each)
     blocked.do("go")
     trial.ends(uuid)
     # The blocked one has none left that it begins now.
@@ -137,11 +139,11 @@ def row_18_a_lease_counts_from_before_the_request(trial):
 
 
 def row_19_what_is_lost_is_cancelled_and_dropped(trial):
-    worker = trial.worker(grace_s=60)
+    worker = trial.worker(grace_s=60, lease_s=LONG_LEASE_S)
     uuid = trial.submit(STAY, {"do": "return", "value": "first"}, retryBackoff=None)
     worker.wait("begun", uuid)
     taken = trial.take_away(uuid)
-    worker.wait("cancelled", uuid, 10)
+    worker.wait("cancelled", uuid)
     other = trial.submit(WAIT)
     # Long enough for a worker that thinks that its slot is free.
     time.sleep(1.5)
@@ -153,11 +155,11 @@ def row_19_what_is_lost_is_cancelled_and_dropped(trial):
 
 
 def row_19_a_canceled_task_cancels_its_handler(trial):
-    worker = trial.worker()
+    worker = trial.worker(lease_s=LONG_LEASE_S)
     uuid = trial.submit(WAIT)
     worker.wait("begun", uuid)
     trial.call("CancelTask", uuid=uuid)
-    worker.wait("cancelled", uuid, 10)
+    worker.wait("cancelled", uuid)
     trial.ends(trial.submit())
 
 
@@ -170,7 +172,7 @@ def row_20_a_killed_worker_gets_nothing_more(trial):
         trial.worker()
         tasks = [trial.submit(maxAttempts=1) for _ in range(6)]
         for uuid in tasks:
-            trial.ends(uuid, patience_s=15)
+            trial.ends(uuid)
     finally:
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
@@ -199,11 +201,15 @@ def row_22_what_is_returned_is_the_result(trial):
 
 
 def row_23_a_failure_says_why(trial):
-    trial.worker()
+    worker = trial.worker(concurrency=2)
     step = {"do": "fail", "text": "no mail", "cause": "no route"}
     # Without a backoff of its own, a task waits for a second after its first failure.
-    for fields, wait_s in ({"retryBackoff": {"initial": 100}}, 100), ({}, 1):
-        uuid = trial.submit(step, **fields)
+    waits = {trial.submit(WAIT, step, retryBackoff={"initial": 100}): 100, trial.submit(WAIT, step): 1}
+    until(lambda: len(worker.of("begun")) == 2, "two handlers")
+    # A second attempt would replace the first one's delay.
+    trial.call("SetQueue", queue=trial.queue, paused=True)
+    worker.do("go")
+    for uuid, wait_s in waits.items():
         task = until(lambda uuid=uuid: tried(trial, uuid, 1), "the failure")
         assert int(task["notBefore"]) - int(task["updateTime"]) == wait_s * S
         assert "no mail" in task["lastError"]

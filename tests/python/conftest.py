@@ -1,5 +1,5 @@
 """Starts a real server, or three, for each test."""
 
-from servers import cluster, server, start
+from servers import clock, cluster, server, start
 
-__all__ = ["cluster", "server", "start"]
+__all__ = ["clock", "cluster", "server", "start"]

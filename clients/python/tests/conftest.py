@@ -10,12 +10,12 @@ HERE = Path(__file__).resolve().parent
 TESTS = HERE.parents[2] / "tests"
 sys.path[:0] = [str(HERE.parent), str(TESTS / "python" / "support"), str(TESTS / "clients")]
 
-from servers import Server, cluster, server, start  # noqa: E402
+from servers import Server, clock, cluster, server, start  # noqa: E402
 
 from corndogs_client import App  # noqa: E402
 from corndogs_client._transport.http_node import close_idle  # noqa: E402
 
-__all__ = ["cluster", "server", "start"]
+__all__ = ["clock", "cluster", "server", "start"]
 
 
 @pytest.fixture(scope="module")

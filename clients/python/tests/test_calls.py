@@ -241,7 +241,7 @@ def test_a_claim_waits(server):
 def test_a_lost_lease(server):
     async def script(client):
         await client.submit(Submit("q", retry_backoff=None))
-        lost = await client.claim(Claim("q", lease=5 * SECOND))
+        lost = await client.claim(Claim("q", lease=600 * SECOND))
         assert await client.clean_up_timed_out("other", at=lost.expires_at + SECOND) == 0
         assert await client.clean_up_timed_out(at=lost.expires_at + SECOND) == 1
         assert await client.complete(lost) is None

@@ -84,6 +84,8 @@ def test_processes_share_the_work_and_are_replaced(shop, app):
 
     first = until(lambda: len(found := pids()) == 2 and found, "two processes")
     os.kill(min(first), signal.SIGKILL)
+    # A task that is sent to the dying process would wait for its lease to expire.
+    until(lambda: not os.path.exists(f"/proc/{min(first)}"), "the end of the killed process")
     second = until(lambda: len(found := pids() - {min(first)}) == 2 and found, "another one in its place")
     assert max(first) in second
     # Nobody else would end them.
@@ -94,11 +96,10 @@ def test_processes_share_the_work_and_are_replaced(shop, app):
 
 def is_running(pid):
     try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
+        with open(f"/proc/{pid}/stat", encoding="utf-8") as stat:
+            return ") Z " not in stat.read()
+    except (FileNotFoundError, ProcessLookupError):
         return False
-    with open(f"/proc/{pid}/stat", encoding="utf-8") as stat:
-        return ") Z " not in stat.read()
 
 
 def test_the_worker_starts_anew_when_the_code_changes(shop, app, tmp_path):
@@ -147,12 +148,13 @@ def test_a_blocked_event_loop_does_not_keep_the_worker(shop, app, tmp_path):
     worker = shop("shop.tasks")
     app.who.submit(3600)
     until((tmp_path / "began").exists, "the function")
-    # Signals within a second of each other would be duplicates.
-    for pause_s in (0, 1.5, 1.5):
-        time.sleep(pause_s)
+    for message in ("stopping", "is blocking the event loop, so the worker cannot stop"):
         worker.send_signal(signal.SIGINT)
+        until(lambda: message in (tmp_path / "log").read_text(), message)
+        # Signals within a second of each other would be duplicates.
+        time.sleep(1.1)
+    worker.send_signal(signal.SIGINT)
     assert worker.wait(PATIENCE) == 128 + signal.SIGINT
-    assert "is blocking the event loop, so the worker cannot stop" in (tmp_path / "log").read_text()
 
 
 def test_another_queue(shop, app, tmp_path):

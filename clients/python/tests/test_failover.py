@@ -67,7 +67,7 @@ def test_a_node_that_is_stuck_is_left(server):
     async def script(client):
         async with Proxy(server.port) as one, Proxy(server.port) as other:
             # Shorter than the server takes to notice a dead connection.
-            times = {"try_timeout": timedelta(seconds=0.5), "retry_for": timedelta(seconds=20)}
+            times = {"try_timeout": timedelta(seconds=3), "retry_for": timedelta(seconds=20)}
             async with Client([one.address, other.address], **times) as impatient:
                 first = await impatient.submit(Submit("q", 1))
                 [used] = [between for between in (one, other) if between.is_used]

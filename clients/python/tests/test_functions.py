@@ -13,7 +13,7 @@ from uuid import UUID
 
 import pydantic
 import pytest
-from driving import UNKNOWN
+from driving import UNKNOWN, eventually
 
 from corndogs_client import App, ResultMissing, Retry, Submit, SyncClient, Unavailable
 from pytest_corndogs import corndogs
@@ -214,12 +214,13 @@ def test_who_waits_hears_what_goes_wrong(corndogs):
 
     with app.working():
         task = divide.submit(0)
+        eventually(lambda: app.client.get(task.uuid).last_error)
         with pytest.raises(TimeoutError, match="ZeroDivisionError"):
             app.result(task, timeout=timedelta(seconds=2))
     app.client.cancel(task.uuid)
     corndogs.stop()
     began = time.monotonic()
-    with SyncClient(corndogs.address) as client, pytest.raises(Unavailable):
+    with SyncClient(corndogs.address, retry_for=2 * WAIT) as client, pytest.raises(Unavailable):
         client.result(task, timeout=timedelta(seconds=1))
     assert time.monotonic() - began < client._calls._retry_for_s / 2
 

@@ -257,17 +257,18 @@ def test_limits_are_set_read_paused_and_removed(server):
             client.limits.pause("user", MINUTE)
 
 
-def test_queues_take_turns_orders_and_short_pauses(server):
-    with SyncClient(address(server)) as client:
+def test_queues_take_turns_orders_and_short_pauses(start, clock):
+    with SyncClient(address(start(clock=clock))) as client:
         settings = client.queues.set("mail", group_by="customer", fair=True, weights={"acme": 3}, dead_stops_order=True)
         assert (settings.fair, settings.weights, settings.dead_stops_order) == (True, {"acme": 3}, True)
         assert client.queues.set("mail", order_by="customer").order_by == ("customer",)
         assert client.queues.set("mail", order_by=[], weights={"acme": 0}).order_by == ()
-        client.queues.pause("mail", SECOND, reason="maintenance")
+        client.queues.pause("mail", 10 * MINUTE, reason="maintenance")
         paused = client.queues.get("mail").settings
         assert (paused.paused, paused.pause_reason) == (True, "maintenance")
         assert paused.paused_until
         client.submit(Submit("mail"))
+        clock.advance(600)
         assert client.claim(Claim("mail", wait=30 * SECOND))
         client.queues.pause("mail")
         assert client.queues.get("mail").settings.paused_until is None

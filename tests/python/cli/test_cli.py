@@ -138,7 +138,7 @@ def test_batches_are_lines_of_json(cli):
 
 
 def test_a_lease_is_extended(cli):
-    cli.run("submit-task", "--timeout", "5")
+    cli.run("submit-task", "--timeout", "300")
     claimed = cli.task("next-task", "--worker", "me")
     extended = cli.task("extend-task", *target(claimed), "--attempt", "1", "--timeout", "600")
     assert extended["timeout"] == 600

@@ -12,8 +12,8 @@ from test_cli import FAILED, USAGE, Cli
 
 
 @pytest.fixture
-def cli(server):
-    return Cli(server.port)
+def cli(start, clock):
+    return Cli(start(clock=clock).port)
 
 
 def submit(cli, queue, *more, **metadata):
@@ -118,15 +118,16 @@ def test_many_tasks_say_what_they_cost(cli):
     assert uses(cli, "pages")[""]["spent"] == 14
 
 
-def test_a_429_pauses_a_limit_and_uses_up_no_attempt(cli):
+def test_a_429_pauses_a_limit_and_uses_up_no_attempt(cli, clock):
     cli.run("limit", "set", "openai", "-q", "ask", "-q", "agents")
     limited = submit(cli, "ask", "--max-attempts", "1")
     other = submit(cli, "agents")
     claim(cli, "ask")
-    failure = ["fail-task", limited, "--retry-after", "2s", "--pause-limit", "openai", "--not-tried"]
+    failure = ["fail-task", limited, "--retry-after", "10m", "--pause-limit", "openai", "--not-tried"]
     assert cli.task(*failure)["current_state"] == "submitted"
     assert claim(cli, "agents") is None
     assert "`openai` is paused until" in said(cli, "get-task", other)
+    clock.advance(600)
     assert cli.task("next-task", "-q", "agents", "--wait-ms", "30s")["uuid"] == other
     submit(cli, "agents")
     cli.run("limit", "pause", "openai", "--for", "1h", "--reason", "the bill is open")
@@ -190,13 +191,14 @@ def test_a_program_pauses_a_limit(cli):
     assert (failed["current_state"], failed["last_error"]) == ("submitted", "429")
 
 
-def test_what_a_killed_worker_held_comes_back(cli):
+def test_what_a_killed_worker_held_comes_back(cli, clock):
     cli.run("limit", "set", "single", "-q", "single", "--amount", "1")
     first, second = submit(cli, "single"), submit(cli, "single")
-    with work(cli, "single", "sleep 600", "--lease", "2s") as worker:
+    with work(cli, "single", "sleep 600", "--lease", "10m") as worker:
         until(lambda: uses(cli, "single")[""]["reserved"] == 1)
         assert claim(cli, "single") is None
         worker.kill()
+    clock.advance(600)
     again = cli.task("next-task", "-q", "single", "--wait-ms", "30s")["uuid"]
     assert again == first
     assert claim(cli, "single") is None
@@ -230,12 +232,13 @@ def test_customers_take_turns_by_their_weights(cli):
     assert (settings["fair"], settings["weights"]) == (False, {})
 
 
-def test_a_queue_is_paused_for_a_time(cli):
+def test_a_queue_is_paused_for_a_time(cli, clock):
     task = submit(cli, "otp")
-    assert "provider is down" in said(cli, "queue", "pause", "otp", "--for", "2s", "--reason", "provider is down")
+    assert "provider is down" in said(cli, "queue", "pause", "otp", "--for", "10m", "--reason", "provider is down")
     why = said(cli, "get-task", task)
     assert "its queue is paused until" in why
     assert "provider is down" in why
+    clock.advance(600)
     assert cli.task("next-task", "-q", "otp", "--wait-ms", "30s")["uuid"] == task
 
 

@@ -9,7 +9,7 @@ import urllib.error
 import urllib.request
 
 import pytest
-from servers import BINARY, PATIENCE, ServerClock, environment
+from servers import BINARY, PATIENCE, environment
 from test_cli import FAILED, USAGE, Cli
 from test_cli_incidents import until
 
@@ -57,11 +57,6 @@ class Node(Cli):
 
     def workers(self, *flags):
         return self.json("worker", "list", *flags)["workers"]
-
-
-@pytest.fixture
-def clock(tmp_path):
-    return ServerClock(tmp_path)
 
 
 @pytest.fixture

@@ -215,6 +215,12 @@ def start(tmp_path_factory):
 
 
 @pytest.fixture
+def clock(tmp_path_factory):
+    """A clock to pass to `start`."""
+    return ServerClock(tmp_path_factory.mktemp("clock"))
+
+
+@pytest.fixture
 def server(start):
     """A server with default options."""
     return start()

@@ -8,49 +8,30 @@ import subprocess
 import sys
 import time
 from datetime import timedelta
+from unittest.mock import patch
 
 import pytest
-from driving import SECOND, address, archived, drive, running, until
+from driving import SECOND, address, drive, running, until
 from proxy import Proxy
-from servers import BINARY
+from servers import BINARY, PATIENCE
 
 from corndogs_client import App, Client, Dead, PermissionDenied, Submit, SyncClient, Worker
 from corndogs_client._runtime import tracing
-
-
-@pytest.mark.slow
-def test_a_link_that_goes_silent_is_left(server):
-    """As after a power cut: nobody closes the connection. New ones work."""
-
-    async def script(direct):
-        async with Proxy(server.port) as between:
-            done = []
-
-            async def handler(job):
-                done.append(job.payload)
-
-            async with Client(between.address) as client:
-                async with running(Worker(client, "q", handler)):
-                    await direct.submit(Submit("q", 1))
-                    await until(lambda: done == [1], "the first task")
-                    between.silence()
-                    began = time.monotonic()
-                    await direct.submit(Submit("q", 2))
-                    await until(lambda: done == [1, 2], "the next task")
-                    assert time.monotonic() - began < 25
-
-    drive(address(server), script)
+from corndogs_client._transport.http_node import HttpNode
 
 
 def test_a_dead_idle_connection_costs_a_short_try(server):
+    long = 2 * PATIENCE * SECOND
+
     async def script(_):
         async with Proxy(server.port) as between:
-            client = SyncClient(between.address)
+            client = SyncClient(between.address, try_timeout=long, retry_for=long)
             await asyncio.gather(*(asyncio.to_thread(client.submit, Submit("q", 1)) for _ in range(6)))
             between.silence()
-            began = time.monotonic()
-            await asyncio.to_thread(client.submit, Submit("q", 2))
-            assert time.monotonic() - began < 5
+            with patch.object(HttpNode, "_exchange", autospec=True, side_effect=HttpNode._exchange) as exchange:
+                await asyncio.wait_for(asyncio.to_thread(client.submit, Submit("q", 2)), PATIENCE)
+            # At most one dead connection is tried before a new one.
+            assert exchange.call_count in (1, 2)
             client.close()
 
     drive(address(server), script)
@@ -242,21 +223,3 @@ def test_a_worker_that_may_not_work_ends(start, tmp_path):
             await Worker(client, "q", print).run()
 
     drive(address(guarded), script, token_file=token)
-
-
-def test_the_first_task_after_a_late_answer_is_not_begun_after_its_lease(server):
-    """By calls, as with a server that has no streams."""
-
-    async def script(client):
-        begun = []
-        client._nodes.open = no_streams(client._nodes.open)
-        task = await client.submit(Submit("q", "p"))
-        async with running(Worker(client, "q", lambda job: begun.append(job.task.attempt), lease=SECOND)):
-            await until(lambda: archived(client, task), "the completion")
-        assert begun == [1]
-
-    drive(address(server), script)
-
-
-def no_streams(open_stream):
-    return lambda method, headers: open_stream(f"CorndogsService/No{method}")

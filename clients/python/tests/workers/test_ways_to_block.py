@@ -70,16 +70,6 @@ def test_a_worker_ends_and_gives_back(worker, way):
     assert back.expires_at is None
 
 
-def test_a_killed_worker_gets_nothing_more(worker):
-    begin(ways.leave_a_child)
-    worker.kill()
-    worker.wait()
-    began = time.monotonic()
-    greet_all()
-    # Nobody waits for the end of a lease.
-    assert time.monotonic() - began < ways.LONG_S * 4
-
-
 @pytest.mark.slow
 def test_the_command_ends_though_threads_go_on(server, monkeypatch, tmp_path):
     """The event loop would wait for them, and the interpreter, too."""

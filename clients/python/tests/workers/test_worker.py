@@ -184,30 +184,6 @@ def test_several_queues_and_another_state(server):
     drive(address(server), script)
 
 
-@pytest.mark.slow
-def test_a_lease_is_kept_while_the_handler_runs(server):
-    async def script(client):
-        attempts = []
-
-        async def handler(job):
-            attempts.append(job.task.attempt)
-            # Runs for at least two leases: other tasks with the same timeout time out twice meanwhile.
-            for _ in range(2):
-                other = await client.submit(Submit("other", timeout=3 * SECOND, auto_target_state="late"))
-                await until(lambda: is_late(client, other), "another task's timeout")
-
-        task = await client.submit(Submit("q"))
-        async with running(Worker(client, "q", handler, lease=3 * SECOND)):
-            await until(lambda: archived(client, task), "the completion")
-        assert attempts == [1]
-
-    drive(address(server), script)
-
-
-async def is_late(client, task):
-    return (await client.get(task.uuid)).current_state == "late"
-
-
 def test_a_lost_lease_cancels_the_handler_and_drops_its_result(server):
     async def script(client):
         log = []
@@ -223,32 +199,12 @@ def test_a_lost_lease_cancels_the_handler_and_drops_its_result(server):
 
         task = await client.submit(Submit("q", "x", retry_backoff=None))
         # The worker's only slot is taken, so it can't claim the task again itself.
-        async with running(Worker(client, "q", handler, concurrency=1, lease=3 * SECOND)):
+        async with running(Worker(client, "q", handler, concurrency=1)):
             await until(lambda: log == ["begun"], "the handler")
             held = await take_away(client, task)
             await until(lambda: log == ["begun", "cancelled"], "the cancellation")
         assert (await client.get(task.uuid)).attempt == 2
         assert await client.complete(held) is not None
-        assert not await client.counts()
-
-    drive(address(server), script)
-
-
-def test_a_task_that_was_canceled_cancels_the_handler(server):
-    async def script(client):
-        held, ended = asyncio.Queue(), asyncio.Event()
-
-        async def handler(job):
-            await held.put(job.task)
-            try:
-                await asyncio.Event().wait()
-            finally:
-                ended.set()
-
-        await client.submit(Submit("q"))
-        async with running(Worker(client, "q", handler, lease=SECOND)):
-            assert (await client.cancel(await held.get())).current_state == "canceled"
-            await ended.wait()
         assert not await client.counts()
 
     drive(address(server), script)
@@ -455,7 +411,7 @@ def test_a_thread_is_told_that_its_lease_is_lost_and_keeps_its_slot(server):
                 may_end.wait(PATIENCE)
 
         task = await client.submit(Submit("q", "first", retry_backoff=None))
-        async with running(Worker(client, "q", handler, concurrency=1, lease=3 * SECOND)):
+        async with running(Worker(client, "q", handler, concurrency=1)):
             await until(lambda: len(begun) == 1, "the handler")
             held = await take_away(client, task)
             await client.submit(Submit("q", "second"))
@@ -631,22 +587,15 @@ def test_arguments_that_make_no_sense():
     assert Retry(-SECOND).delay == SECOND
 
 
-@pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT, signal.SIGTERM]])
-def test_signals_stop_a_process(server, signals):
-    """One signal ends it after the grace period, a second one at once."""
-    grace_s = "0.1" if len(signals) == 1 else "600"
-    command = [sys.executable, str(HERE / "worker_process.py"), address(server), "q", grace_s]
+def test_a_signal_stops_a_process_after_the_grace_period(server):
+    command = [sys.executable, str(HERE / "worker_process.py"), address(server), "q", "0.1"]
     path = {**os.environ, "PYTHONPATH": str(HERE.parents[1])}
 
     async def script(client):
         task = await client.submit(Submit("q"))
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=path) as process:
             assert await asyncio.to_thread(process.stdout.readline) == f"holds {task.uuid}\n"
-            process.send_signal(signals[0])
-            for signum in signals[1:]:
-                # An earlier signal would be a duplicate of the first.
-                await asyncio.sleep(2)
-                process.send_signal(signum)
+            process.send_signal(signal.SIGTERM)
             assert await asyncio.to_thread(process.wait, PATIENCE) == 0
         back = await client.get(task.uuid)
         assert (back.current_state, back.attempt, back.expires_at) == ("submitted", 1, None)

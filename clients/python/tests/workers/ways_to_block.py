@@ -15,8 +15,8 @@ from multiprocessing import get_context
 
 from corndogs_client import App
 
-LEASE = timedelta(seconds=2)
-LONG_S = 5.0  # more than two leases
+LEASE = timedelta(seconds=3)
+LONG_S = 6.5  # more than two leases
 
 app = App("ways", sys.argv[1] if __name__ == "__main__" else None)
 
@@ -43,9 +43,10 @@ async def call_c():
 
 async def call_c_with_the_lock():
     """Everything stands still, for less than a lease."""
-    for _ in range(5):
+    for _ in range(3):
         ctypes.PyDLL(None).usleep(1_100_000)
-        await asyncio.sleep(0.2)
+        # Long enough for a heartbeat on a busy machine.
+        await asyncio.sleep(1.5)
 
 
 async def run_a_program():
