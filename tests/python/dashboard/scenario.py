@@ -34,6 +34,8 @@ def access_file(home: Path) -> Path:
 class Scenario:
     """Tasks come and are worked on until it is over."""
 
+    minutes = 4
+
     def __init__(self, clock: ServerClock | None = None) -> None:
         self.clock = clock
         self.node = SimpleNamespace(http_port=0)
