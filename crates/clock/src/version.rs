@@ -8,34 +8,90 @@
 
 /// The version of a new cluster.
 pub const FIRST: u32 = 1;
-/// From this version on, idempotency keys are scoped to their callers, and tasks record the operators who changed them.
-pub const WITH_CALLERS: u32 = 2;
-/// From this version on, queues have retry defaults, and bulk operations scan only the lists that contain the matching
-/// tasks. Tasks have results, can depend on other tasks, and belong to runs.
-pub const WITH_RESULTS: u32 = 3;
-/// From this version on, the tenants of a cluster are isolated from each other: a run is canceled only in the queues
-/// for which the caller is authorized. Also, dead tasks don't count towards queue limits, and the wall time can be
-/// reset.
-pub const WITH_SHARING: u32 = 4;
-/// From this version on, history is bounded by size, the timers of different queues run independently, claims skip expired tasks, and an
-/// operator's command writes its own audit record.
-pub const WITH_BOUNDED_HISTORY: u32 = 5;
-/// From this version on, tasks have durable steps, and every failed attempt records its cause.
-pub const WITH_STEPS: u32 = 5;
-/// From this version on, fair queues alternate with each other and are weighted by cost, oversized tasks don't block others,
-/// and limits can be smooth, have tiers and change their queues.
-pub const WITH_FAIR_QUEUES: u32 = 5;
-/// From this version on, the parts of a live join stay in the archive.
-pub const WITH_RETAINED_PARTS: u32 = 6;
-/// From this version on, the state records the restores that led to the cluster, and the clusters that they superseded.
-pub const WITH_ANCESTRY: u32 = 6;
-/// From this version on, the state records removed nodes, so that they cannot add themselves again.
-pub const WITH_REMOVALS: u32 = 6;
 /// The newest version that this binary supports.
 pub const NEWEST: u32 = 6;
 /// A version for tests, which no release will use. Only debug builds support it.
 #[cfg(debug_assertions)]
 pub const TEST_VERSION: u32 = 1_000_000;
+
+/// A behaviour that earlier cluster versions lack. Test for it with `has` of a view or node, or with [`Gate::is_in`].
+#[derive(Clone, Copy, Debug)]
+pub struct Gate {
+    /// The first version with this behaviour.
+    pub since: u32,
+}
+
+impl Gate {
+    /// Whether a cluster version has this behaviour.
+    #[inline]
+    pub const fn is_in(self, version: u32) -> bool {
+        version >= self.since
+    }
+}
+
+macro_rules! gates {
+    ($($since:literal $name:ident $doc:literal)+) => {
+        $(#[doc = $doc] pub const $name: Gate = Gate { since: $since };)+
+    };
+}
+
+// Old logs are replayed with these versions, so a released row never changes.
+gates! {
+    2 CALLER_SCOPES "Idempotency keys and sessions are scoped to their callers."
+    2 OPERATOR_HISTORY "Tasks record the operators who changed them."
+    2 DEAD_TASKS_LOSE_KEYS "A submit takes the unique key of a dead task."
+    2 DUPLICATE_OUTCOME "A submit reports that its unique key was held."
+
+    3 WORKFLOWS "Tasks have results, start deadlines, dependencies and runs."
+    3 UNIQUE_MODES "A submit can replace or follow the holder of its unique key."
+    3 RETRY_DEFAULTS "Queues have defaults for attempts and backoff."
+    3 UNTRIED_FAILURES "A worker can release a task without using an attempt."
+    3 PROGRESS "Extending a lease records the task's progress."
+    3 BULK_LIST_SCANS "Bulk operations scan only the lists that contain the matching tasks."
+    3 STATISTICS_SUMS "The statistics include sums over all queues."
+
+    4 LIMITS "Limits, costs, fair scheduling, ordering and timed pauses are available."
+    4 GROUPS_BY_RUN "The group key `run` defaults to the task's run."
+    4 RUN_SCOPES "Runs are counted and canceled by queue, and a cancellation can be undone."
+    4 QUEUE_SCOPES "A uuid refers only to a task in a queue for which the caller was authorized."
+    4 FURTHER_TASKS "A completion can submit several tasks."
+    4 BATCH_REFERENCES "A completion can refer to the next tasks of earlier ones in its batch."
+    4 COMPLETION_OPERATORS "Tasks record the operators who completed them."
+    4 REFRESHED_OUTCOMES "An outcome shows a task as archived if the same command archived it."
+    4 SUPERSEDED_FAILURES "A newer payload for a unique key supersedes one that has failed."
+    4 EXACT_WAITING_COUNTS "Dead tasks use no `max_waiting` slot, and blocked joins free none."
+    4 DEAD_TASKS_LOSE_DELAYS "Moving a task to `dead` clears its delay."
+    4 DEADLINES_FOLLOW_DELAYS "A start deadline moves if a clock jump moves the end of the delay."
+    4 SMALL_BACKLOG_STEPS "A log entry processes only a few timers while they have a backlog."
+    4 CLOCK_RESETS "The wall time can be reset."
+    4 CLUSTER_ID "The state records the cluster that it belongs to."
+    4 MERGED_AUDIT_RECORDS "The calls of a bulk operation share one audit record."
+    4 SKIP_REASONS "Schedules record when and why they skipped a tick."
+    4 REJECTION_COUNTS "The statistics count the tasks that a full queue rejected."
+    4 FIRST_FAILURE_COUNTS "The statistics count the first failures of tasks."
+    4 ADDED_FIELD_SIZES "The size of a claim includes the task fields that were added up to version 4."
+
+    5 STEPS "Tasks have durable steps and signals."
+    5 STEP_FIELD_SIZES "The size of a claim includes the task fields that were added with steps."
+    5 FAILURE_CAUSES "Every failed attempt records its cause."
+    5 THROTTLED_COUNTS "A release that uses no attempt counts as throttled instead of failed."
+    5 BOUNDED_HISTORY "History is bounded by size."
+    5 TIMERS_BY_QUEUE "The timers of different queues run independently."
+    5 CLAIMS_SKIP_EXPIRED "Claims skip expired tasks that are not archived yet."
+    5 ATOMIC_AUDIT_RECORDS "An operator's command writes its own audit record."
+    5 GROUP_REVIEWS "Groups are re-evaluated in steps after a change to settings or limits."
+    5 FAIR_QUEUES "Fair queues alternate with each other, and are weighted by cost."
+    5 OVERSIZED_TASKS_YIELD "Oversized tasks don't block others."
+    5 LIMIT_OPTIONS "Smooth limits, tiers, `count_from_end`, indefinite pauses and `max_waiting_per_group` are available."
+    5 LIMIT_QUEUE_CHANGES "A limit's queues can change, so commands recheck their authorization."
+    5 SEPARATE_KEY_PAUSES "Resuming a limit resumes its keys only on request."
+    5 DEFAULT_RUNS "A task gets a run if a limit by `run` needs one."
+    5 UNCOUNTED_CLAIMS "Limits record the claims that lack their key or cost."
+
+    6 RETAINED_PARTS "The parts of a live join stay in the archive."
+    6 ANCESTRY "The state records the restores that led to the cluster, and the clusters that they superseded."
+    6 REMOVALS "The state records removed nodes, so that they cannot add themselves again."
+}
 
 /// Enables the test version in debug builds.
 #[cfg(debug_assertions)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use corndogs::proto::v1alpha1::*;
-use corndogs::version::WITH_SHARING;
+use corndogs::version::LIMITS;
 use tonic::{Code, Status};
 
 use super::keyed_limits::{one_by, set, task, tokens};
@@ -20,7 +20,7 @@ fn too_early<T: std::fmt::Debug>(answer: Result<T, Status>) {
 
 /// A server of the version before.
 async fn earlier() -> Server {
-    let hold = (WITH_SHARING - 1).to_string();
+    let hold = (LIMITS.since - 1).to_string();
     Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", &hold)).await
 }
 
@@ -168,7 +168,7 @@ async fn groups_of_the_version_before_go_on() {
 
 #[tokio::test]
 async fn limit_options_are_rejected_before_cluster_version_5() {
-    let hold = WITH_SHARING.to_string();
+    let hold = LIMITS.since.to_string();
     let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", &hold)).await;
     let mut api = server.api().await;
     let rate = || Limit {

@@ -559,7 +559,7 @@ async fn what_was_written_by_each_version_is_read() {
             if wanted.get("limits").is_some() {
                 assert_limits_hold(&server).await;
             }
-            if version >= version::WITH_STEPS {
+            if version::STEPS.is_in(version) {
                 let check = async |prefix| Fixture::new(&server, prefix).await.check().await;
                 tokio::join!(check("snapshot"), check("log"));
             }

@@ -2,7 +2,7 @@
 
 use corndogs::proto::v1alpha1::work_act::Act;
 use corndogs::proto::v1alpha1::*;
-use corndogs::version::WITH_SHARING;
+use corndogs::version::FURTHER_TASKS;
 use serde_json::json;
 use tonic::Code;
 
@@ -199,7 +199,7 @@ async fn each_task_needs_the_role_on_its_queue() {
     .join(", ");
     let rules = caller("team", &may) + &caller("ops", &role("admin", "*"));
     let guarded = Guarded::start(&rules).await;
-    version(&guarded.server, WITH_SHARING).await;
+    version(&guarded.server, FURTHER_TASKS.since).await;
     let mut client = guarded.server.api().await.client;
     client
         .submit_task(by("team", submit("q", 9)))
@@ -225,7 +225,7 @@ async fn each_task_needs_the_role_on_its_queue() {
 
 #[tokio::test]
 async fn all_nodes_must_know_it() {
-    let hold = (WITH_SHARING - 1).to_string();
+    let hold = (FURTHER_TASKS.since - 1).to_string();
     let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", &hold)).await;
     let mut api = server.api().await;
     let task = held(&mut api).await;

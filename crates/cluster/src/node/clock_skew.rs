@@ -118,7 +118,7 @@ pub async fn watch(node: Node) {
 /// If the caller's clock or the other nodes' clocks disagree with it, or the cluster can't make the change now.
 pub async fn set_cluster_time(node: &Node, request: SetClock) -> Result<ClockSet, ChangeFailure> {
     let refused = |why: String| Err(ChangeFailure::Refused(why));
-    if node.version() < version::WITH_SHARING {
+    if !node.has(version::CLOCK_RESETS) {
         return refused(
             "setting the cluster's time requires the same version on all nodes; finish the upgrade and retry".into(),
         );

@@ -62,7 +62,7 @@ async fn read(node: &Node) -> Result<std::collections::BTreeMap<u64, bool>, Chan
 
 /// Bypasses the node's health, because a membership change may be the remedy for it.
 async fn propose(node: &Node, change: SetRemovals) -> Result<(), ChangeFailure> {
-    if node.version() < version::WITH_REMOVALS {
+    if !node.has(version::REMOVALS) {
         return Ok(());
     }
     let command = Command {

@@ -98,7 +98,7 @@ impl Node {
     }
 
     async fn time_out_all(&self) -> Result<(), NodeError> {
-        if self.version() >= version::WITH_BOUNDED_HISTORY && self.run_timeouts_by_queue().await? {
+        if self.has(version::TIMERS_BY_QUEUE) && self.run_timeouts_by_queue().await? {
             return Ok(());
         }
         self.sweep_timeouts(0, "", Envelope::default())
@@ -107,7 +107,7 @@ impl Node {
     }
 
     async fn promote_all(&self) -> Result<(), NodeError> {
-        if self.version() >= version::WITH_BOUNDED_HISTORY {
+        if self.has(version::TIMERS_BY_QUEUE) {
             return self.run_delays_by_queue().await;
         }
         let step = |limit| Kind::Ripen(durable::Ripen { limit });

@@ -6,43 +6,48 @@ use crate::proto::durable::{CancelRun, Command, Complete, OrderBy, Submit, bulk,
 use crate::queue::base::queue_scope;
 use corndogs_clock::version;
 
-/// A test for commands that older binaries don't support, the first version that does, and the error message.
-type Gate = (fn(&Kind) -> bool, u32, &'static str);
+/// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
+type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const GATES: [Gate; 6] = [
+const REQUIREMENTS: [Requirement; 6] = [
     (
         uses_limit_options,
-        version::WITH_FAIR_QUEUES,
+        version::LIMIT_OPTIONS,
         "smooth, count_from_end, tiers, indefinite pauses and max_waiting_per_group require cluster version 5; finish the upgrade of all nodes and retry",
     ),
     (
         uses_steps,
-        version::WITH_STEPS,
+        version::STEPS,
         "durable steps require cluster version 5; finish the upgrade of all nodes and retry",
     ),
     (
         uses_result_features,
-        version::WITH_RESULTS,
+        version::WORKFLOWS,
         "keep_result, expires_in, unique_mode, after, before, runs, default_max_attempts and default_retry_backoff require the same version on all nodes; finish the upgrade and retry",
     ),
     (
         is_scoped_or_undo_cancel,
-        version::WITH_SHARING,
+        version::RUN_SCOPES,
         "undoing the cancellation of a run, or canceling it in only some queues, requires the same version on all nodes; finish the upgrade and retry",
     ),
     (
         has_further_tasks,
-        version::WITH_SHARING,
+        version::FURTHER_TASKS,
         "further_tasks requires the same version on all nodes; finish the upgrade and retry",
     ),
     (
         uses_keyed_limits,
-        version::WITH_SHARING,
+        version::LIMITS,
         "limits, costs, fair, weights, order_by, dead_stops_order, pause_for and pause_reason require the same version on all nodes; finish the upgrade and retry",
     ),
 ];
 
 impl Node {
+    /// Whether the cluster's version has this behaviour.
+    pub fn has(&self, gate: version::Gate) -> bool {
+        gate.is_in(self.version())
+    }
+
     /// Rejects commands that some members may not support.
     ///
     /// # Errors
@@ -51,9 +56,9 @@ impl Node {
         if self.version() >= version::NEWEST {
             return Ok(());
         }
-        for (is_meant, known_since, why) in GATES {
+        for (is_meant, gate, why) in REQUIREMENTS {
             let mut kinds = commands.iter().filter_map(|command| command.kind.as_ref());
-            if kinds.any(is_meant) && self.version() < known_since {
+            if kinds.any(is_meant) && !self.has(gate) {
                 return Err(NodeError::TooEarly(why.into()));
             }
         }

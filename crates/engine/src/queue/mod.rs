@@ -123,7 +123,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         tasks::claim::set_aside_oversized(store, now, claim)?;
     }
     let view = &*store;
-    let has_steps = view.header().version >= crate::version::WITH_STEPS;
+    let has_steps = view.has(crate::version::STEPS);
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let submitted = match &kind {
         Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),

@@ -47,7 +47,7 @@ pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, 
             reason: "it contains no schedule",
         }));
     };
-    if view.header().version < version::WITH_RESULTS
+    if !view.has(version::RETRY_DEFAULTS)
         && let Some(submit) = &mut schedule.task
     {
         // Other nodes may not support these fields, and all nodes must store the same document.
@@ -92,7 +92,7 @@ fn carry_over_state(before: Schedule, schedule: &mut Schedule, generation: u64) 
 /// binary that supports this cluster version.
 fn record_skip(view: &impl View, schedule: &mut Schedule, tick_ns: i64, reason: &str) {
     schedule.skipped += 1;
-    if view.header().version >= version::WITH_SHARING {
+    if view.has(version::SKIP_REASONS) {
         schedule.last_skipped_ns = tick_ns;
         reason.clone_into(&mut schedule.skip_reason);
     }

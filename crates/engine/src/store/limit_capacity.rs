@@ -11,8 +11,7 @@ use crate::store::error::{Result, StoreError};
 use crate::store::leaky_bucket::{DrainRate, TOLERANCE_NS};
 use crate::store::ledger::controls::UsageScope;
 use crate::store::ledger::keyed_limits::{Limit, NS_PER_S};
-use crate::store::reserved::{LIMIT_KEY_PREFIX, SEPARATOR};
-use crate::store::rows::{Costs, DEAD, ExpiringRow, Name, group_key};
+use crate::store::rows::{Costs, DEAD, ExpiringKey, ExpiringRow, Name, group_key};
 use crate::store::{Change, View};
 
 /// When deciding how many workers to start, limits with at most this `per` count as unspent: their capacity is released
@@ -305,13 +304,7 @@ pub fn find_exceeded_limit(
 
 /// The name of the row that stores the spent units and the pause of a limit's key.
 pub fn key_row_name(limit: &Limit, key: &str) -> Name {
-    format!("{LIMIT_KEY_PREFIX}{}{SEPARATOR}{key}", limit.kept.number).into()
-}
-
-/// Parses the limit's number and the key from such a row name.
-pub fn parse_key_row_name(name: &str) -> Option<(u64, &str)> {
-    let (number, key) = name.strip_prefix(LIMIT_KEY_PREFIX)?.split_once(SEPARATOR)?;
-    Some((number.parse().ok()?, key))
+    ExpiringKey::LimitKey(limit.kept.number, key).name()
 }
 
 /// Loads the stored state of a limit's key.

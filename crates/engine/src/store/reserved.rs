@@ -1,5 +1,5 @@
-//! All reserved names and numbers, and the modules that own them. They are defined only here. They are persisted, so
-//! none may ever change or be given another meaning.
+//! Reserved names and numbers, and the modules that own them. They are defined only here, or by the key of a shared table:
+//! `ExpiringKey` and `CountKey` in `store::rows`. They are persisted, so none may ever change or be given another meaning.
 //!
 //! Names from clients contain no control characters, so internal names use one to avoid collisions.
 
@@ -60,18 +60,6 @@ pub const SEPARATOR: char = '\u{1f}';
 /// The prefix of a group name that is a digest of the value: `store::rows::group_key`.
 pub const DIGEST_PREFIX: char = '\u{1e}';
 
-/// The key prefix of results among the expiring rows: `queue::workflows::results`. Keys without a reserved prefix are
-/// idempotency keys, optionally preceded by a caller: `queue::rules::idempotency_records`.
-pub const RESULT_PREFIX: &str = "\u{1f}\u{1f}";
-/// The key prefix of runs among the expiring rows: `queue::workflows::runs`.
-pub const RUN_PREFIX: &str = "\u{1f}\u{1e}";
-/// The key prefix of the per-key state of limits among the expiring rows: `store::limit_capacity`.
-pub const LIMIT_KEY_PREFIX: &str = "\u{1f}\u{1d}";
-/// The key prefix of virtual times for fair scheduling among the expiring rows: `store::limit_capacity`.
-pub const VIRTUAL_TIME_PREFIX: &str = "\u{1f}\u{1c}";
-/// The key prefix of durable steps among the expiring rows: `queue::steps::rows`.
-pub const STEP_PREFIX: &str = "\u{1f}\u{18}";
-
 /// The lane of dead tasks in the task lists, whose ordinary lanes are named after states:
 /// `store::memtable::task_lists`.
 pub const DEAD_LANE: &str = "\u{1f}dead";
@@ -79,17 +67,6 @@ pub const DEAD_LANE: &str = "\u{1f}dead";
 pub const ARCHIVED_LANE: &str = "\u{1f}archived";
 /// The prefix of a run's lane in the task lists.
 pub const RUN_LANE_PREFIX: &str = "\u{1f}run ";
-
-/// The lane that counts a queue's tasks that are blocked by dependencies: `store::ledger::counts`. Ordinary lanes in
-/// the counts are named after a state, or a state and a group.
-pub const BLOCKED_LANE: &str = "\u{1f}";
-/// The lane that counts a queue's suspended tasks.
-pub const SUSPENDED_LANE: &str = "\u{1f}suspended";
-/// The prefix of a run name that takes the place of a queue name in the counts: `store::ledger::run_counts`.
-pub const RUN_COUNTS_PREFIX: char = '\u{1f}';
-/// The prefix of a queue name in the counts of its in-flight costs and of its tasks awaiting a retry:
-/// `store::ledger::counts`.
-pub const UNIT_COUNTS_PREFIX: char = '\u{1e}';
 
 #[cfg(test)]
 mod tests {
@@ -106,35 +83,11 @@ mod tests {
     /// If one name were a prefix of another, a prefix search for the first would also match the second.
     #[test]
     fn no_name_begins_with_another() {
-        for names in [
-            &[
-                RESULT_PREFIX,
-                RUN_PREFIX,
-                LIMIT_KEY_PREFIX,
-                VIRTUAL_TIME_PREFIX,
-                STEP_PREFIX,
-            ][..],
-            &[DEAD_LANE, ARCHIVED_LANE, RUN_LANE_PREFIX],
-        ] {
-            for (at, name) in names.iter().enumerate() {
-                assert!(name.starts_with(char::is_control));
-                let others = names.iter().enumerate().filter(|other| other.0 != at);
-                assert!(
-                    others
-                        .into_iter()
-                        .all(|(_, other)| !other.starts_with(name))
-                );
-            }
-        }
-        // An idempotency key without a caller begins with only the separator.
-        for name in [
-            RESULT_PREFIX,
-            RUN_PREFIX,
-            LIMIT_KEY_PREFIX,
-            VIRTUAL_TIME_PREFIX,
-            STEP_PREFIX,
-        ] {
-            assert!(name.chars().nth(1).is_some_and(char::is_control));
+        let names = [DEAD_LANE, ARCHIVED_LANE, RUN_LANE_PREFIX];
+        for name in names {
+            assert!(name.starts_with(char::is_control));
+            let matches = names.iter().filter(|other| other.starts_with(name));
+            assert_eq!(matches.count(), 1);
         }
         assert_ne!(
             DIGEST_PREFIX, SEPARATOR,

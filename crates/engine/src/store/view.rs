@@ -239,7 +239,7 @@ pub trait View {
     /// Claims skip tasks that expired at this steady time or earlier but have not been archived by a log entry yet.
     /// Before cluster version 5, claims skip no tasks.
     fn expired_upto_ns(&self) -> i64 {
-        match self.header().version >= version::WITH_BOUNDED_HISTORY {
+        match self.has(version::CLAIMS_SKIP_EXPIRED) {
             true => self.header().now.steady_ns,
             false => i64::MIN,
         }
@@ -313,10 +313,15 @@ pub trait View {
         self.ledger().header()
     }
 
+    /// Whether the state's cluster version has this behaviour.
+    fn has(&self, gate: version::Gate) -> bool {
+        gate.is_in(self.header().version)
+    }
+
     /// The number of live tasks in this queue that are waiting for a worker, now or later. Excludes tasks blocked by
     /// dependencies, and suspended tasks. Also excludes dead tasks, except in earlier cluster versions.
     fn waiting(&self, queue: &str) -> u64 {
-        let leaves_out_dead = self.header().version >= version::WITH_SHARING;
+        let leaves_out_dead = self.has(version::EXACT_WAITING_COUNTS);
         let held_back = self.counts().blocked(queue) + self.counts().suspended(queue);
         let queue = self.counts().queue(queue);
         queue.map_or(0, |queue| {

@@ -37,7 +37,7 @@ pub(super) fn start(node: &Node) {
 /// Waits for the next check, and returns whether this node enforces size limits now.
 async fn may_enforce_size(node: &Node) -> bool {
     tokio::time::sleep(INTERVAL).await;
-    node.is_ready_leader() && node.version() >= version::WITH_BOUNDED_HISTORY
+    node.is_ready_leader() && node.has(version::BOUNDED_HISTORY)
 }
 
 async fn enforce_retention(node: Node) {

@@ -97,7 +97,7 @@ pub(crate) fn apply_audited<S: ViewMut>(
 
 pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
     let documents = view.documents();
-    let knows_acts = view.header().version >= version::WITH_SHARING;
+    let knows_acts = view.has(version::MERGED_AUDIT_RECORDS);
     let newest = KINDS.map(|(kind, _)| documents.last_of_kind(kind).map_or(0, parse_timestamp));
     // A record's timestamp is its name, so timestamps must be unique.
     let mut time_ns = now.wall_ns.max(newest.into_iter().max().unwrap_or(0));
@@ -142,7 +142,7 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
 fn kind_of(view: &impl View, record: &AuditRecord) -> u8 {
     match &*record.call {
         _ if record.is_refusal => REJECTIONS.0,
-        "SignalTask" if view.header().version >= version::WITH_STEPS => SIGNALS.0,
+        "SignalTask" if view.has(version::STEPS) => SIGNALS.0,
         _ => OPERATIONS.0,
     }
 }

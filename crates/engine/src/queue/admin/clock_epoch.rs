@@ -33,7 +33,7 @@ pub fn read(view: &(impl View + ?Sized)) -> Result<ClockReading, StoreError> {
 /// Begins a log entry at the entry's timestamp, and returns the new replicated time.
 pub(crate) fn begin_entry(store: &mut impl ViewMut, entry: &LogEntry) -> Result<Now, StoreError> {
     let (given, before) = (entry.now.unwrap_or_default(), read(store)?);
-    if store.header().version < version::WITH_SHARING || entry.era == before.era {
+    if !store.has(version::CLOCK_RESETS) || entry.era == before.era {
         return Ok(store.begin_entry(given));
     }
     // The time as it would be if the clock had not been set.

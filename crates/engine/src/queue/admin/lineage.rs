@@ -6,7 +6,7 @@ use crate::queue::base::document;
 use crate::queue::base::step::Step;
 use crate::store::reserved::LINEAGE;
 use crate::store::{Change, StoreError, View};
-use crate::version::WITH_ANCESTRY;
+use crate::version;
 
 /// Returns the lineage recorded in the state, which may be empty.
 ///
@@ -65,7 +65,7 @@ pub fn set_origin(
     let lineage = Lineage {
         cluster_id,
         restored_from,
-        ancestry: ancestry.filter(|_| view.header().version >= WITH_ANCESTRY),
+        ancestry: ancestry.filter(|_| view.has(version::ANCESTRY)),
         ..Lineage::default()
     };
     document::write(view, LINEAGE, "", &lineage)
@@ -99,7 +99,6 @@ mod tests {
     use crate::proto::durable::RaiseVersion;
     use crate::queue::admin::raise_version;
     use crate::store::{MemoryStore, ViewMut};
-    use crate::version::{WITH_RESULTS, WITH_SHARING};
 
     fn raise(store: &mut MemoryStore, version: u32, cluster_id: &str) -> Lineage {
         let raise = RaiseVersion {
@@ -115,8 +114,11 @@ mod tests {
     #[test]
     fn a_state_knows_its_cluster_from_a_version_on() {
         let mut store = MemoryStore::new();
-        assert_eq!(raise(&mut store, WITH_RESULTS, "one"), Lineage::default());
-        assert_eq!(raise(&mut store, WITH_SHARING, "one").cluster_id, "one");
+        assert_eq!(raise(&mut store, 3, "one"), Lineage::default());
+        assert_eq!(
+            raise(&mut store, version::CLUSTER_ID.since, "one").cluster_id,
+            "one"
+        );
     }
 
     #[test]
@@ -126,7 +128,10 @@ mod tests {
             superseded: vec!["one".into()],
         });
         let mut store = MemoryStore::new();
-        for (version, expected) in [(WITH_ANCESTRY - 1, &None), (WITH_ANCESTRY, &ancestry)] {
+        for (version, expected) in [
+            (version::ANCESTRY.since - 1, &None),
+            (version::ANCESTRY.since, &ancestry),
+        ] {
             raise(&mut store, version, "one");
             let change = set_origin(&store, "two".into(), None, ancestry.clone());
             store.record(change).unwrap();
@@ -162,10 +167,10 @@ mod tests {
         };
         let change = set_origin(&store, "two".into(), Some(point.clone()), None);
         store.record(change).unwrap();
-        let raised = raise(&mut store, WITH_SHARING, "two");
+        let raised = raise(&mut store, version::CLUSTER_ID.since, "two");
         assert_eq!(raised.restored_from, Some(point));
         // The state was restored again, by a binary that doesn't record lineage.
-        let other = raise(&mut store, WITH_SHARING, "three");
+        let other = raise(&mut store, version::CLUSTER_ID.since, "three");
         assert_eq!(
             (other.cluster_id.as_str(), other.restored_from),
             ("three", None)

@@ -7,7 +7,7 @@ use crate::queue::base::step::Step;
 use crate::queue::limits::set_queue;
 use crate::queue::workflows::retained_parts;
 use crate::store::{Change, StoreError, View};
-use crate::version::WITH_SHARING;
+use crate::version;
 
 /// Returns the changes that raise the state to `version`, unless it already has that or a later one.
 pub fn changes(view: &impl View, version: u32) -> Vec<Change> {
@@ -16,7 +16,7 @@ pub fn changes(view: &impl View, version: u32) -> Vec<Change> {
     if version > before {
         changes.push(Change::RaiseVersion(version));
         changes.extend(retained_parts::start_relinking(view, version));
-        if before < WITH_SHARING && version >= WITH_SHARING {
+        if !version::GROUPS_BY_RUN.is_in(before) && version::GROUPS_BY_RUN.is_in(version) {
             changes.extend(set_queue::regroup_by_run(view));
         }
     }
@@ -26,7 +26,7 @@ pub fn changes(view: &impl View, version: u32) -> Vec<Change> {
 pub(crate) fn step(view: &impl View, raise: RaiseVersion) -> Result<Step, StoreError> {
     let version = view.header().version.max(raise.version);
     let mut changes = changes(view, version);
-    if version >= WITH_SHARING && !raise.cluster_id.is_empty() {
+    if version::CLUSTER_ID.is_in(version) && !raise.cluster_id.is_empty() {
         changes.extend(lineage::record_cluster_id(view, raise.cluster_id)?);
     }
     Ok((Outcome::Version(version), changes))

@@ -170,7 +170,7 @@ pub(crate) fn find_already_failed(
     if let Some(task) = view.live(uuid)?.filter(has_failed) {
         return Ok(Some(TaskRow::Live(task)));
     }
-    if view.header().version < version::WITH_SHARING {
+    if !view.has(version::SUPERSEDED_FAILURES) {
         return Ok(None);
     }
     let was_outdated = |task: &Arc<Task>| task.extras.follower.is_some() && has_failed(task);

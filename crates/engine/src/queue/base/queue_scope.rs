@@ -29,7 +29,7 @@ pub(crate) fn is_authorized(view: &(impl View + ?Sized), checked: &[String], que
         .filter(|checked| !checked.is_empty())
         .peekable();
     given.peek().is_none()
-        || view.header().version < version::WITH_SHARING
+        || !view.has(version::QUEUE_SCOPES)
         || given.any(|checked| checked == queue)
 }
 

@@ -11,9 +11,9 @@ use crate::version;
 /// The length of a uuid in text form.
 const UUID_LEN: usize = 36;
 
-/// The most bytes by which a task can exceed the result of [`counted_bytes`] before [`version::WITH_SHARING`].
+/// The most bytes by which a task can exceed the result of [`counted_bytes`] before [`version::ADDED_FIELD_SIZES`].
 const MAX_UNCOUNTED_BYTES: u64 = 600;
-/// The most bytes that the number of failed attempts adds, which is counted from [`version::WITH_STEPS`] on.
+/// The most bytes that the number of failed attempts adds, which is counted from [`version::STEP_FIELD_SIZES`] on.
 const MAX_FAILURES_BYTES: u64 = 12;
 
 /// The encoded size of a live task in a public response that lists several tasks.
@@ -28,8 +28,10 @@ pub fn response_bytes(task: &Task) -> u64 {
 /// until then.
 pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
     match version {
-        ..version::WITH_SHARING => item_len(base_fields_len(task)),
-        version::WITH_SHARING => item_len(base_fields_len(task) + added_fields_len(task)),
+        _ if !version::ADDED_FIELD_SIZES.is_in(version) => item_len(base_fields_len(task)),
+        _ if !version::STEP_FIELD_SIZES.is_in(version) => {
+            item_len(base_fields_len(task) + added_fields_len(task))
+        }
         _ => response_bytes(task),
     }
 }
@@ -37,8 +39,8 @@ pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
 /// The most bytes by which a task can exceed the size that the given cluster version counts.
 pub fn uncounted_bytes(version: u32) -> u64 {
     match version {
-        ..version::WITH_SHARING => MAX_UNCOUNTED_BYTES + MAX_FAILURES_BYTES,
-        version::WITH_SHARING => MAX_FAILURES_BYTES,
+        _ if !version::ADDED_FIELD_SIZES.is_in(version) => MAX_UNCOUNTED_BYTES + MAX_FAILURES_BYTES,
+        _ if !version::STEP_FIELD_SIZES.is_in(version) => MAX_FAILURES_BYTES,
         _ => 0,
     }
 }
@@ -228,18 +230,15 @@ mod tests {
                 ..Extras::default()
             }
         });
-        let earlier = version::WITH_SHARING - 1;
+        let earlier = 3;
         let counted = counted_bytes(earlier, &task);
         assert_eq!(counted, response_bytes(&before));
         assert!(response_bytes(&task) <= counted + uncounted_bytes(earlier));
-        assert_eq!(
-            counted_bytes(version::WITH_SHARING, &task),
-            response_bytes(&task)
-        );
+        assert_eq!(counted_bytes(4, &task), response_bytes(&task));
         let counted = response_bytes(&task);
         task.extras = task.extras.with(|extras| extras.failures = i64::MAX);
-        assert_eq!(counted_bytes(version::WITH_SHARING, &task), counted);
-        assert!(response_bytes(&task) <= counted + uncounted_bytes(version::WITH_SHARING));
-        assert_eq!(uncounted_bytes(version::WITH_STEPS), 0);
+        assert_eq!(counted_bytes(4, &task), counted);
+        assert!(response_bytes(&task) <= counted + uncounted_bytes(4));
+        assert_eq!(uncounted_bytes(5), 0);
     }
 }

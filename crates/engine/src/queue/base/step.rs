@@ -38,7 +38,7 @@ pub(crate) fn due_before_commands<V: View>(
     due: impl Fn(&V, Option<&str>, Now, usize) -> Result<(Vec<Change>, bool), StoreError>,
 ) -> Result<Vec<Change>, StoreError> {
     let (few, more) = due(view, None, now, BACKLOG_LIMIT)?;
-    if !more || view.header().version >= version::WITH_SHARING && due(view, None, before, 0)?.1 {
+    if !more || view.has(version::SMALL_BACKLOG_STEPS) && due(view, None, before, 0)?.1 {
         return Ok(few);
     }
     Ok(due(view, None, now, DEFAULT_LIMIT)?.0)

@@ -2,8 +2,8 @@
 
 use crate::proto::durable::Turn;
 use crate::store::keyed_limits::Limit;
-use crate::store::rows::{Task, group_key};
-use crate::store::virtual_time::{VirtualClock, shared_quota};
+use crate::store::rows::{Task, VirtualClock, group_key};
+use crate::store::virtual_time::shared_quota;
 use crate::store::{Change, StoreError, View};
 
 /// How far one claim advances the virtual time of a group with weight 1.

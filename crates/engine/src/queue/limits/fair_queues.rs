@@ -14,8 +14,7 @@ use crate::now::Now;
 use crate::proto::durable::Turn;
 use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::leaky_bucket::TOLERANCE_NS;
-use crate::store::rows::Task;
-use crate::store::virtual_time::VirtualClock;
+use crate::store::rows::{Task, VirtualClock};
 use crate::store::{Change, StoreError, View, limit_capacity};
 use crate::version;
 
@@ -105,8 +104,7 @@ pub(crate) fn yields_until(
 }
 
 fn is_fair(view: &(impl View + ?Sized), queue: &str) -> bool {
-    view.controls().fair_queues().contains(queue)
-        && view.header().version >= version::WITH_FAIR_QUEUES
+    view.controls().fair_queues().contains(queue) && view.has(version::FAIR_QUEUES)
 }
 
 /// The fair queues that a limit covers.

@@ -22,7 +22,7 @@ pub(crate) fn start_reviews(view: &impl View, change: &Change) -> Result<Vec<Cha
     let Change::Document { key, after, .. } = change else {
         return Ok(Vec::new());
     };
-    if view.header().version < version::WITH_BOUNDED_HISTORY {
+    if !view.has(version::GROUP_REVIEWS) {
         return Ok(Vec::new());
     }
     let groups = view.counts().groups();

@@ -18,7 +18,7 @@ fn needs_run(view: &impl View, queue: &str, metadata: &BTreeMap<String, String>)
     let mut limits = view.controls().limits().for_queue(queue);
     limits.any(|limit| limit.kept.by.iter().any(|key| key == "run"))
         && metadata.get("run").is_none_or(String::is_empty)
-        && view.header().version >= version::WITH_FAIR_QUEUES
+        && view.has(version::DEFAULT_RUNS)
 }
 
 /// The runs for parts that are submitted together with their join, should they need one: the join's run, or one that is
@@ -96,9 +96,9 @@ pub(crate) fn reassign_group(view: &impl View, task: &Task) -> Option<Task> {
 
 /// Returns the group of a task with these fields, and whether the queue's `order_by` applies to the task.
 fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (Name, bool) {
-    let run = match view.header().version < version::WITH_SHARING {
-        true => "",
-        false => &*extras.run,
+    let run = match view.has(version::GROUPS_BY_RUN) {
+        true => &*extras.run,
+        false => "",
     };
     let values = view.controls().group_keys(queue).iter().map(|key| {
         let value = extras.metadata.get(key).map(String::as_str);

@@ -25,7 +25,7 @@ pub(crate) fn movable(
     let mut limits = view.controls().limits().for_queue(queue);
     // While a review blocks claims, the offer trees of the nodes may differ.
     let applies = limits.any(|limit| !limit.kept.unit.is_empty())
-        && view.header().version >= version::WITH_FAIR_QUEUES
+        && view.has(version::OVERSIZED_TASKS_YIELD)
         && queue_limits::claims_left(view, queue, now) > 0;
     match applies {
         true => view.oversized_heads(queue, state, OversizedHeads::Movable),

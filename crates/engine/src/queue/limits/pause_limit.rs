@@ -24,9 +24,8 @@ pub(crate) fn step(view: &impl View, now: Now, asked: PauseLimit) -> Result<Step
     let changes = match asked.key.as_str() {
         "" => {
             // A worker's pause of a limit without keys is stored under the empty key.
-            let all_keys = asked.all_keys
-                || limit.depth() == 0
-                || view.header().version < version::WITH_FAIR_QUEUES;
+            let all_keys =
+                asked.all_keys || limit.depth() == 0 || !view.has(version::SEPARATE_KEY_PAUSES);
             let resumes_keys = all_keys && pause.is_none() && limit.kept.pauses_keys;
             let kept = durable::Limit {
                 resumed: limit.kept.resumed + u64::from(resumes_keys),

@@ -212,7 +212,7 @@ pub(crate) fn check_costs(
 pub(crate) fn counts_as_waiting(view: &impl View, task: &Task) -> bool {
     match task.condition() {
         TaskCondition::InFlight | TaskCondition::HeldBack => false,
-        TaskCondition::Dead => view.header().version < version::WITH_SHARING,
+        TaskCondition::Dead => !view.has(version::EXACT_WAITING_COUNTS),
         TaskCondition::Claimable | TaskCondition::Delayed | TaskCondition::Behind => true,
     }
 }
@@ -220,9 +220,9 @@ pub(crate) fn counts_as_waiting(view: &impl View, task: &Task) -> bool {
 /// Whether a task that ends in the same step frees a `max_waiting` slot. Earlier cluster versions also assumed this of
 /// blocked joins.
 fn frees_waiting_slot(view: &impl View, ending: &Task) -> bool {
-    match view.header().version < version::WITH_SHARING {
-        true => !ending.is_in_flight(),
-        false => counts_as_waiting(view, ending),
+    match view.has(version::EXACT_WAITING_COUNTS) {
+        true => counts_as_waiting(view, ending),
+        false => !ending.is_in_flight(),
     }
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn count_rejected(view: &impl View, outcome: &Outcome, tasks: usize) 
     else {
         return None;
     };
-    let counts = view.header().version >= version::WITH_SHARING;
+    let counts = view.has(version::REJECTION_COUNTS);
     counts.then(|| Change::Refuse {
         queue: queue.clone(),
         state: interned_names::submitted(),

@@ -72,7 +72,7 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
 pub(super) fn is_within(view: &impl View, limit: &Limit, authorized: &[String]) -> bool {
     let queues = &limit.kept.queues;
     authorized.is_empty()
-        || view.header().version < version::WITH_FAIR_QUEUES
+        || !view.has(version::LIMIT_QUEUE_CHANGES)
         || (!queues.is_empty() && queues.iter().all(|queue| authorized.contains(queue)))
 }
 
@@ -105,7 +105,7 @@ fn update_limit(
     let differs = [
         (
             "queues",
-            changes_queues && view.header().version < version::WITH_FAIR_QUEUES,
+            changes_queues && !view.has(version::LIMIT_QUEUE_CHANGES),
         ),
         ("by", !set.by.is_empty() && set.by != kept.by),
         ("unit", !set.unit.is_empty() && set.unit != kept.unit),
@@ -141,7 +141,7 @@ fn set_capacity(
 ) -> Result<(), Rejection> {
     limit.amount = set.amount.unwrap_or(limit.amount);
     set_amounts(&mut limit.amounts, set.amounts);
-    if view.header().version < version::WITH_FAIR_QUEUES {
+    if !view.has(version::LIMIT_OPTIONS) {
         return Ok(());
     }
     set_amounts(&mut limit.tiers, set.tiers);

@@ -52,7 +52,7 @@ fn check_grouping(
     before: &QueueSettings,
     mut after: QueueSettings,
 ) -> Result<QueueSettings, Rejection> {
-    let groups_by_limits = view.header().version >= version::WITH_SHARING;
+    let groups_by_limits = view.has(version::LIMITS);
     if groups_by_limits {
         let is_ours = after.order_by != before.order_by;
         let field = if is_ours { "order_by" } else { "group_by" };
@@ -161,10 +161,10 @@ fn document_change(
 
 /// Removes the fields that other nodes may not support yet.
 fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
-    if view.header().version < version::WITH_FAIR_QUEUES {
+    if !view.has(version::LIMIT_OPTIONS) {
         set.max_waiting_per_group = None;
     }
-    if view.header().version < version::WITH_SHARING {
+    if !view.has(version::LIMITS) {
         set = SetQueue {
             pause_s: 0,
             pause_reason: None,
@@ -175,13 +175,13 @@ fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
             ..set
         };
     }
-    match view.header().version < version::WITH_RESULTS {
-        true => SetQueue {
+    match view.has(version::RETRY_DEFAULTS) {
+        true => set,
+        false => SetQueue {
             default_max_attempts: None,
             default_backoff: None,
             ..set
         },
-        false => set,
     }
 }
 

@@ -3,15 +3,14 @@
 use crate::proto::durable::UncountedClaims;
 use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::limit_capacity::{load_row, replace_row};
-use crate::store::reserved::LIMIT_KEY_PREFIX;
-use crate::store::rows::{Task, group_key};
+use crate::store::rows::{ExpiringKey, Task, group_key};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
 const RETENTION_NS: i64 = 86_400 * NS_PER_S;
 
 fn row_name(limit: &Limit) -> String {
-    format!("{LIMIT_KEY_PREFIX}uncounted {}", limit.kept.number)
+    ExpiringKey::UncountedClaims(limit.kept.number).to_string()
 }
 
 /// Returns the recent claims that a limit could not count.
@@ -39,7 +38,7 @@ pub fn lacks_cost(limit: &Limit, task: &Task) -> bool {
 /// Returns the changes that record a claim in the limits that can't count it.
 pub(super) fn record_claim(view: &impl View, task: &Task) -> Result<Vec<Change>, StoreError> {
     let mut changes = Vec::new();
-    if view.header().version < version::WITH_FAIR_QUEUES {
+    if !view.has(version::UNCOUNTED_CLAIMS) {
         return Ok(changes);
     }
     for limit in view.controls().limits().for_queue(&task.queue) {

@@ -62,7 +62,7 @@ pub(crate) fn delay_after_move(view: &impl View, before: &Task, state: &str) -> 
     let dies = before.condition() == TaskCondition::Delayed
         && *state == *DEAD
         && *before.current_state != *DEAD;
-    match dies && view.header().version >= version::WITH_SHARING {
+    match dies && view.has(version::DEAD_TASKS_LOSE_DELAYS) {
         true => (false, 0),
         false => (before.is_delayed, before.not_before_ns),
     }
@@ -82,7 +82,7 @@ fn to_promoted(view: &impl View, now: Now, before: &Task) -> Task {
     }
     after.timed_from = now;
     if let Some(start_by) = before.extras.start_by
-        && view.header().version >= version::WITH_SHARING
+        && view.has(version::DEADLINES_FOLLOW_DELAYS)
     {
         let waits_ns = start_by.wall_ns.saturating_sub(before.timed_from.wall_ns);
         after.extras = after.extras.with(|extras| {

@@ -47,8 +47,7 @@ pub(crate) fn expire_due(
 /// Postpones the start deadline of a task that is still delayed because the wall time reaches its `not_before` later
 /// than predicted. The task thus still gets its full time to be started.
 fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task> {
-    if before.condition() != TaskCondition::Delayed || view.header().version < version::WITH_SHARING
-    {
+    if before.condition() != TaskCondition::Delayed || !view.has(version::DEADLINES_FOLLOW_DELAYS) {
         return None;
     }
     let mut after = before.clone();

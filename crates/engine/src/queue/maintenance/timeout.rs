@@ -95,7 +95,7 @@ fn timeout_change(
         let mut after = to_timed_out(now, &before, uses_up_timeout);
         // A task that was claimed from `dead` for inspection has not failed again, and keeps its error.
         let has_failed = after.extras.failures > before.extras.failures;
-        if has_failed && view.header().version >= version::WITH_STEPS {
+        if has_failed && view.has(version::FAILURE_CAUSES) {
             after = with_error(after, LEASE_EXPIRED);
         }
         let after = Arc::new(after);

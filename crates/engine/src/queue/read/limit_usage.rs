@@ -9,7 +9,7 @@ use crate::queue::limits::consumption::applicable_limits;
 use crate::store::controls::UsageScope;
 use crate::store::keyed_limits::Limit;
 use crate::store::limit_capacity::{self, INDEFINITELY};
-use crate::store::rows::{DEAD, Name, Task};
+use crate::store::rows::{DEAD, ExpiringKey, Name, Task};
 use crate::store::{OversizedHeads, StoreError, View};
 use crate::version;
 
@@ -200,7 +200,7 @@ pub fn spent_keys(
         let Some((next, row)) = view.next_expiring_row(&name)? else {
             return Ok((keys, None));
         };
-        let Some((number, key)) = limit_capacity::parse_key_row_name(&next) else {
+        let Some(ExpiringKey::LimitKey(number, key)) = ExpiringKey::parse(&next) else {
             return Ok((keys, None));
         };
         if number != limit.kept.number {
@@ -231,8 +231,7 @@ pub fn blocking_task(
 ) -> Result<Vec<LimitUsage>, StoreError> {
     let limits = view.controls().limits();
     let mut found = Vec::new();
-    let cannot_overtake =
-        task.extras.is_in_order || view.header().version < version::WITH_FAIR_QUEUES;
+    let cannot_overtake = task.extras.is_in_order || !view.has(version::OVERSIZED_TASKS_YIELD);
     let head = match cannot_overtake {
         true => view.next_in_group(task, None)?,
         false => None,

@@ -10,22 +10,21 @@
 use crate::now::Now;
 use crate::proto::durable::RequestKey;
 use crate::queue::{Outcome, Rejection};
-use crate::store::reserved::SEPARATOR;
 use crate::store::rows::encoding::{decode, encode};
-use crate::store::rows::{ExpiringRow, Name};
+use crate::store::rows::{ExpiringKey, ExpiringRow, Name};
 use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
 
 /// Returns the row key of a request's idempotency record.
 pub fn record_key(view: &(impl View + ?Sized), key: &RequestKey) -> Name {
     match has_global_keys(view) {
-        true => key.key.as_str().into(),
-        false => format!("{}{SEPARATOR}{}", key.caller, key.key).into(),
+        true => ExpiringKey::GlobalResponse(&key.key).name(),
+        false => ExpiringKey::Response(&key.caller, &key.key).name(),
     }
 }
 
 fn has_global_keys(view: &(impl View + ?Sized)) -> bool {
-    view.header().version < version::WITH_CALLERS
+    !view.has(version::CALLER_SCOPES)
 }
 
 /// Returns the unexpired idempotency record for a key, if there is one.

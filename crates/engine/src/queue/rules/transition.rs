@@ -36,7 +36,7 @@ pub(crate) fn append_claim(before: &Task, now_ns: i64, worker: &Name, attempt: i
 
 /// Attributes the task's newest transition to `operator`, unless that is empty.
 pub(crate) fn with_operator(view: &impl View, mut task: Task, operator: &str) -> Task {
-    if operator.is_empty() || view.header().version < version::WITH_CALLERS {
+    if operator.is_empty() || !view.has(version::OPERATOR_HISTORY) {
         return task;
     }
     let number = task.history.retained() + task.history.dropped();

@@ -50,7 +50,7 @@ pub(crate) fn find_holder(
 
 /// Takes the unique key away from its holder if the holder is dead.
 pub(crate) fn take_key_from_dead(view: &impl View, holder: &Arc<Task>) -> Option<Change> {
-    if !holder.is_dead() || view.header().version < version::WITH_CALLERS {
+    if !holder.is_dead() || !view.has(version::DEAD_TASKS_LOSE_KEYS) {
         return None;
     }
     Some(amend(holder.clone(), |extras| {
@@ -107,7 +107,7 @@ pub(crate) fn decide(
     ending: Option<&Task>,
 ) -> Result<HolderDecision, StoreError> {
     let keeps = submit.unique_mode() == UniqueMode::Keep;
-    if keeps || view.header().version < version::WITH_RESULTS {
+    if keeps || !view.has(version::UNIQUE_MODES) {
         return Ok(HolderDecision::Keeps(holder));
     }
     let stays = |task: &Arc<Task>| ending.is_none_or(|ending| ending.uuid != task.uuid);
@@ -142,7 +142,7 @@ fn waits_for(task: &Task, ahead: Uuid) -> bool {
 
 /// Converts the costs of a submit to the form stored in the task's row.
 pub(crate) fn to_costs(view: &impl View, most: BTreeMap<String, u64>) -> Option<Box<Costs>> {
-    let counts = !most.is_empty() && view.header().version >= version::WITH_SHARING;
+    let counts = !most.is_empty() && view.has(version::LIMITS);
     let used = BTreeMap::new();
     counts.then(|| Box::new(Costs { most, used }))
 }
@@ -156,7 +156,7 @@ pub(crate) fn replace_payload(
     before: Arc<Task>,
 ) -> (Arc<Task>, Change) {
     let mut after = Task::clone(&before);
-    let has_failed = before.extras.failures > 0 && view.header().version >= version::WITH_SHARING;
+    let has_failed = before.extras.failures > 0 && view.has(version::SUPERSEDED_FAILURES);
     if has_failed {
         after.extras = after.extras.with(|extras| extras.failures = 0);
     }
@@ -258,7 +258,7 @@ pub(crate) fn release_key(view: &impl View, ended: EndedHolder) -> Result<Vec<Ch
     let Some(before) = follower.filter(|task| waits_for(task, ended.uuid)) else {
         return Ok(Vec::new());
     };
-    if ended.has_failed && view.header().version >= version::WITH_SHARING {
+    if ended.has_failed && view.has(version::SUPERSEDED_FAILURES) {
         // Canceling the failed task releases the newer one in turn.
         if let Some(failed) = view.live(ended.uuid)? {
             return Ok(vec![cancel_superseded(view, failed, before.uuid)]);

@@ -1,12 +1,11 @@
 //! Reads and writes the rows of steps. They are expiring rows that never expire, keyed by the task's `seq` and the name.
 
-use crate::store::reserved::STEP_PREFIX;
 use crate::store::rows::encoding::{decode, encode};
-use crate::store::rows::{ExpiringRow, Name, OpenWait, StepRow, StepValue, Task};
+use crate::store::rows::{ExpiringKey, ExpiringRow, Name, OpenWait, StepRow, StepValue, Task};
 use crate::store::{Change, StoreError, View};
 
 fn row_key(seq: u64, name: &str) -> Name {
-    format!("{STEP_PREFIX}{seq:016x}:{name}").into()
+    ExpiringKey::Step(seq, name).name()
 }
 
 /// Returns the row of one of a live task's names.

@@ -116,9 +116,9 @@ fn scan(
     look: impl Fn(&Arc<Task>, &mut Matches) -> Result<(), StoreError>,
 ) -> Result<Option<Uuid>, StoreError> {
     let mut left = limit;
-    let list = match view.header().version < version::WITH_RESULTS {
-        true => None,
-        false => filter::live_list(view.counts(), filter),
+    let list = match view.has(version::BULK_LIST_SCANS) {
+        true => filter::live_list(view.counts(), filter),
+        false => None,
     };
     loop {
         let direction = Direction::Forward;

@@ -56,12 +56,12 @@ pub(crate) fn decide(
         TransitionKind::Completed,
         interned_names::completed(),
     );
-    if view.header().version >= version::WITH_SHARING {
+    if view.has(version::LIMITS) {
         after.extras =
             consumption::with_used_costs(&after.extras, std::mem::take(&mut complete.used));
     }
     let is_told = !complete.unless_held || !before.is_in_flight();
-    if is_told && view.header().version >= version::WITH_SHARING {
+    if is_told && view.has(version::COMPLETION_OPERATORS) {
         after = transition::with_operator(view, after, &complete.operator);
     }
     if let Some(next) = &next {
@@ -115,7 +115,7 @@ fn plan_successors(
     ending: &Task,
 ) -> Result<Result<PlannedSuccessors, Rejection>, StoreError> {
     let mut submits = std::mem::take(&mut complete.further_tasks);
-    if view.header().version < version::WITH_SHARING {
+    if !view.has(version::FURTHER_TASKS) {
         submits.clear();
     }
     submits.extend(complete.next_task.take());

@@ -21,7 +21,7 @@ pub(crate) fn apply(
     if let Err(refusal) = batch.tasks.iter().try_for_each(validate) {
         return Ok(Outcome::Refused(refusal));
     }
-    let knows_made = store.header().version >= version::WITH_SHARING;
+    let knows_made = store.has(version::BATCH_REFERENCES);
     let mut results = Vec::with_capacity(batch.tasks.len());
     // The next tasks submitted by this batch. Later items may refer to them, since the caller was authorized to submit
     // them.

@@ -25,7 +25,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
             &before.auto_target_state,
         )
         || before.timeout_s > 0;
-    let knows_progress = view.header().version >= version::WITH_RESULTS;
+    let knows_progress = view.has(version::PROGRESS);
     let after = Arc::new(Task {
         timeout_s: match extend.timeout_s {
             0 => before.timeout_s,

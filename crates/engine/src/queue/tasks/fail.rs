@@ -23,7 +23,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         }
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
-    let is_tried = !fail.not_tried || view.header().version < version::WITH_RESULTS;
+    let is_tried = !fail.not_tried || !view.has(version::UNTRIED_FAILURES);
     let retry = match fail.retry_after_s {
         seconds if seconds < 0 => Retry::Never,
         seconds if !is_tried => Retry::Untried(seconds),
@@ -33,7 +33,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     let after = to_released(now, &before, TransitionKind::Failed, &retry);
     let mut after = with_error(after, &fail.message);
     if let Some(details) = fail.error_details
-        && view.header().version >= version::WITH_STEPS
+        && view.has(version::FAILURE_CAUSES)
     {
         let details = Some(Box::new(ErrorDetails {
             error_type: details.error_type.into(),
@@ -43,7 +43,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         after.extras = after.extras.with(|extras| extras.error_details = details);
     }
     let (mut used, mut changes) = (fail.used, Vec::new());
-    if view.header().version >= version::WITH_SHARING {
+    if view.has(version::LIMITS) {
         if fail.not_tried {
             let units = before.costs().map(|costs| costs.most.keys());
             let nothing = units.into_iter().flatten().map(|unit| (unit.clone(), 0));

@@ -68,9 +68,9 @@ pub(crate) fn step(view: &impl View, now: Now, submit: Submit) -> Result<Step, S
 /// Returns the outcome of a submit that created no task because its unique key is held.
 pub(crate) fn duplicate_outcome(view: &impl View, holder: Arc<Task>) -> Outcome {
     let holder = TaskRow::Live(holder);
-    match view.header().version < version::WITH_CALLERS {
-        true => Outcome::Task(Some(holder)),
-        false => Outcome::Held(holder),
+    match view.has(version::DUPLICATE_OUTCOME) {
+        true => Outcome::Held(holder),
+        false => Outcome::Task(Some(holder)),
     }
 }
 
@@ -196,7 +196,7 @@ fn is_valid_cost((unit, cost): (&String, &u64)) -> bool {
 /// cluster versions they did.
 fn starts_dead(view: &impl View, now: Now, submit: &Submit) -> bool {
     let is_dead = *submit.current_state == *DEAD && submit.not_before_ns <= now.wall_ns;
-    is_dead && view.header().version >= version::WITH_SHARING
+    is_dead && view.has(version::EXACT_WAITING_COUNTS)
 }
 
 /// Plans a submit whose uuid already exists.
@@ -339,7 +339,7 @@ fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
         after_queues: _,
         before_queues: _,
     } = submit;
-    let has_results = view.header().version >= version::WITH_RESULTS;
+    let has_results = view.has(version::WORKFLOWS);
     let waits_s = Some(expires_s).filter(|waits_s| has_results && *waits_s > 0);
     Extras {
         keeps_result: keeps_result && has_results,

@@ -100,7 +100,7 @@ fn task_that_is_due_and_expired_in_one_step_expires() {
         ..submit("")
     };
     let raise = crate::proto::durable::RaiseVersion {
-        version: crate::version::WITH_SHARING,
+        version: 4,
         ..Default::default()
     };
     apply_one(&mut store, Now::from_ns(S), Some(Kind::RaiseVersion(raise)));

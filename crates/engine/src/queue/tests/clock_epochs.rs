@@ -58,7 +58,7 @@ fn backup(began_s: i64) -> Kind {
 fn notes_of_the_future_move_to_when_they_were_made() {
     let mut store = MemoryStore::new();
     let raise = RaiseVersion {
-        version: version::WITH_SHARING,
+        version: version::CLOCK_RESETS.since,
         ..RaiseVersion::default()
     };
     let raise = Kind::RaiseVersion(raise);

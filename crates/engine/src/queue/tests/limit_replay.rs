@@ -251,7 +251,7 @@ fn claims_get_what_the_reference_model_says() {
     let mut count = 0;
     for history in histories.lines() {
         // The histories specify the released rules, which clusters apply until all nodes are upgraded.
-        let both = TwoStores::at_version(Now::from_ns(BEGIN_NS), crate::version::WITH_SHARING);
+        let both = TwoStores::at_version(Now::from_ns(BEGIN_NS), 4);
         let mut replay = Replay { both };
         let steps: Vec<Step> = serde_json::from_str(history).unwrap();
         for (at, step) in steps.into_iter().enumerate() {

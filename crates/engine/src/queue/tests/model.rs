@@ -17,7 +17,6 @@ use crate::proto::durable::{
     PutSchedule, Schedule, Submit, SubmitTasks, Target, Tick, TimeOut, Update,
 };
 use crate::proto::v1alpha1;
-use crate::version;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -117,7 +116,7 @@ impl Model {
             // If the offset between the clocks has changed since the task began to wait, its timeout starts now.
             if !row.delayed && row.not_before - row.timed_from[1] != apart {
                 let planned = std::mem::replace(&mut row.timed_from, [self.clock, self.steady]);
-                if self.version >= version::WITH_SHARING {
+                if self.version >= 4 {
                     row.start_later(planned);
                 }
             }
@@ -172,7 +171,7 @@ impl Model {
             since: since.max(before.not_before),
             before: before.clone(),
             after: after.clone(),
-            counts_first: self.version >= version::WITH_SHARING,
+            counts_first: self.version >= 4,
         });
     }
 
@@ -193,7 +192,7 @@ impl Model {
             ..Row::default()
         };
         let tasks = match kind {
-            _ if self.version < version::WITH_SHARING => 0,
+            _ if self.version < 4 => 0,
             Kind::SubmitTasks(batch) => batch.tasks.len(),
             _ => 1,
         };
@@ -449,7 +448,7 @@ impl Model {
     }
 
     pub fn costs_of(&self, submit: &Submit) -> BTreeMap<String, u64> {
-        match self.version >= version::WITH_SHARING {
+        match self.version >= 4 {
             true => submit.costs.clone(),
             false => BTreeMap::new(),
         }
@@ -800,7 +799,7 @@ impl Model {
         let row = &mut self.tasks[at].row;
         row.go_back(self.clock, self.steady, fail.retry_after_s, is_tried);
         row.error = fail.message.clone();
-        let is_throttled = !is_tried && row.state != "dead" && self.version >= version::WITH_STEPS;
+        let is_throttled = !is_tried && row.state != "dead" && self.version >= 5;
         self.note_held(at, "failed", &before);
         match is_throttled {
             true => self.happened.last_mut().unwrap().what = Event::Throttled,
@@ -878,7 +877,7 @@ impl Model {
             return answer;
         }
         schedule.skipped += 1;
-        if self.version >= version::WITH_SHARING {
+        if self.version >= 4 {
             let reason = match &answer {
                 ModelResponse::Full(_) => "its queue was full",
                 ModelResponse::Task(Some(_)) => "a task with its unique key was still there",

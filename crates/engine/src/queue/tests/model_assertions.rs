@@ -14,7 +14,6 @@ use crate::queue::schedule;
 use crate::queue::workflows::{results, runs};
 use crate::store::rows::Direction;
 use crate::store::{MemoryStore, View, reserved};
-use crate::version;
 
 pub fn assert_same_state(store: &MemoryStore, model: &Model) {
     for queue in QUEUES {
@@ -78,7 +77,7 @@ pub fn assert_same_state(store: &MemoryStore, model: &Model) {
 
 /// Stored responses, results and runs must match the model. No request key begins with two control characters.
 pub fn assert_same_idempotency_records(store: &MemoryStore, model: &Model) {
-    let caller = match model.version >= version::WITH_CALLERS {
+    let caller = match model.version >= 2 {
         true => "\u{1f}",
         false => "",
     };

@@ -10,7 +10,6 @@ use crate::proto::durable::{Requeue, Schedule};
 use crate::proto::v1alpha1;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::Task;
-use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -190,7 +189,7 @@ impl Row {
 
     /// The live task as clients see it, with the fields that clusters of that version count.
     pub fn message(&self, version: u32) -> v1alpha1::Task {
-        let counts_all = version >= version::WITH_SHARING;
+        let counts_all = version >= 4;
         let passes = i128::from(self.timed_from[0]) + i128::from(self.timeout) * 1_000_000_000;
         let expires_at = i64::try_from(passes).ok().filter(|_| self.timeout > 0);
         v1alpha1::Task {
@@ -218,11 +217,7 @@ impl Row {
                 jitter_percent: backoff[3],
             }),
             last_error: self.error.clone(),
-            failed_attempts: if version >= version::WITH_STEPS {
-                self.failures
-            } else {
-                0
-            },
+            failed_attempts: if version >= 5 { self.failures } else { 0 },
             keep_result: counts_all && self.keeps_result,
             start_by: match self.start_by {
                 Some([wall, _]) if counts_all => wall,

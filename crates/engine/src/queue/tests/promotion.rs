@@ -7,7 +7,6 @@ use crate::queue::read::claims;
 use crate::queue::{Outcome, apply};
 use crate::store::rows::Position;
 use crate::store::{MemoryStore, View};
-use crate::version::WITH_SHARING;
 
 const TASKS: u64 = 2500;
 const NOT_BEFORE_NS: i64 = 1000;
@@ -70,7 +69,7 @@ fn the_rest_comes_with_the_entries_that_follow() {
 #[test]
 fn from_version_4_on_entries_take_few_of_those_that_are_left() {
     let mut store = waiting();
-    let version = WITH_SHARING;
+    let version = 4;
     let raise = Kind::RaiseVersion(RaiseVersion {
         version,
         ..RaiseVersion::default()

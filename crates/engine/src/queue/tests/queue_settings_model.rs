@@ -7,7 +7,6 @@ use uuid::Uuid;
 use super::model::Model;
 use super::model_types::{ModelResponse, Row};
 use crate::proto::durable::{Backoff, Regroup, SetQueue, Submit};
-use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -45,7 +44,7 @@ impl Model {
         limits.waiting = set.max_waiting.unwrap_or(limits.waiting);
         limits.timeout = set.default_timeout_s.unwrap_or(limits.timeout);
         limits.claim_timeout = set.default_claim_timeout_s.unwrap_or(limits.claim_timeout);
-        if self.version >= version::WITH_RESULTS {
+        if self.version >= 3 {
             limits.max_attempts = set.default_max_attempts.unwrap_or(limits.max_attempts);
             if let Some(backoff) = set.default_backoff {
                 limits.backoff = Some(backoff).filter(|backoff| backoff.initial_s > 0);
@@ -132,7 +131,7 @@ impl Model {
 
     /// Whether a task counts as waiting. Later versions exclude dead tasks.
     pub fn takes_room(&self, row: &Row) -> bool {
-        let is_dead = row.is_dead() && !row.delayed && self.version >= version::WITH_SHARING;
+        let is_dead = row.is_dead() && !row.delayed && self.version >= 4;
         !row.is_held() && !row.is_held_back() && !is_dead
     }
 

@@ -11,7 +11,6 @@ use crate::proto::durable::{
     Forget, Found, PurgeArchive, PutSchedule, Ripen, RunSchedule, Schedule, Submit, SubmitTasks,
     Target, Tick, TimeOut, Update,
 };
-use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -38,7 +37,7 @@ impl Resolver {
                 let further = further.into_iter().map(|draft| self.submit(model, draft));
                 let further_tasks: Vec<Submit> = further.collect();
                 let mut complete = self.complete(model, aim, next);
-                if model.version >= version::WITH_SHARING {
+                if model.version >= 4 {
                     wait_for(&mut complete.next_task, &further_tasks);
                 }
                 Kind::Complete(Complete {

@@ -13,7 +13,7 @@ use crate::proto::durable::{self, Target, command::Kind};
 use crate::queue::steps::rows;
 use crate::queue::{Outcome, cascade};
 use crate::store::View;
-use crate::store::reserved::STEP_PREFIX;
+use crate::store::rows::ExpiringKey;
 
 const S: i64 = 1_000_000_000;
 
@@ -191,7 +191,7 @@ fn assert_nothing_remains(stores: &TwoStores) {
         !stores
             .memory
             .expiring_rows()
-            .any(|(key, _)| key.starts_with(STEP_PREFIX))
+            .any(|(key, _)| matches!(ExpiringKey::parse(key), Some(ExpiringKey::Step(..))))
     );
     assert_consistent(&stores.memory);
 }

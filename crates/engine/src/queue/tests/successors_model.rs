@@ -8,13 +8,12 @@ use super::bytes_of;
 use super::model::{Entry, Model};
 use super::model_types::{ModelResponse, Row};
 use crate::proto::durable::{Complete, Submit};
-use crate::version;
 
 impl Model {
     /// All tasks that a completion submits, in order.
     pub fn submits_of(&self, complete: &Complete) -> Vec<Submit> {
         let further = complete.further_tasks.iter();
-        let further = further.filter(|_| self.version >= version::WITH_SHARING);
+        let further = further.filter(|_| self.version >= 4);
         further.chain(&complete.next_task).cloned().collect()
     }
 
@@ -76,7 +75,7 @@ impl Model {
         let Some(newer) = newer.filter(|_| before.is_held()) else {
             return;
         };
-        if self.version >= version::WITH_SHARING {
+        if self.version >= 4 {
             let why = format!("outdated: the newer task {newer} has its unique key; {failed}");
             self.tasks[at].row.error = why.trim_end_matches("; ").to_owned();
             self.archive(at, "canceled");

@@ -6,7 +6,6 @@ use uuid::Uuid;
 use super::model::{Entry, Model};
 use super::model_types::Row;
 use crate::proto::durable::{Complete, Filter, Submit, UniqueMode};
-use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 const HOUR_NS: i64 = 3600 * NS_PER_S;
@@ -35,7 +34,7 @@ pub enum Holder {
 
 impl Model {
     pub fn has_results(&self) -> bool {
-        self.version >= version::WITH_RESULTS
+        self.version >= 3
     }
 
     /// The index of the live task with this unique key. A dead task loses its key as soon as a submit requests it.
@@ -44,7 +43,7 @@ impl Model {
             return None;
         }
         let holder = self.holder_of(&submit.queue, &submit.unique_key)?;
-        let is_free = self.version >= version::WITH_CALLERS && self.tasks[holder].row.is_dead();
+        let is_free = self.version >= 2 && self.tasks[holder].row.is_dead();
         (!is_free).then_some(holder)
     }
 
@@ -113,7 +112,7 @@ impl Model {
         row.payload = submit.payload.to_vec();
         row.costs = costs;
         row.updated = clock;
-        let has_failed = row.failures > 0 && self.version >= version::WITH_SHARING;
+        let has_failed = row.failures > 0 && self.version >= 4;
         if has_failed {
             row.failures = 0;
         }
@@ -227,7 +226,7 @@ impl Model {
                 continue;
             };
             let waits_longer = entry.row.delayed && entry.row.behind.is_none();
-            match waits_longer && self.version >= version::WITH_SHARING {
+            match waits_longer && self.version >= 4 {
                 true => {
                     let steady = self.steady + (wall - self.clock).max(1);
                     self.tasks[at].row.start_by = Some([wall, steady]);
@@ -345,7 +344,7 @@ impl Row {
     pub fn bury(&mut self, version: u32, before: &str) {
         let has_turn = self.behind.is_none() && !self.is_held_back();
         let is_buried = self.state == "dead" && before != "dead" && has_turn;
-        if version >= version::WITH_SHARING && self.delayed && is_buried {
+        if version >= 4 && self.delayed && is_buried {
             (self.delayed, self.not_before) = (false, 0);
         }
     }

@@ -49,7 +49,7 @@ fn record_cancellation(run: &mut Run, queues: Vec<Queues>, is_lifted: bool) {
 /// Records the cancellation. Later steps cancel the tasks.
 pub(crate) fn step(view: &impl View, cancel: CancelRun) -> Result<Step, StoreError> {
     let before = runs::get(view, &cancel.run)?;
-    if view.header().version < version::WITH_SHARING {
+    if !view.has(version::RUN_SCOPES) {
         return cancel_whole_run(view, cancel, before);
     }
     let counts = view.counts().runs().get(&cancel.run);
@@ -228,7 +228,7 @@ pub(crate) fn submitted_to_canceled_run(
 /// Updates the tasks in the outcome of a submit or failure. A task has already been archived if its run was canceled
 /// earlier, or if a newer task superseded it.
 pub(crate) fn refresh_outcome(view: &impl View, outcome: Outcome) -> Result<Outcome, StoreError> {
-    if view.header().version < version::WITH_SHARING {
+    if !view.has(version::REFRESHED_OUTCOMES) {
         return Ok(outcome);
     }
     let now = |row: TaskRow| match &row {
@@ -256,9 +256,9 @@ pub(crate) fn refresh_outcome(view: &impl View, outcome: Outcome) -> Result<Outc
 /// Cancels a task of a canceled run.
 pub(crate) fn cancel_task(view: &impl View, before: Arc<Task>, operator: &str) -> Change {
     let now: Now = view.header().now;
-    let why = match view.header().version < version::WITH_SHARING {
-        true => "its run was canceled",
-        false => "its run was canceled; `cancel-run --undo` lets later tasks of the run go on",
+    let why = match view.has(version::RUN_SCOPES) {
+        true => "its run was canceled; `cancel-run --undo` lets later tasks of the run go on",
+        false => "its run was canceled",
     };
     let after = to_archived(
         now,

@@ -73,7 +73,7 @@ impl Dependencies {
             if_part_fails,
             checked,
         };
-        if view.header().version < version::WITH_RESULTS {
+        if !view.has(version::WORKFLOWS) {
             return Ok(named);
         }
         if submit.unique_mode != 0 && !after.is_empty() {

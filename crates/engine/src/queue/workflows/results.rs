@@ -12,8 +12,8 @@ use super::links;
 use crate::now::Now;
 use crate::proto::durable::{Complete, Found, ResultsHeld};
 use crate::queue::base::document;
-use crate::store::reserved::{RESULT_BYTES, RESULT_PREFIX};
-use crate::store::rows::{ExpiringRow, Expiry, Footprint, Name, Task};
+use crate::store::reserved::RESULT_BYTES;
+use crate::store::rows::{ExpiringKey, ExpiringRow, Expiry, Footprint, Name, Task};
 use crate::store::{Change, StoreError, View};
 
 /// The offset added to a result's expiry time, so that results sort after idempotency records in the expiry index.
@@ -28,7 +28,15 @@ const MAX_PINNED_SKIPS: usize = 10;
 
 /// Returns the row key of a task's result.
 fn row_key(uuid: Uuid) -> Name {
-    format!("{RESULT_PREFIX}{uuid}").into()
+    ExpiringKey::Result(uuid.hyphenated().encode_lower(&mut Uuid::encode_buffer())).name()
+}
+
+/// Returns the task's uuid if the entry belongs to a result.
+fn task_of(expiry: &Expiry) -> Option<&str> {
+    match ExpiringKey::parse(&expiry.key)? {
+        ExpiringKey::Result(uuid) => Some(uuid),
+        _ => None,
+    }
 }
 
 /// Returns a task's result, or `None` if it has none or the result is no longer retained.
@@ -93,7 +101,7 @@ pub(crate) fn save(
         && needed < MAX_PINNED_SKIPS
         && let Some((expiry, footprint)) = next
         // Rows that never expire follow the last result.
-        && expiry.key.starts_with(RESULT_PREFIX)
+        && task_of(&expiry).is_some()
     {
         next = view.next_expiry(Some(&expiry))?;
         if expiry.key != name
@@ -157,7 +165,7 @@ fn next_to_expire(view: &(impl View + ?Sized)) -> Result<Option<(Expiry, Footpri
         expires_ns: EXPIRY_OFFSET_NS,
         key: Name::default(),
     }))?;
-    Ok(first.filter(|(expiry, _)| expiry.key.starts_with(RESULT_PREFIX)))
+    Ok(first.filter(|(expiry, _)| task_of(expiry).is_some()))
 }
 
 /// The total size of all results.
@@ -179,10 +187,7 @@ impl ResultBytes {
         (expiry, footprint): (Expiry, Footprint),
         changes: &mut Vec<Change>,
     ) -> Result<bool, StoreError> {
-        let task = expiry
-            .key
-            .strip_prefix(RESULT_PREFIX)
-            .and_then(|task| Uuid::parse_str(task).ok());
+        let task = task_of(&expiry).and_then(|task| Uuid::parse_str(task).ok());
         let Some(task) = task else {
             return Err(StoreError::corrupt(
                 "results",

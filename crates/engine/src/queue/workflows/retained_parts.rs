@@ -21,7 +21,7 @@ use crate::version;
 const MAX_PARTS_PER_STEP: usize = 1000;
 
 pub(crate) fn is_enabled(view: &impl View) -> bool {
-    view.header().version >= version::WITH_RETAINED_PARTS
+    view.has(version::RETAINED_PARTS)
 }
 
 /// Returns the tasks of an archive bucket that are parts of live joins, or that `also_retains` selects.
@@ -108,8 +108,8 @@ fn unlink(store: &mut impl ViewMut, block: &ReleasedParts) -> Result<(), StoreEr
 
 /// Returns the change that starts to rebuild the links, if the cluster leaves a version that removed them.
 pub(crate) fn start_relinking(view: &impl View, new_version: u32) -> Option<Change> {
-    let removes_links = view.header().version >= version::WITH_RESULTS && !is_enabled(view);
-    let is_needed = removes_links && new_version >= version::WITH_RETAINED_PARTS;
+    let removes_links = view.has(version::WORKFLOWS) && !is_enabled(view);
+    let is_needed = removes_links && version::RETAINED_PARTS.is_in(new_version);
     is_needed.then(|| write_cursor(view, links::parts_key(Uuid::nil(), 0)))
 }
 

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::proto::durable::Run;
-use crate::store::reserved::{RUN_PREFIX, SEPARATOR};
-use crate::store::rows::{EXPIRED, ExpiringRow, Expiry, Footprint, Name};
+use crate::store::rows::{EXPIRED, ExpiringKey, ExpiringRow, Expiry, Footprint, Name};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -19,13 +18,13 @@ use crate::version;
 pub const RETENTION_NS: i64 = 7 * 24 * 3_600_000_000_000;
 
 fn row_key(run: &str) -> Name {
-    format!("{RUN_PREFIX}{run}").into()
+    ExpiringKey::Run(run).name()
 }
 
 /// Returns the row key of a run's record for one queue. These rows sort last in the expiry index, and are therefore
 /// ordered by key there.
 fn queue_row_key(run: &str, queue: &str) -> Name {
-    format!("{RUN_PREFIX}{run}{SEPARATOR}{queue}").into()
+    ExpiringKey::RunQueue(run, queue).name()
 }
 
 /// Returns a run's record, or `None` if the run doesn't exist or its record was deleted.
@@ -80,25 +79,26 @@ pub fn list_after(
 ) -> Result<Vec<RunRecord>, StoreError> {
     // A run's per-queue rows sort after the run's own row.
     let mut name = match last {
-        "" => Name::from(RUN_PREFIX),
+        "" => row_key(""),
         last => queue_row_key(last, "\u{10ffff}"),
     };
     let mut runs: Vec<RunRecord> = Vec::new();
     while let Some((next, row)) = view.next_expiring_row(&name)?
-        && let Some(run) = next.strip_prefix(RUN_PREFIX)
+        && let Some(key) = ExpiringKey::parse(&next)
+        && let ExpiringKey::Run(run) | ExpiringKey::RunQueue(run, _) = key
     {
         let known = Run::decode(row.value);
         let known = known.map_err(|error| StoreError::corrupt("runs", error.to_string()))?;
-        match run.split_once(SEPARATOR) {
-            Some((of, queue)) => {
+        match key {
+            ExpiringKey::RunQueue(of, queue) => {
                 if let Some((run, _, queues)) = runs.last_mut()
                     && **run == *of
                 {
                     queues.push((queue.into(), known));
                 }
             }
-            None if runs.len() == limit => break,
-            None => runs.push((run.to_owned(), known, Vec::new())),
+            _ if runs.len() == limit => break,
+            _ => runs.push((run.to_owned(), known, Vec::new())),
         }
         name = next;
     }
@@ -135,7 +135,7 @@ pub(crate) fn purge_queue_rows(
     answer: &Name,
     limit: usize,
 ) -> Result<Vec<Change>, StoreError> {
-    let Some(run) = answer.strip_prefix(RUN_PREFIX) else {
+    let Some(ExpiringKey::Run(run)) = ExpiringKey::parse(answer) else {
         return Ok(Vec::new());
     };
     let notes = queue_rows_after(view, run, "", limit)?.into_iter();
@@ -187,7 +187,7 @@ impl RunDeltas {
             let sum = merge_counts(get(view, &run)?.unwrap_or_default(), more, now_ns);
             changes.extend(save(view, &run, &sum)?);
         }
-        if view.header().version < version::WITH_SHARING {
+        if !view.has(version::RUN_SCOPES) {
             return Ok(changes);
         }
         for ((run, queue), more) in self.queues {

@@ -6,10 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::cow_map::CowMap;
-use super::group_counts::{GroupCounts, lane_name, split_lane, subtract_count};
-use super::run_counts::{LiveRuns, parse_run_key};
-use crate::store::reserved::{BLOCKED_LANE, SUSPENDED_LANE, UNIT_COUNTS_PREFIX};
-use crate::store::rows::{DEAD, LaneCount, Name, Task};
+use super::group_counts::{GroupCounts, subtract_count};
+use super::run_counts::LiveRuns;
+use crate::store::rows::{CountKey, DEAD, LaneCount, Name, Task, lane_name, split_lane};
 
 /// The counts of each queue that holds live tasks.
 pub type Queues = CowMap<QueueCounts>;
@@ -63,8 +62,8 @@ impl QueueCounts {
 impl FromIterator<((Name, Name), LaneCount)> for Counts {
     fn from_iter<T: IntoIterator<Item = ((Name, Name), LaneCount)>>(rows: T) -> Self {
         let mut counts = Self::default();
-        for ((queue, lane), count) in rows {
-            counts.add_row(&queue, &lane, count);
+        for (key, count) in rows {
+            counts.add_row(CountKey::parse(&key), count);
         }
         counts
     }
@@ -78,19 +77,18 @@ impl Counts {
         let (none, no_count) = (QueueCounts::default(), LaneCount::default());
         for (queue, now, before) in self.queues.differences(&before.queues, &none) {
             let states = now.states.differences(&before.states, &no_count);
-            lanes.extend(states.map(|(state, ..)| (queue.clone(), state.clone())));
+            lanes.extend(states.map(|(state, ..)| CountKey::State(queue, state).names()));
         }
         lanes.extend(self.groups.changed_since(&before.groups));
         let held_back = self.held_back.differences(&before.held_back, &no_count);
-        lanes.extend(held_back.map(|(queue, ..)| (queue.clone(), BLOCKED_LANE.into())));
+        lanes.extend(held_back.map(|(queue, ..)| CountKey::Blocked(queue).names()));
         let suspended = self.suspended.differences(&before.suspended, &no_count);
-        lanes.extend(suspended.map(|(queue, ..)| (queue.clone(), SUSPENDED_LANE.into())));
+        lanes.extend(suspended.map(|(queue, ..)| CountKey::Suspended(queue).names()));
         lanes.extend(self.runs.changed_since(&before.runs));
         let none = CowMap::default();
         for (queue, now, before) in self.units.differences(&before.units, &none) {
-            let key = Name::from(format!("{UNIT_COUNTS_PREFIX}{queue}"));
             let units = now.differences(before, &no_count);
-            lanes.extend(units.map(|(unit, ..)| (key.clone(), unit.clone())));
+            lanes.extend(units.map(|(unit, ..)| CountKey::Unit(queue, unit).names()));
         }
         lanes
     }
@@ -126,47 +124,36 @@ impl Counts {
         &self.groups
     }
 
-    /// The counts of a lane: either a queue and state, or a group within it.
-    pub fn row(&self, queue: &str, lane: &str) -> LaneCount {
-        if let Some(run) = parse_run_key(queue) {
-            return self.runs.lane(run, lane);
-        }
-        if let Some(queue) = queue.strip_prefix(UNIT_COUNTS_PREFIX) {
-            let units = self.units.get(queue);
-            let count = units.and_then(|(_, units)| units.get(lane));
-            return count.map_or_else(LaneCount::default, |(_, count)| *count);
-        }
-        match split_lane(lane) {
-            _ if lane == BLOCKED_LANE => {
-                let held_back = self.held_back.get(queue);
-                held_back.map_or_else(LaneCount::default, |(_, count)| *count)
+    /// The value of a row in the counts table.
+    pub fn row(&self, key: CountKey<'_>) -> LaneCount {
+        let entry = match key {
+            CountKey::State(queue, state) => return self.lane(queue, state),
+            CountKey::Group(queue, state, group) => return self.groups.lane(queue, state, group),
+            CountKey::Run(run, lane) => return self.runs.lane(run, lane),
+            CountKey::Blocked(queue) => self.held_back.get(queue),
+            CountKey::Suspended(queue) => self.suspended.get(queue),
+            CountKey::Unit(queue, lane) => {
+                self.units.get(queue).and_then(|(_, units)| units.get(lane))
             }
-            _ if lane == SUSPENDED_LANE => {
-                let suspended = self.suspended.get(queue);
-                suspended.map_or_else(LaneCount::default, |(_, count)| *count)
-            }
-            None => self.lane(queue, lane),
-            Some((state, group)) => self.groups.lane(queue, state, group),
-        }
+        };
+        entry.map_or_else(LaneCount::default, |(_, count)| *count)
     }
 
-    /// Adds the counts of a lane, as [`Counts::row`] returns them.
-    fn add_row(&mut self, queue: &Name, lane: &Name, count: LaneCount) {
-        if let Some(run) = parse_run_key(queue) {
-            return self.runs.add(&run.into(), lane, count);
-        }
-        if let Some(queue) = queue.strip_prefix(UNIT_COUNTS_PREFIX) {
-            let units = self.units.get_or_default(&queue.into());
-            return units.get_or_default(lane).increase(count);
-        }
-        match split_lane(lane) {
-            _ if **lane == *BLOCKED_LANE => *self.held_back.get_or_default(queue) = count,
-            _ if **lane == *SUSPENDED_LANE => *self.suspended.get_or_default(queue) = count,
-            None => self.add(queue, lane, count),
-            Some((state, group)) => {
-                let state = self.interned_state(queue, state).cloned();
-                let state = state.unwrap_or_else(|| state_of(lane));
+    /// Adds a row, as [`Counts::row`] returns it.
+    fn add_row(&mut self, key: CountKey<'_>, count: LaneCount) {
+        match key {
+            CountKey::State(queue, state) => self.add(queue, state, count),
+            CountKey::Group(queue, state, group) => {
+                let interned = self.interned_state(queue, state).cloned();
+                let state = interned.unwrap_or_else(|| state.into());
                 self.groups.add(queue, &state, &group.into(), count);
+            }
+            CountKey::Run(run, lane) => self.runs.add(&run.into(), lane, count),
+            CountKey::Blocked(queue) => *self.held_back.get_or_default(queue) = count,
+            CountKey::Suspended(queue) => *self.suspended.get_or_default(queue) = count,
+            CountKey::Unit(queue, lane) => {
+                let units = self.units.get_or_default(&queue.into());
+                units.get_or_default(lane).increase(count);
             }
         }
     }
@@ -251,7 +238,7 @@ impl Counts {
     pub fn blocked(&self, queue: &str) -> u64 {
         match self.held_back.is_empty() {
             true => 0,
-            false => self.row(queue, BLOCKED_LANE).live,
+            false => self.held_back.get(queue).map_or(0, |(_, count)| count.live),
         }
     }
 
@@ -372,9 +359,4 @@ fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
         (task.is_suspended() && task.group().is_some()).then_some((SUSPENDED_UNIT, one));
     let all = costs.chain(retry).chain(suspended);
     all.map(|(unit, count)| (lane_name(&unit.into(), &task.extras.group), count))
-}
-
-/// The state in a lane's name.
-fn state_of(lane: &str) -> Name {
-    split_lane(lane).map_or(lane, |(state, _)| state).into()
 }

@@ -1,21 +1,7 @@
 //! Task groups. Each has its own lane and counts, in addition to those of its queue and state.
 
 use super::cow_map::CowMap;
-use crate::store::reserved::SEPARATOR;
-use crate::store::rows::{LaneCount, Name};
-
-/// The name of the lane for a state's tasks of one group; the state's name if the group is empty.
-pub fn lane_name(state: &Name, group: &str) -> Name {
-    match group.is_empty() {
-        true => state.clone(),
-        false => format!("{state}{SEPARATOR}{group}").into(),
-    }
-}
-
-/// The state and the group of a lane's name; none if it is a state's own lane.
-pub fn split_lane(lane: &str) -> Option<(&str, &str)> {
-    lane.split_once(SEPARATOR)
-}
+use crate::store::rows::{CountKey, LaneCount, Name};
 
 /// The counts of all groups that hold live tasks, by queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +34,8 @@ impl GroupCounts {
         for (queue, now, before) in self.queues.differences(&before.queues, &no_queue) {
             for (state, now, before) in now.states.differences(&before.states, &no_state) {
                 let groups = now.groups.differences(&before.groups, &no_count);
-                lanes.extend(groups.map(|(group, ..)| (queue.clone(), lane_name(state, group))));
+                lanes
+                    .extend(groups.map(|(group, ..)| CountKey::Group(queue, state, group).names()));
             }
         }
         lanes
@@ -162,14 +149,6 @@ impl QueueGroups {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn lanes_have_names_that_no_state_has() {
-        let lane = lane_name(&"new".into(), "a");
-        assert_eq!(split_lane(&lane), Some(("new", "a")));
-        assert_eq!(split_lane("new"), None);
-        assert_eq!(&*lane_name(&"new".into(), ""), "new");
-    }
 
     #[test]
     fn what_falls_to_nothing_is_not_listed() {

@@ -140,7 +140,7 @@ impl Ledger {
 
     /// The number of unfinished tasks for the statistics' sums, if the cluster version keeps them.
     fn unfinished(&self) -> Option<u64> {
-        let keeps_sums = self.header.version >= version::WITH_RESULTS;
+        let keeps_sums = version::STATISTICS_SUMS.is_in(self.header.version);
         keeps_sums.then(|| self.counts.unfinished())
     }
 
@@ -315,7 +315,7 @@ impl Ledger {
         let bucket = self.archived.entry(task.queue.clone()).or_default();
         bucket.hash_sum = bucket.hash_sum.wrapping_add(hash);
         bucket.uuids.push(task.uuid);
-        if self.header.version >= version::WITH_BOUNDED_HISTORY {
+        if version::BOUNDED_HISTORY.is_in(self.header.version) {
             bucket.extra_bytes += task.extra_archived_bytes();
         }
     }

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::cow_map::CowMap;
-use super::group_counts::{lane_name, split_lane, subtract_count};
-use crate::store::reserved::RUN_COUNTS_PREFIX;
-use crate::store::rows::{DEAD, LaneCount, Name, Task};
+use super::group_counts::subtract_count;
+use crate::store::rows::{CountKey, DEAD, LaneCount, Name, Task, lane_name, split_lane};
 
 /// The counts of all runs that have live tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,11 +29,6 @@ impl RunCounts {
             Some((queue, state, *count))
         })
     }
-}
-
-/// Parses the run from the key of a counts row; `None` if the row belongs to a queue.
-pub fn parse_run_key(key: &str) -> Option<&str> {
-    key.strip_prefix(RUN_COUNTS_PREFIX)
 }
 
 fn unfinished(lane: &str, count: LaneCount) -> u64 {
@@ -124,9 +118,8 @@ impl LiveRuns {
         let (none, no_count) = (RunCounts::default(), LaneCount::default());
         let mut rows = BTreeSet::new();
         for (run, now, before) in self.0.differences(&before.0, &none) {
-            let key = Name::from(format!("{RUN_COUNTS_PREFIX}{run}"));
             let lanes = now.lanes.differences(&before.lanes, &no_count);
-            rows.extend(lanes.map(|(lane, ..)| (key.clone(), lane.clone())));
+            rows.extend(lanes.map(|(lane, ..)| CountKey::Run(run, lane).names()));
         }
         rows
     }

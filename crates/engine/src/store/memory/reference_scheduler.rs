@@ -10,9 +10,9 @@ use crate::store::error::Result;
 use crate::store::keyed_limits::Limit;
 use crate::store::limit_capacity;
 use crate::store::reserved::SEPARATOR;
-use crate::store::rows::{ClaimOrder, DEAD, Task, TaskCondition, group_key};
+use crate::store::rows::{ClaimOrder, DEAD, Task, TaskCondition, VirtualClock, group_key};
 use crate::store::view::{AdmissibleCount, OversizedHeads, View};
-use crate::store::virtual_time::{VirtualClock, shared_quota};
+use crate::store::virtual_time::shared_quota;
 
 /// The next task to be claimed from a queue and state, ignoring limits without a key.
 pub fn first_ready(store: &MemoryStore, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {

@@ -11,8 +11,8 @@ use uuid::Uuid;
 use super::ready_index::ReadyIndex;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::error::Result;
-use crate::store::ledger::group_counts::{GroupCounts, lane_name};
-use crate::store::rows::{ClaimOrder, Deadline, Name};
+use crate::store::ledger::group_counts::GroupCounts;
+use crate::store::rows::{ClaimOrder, Deadline, Name, lane_name};
 
 /// The heads of all groups, by queue and state.
 #[derive(Debug, Default, PartialEq, Eq)]

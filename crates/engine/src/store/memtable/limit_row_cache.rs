@@ -7,8 +7,7 @@ use std::collections::HashMap;
 use foldhash::fast::RandomState;
 
 use crate::store::error::Result;
-use crate::store::reserved::{LIMIT_KEY_PREFIX, VIRTUAL_TIME_PREFIX};
-use crate::store::rows::{ExpiringRow, Name};
+use crate::store::rows::{ExpiringKey, ExpiringRow, Name};
 
 /// The cache is cleared when its rows use this much memory.
 const MAX_BYTES: usize = 64 << 20;
@@ -32,7 +31,7 @@ impl LimitRowCache {
         key: &str,
         read: impl FnOnce() -> Result<Option<ExpiringRow>>,
     ) -> Result<Option<ExpiringRow>> {
-        if !is_cacheable(key) {
+        if !ExpiringKey::is_limit_state(key) {
             return read();
         }
         let mut cached = self.0.borrow_mut();
@@ -51,16 +50,12 @@ impl LimitRowCache {
     /// Removes a key whose row changes.
     pub fn invalidate(&mut self, key: &str) {
         let cached = self.0.get_mut();
-        if is_cacheable(key)
+        if ExpiringKey::is_limit_state(key)
             && let Some(row) = cached.rows.remove(key)
         {
             cached.bytes -= bytes_of(key, row.as_ref());
         }
     }
-}
-
-fn is_cacheable(key: &str) -> bool {
-    key.starts_with(LIMIT_KEY_PREFIX) || key.starts_with(VIRTUAL_TIME_PREFIX)
 }
 
 fn bytes_of(key: &str, row: Option<&ExpiringRow>) -> usize {

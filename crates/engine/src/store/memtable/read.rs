@@ -12,13 +12,12 @@ use crate::store::checkpoint::database::Checkpoint;
 use crate::store::error::{Result, StoreError};
 use crate::store::layers::KeyRange;
 use crate::store::ledger::Ledger;
-use crate::store::ledger::group_counts::lane_name;
 use crate::store::ledger::keyed_limits::Limit;
 use crate::store::limit_capacity;
 use crate::store::rows::schema::{Live, TableSchema};
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, DEAD, Deadline, Direction, ExpiringRow, Expiry, Footprint,
-    IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer,
+    IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer, lane_name,
 };
 use crate::store::view::{
     AdmissibleCount, OversizedHeads, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View,

@@ -8,11 +8,10 @@ use super::timers::Timers;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenTable;
 use crate::store::error::Result;
-use crate::store::ledger::group_counts::lane_name;
-use crate::store::rows::IndexEntry;
 use crate::store::rows::schema::{
     Archive, Buckets, Expiries, Expiring, Leases, Links, Live, Unique,
 };
+use crate::store::rows::{IndexEntry, lane_name};
 
 /// Defines the tables once, along with the methods that operate on all of them.
 macro_rules! tables {

@@ -11,11 +11,10 @@ use crate::store::change::Change;
 use crate::store::error::Result;
 use crate::store::ledger::controls::ControlChange;
 use crate::store::ledger::keyed_limits::AffectedKeys;
-use crate::store::limit_capacity;
 use crate::store::reserved::{GROUP_REVIEWS, SETTINGS};
-use crate::store::rows::{Name, Task, TaskCondition};
+use crate::store::rows::{ExpiringKey, Name, Task, TaskCondition, VirtualClock};
 use crate::store::view::View;
-use crate::store::virtual_time::{VirtualClock, shared_quota};
+use crate::store::virtual_time::shared_quota;
 
 impl StoreState {
     /// Updates the groups' offers after the ledger has applied a change. Costs nothing for tasks without a group.
@@ -121,26 +120,24 @@ impl StoreState {
 
     /// Updates the groups' offers after a change to the stored state of a limit's key, or to a group's virtual time.
     pub(super) fn on_limit_row_change(&mut self, change: &Change) -> Result<()> {
-        let name = match change {
-            Change::Remember { key, .. } => key,
+        let row = match change {
+            Change::Remember { key, .. } => ExpiringKey::parse(key),
             // The state of a limit's key has no effect once it has expired, so its removal needs no update.
-            Change::Forget { expiry, .. } if VirtualClock::parse(&expiry.key).is_some() => {
-                &expiry.key
-            }
+            Change::Forget { expiry, .. } => ExpiringKey::parse(&expiry.key)
+                .filter(|row| matches!(row, ExpiringKey::VirtualTime(_))),
             _ => return Ok(()),
         };
-        let clock = VirtualClock::parse(name);
-        if let Some(VirtualClock::Share(number, _)) = clock
+        if let Some(ExpiringKey::VirtualTime(VirtualClock::Share(number, _))) = row
             && let Some(limit) = self.ledger.controls().limits().get_by_number(number)
         {
             self.notes.wake_limit_queues(limit);
         }
-        if let Some(VirtualClock::Group(queue, group)) = clock {
+        if let Some(ExpiringKey::VirtualTime(VirtualClock::Group(queue, group))) = row {
             return self.update_offers(|offers, look| {
                 offers.evaluate_key(look, group, |other| **other == *queue)
             });
         }
-        let Some((number, key)) = limit_capacity::parse_key_row_name(name) else {
+        let Some(ExpiringKey::LimitKey(number, key)) = row else {
             return Ok(());
         };
         let Some(limit) = self.controls().limits().get_by_number(number).cloned() else {

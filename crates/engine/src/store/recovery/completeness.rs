@@ -16,14 +16,15 @@ use crate::store::checkpoint::chunk;
 use crate::store::checkpoint::database::{Checkpoint, decode_row};
 use crate::store::error::{Result, StoreError};
 use crate::store::ledger::counts::Counts;
-use crate::store::ledger::group_counts::lane_name;
 use crate::store::ledger::history_size::HistorySize;
 use crate::store::memtable::task_lists::{archived_lane, for_each_live_lane};
 use crate::store::progress::{ProgressReporter, ProgressTracker};
 use crate::store::row_block;
 use crate::store::rows::key::RowKey;
 use crate::store::rows::schema::{self, Expiries, Leases, Unique};
-use crate::store::rows::{ClaimOrder, Deadline, IndexEntry, IndexKey, Name, Record, Table, Task};
+use crate::store::rows::{
+    ClaimOrder, Deadline, IndexEntry, IndexKey, Name, Record, Table, Task, lane_name,
+};
 use crate::store::snapshot::check::RowChecksum;
 
 /// The tables derived from the rows, other than the counts.

@@ -1,17 +1,15 @@
 //! Expiring rows: idempotency responses stored for retries, task results, and run records.
 //!
-//! [`crate::store::reserved`] defines the key prefixes that identify their owners.
+//! An [`ExpiringKey`] identifies the owner of each row.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::encoding::hash;
+use super::expiring_key::ExpiringKey;
 use super::key::key_of_fields;
 use super::name::Name;
 use super::table::Table;
-use crate::store::reserved::{
-    LIMIT_KEY_PREFIX, RESULT_PREFIX, RUN_PREFIX, STEP_PREFIX, VIRTUAL_TIME_PREFIX,
-};
 
 /// An expiring row. It is immutable: it is added once and removed once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,17 +74,11 @@ impl ExpiringKind {
 
     /// The kind of the row with this key; none for results, which have their own limit, for steps, and for the state of limits.
     pub fn of(key: &str) -> Option<Self> {
-        if key.starts_with(RUN_PREFIX) {
-            return Some(Self::Run);
+        match ExpiringKey::parse(key)? {
+            ExpiringKey::Response(..) | ExpiringKey::GlobalResponse(_) => Some(Self::Response),
+            ExpiringKey::Run(_) | ExpiringKey::RunQueue(..) => Some(Self::Run),
+            _ => None,
         }
-        let mut others = [
-            RESULT_PREFIX,
-            LIMIT_KEY_PREFIX,
-            VIRTUAL_TIME_PREFIX,
-            STEP_PREFIX,
-        ]
-        .into_iter();
-        (!others.any(|prefix| key.starts_with(prefix))).then_some(Self::Response)
     }
 }
 

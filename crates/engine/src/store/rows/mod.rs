@@ -8,10 +8,12 @@
 //! [`Task::index_entries`] returns a task's index entries.
 
 mod archive;
+mod count_key;
 pub mod digest;
 mod document;
 pub mod encoding;
 mod expiring;
+mod expiring_key;
 mod extras;
 pub mod group_key;
 mod header;
@@ -32,9 +34,11 @@ mod task_encoding;
 mod tests;
 
 pub use archive::{Bucket, BucketKey};
+pub use count_key::{CountKey, lane_name, split_lane};
 pub use document::DocumentKey;
 pub use encoding::HashedBytes;
 pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
+pub use expiring_key::{ExpiringKey, VirtualClock};
 pub use extras::{
     Backoff, Costs, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress, SharedExtras,
 };

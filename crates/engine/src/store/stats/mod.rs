@@ -149,7 +149,7 @@ impl Stats {
     /// Records a change made at wall time `now_ns`, following the rules of this cluster version.
     pub fn record(&mut self, change: &Change, now_ns: i64, version: u32) {
         record::record_change(&mut self.open, change, now_ns, version);
-        if version >= version::WITH_SHARING {
+        if version::FIRST_FAILURE_COUNTS.is_in(version) {
             record::record_first_failure(&mut self.open, change);
         }
     }

@@ -88,7 +88,7 @@ pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64,
 
 /// Whether a failure only released the task, without using an attempt.
 pub(in crate::store) fn is_throttled(before: &Task, after: &Task, version: u32) -> bool {
-    version >= version::WITH_STEPS
+    version::THROTTLED_COUNTS.is_in(version)
         && after.extras.failures == before.extras.failures
         && *after.current_state != *DEAD
 }

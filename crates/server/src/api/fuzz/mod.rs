@@ -114,7 +114,7 @@ impl Server {
         match kind {
             // The node rejects these before they are proposed.
             Some(Ok(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)))
-                if self.store.header().version < version::WITH_STEPS => {}
+                if !self.store.has(version::STEPS) => {}
             Some(Ok(kind)) => self.execute(kind, method),
             Some(Err(invalid)) => assert_short_error(&invalid.into()),
             None => self.call_read_only(method, request),

@@ -227,7 +227,7 @@ impl PendingRecord {
         let record = self
             .record
             .as_mut()
-            .filter(|_| self.node.version() >= version::WITH_BOUNDED_HISTORY)?;
+            .filter(|_| self.node.has(version::ATOMIC_AUDIT_RECORDS))?;
         record.call_id =
             key.map_or_else(|| clock::random_uuid().to_string(), |key| key.key.clone());
         Some(Box::new(durable::AuditRecord {

@@ -49,8 +49,8 @@ pub async fn cancel(
     let tasks = saturating_i64(count.await.map_err(to_status)?);
     let is_limited = caller.filter(|caller| !caller.has_role(CANCEL, RoleScope::AllQueues));
     if let Some(caller) = is_limited.filter(|_| !request.undo) {
-        let version = node.read(|view| Ok(view.header().version)).await;
-        if version.map_err(to_status)? < version::WITH_SHARING {
+        let has_scopes = node.read(|view| Ok(view.has(version::RUN_SCOPES))).await;
+        if !has_scopes.map_err(to_status)? {
             return cancel_current_tasks(node, &request.run, &caller, terms.operator, tasks).await;
         }
     }

@@ -160,7 +160,7 @@ async fn read_visible_run(
     let Some(known) = known else {
         return Ok(None);
     };
-    if version < version::WITH_SHARING || (sees_all && known.marks.is_empty()) {
+    if !version::RUN_SCOPES.is_in(version) || (sees_all && known.marks.is_empty()) {
         return Ok(Some(VisibleRun::uniform(known, lines)));
     }
     let mut queues: BTreeSet<String> = lines.iter().map(|line| line.queue.clone()).collect();

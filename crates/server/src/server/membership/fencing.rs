@@ -127,8 +127,8 @@ impl Fencing {
             .filter(|_| peer.founded)
             .map(|id| id.to_string());
         let is_rival = theirs.is_some_and(|theirs| {
-            let fences_itself = successor(&state, &theirs).is_some()
-                && peer.known_version >= version::WITH_ANCESTRY;
+            let fences_itself =
+                successor(&state, &theirs).is_some() && version::ANCESTRY.is_in(peer.known_version);
             theirs != state.cluster_id && !fences_itself
         });
         if !is_rival {

@@ -3,7 +3,7 @@
 use super::scenario::{Scenario, by, limit, orgs, quota, smooth};
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{Complete, RaiseVersion, Submit};
-use crate::version::{NEWEST, WITH_SHARING};
+use crate::version::NEWEST;
 
 #[test]
 fn only_fair_queues_alternate_within_a_claim() {
@@ -11,7 +11,7 @@ fn only_fair_queues_alternate_within_a_claim() {
         ("a b c", NEWEST, "abcabc"),
         ("a b", NEWEST, "ababab"),
         ("", NEWEST, "aaabbb"),
-        ("a b c", WITH_SHARING, "aaabbb"),
+        ("a b c", 4, "aaabbb"),
     ] {
         let mut run = Scenario::at_version(fair, version);
         for queue in ["a", "b", "c"] {
@@ -65,7 +65,7 @@ fn reported_usage_replaces_the_declared_cost_in_a_groups_share() {
 
 #[test]
 fn upgrade_ranks_groups_as_a_restart_would() {
-    let mut run = Scenario::at_version("a", WITH_SHARING);
+    let mut run = Scenario::at_version("a", 4);
     run.set(quota(10_000, 60));
     run.submit(5, "a", "L", 400);
     run.submit(9, "a", "s", 40);

@@ -23,9 +23,8 @@ use crate::queue::Outcome;
 use crate::queue::read::claims::would_find_nothing;
 use crate::queue::read::limit_usage::{active_keys, spent_keys};
 use crate::store::View;
-use crate::store::reserved::{LIMIT_KEY_PREFIX, VIRTUAL_TIME_PREFIX};
-use crate::store::rows::Task;
-use crate::version::{NEWEST, WITH_SHARING};
+use crate::store::rows::{ExpiringKey, Task};
+use crate::version::NEWEST;
 
 const S: i64 = 1_000_000_000;
 /// In cluster version 4, these cover a claim that arrives as a pause ends, and a limit that is resumed while a key is paused.
@@ -232,9 +231,7 @@ impl History {
             Now::from_ns(self.both.now.wall_ns.max(self.both.now.steady_ns) + 86_400 * S);
         self.apply(Kind::Forget(Forget { limit: 0 }));
         let rows = self.both.memory.expiring_rows().map(|(name, _)| name);
-        let mut left = rows.filter(|name| {
-            name.starts_with(LIMIT_KEY_PREFIX) || name.starts_with(VIRTUAL_TIME_PREFIX)
-        });
+        let mut left = rows.filter(|name| ExpiringKey::is_limit_state(name));
         assert_eq!(left.next(), None);
         self.both.store().lock().check().unwrap();
     }
@@ -242,7 +239,7 @@ impl History {
 
 fn run(seed: u64, steps: usize) {
     let is_released = seed % 4 == 3 || RELEASED_SEEDS.contains(&seed);
-    let mut history = History::new(seed, if is_released { WITH_SHARING } else { NEWEST });
+    let mut history = History::new(seed, if is_released { 4 } else { NEWEST });
     if !is_released && seed.is_multiple_of(2) {
         for kind in operations::contested_setup(&mut history.chance) {
             history.apply(kind);

@@ -232,7 +232,7 @@ pub fn contested_setup(chance: &mut SeededRng) -> Vec<Kind> {
 pub fn random_limit_command(chance: &mut SeededRng, store: &MemoryStore) -> Kind {
     let mut kind = released_limit_command(chance, store);
     match &mut kind {
-        _ if store.header().version < crate::version::WITH_FAIR_QUEUES => {}
+        _ if store.header().version < 5 => {}
         Kind::SetLimit(set) => {
             set.is_smooth = Some(set.per_s > 0 && chance.one_in(2));
             set.counts_from_end = Some(set.name == "second");

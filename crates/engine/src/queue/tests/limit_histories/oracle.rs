@@ -10,7 +10,6 @@ use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::leaky_bucket::TOLERANCE_NS;
 use crate::store::rows::{Costs, DEAD, Task, TaskCondition, group_key};
 use crate::store::{MemoryStore, View};
-use crate::version::WITH_FAIR_QUEUES;
 
 /// One attempt at a task.
 struct Attempt {
@@ -157,10 +156,7 @@ impl Oracle {
     /// Whether a task may have to leave a shared limit's last capacity to another fair queue.
     fn may_yield(&self, store: &MemoryStore, limit: &Limit, task: &Task) -> bool {
         let fair = store.controls().fair_queues();
-        if store.header().version < WITH_FAIR_QUEUES
-            || !limit.is_shared()
-            || !fair.contains(&task.queue)
-        {
+        if store.header().version < 5 || !limit.is_shared() || !fair.contains(&task.queue) {
             return false;
         }
         let taken = self.taken(limit, &[], Bound::Most, store.header().now.steady_ns)
@@ -207,7 +203,7 @@ impl Oracle {
         let mut stops: BTreeSet<Vec<&str>> = BTreeSet::new();
         let path = store.controls().group_keys(queue);
         let mut waiting: Vec<&Arc<Task>> = store.ready_tasks(queue, state).collect();
-        if store.header().version >= WITH_FAIR_QUEUES {
+        if store.header().version >= 5 {
             // An oversized task is no reason for others to wait, unless they are ordered.
             waiting.retain(|task| task.extras.is_in_order || !is_too_large(store, task));
         }

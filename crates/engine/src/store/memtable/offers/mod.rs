@@ -24,9 +24,9 @@ use super::group_heads::GroupHeads;
 use crate::store::error::Result;
 use crate::store::ledger::controls::UsageScope;
 use crate::store::ledger::keyed_limits::Limit;
-use crate::store::rows::{ClaimOrder, Costs, DEAD, Name, group_key};
+use crate::store::rows::{ClaimOrder, Costs, DEAD, Name, VirtualClock, group_key};
 use crate::store::view::{AdmissibleCount, OversizedHeads, View};
-use crate::store::virtual_time::{VirtualClock, shared_quota};
+use crate::store::virtual_time::shared_quota;
 pub use evaluate::EvalContext;
 
 /// The state from which offers are computed.

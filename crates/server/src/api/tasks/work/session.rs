@@ -25,7 +25,7 @@ const LOOKUPS_PER_YIELD: usize = 1000;
 /// unscoped name.
 pub fn scoped_name(backend: &Backend, caller: &Caller, session: String) -> Result<String, Status> {
     let may_work = |task: &Arc<Task>| caller.has_role(WORK, RoleScope::Queue(&task.queue));
-    let is_shared = backend.node.version() < version::WITH_CALLERS || {
+    let is_shared = !backend.node.has(version::CALLER_SCOPES) || {
         let held = backend.node.leases_of(&Name::from(session.as_str()));
         held.map_err(to_status)?.iter().any(may_work)
     };

@@ -347,7 +347,7 @@ impl WorkerStream {
         }
         if !response.tasks.is_empty() {
             self.takes_further_tasks =
-                self.takes_further_tasks || self.backend.node.version() >= version::WITH_SHARING;
+                self.takes_further_tasks || self.backend.node.has(version::FURTHER_TASKS);
             response.takes_further_tasks = self.takes_further_tasks;
         }
         if response.tasks.is_empty() && self.has_delivered_all() {
