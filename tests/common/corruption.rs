@@ -2,8 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use corndogs::store::rows::{Record, Table};
+
+use super::TEST_TIMEOUT;
 
 /// Opens the checkpoint. Removes the note about its last write first: a changed header must not look like an unfinished write.
 fn open_checkpoint(data_dir: &Path) -> sled::Db {
@@ -12,7 +15,18 @@ fn open_checkpoint(data_dir: &Path) -> sled::Db {
     if done.exists() {
         fs::remove_file(done).unwrap();
     }
-    sled::open(group.join("checkpoint")).unwrap()
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    loop {
+        match sled::open(group.join("checkpoint")) {
+            // sled's background threads hold the lock for a while after the previous handle is dropped.
+            Err(error)
+                if error.to_string().contains("acquire lock") && Instant::now() < deadline =>
+            {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            result => return result.unwrap(),
+        }
+    }
 }
 
 /// Removes the first row of a keyspace, and nothing else.
