@@ -15,8 +15,6 @@ use crate::store::rows::{Extras, Position, Task};
 use crate::store::{Change, Store, StoreOptions, StoreState, View, ViewMut};
 use crate::testing::task;
 
-const TASKS: u64 = 100_000;
-
 fn of_group(seq: u64, group: &str) -> Arc<Task> {
     let extras = Extras {
         group: group.into(),
@@ -37,13 +35,14 @@ fn position(index: u64) -> Position {
     }
 }
 
-/// Repeatedly claims and releases the first claimable task. Returns the number of claims.
-fn claim_often(state: &mut StoreState) -> u64 {
-    let begun = clock::monotonic();
-    let mut claims = 0;
+/// Repeatedly claims and releases the first claimable task. Returns the shortest duration, which is the one
+/// least affected by other load.
+fn fastest_claim(state: &mut StoreState) -> Duration {
+    let mut fastest = Duration::MAX;
     let index = state.header().position.index + 1;
     state.begin_entry(Now::from_ns(1));
-    while clock::monotonic() - begun < Duration::from_secs(10) && claims < 1000 {
+    for _ in 0..200 {
+        let begun = clock::monotonic();
         let before = state.first_ready("queue", "submitted").unwrap().unwrap();
         assert_eq!(before.group().map(|group| &**group), Some("small"));
         let held = Arc::new(Task {
@@ -63,15 +62,24 @@ fn claim_often(state: &mut StoreState) -> u64 {
                 after: before,
             })
             .unwrap();
-        claims += 1;
+        fastest = fastest.min(clock::monotonic() - begun);
     }
     state.end_entry(position(index)).unwrap();
-    claims
+    fastest
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_claim_past_a_full_group_looks_at_few_of_its_tasks() {
+    // Skipping the tasks one by one would take about a hundred times as long.
+    for (few, many) in claim_times(200).into_iter().zip(claim_times(20_000)) {
+        assert!(many < 20 * few, "{many:?} against {few:?}");
+    }
+}
+
+/// The duration of a claim past a full group of this size: in memory, after a checkpoint, and after a restart.
+fn claim_times(tasks: u64) -> Vec<Duration> {
+    let mut times = Vec::new();
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), StoreOptions::default()).unwrap();
     {
@@ -91,13 +99,13 @@ fn a_claim_past_a_full_group_looks_at_few_of_its_tasks() {
             after: Some(settings.encode_to_vec().into()),
         };
         state.record(document).unwrap();
-        for seq in 0..TASKS {
+        for seq in 0..tasks {
             state
                 .record(Change::Submit(of_group(seq, "large")))
                 .unwrap();
         }
         state
-            .record(Change::Submit(of_group(TASKS, "small")))
+            .record(Change::Submit(of_group(tasks, "small")))
             .unwrap();
         let before = state.first_ready("queue", "submitted").unwrap().unwrap();
         let after = Arc::new(Task {
@@ -107,15 +115,15 @@ fn a_claim_past_a_full_group_looks_at_few_of_its_tasks() {
         });
         state.record(Change::Replace { before, after }).unwrap();
         state.end_entry(position(1)).unwrap();
-        // Skipping the tasks one by one would take minutes.
-        assert_eq!(claim_often(&mut state), 1000);
+        times.push(fastest_claim(&mut state));
     }
     futures::executor::block_on(store.checkpoint_now()).unwrap();
-    assert_eq!(claim_often(&mut store.lock()), 1000);
+    times.push(fastest_claim(&mut store.lock()));
     drop(store);
     let store = Store::open(dir.path(), StoreOptions::default()).unwrap();
-    assert_eq!(claim_often(&mut store.lock()), 1000);
+    times.push(fastest_claim(&mut store.lock()));
     store.lock().check().unwrap();
+    times
 }
 
 /// With very many groups, only the first task of each is examined.
