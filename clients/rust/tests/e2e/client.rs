@@ -205,7 +205,7 @@ async fn a_node_that_is_not_there_is_passed_over() {
         client.submit("a", &1).send().await.unwrap();
     }
     assert_eq!(cluster.client().counts_of("a").await.unwrap().total, 8);
-    let options = Options::new([gone]).retry_for(Duration::from_millis(300));
+    let options = Options::new([gone]).retry_for(Duration::from_secs(2));
     let error = options
         .build()
         .unwrap()

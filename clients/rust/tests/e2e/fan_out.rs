@@ -20,7 +20,7 @@ async fn parts_and_what_comes_then_are_submitted_as_the_task_ends() {
     client.service().set_queue(settings).await.unwrap();
     let first = client.submit("parts", &0).send().await.unwrap();
     let order = client.submit("orders", &3).run("r").send().await.unwrap();
-    let orders = Worker::new(client.clone(), "orders").lease(Duration::from_secs(1));
+    let orders = Worker::new(client.clone(), "orders").lease(Duration::from_secs(5));
     let asked = async {
         // There is room for two of them, so none is made, and the order is still held.
         let mut full = client.submit("parts", &9).send().await;

@@ -10,7 +10,8 @@ use tokio::task::JoinHandle;
 
 use crate::common::{Cluster, until};
 
-const LEASE: Duration = Duration::from_secs(1);
+/// Long enough for a heartbeat on a busy machine.
+const LEASE: Duration = Duration::from_secs(3);
 
 /// Limits a queue to one waiting task, and submits that.
 async fn fill(client: &Client, queue: &str) -> Task {

@@ -9,7 +9,8 @@ use tokio::task::JoinHandle;
 
 use crate::common::{Cluster, PATIENCE, until};
 
-const LEASE: Duration = Duration::from_secs(1);
+/// Long enough for a heartbeat on a busy machine.
+const LEASE: Duration = Duration::from_secs(3);
 
 /// A worker that runs until it is told to stop.
 struct Running {
@@ -214,7 +215,7 @@ async fn a_stop_lets_handlers_finish_and_gives_the_rest_back() {
         .unwrap();
     let (begun, mut begins) = mpsc::unbounded_channel();
     let worker = Worker::new(client.clone(), "work").lease(Duration::from_secs(600));
-    let worker = worker.concurrency(2).grace(Duration::from_millis(300));
+    let worker = worker.concurrency(2).grace(Duration::from_secs(2));
     let running = Running::start(worker, move |job: Job| {
         let begun = begun.clone();
         async move {

@@ -64,7 +64,7 @@ async fn others_see_how_far_a_task_is() {
         let say = say.clone();
         async move {
             job.report(say);
-            tokio::time::sleep(WAIT).await;
+            job.stopping().cancelled().await;
             Ok::<_, Error>(Outcome::Done)
         }
     });
