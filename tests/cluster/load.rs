@@ -1,7 +1,7 @@
 //! Sixteen clients, spread over all nodes, that record their requests and responses.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -42,6 +42,8 @@ struct Shared {
     base: Instant,
     /// When the newest acknowledged call began, in nanoseconds after the base.
     newest_ns: AtomicU64,
+    /// The number of events that all clients have recorded.
+    events: AtomicUsize,
     /// How long one call may take.
     limit: Duration,
     /// Whether a client leaves some calls unretried if nothing was done.
@@ -82,6 +84,7 @@ impl Load {
             stop: AtomicBool::new(false),
             base: Instant::now(),
             newest_ns: AtomicU64::new(0),
+            events: AtomicUsize::new(0),
             limit,
             gives_up,
         });
@@ -105,14 +108,15 @@ impl Load {
         *self.shared.addresses.lock().unwrap() = cluster.addresses();
     }
 
-    /// Waits until a call that began after this moment is acknowledged.
+    /// Waits until a call that began after this moment is acknowledged, and there are more events than clients.
     pub async fn progress_since(&self, moment: Instant) {
         let moment = moment.duration_since(self.shared.base).as_nanos();
         wait_until("an acknowledged call", async || {
             // A client whose test failed ends early: don't wait for the others.
             let failed = self.clients.iter().any(|client| client.is_finished());
             let newest = self.shared.newest_ns.load(Ordering::SeqCst);
-            (failed || u128::from(newest) > moment).then_some(())
+            let has_load = self.shared.events.load(Ordering::SeqCst) > CLIENTS;
+            (failed || has_load && u128::from(newest) > moment).then_some(())
         })
         .await;
     }
@@ -151,10 +155,13 @@ impl Client {
         let mut number = 0;
         while !self.stops() {
             number += 1;
+            let before = self.record.events.len();
             match self.random.below(100) {
                 0..52 => self.submit(number).await,
                 _ => self.work(number).await,
             }
+            let added = self.record.events.len() - before;
+            self.shared.events.fetch_add(added, Ordering::SeqCst);
             let rest = Duration::from_micros(self.random.below(REST_US));
             tokio::time::sleep(rest).await;
         }

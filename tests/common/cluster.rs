@@ -67,6 +67,11 @@ impl Cluster {
         cluster
     }
 
+    /// For tests without faults: a stall of a busy machine doesn't cause an election.
+    pub async fn start_with_stable_leader(nodes: u64) -> Self {
+        Self::start_with(nodes, |setup| setup.arg("--election-timeout", "6s")).await
+    }
+
     /// Nodes 1 to n, none of them started. Waits until no other test has a cluster.
     pub async fn unstarted(nodes: u64) -> Self {
         Self::unstarted_with(nodes, |setup| setup).await
@@ -222,6 +227,13 @@ impl Cluster {
                 "the nodes don't get to the same index in {TEST_TIMEOUT:?}: {own:#?}"
             );
             tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits until a node whose log ends at this index can catch up only by a snapshot.
+    pub async fn wait_for_purge(&self, index: u64) {
+        for node in self.serving_nodes() {
+            super::wait_for_purge(node.data_dir(), index).await;
         }
     }
 

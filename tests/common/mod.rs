@@ -11,11 +11,13 @@ pub mod corruption;
 mod failure;
 pub mod history;
 pub mod hung_disk;
+mod log_purge;
 mod random;
 pub mod schedules;
 pub mod small_disk;
 pub mod stats;
 pub mod submitters;
+mod test_clock;
 pub mod wall_clock;
 mod web;
 pub mod worker_stream;
@@ -32,7 +34,9 @@ use tempfile::TempDir;
 
 pub use api::{Api, CallResult, code, error_mentions, with_idempotency_key};
 pub use failure::{FailureKind, classify_failure};
+pub use log_purge::wait_for_purge;
 pub use random::Random;
+pub use test_clock::TestClock;
 pub use web::{http_call, http_get, metric, metrics};
 
 /// How long anything may take on a slow machine before a test gives up.
@@ -181,6 +185,14 @@ impl Server {
         let home = tempfile::tempdir().unwrap();
         let setup = configure(ServerSetup::new(&home.path().join("data")));
         Self::start_in(setup, home).await
+    }
+
+    pub async fn start_with_clock(
+        configure: impl FnOnce(ServerSetup) -> ServerSetup,
+    ) -> (Self, TestClock) {
+        let clock = TestClock::new();
+        let server = Self::start_with(|setup| clock.apply_to(configure(setup))).await;
+        (server, clock)
     }
 
     async fn start_in(setup: ServerSetup, mut home: TempDir) -> Self {

@@ -252,7 +252,7 @@ fn times_are_taken_out_and_nothing_else() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_is_answered_by_a_follower_as_by_the_leader() {
     let mut random = Random::seeded("any node");
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with_stable_leader(3).await;
     let leader = cluster.leader().await;
     let mut walks = Vec::new();
     let mut order = cluster.other_ids(leader);

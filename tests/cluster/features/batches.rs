@@ -13,6 +13,8 @@ use crate::common::{Api, CallResult, FailureKind, Random, classify_failure, code
 const QUEUE: &str = "batches";
 const MIB: usize = 1 << 20;
 const WORKERS: u64 = 6;
+/// Each worker completes this many batches, however slow the machine is.
+const MIN_COMPLETIONS: usize = 8;
 /// How long a call may take.
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -74,7 +76,8 @@ fn known<T>(told: &Told<T>) -> Option<bool> {
 
 async fn work(apis: Vec<Api>, name: String, mut random: Random, stop: Arc<AtomicBool>) -> Record {
     let mut record = Record::default();
-    while !stop.load(Ordering::SeqCst) {
+    let mut completions = 0;
+    while !stop.load(Ordering::SeqCst) || completions < MIN_COMPLETIONS {
         let mut api = apis[random.below(apis.len() as u64) as usize].clone();
         let uuids: Vec<String> = (0..=random.below(30)).map(|_| random.uuid()).collect();
         let tasks = uuids.iter().map(|uuid| SubmitTaskRequest {
@@ -100,6 +103,7 @@ async fn work(apis: Vec<Api>, name: String, mut random: Random, stop: Arc<Atomic
                 .await,
         );
         if let Told::Done(results) = &answer {
+            completions += 1;
             assert!(
                 results.iter().all(|result| result.task.is_some()),
                 "a lease was lost"

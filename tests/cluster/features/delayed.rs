@@ -5,17 +5,21 @@ use std::time::Duration;
 use corndogs::proto::v1alpha1::*;
 
 use crate::common::cluster::Cluster;
-use crate::common::{Random, now_ns, wait_until};
+use crate::common::{Random, TestClock, now_ns, wait_until};
 
 const TASKS: usize = 20;
-const DELAY_NS: i64 = 4_000_000_000;
+const DELAY_S: i64 = 600;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn they_come_after_the_leader_was_killed() {
     let mut random = Random::seeded("delayed");
-    let mut cluster = Cluster::start_with(3, |setup| setup.arg("--timeout-sweep", "off")).await;
+    let mut clock = TestClock::new();
+    let mut cluster = Cluster::start_with(3, |setup| {
+        clock.apply_to(setup).arg("--timeout-sweep", "off")
+    })
+    .await;
     let (follower, leader) = cluster.follower_and_leader(&mut random).await;
-    let not_before = i64::try_from(now_ns()).unwrap() + DELAY_NS;
+    let not_before = i64::try_from(now_ns()).unwrap() + DELAY_S * 1_000_000_000;
     let mut api = cluster.api(follower);
     let mut waiting = Vec::new();
     for number in 0..TASKS {
@@ -45,6 +49,7 @@ async fn they_come_after_the_leader_was_killed() {
         (applied().await == before && before > 0).then_some(before)
     })
     .await;
+    clock.advance_s(DELAY_S);
     wait_until("their time", async || {
         (applied().await > quiet).then_some(())
     })

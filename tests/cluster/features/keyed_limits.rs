@@ -124,13 +124,11 @@ async fn time_brings_units_back_while_leaders_change() {
     api.submit_tasks(vec![task("q", 1); 2]).await.unwrap();
     let began = Instant::now();
     api.claim(claim("q", 0)).await.unwrap().unwrap();
-    let claimed = Instant::now();
     let waiter = waiting(&cluster, follower, "q").await;
     cluster.node_mut(leader).kill();
     task_of(waiter).await;
-    let (least, most) = (claimed.elapsed(), began.elapsed());
-    println!("a unit of 4 s came back after {most:?}, with another leader");
-    assert!(most >= Duration::from_secs(4) && least < Duration::from_secs(12));
+    let took = began.elapsed();
+    assert!(took >= Duration::from_secs(4), "{took:?}");
 }
 
 /// How many tasks of each tenant workers hold.

@@ -128,7 +128,7 @@ async fn limits_hold_while_leaders_are_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_s_claim_gets_the_slot_that_frees() {
     let mut random = Random::seeded("slots");
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with_stable_leader(3).await;
     let (follower, leader) = cluster.follower_and_leader(&mut random).await;
     let mut api = cluster.api(leader);
     let limited = SetQueueRequest {
@@ -145,7 +145,7 @@ async fn a_follower_s_claim_gets_the_slot_that_frees() {
     };
     let first = api.claim(claim(0)).await.unwrap().unwrap();
     let mut other = cluster.api(follower);
-    let waiter = tokio::spawn(async move { other.claim(claim(30_000)).await });
+    let waiter = tokio::spawn(async move { other.claim(claim(60_000)).await });
     let http = cluster.node(follower).http;
     wait_until("the claim waits", async || {
         let waiting = crate::common::metric(http, "corndogs_waiting_claims").await;
@@ -159,6 +159,6 @@ async fn a_follower_s_claim_gets_the_slot_that_frees() {
         ..Default::default()
     };
     api.complete(complete).await.unwrap();
-    let second = tokio::time::timeout(Duration::from_secs(10), waiter).await;
+    let second = tokio::time::timeout(Duration::from_secs(30), waiter).await;
     assert!(second.unwrap().unwrap().unwrap().is_some());
 }

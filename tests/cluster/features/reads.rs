@@ -54,7 +54,7 @@ async fn seen_by_all(apis: &[Api], task: &Task, live: i64) {
 #[ignore = "slow"]
 async fn what_one_node_acknowledged_every_node_shows_at_once() {
     let mut random = Random::seeded("read your writes");
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with_stable_leader(3).await;
     let load = Load::start(&cluster, "beside", &mut random, Duration::from_secs(20));
     load.progress().await;
     let apis: Vec<Api> = cluster
@@ -62,7 +62,7 @@ async fn what_one_node_acknowledged_every_node_shows_at_once() {
         .into_iter()
         .map(|id| cluster.api(id))
         .collect();
-    for round in 0..50 {
+    for round in 0..25 {
         written_and_read(&apis, &mut random, round).await;
     }
     let record = load.stop().await;

@@ -108,7 +108,7 @@ fn said(held: &Task, done: i64) -> ExtendTaskRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn progress_shows_on_all_nodes_and_costs_no_log_entry() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with_stable_leader(3).await;
     let mut worker = Worker::open(&cluster.api(1), hello("pages", &[])).await;
     worker.send(credit(1)).await;
     cluster.api(2).submit(asked()).await.unwrap();
@@ -192,7 +192,7 @@ async fn measure(what: &str, times: u64, mut act: impl AsyncFnMut()) {
 async fn from_submit_to_answer() {
     let times = env_number("CORNDOGS_ANSWERS", 50);
     for nodes in [1, 3] {
-        let cluster = Cluster::start(nodes).await;
+        let cluster = Cluster::start_with_stable_leader(nodes).await;
         let worker = tokio::spawn(work(Worker::open(&cluster.api(1), hello("s", &[])).await));
         let mut api = cluster.api(nodes);
         measure(

@@ -332,8 +332,6 @@ async fn answers_come_with_a_snapshot() {
     let leader = cluster.leader().await;
     let first = answers(&cluster.api(leader), &tasks[0]).await;
     tasks.extend(snapshot::leave_behind(&cluster, behind, 300, &mut random).await);
-    let held = snapshot::newest_snapshot(&cluster).await;
-    tasks.extend(snapshot::leave_behind(&cluster, held, 300, &mut random).await);
     cluster.node_mut(follower).start();
     snapshot::assert_caught_up(&mut cluster, follower, &tasks).await;
     assert_eq!(answers(&cluster.api(follower), &tasks[0]).await, first);

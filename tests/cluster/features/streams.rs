@@ -28,7 +28,7 @@ fn submit() -> SubmitTaskRequest {
 
 #[tokio::test]
 async fn a_newer_stream_replaces_the_older_on_another_node() {
-    let cluster = Cluster::start(3).await;
+    let cluster = Cluster::start_with_stable_leader(3).await;
     let mut first = Worker::open(&cluster.api(1), hello("s", &[])).await;
     first.send(credit(1)).await;
     first.receive_briefly().await;

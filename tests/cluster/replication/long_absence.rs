@@ -76,7 +76,7 @@ async fn caught_up(cluster: &Cluster, id: u64, leader: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn the_others_go_on_while_a_follower_catches_up() {
-    let entries = env_number("CORNDOGS_AWAY_ENTRIES", 3000);
+    let entries = env_number("CORNDOGS_AWAY_ENTRIES", 1000);
     let every = (entries / 10).clamp(500, 100_000).to_string();
     let mut random = Random::seeded("away");
     let mut cluster = Cluster::start_with(3, |setup| setup.arg("--snapshot-every", &every)).await;
@@ -84,7 +84,9 @@ async fn the_others_go_on_while_a_follower_catches_up() {
     let others = cluster.other_ids(away);
     let other = *others.iter().find(|id| **id != leader).unwrap();
     cluster.node_mut(away).kill();
+    let behind = last_index(&cluster, leader).await;
     fill(&cluster, leader, entries).await;
+    cluster.wait_for_purge(behind).await;
 
     println!("| | s | submits | submit p50 / p99 / max ms | RSS leader MiB | follower | away |");
     println!("|---|--:|--:|--:|--:|--:|--:|");

@@ -69,8 +69,20 @@ pub async fn assert_caught_up(cluster: &mut Cluster, id: u64, tasks: &[Task]) {
     assert_holds(&cluster.api(id), tasks).await;
 }
 
-/// Writes until the other nodes have a snapshot that is newer than the node's log, and then some more.
+/// Writes until the serving nodes have purged the entries after this index.
 pub async fn leave_behind(
+    cluster: &Cluster,
+    last_log_index: u64,
+    bytes: usize,
+    random: &mut Random,
+) -> Vec<Task> {
+    let tasks = write_past_snapshot(cluster, last_log_index, bytes, random).await;
+    cluster.wait_for_purge(last_log_index).await;
+    tasks
+}
+
+/// Writes until the other nodes have a snapshot that is newer than the node's log, and then some more.
+async fn write_past_snapshot(
     cluster: &Cluster,
     last_log_index: u64,
     bytes: usize,
@@ -80,7 +92,10 @@ pub async fn leave_behind(
     let api = cluster.api(leader);
     let mut submitted = Vec::new();
     wait_until("snapshots", async || {
+        // Snapshots begin once a second. Without a pace, their size would grow with the server's speed.
+        let pace = tokio::time::sleep(Duration::from_millis(500));
         submitted.extend(submit(&api, 100, bytes, random).await);
+        pace.await;
         let own = cluster
             .serving_nodes()
             .map(async |node| node.own_status().await);
@@ -98,7 +113,7 @@ pub async fn leave_behind(
 }
 
 /// The newest snapshot of all serving nodes.
-pub async fn newest_snapshot(cluster: &Cluster) -> u64 {
+async fn newest_snapshot(cluster: &Cluster) -> u64 {
     let own = cluster
         .serving_nodes()
         .map(async |node| node.own_status().await);
@@ -122,9 +137,6 @@ async fn a_follower_that_was_away_for_long_catches_up() {
     let mut cluster = start().await;
     let (follower, behind, mut tasks) = killed_follower(&mut cluster, &mut random).await;
     tasks.extend(leave_behind(&cluster, behind, 300, &mut random).await);
-    // Once more: by now, the log before the first snapshots is purged.
-    let held = newest_snapshot(&cluster).await;
-    tasks.extend(leave_behind(&cluster, held, 300, &mut random).await);
     assert_eq!(snapshots_received(cluster.node(follower)), 0);
     cluster.node_mut(follower).start();
     assert_caught_up(&mut cluster, follower, &tasks).await;
@@ -145,9 +157,7 @@ async fn a_follower_that_was_away_for_long_catches_up() {
 async fn a_new_node_joins_an_old_cluster() {
     let mut random = Random::seeded("new node, old cluster");
     let mut cluster = start().await;
-    let mut tasks = leave_behind(&cluster, 0, 300, &mut random).await;
-    let held = newest_snapshot(&cluster).await;
-    tasks.extend(leave_behind(&cluster, held, 300, &mut random).await);
+    let tasks = leave_behind(&cluster, 0, 300, &mut random).await;
     let node = cluster.add(4);
     node.start();
     node.wait_for_message(&["add-node"]).await;
@@ -164,11 +174,12 @@ async fn a_damaged_snapshot_is_written_anew_before_it_is_needed() {
     let mut random = Random::seeded("damaged snapshot");
     let mut cluster = start().await;
     let (follower, _) = cluster.follower_and_leader(&mut random).await;
-    let mut tasks = leave_behind(&cluster, 0, 300, &mut random).await;
+    let mut tasks = write_past_snapshot(&cluster, 0, 300, &mut random).await;
     cluster.node_mut(follower).kill();
     corruption::corrupt_snapshot(cluster.node(follower).data_dir(), true);
     cluster.node_mut(follower).start();
     cluster.node_mut(follower).wait_ready().await;
+    cluster.wait_for_purge(0).await;
 
     // This snapshot is new, so none replaces it before one is needed.
     let leader = cluster.leader().await;
@@ -203,7 +214,8 @@ async fn a_follower_killed_while_it_catches_up_catches_up_later() {
     for round in 0..2 {
         // The snapshot has some megabytes, so that the kill happens during its transfer.
         let held = behind.max(newest_snapshot(&cluster).await);
-        tasks.extend(leave_behind(&cluster, held, 10_000, &mut random).await);
+        tasks.extend(write_past_snapshot(&cluster, held, 10_000, &mut random).await);
+        cluster.wait_for_purge(behind).await;
         cluster.node_mut(follower).start();
         tokio::time::sleep(Duration::from_millis(100 + random.below(1000))).await;
         let at = cluster.node(follower).own_status().await;
@@ -229,9 +241,6 @@ async fn a_follower_killed_while_it_installs_a_snapshot_comes_back() {
     let (follower, mut behind, mut tasks) = killed_follower(&mut cluster, &mut random).await;
     for round in 0..3 {
         tasks.extend(leave_behind(&cluster, behind, 3_000, &mut random).await);
-        // Once more: by now, the log before the first snapshots is purged.
-        let held = newest_snapshot(&cluster).await;
-        tasks.extend(leave_behind(&cluster, held, 300, &mut random).await);
         let names = snapshots(cluster.node(follower));
         cluster.node_mut(follower).start();
         let is_named = async {

@@ -53,7 +53,7 @@ async fn assert_unharmed(cluster: &mut Cluster, before: &[(u64, u64, u64, String
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_on_the_peers_port_does_no_harm() {
     let mut random = Random::seeded("garbage for peers");
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with_stable_leader(3).await;
     let before = terms(&cluster).await;
     let load = Load::start(&cluster, "beside", &mut random, Duration::from_secs(20));
     load.progress().await;
@@ -106,7 +106,7 @@ fn greetings(to: u64) -> Vec<Vec<(&'static str, String)>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_of_strangers_on_the_peers_port_do_no_harm() {
     let mut random = Random::seeded("strangers");
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with_stable_leader(3).await;
     let before = terms(&cluster).await;
     let load = Load::start(&cluster, "beside", &mut random, Duration::from_secs(20));
     for call in CALLS {

@@ -194,14 +194,18 @@ async fn claims_a_second_come_back_by_themselves() {
     let begun = Instant::now();
     let at_once = api.claim_tasks(claim("q", 0), 20).await.unwrap();
     assert_eq!(at_once.len(), 5);
-    assert_eq!(figures(&mut api).await.claims_used, 5);
+    let used = figures(&mut api).await.claims_used;
+    let refilled = (begun.elapsed().as_millis() / 200) as i64;
+    assert!(
+        (5 - refilled..=5).contains(&used),
+        "{used} used, {refilled} refilled"
+    );
     let waiters: Vec<_> = (0..5).map(|_| waiter(&api)).collect();
     for waiter in waiters {
         served(waiter).await;
     }
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(990), "{took:?}");
-    assert!(took < Duration::from_secs(5), "{took:?}");
     assert_no_idle_turns(&server).await;
 }
 

@@ -78,9 +78,9 @@ async fn the_soft_limit_of_open_files_is_raised() {
 async fn served_beside(server: &mut Server, begin: impl FnOnce(&Server) -> Attack) {
     let mut api = server.api().await;
     let attack = begin(server);
-    for _ in 0..60 {
+    for _ in 0..20 {
         submit(&mut api, 1000).await;
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(Duration::from_millis(150)).await;
     }
     let mut late = timeout(SOON, server.api()).await.expect("locked out");
     submit(&mut late, 100_000).await;

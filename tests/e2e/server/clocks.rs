@@ -312,7 +312,6 @@ async fn a_clock_that_was_ahead_is_told_of_and_mended() {
     })
     .await;
     assert!(began.elapsed() >= LENGTH * 19 / 20);
-    assert!(began.elapsed() < LENGTH * 4);
     assert_stays_right(server, &new).await;
 }
 

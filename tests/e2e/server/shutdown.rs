@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::{Code, Status};
 
+use crate::common::hung_disk::FaultyDisk;
 use crate::common::{Api, FailureKind, Random, Server, classify_failure, metric, wait_until};
 use crate::wire::{Wire, encoded, finish, path};
 
@@ -46,7 +47,11 @@ async fn under_load_nothing_is_lost() {
             ))
         })
         .collect();
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    wait_until("load", async || {
+        let (_, live) = server.api().await.queues().await.unwrap();
+        (live > 100).then_some(())
+    })
+    .await;
     assert_eq!(server.stop().await, Some(0), "{}", server.stderr());
     let clients = join_all(clients).await;
     let server = server.restart().await;
@@ -85,9 +90,11 @@ async fn under_load_nothing_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_clean_up_that_is_cut_short_says_what_it_did() {
-    const BATCHES: usize = 60;
+    const BATCHES: usize = 12;
     const BATCH: usize = 1000;
-    let mut server = Server::start_with(|setup| setup.arg("--timeout-sweep", "off")).await;
+    let disk = FaultyDisk::new();
+    let mut server =
+        Server::start_with(|setup| disk.apply_to(setup, "").arg("--timeout-sweep", "off")).await;
     let mut api = server.api().await;
     for _ in 0..BATCHES {
         let submits = SubmitTasksRequest {
@@ -102,6 +109,8 @@ async fn a_clean_up_that_is_cut_short_says_what_it_did() {
         };
         api.client.submit_tasks(submits).await.unwrap();
     }
+    // Each step needs a sync, so even a fast server is stopped before the last one.
+    disk.delay_syncs(500);
     let mut cleaner = api.clone();
     let cleaned = tokio::spawn(async move { cleaner.sweep_timeouts(i64::MAX, "").await });
     wait_until("a step of the clean-up", async || {
@@ -111,6 +120,7 @@ async fn a_clean_up_that_is_cut_short_says_what_it_did() {
     .await;
     server.signal(Signal::TERM);
     let status = cleaned.await.unwrap().unwrap_err();
+    disk.recover();
     assert_eq!(
         classify_failure(&status),
         FailureKind::Unknown,

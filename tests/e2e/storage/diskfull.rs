@@ -11,7 +11,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 
 use crate::common::small_disk::SmallDisk;
 use crate::common::{
-    Api, FailureKind, Random, ServerSetup, classify_failure, code, http_get, wait_until,
+    Api, FailureKind, Random, ServerSetup, classify_failure, code, env_number, http_get, wait_until,
 };
 use crate::monitoring::operations::health;
 
@@ -127,7 +127,7 @@ async fn writes_stop_and_reads_go_on() {
 #[ignore = "slow"]
 async fn filled_at_full_speed() {
     let mut random = Random::seeded("full disks");
-    for _ in 0..5 {
+    for _ in 0..env_number("CORNDOGS_FULL_DISKS", 2) {
         let kib = 40_000 + random.below(20_000);
         println!("a disk of {kib} KiB");
         let Some(disk) = SmallDisk::mount_sized(kib) else {

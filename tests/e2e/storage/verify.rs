@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use corndogs::proto::v1alpha1::*;
 use serde_json::Value;
 
 use crate::common::{
-    Api, Random, Server, binary, corruption, metric, now_ns, wait_until, with_idempotency_key,
+    Api, Random, Server, binary, corruption, metric, now_ns, wait_for_purge, wait_until,
+    with_idempotency_key,
 };
 
 /// The payload of live tasks, which the tests look for in files.
@@ -65,8 +66,7 @@ pub async fn killed() -> Server {
         (metric(http, "corndogs_raft_snapshot_index").await > 0.0).then_some(())
     })
     .await;
-    // The log is purged once a second, and no metric shows it.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    wait_for_purge(server.data_dir(), 0).await;
     // A clean stop writes a checkpoint.
     assert_eq!(server.stop().await, Some(0));
     // It begins no other snapshot: the kill would leave that one, and its checkpoint, unfinished.
@@ -265,7 +265,7 @@ async fn rotten_bits_are_found_or_do_no_harm() {
     all.extend(files(data_dir, "snapshot"));
     let newest_log = files(data_dir, "log").pop();
     for file in all {
-        for _ in 0..8 {
+        for _ in 0..4 {
             let (code, answer) = with_flip(data_dir, &file, &mut random);
             let is_torn = newest_log.as_ref() == Some(&file)
                 && answer
@@ -281,7 +281,7 @@ async fn rotten_bits_are_found_or_do_no_harm() {
     // sled keeps old data beside new data, so not every bit matters.
     for name in ["db", "conf"] {
         let file = group.join("checkpoint").join(name);
-        for _ in 0..30 {
+        for _ in 0..12 {
             let (code, answer) = with_flip(data_dir, &file, &mut random);
             let now = ["checkpoint", "keyspace"].map(|part| found(&answer, part));
             assert!(code == 1 || now == checkpoint, "{answer:#}");

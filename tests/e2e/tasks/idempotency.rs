@@ -1,7 +1,5 @@
 //! Calls retried with an idempotency key take effect once, and return the original response.
 
-use std::time::Duration;
-
 use corndogs::proto::cluster::StatusRequest;
 use corndogs::proto::cluster::cluster_service_client::ClusterServiceClient;
 use corndogs::proto::v1alpha1::*;
@@ -39,7 +37,7 @@ async fn every_changing_call_is_done_once() {
         uuid: task.uuid.clone(),
         queue: "q".into(),
         current_state: "submitted-working".into(),
-        timeout: 1,
+        timeout: 3600,
         auto_target_state: "late".into(),
         ..Default::default()
     };
@@ -209,11 +207,13 @@ async fn retries_at_the_same_time_have_one_answer() {
 
 #[tokio::test]
 async fn answers_are_forgotten_after_the_window() {
-    let server = Server::start_with(|setup| setup.arg("--idempotency-window", "1s")).await;
+    let (server, mut clock) =
+        Server::start_with_clock(|setup| setup.arg("--idempotency-window", "10m")).await;
     let mut api = server.api().await;
     let first = ask!(api, submit_task, "k", submit("q")).unwrap();
+    clock.advance_s(300);
     assert_eq!(ask!(api, submit_task, "k", submit("q")).unwrap(), first);
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    clock.advance_s(300);
     // The window starts with the first answer; a retry doesn't extend it.
     let later = wait_until("another task", async || {
         let answer = ask!(api, submit_task, "k", submit("q")).unwrap();
@@ -222,7 +222,7 @@ async fn answers_are_forgotten_after_the_window() {
     .await;
     let first = first.task.unwrap();
     assert_ne!(later.uuid, first.uuid);
-    assert!(later.submit_time - first.submit_time >= 1_000_000_000);
+    assert!(later.submit_time - first.submit_time >= 600_000_000_000);
     assert_eq!(api.queues().await.unwrap().1, 2);
 }
 
@@ -237,7 +237,8 @@ async fn state_hash(server: &Server) -> u64 {
 #[tokio::test]
 async fn answers_are_forgotten_by_themselves() {
     const ANSWERS: usize = 1500;
-    let server = Server::start_with(|setup| setup.arg("--idempotency-window", "1s")).await;
+    let (server, mut clock) =
+        Server::start_with_clock(|setup| setup.arg("--idempotency-window", "10m")).await;
     let api = server.api().await;
     let empty = state_hash(&server).await;
     let claims = (0..ANSWERS).map(|number| {
@@ -248,6 +249,7 @@ async fn answers_are_forgotten_by_themselves() {
         assert_eq!(answer.unwrap().task, None);
     }
     assert_ne!(state_hash(&server).await, empty);
+    clock.advance_s(600);
     wait_until("all answers to be forgotten", async || {
         (state_hash(&server).await == empty).then_some(())
     })

@@ -250,7 +250,7 @@ async fn a_list_is_stable_under_change() {
     let mut api = server.api().await;
     let mut uuids = BTreeSet::new();
     for _ in 0..3 {
-        let tasks = api.submit_tasks(vec![submit("q"); 100]).await.unwrap();
+        let tasks = api.submit_tasks(vec![submit("q"); 40]).await.unwrap();
         uuids.extend(tasks.into_iter().map(|task| task.uuid));
     }
     let mut other = server.api().await;

@@ -8,10 +8,12 @@ use super::additions::{claim, complete};
 use crate::common::{Api, Server, metric, now_ns, wait_until};
 
 const SECOND: i64 = 1_000_000_000;
+/// Ends only when a test advances the clock.
+const DELAY_S: i64 = 600;
 
-/// The time this many milliseconds from now.
-fn after_ms(ms: i64) -> i64 {
-    i64::try_from(now_ns()).unwrap() + ms * 1_000_000
+/// The time this many seconds from now.
+fn after_s(seconds: i64) -> i64 {
+    i64::try_from(now_ns()).unwrap() + seconds * SECOND
 }
 
 fn submit(not_before: i64) -> SubmitTaskRequest {
@@ -29,9 +31,10 @@ async fn claimed(api: &mut Api) -> Task {
 #[tokio::test]
 async fn not_claimable_earlier_but_then_at_once() {
     // The sweep for timeouts is off: delayed tasks have their own.
-    let server = Server::start_with(|setup| setup.arg("--timeout-sweep", "off")).await;
+    let (server, mut clock) =
+        Server::start_with_clock(|setup| setup.arg("--timeout-sweep", "off")).await;
     let mut api = server.api().await;
-    let task = api.submit(submit(after_ms(1500))).await.unwrap();
+    let task = api.submit(submit(after_s(DELAY_S))).await.unwrap();
     assert!(task.not_before > task.submit_time);
     assert_eq!(api.claim(claim("w")).await.unwrap(), None);
     // A delayed task counts like any other.
@@ -40,6 +43,7 @@ async fn not_claimable_earlier_but_then_at_once() {
     assert_eq!(counts, [("submitted".to_owned(), 1)].into());
     let other = api.submit(submit(0)).await.unwrap();
     assert_eq!(claimed(&mut api).await.uuid, other.uuid);
+    clock.advance_s(DELAY_S);
     let found = claimed(&mut api).await;
     assert!(found.update_time >= task.not_before, "{found:?}");
     let expected = Task {
@@ -57,19 +61,19 @@ async fn not_claimable_earlier_but_then_at_once() {
 
 #[tokio::test]
 async fn it_becomes_claimable_with_nobody_asking() {
-    let server = Server::start_with(|setup| setup.arg("--timeout-sweep", "off")).await;
+    let (server, mut clock) =
+        Server::start_with_clock(|setup| setup.arg("--timeout-sweep", "off")).await;
     let mut api = server.api().await;
     let index = async || metric(server.http, "corndogs_raft_applied_index").await as u64;
     // The second entry raises the new cluster's version.
     wait_until("its version", async || (index().await >= 2).then_some(())).await;
-    let at = after_ms(2500);
+    let at = after_s(DELAY_S);
     api.submit(submit(at)).await.unwrap();
     let before = index().await;
     tokio::time::sleep(Duration::from_millis(400)).await;
     assert_eq!(index().await, before, "a delayed task costs no entries");
+    clock.advance_s(DELAY_S);
     wait_until("its time", async || (index().await > before).then_some(())).await;
-    let late = after_ms(0) - at;
-    assert!(late >= 0, "{late} ns late");
     assert_eq!(index().await, before + 1);
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(
@@ -81,16 +85,20 @@ async fn it_becomes_claimable_with_nobody_asking() {
 
 #[tokio::test]
 async fn they_come_in_the_order_of_their_times() {
-    let server = Server::start().await;
+    let (server, mut clock) = Server::start_with_clock(|setup| setup).await;
     let mut api = server.api().await;
-    let now = after_ms(0);
+    let now = after_s(0);
     let mut wanted = Vec::new();
-    for ms in [900, 300, 1200, 600] {
-        let task = api.submit(submit(now + ms * 1_000_000)).await.unwrap();
+    for delays in [3, 1, 4, 2] {
+        let task = api
+            .submit(submit(now + delays * DELAY_S * SECOND))
+            .await
+            .unwrap();
         wanted.push((task.not_before, task.uuid));
     }
     wanted.sort();
     for (not_before, uuid) in wanted {
+        clock.advance_s(DELAY_S);
         let task = claimed(&mut api).await;
         assert_eq!(task.uuid, uuid);
         assert!(task.update_time >= not_before, "{task:?}");
@@ -112,7 +120,7 @@ async fn a_time_that_has_passed_delays_nothing() {
 async fn the_timeout_starts_there() {
     let server = Server::start_with(|setup| setup.arg("--timeout-sweep", "off")).await;
     let mut api = server.api().await;
-    let not_before = after_ms(3_600_000);
+    let not_before = after_s(3600);
     let request = SubmitTaskRequest {
         timeout: 5,
         auto_target_state: "late".into(),
@@ -160,22 +168,22 @@ async fn the_timeout_starts_there() {
 #[ignore = "slow"]
 async fn thousands_that_are_due_at_once_all_come() {
     const TASKS: usize = 2500;
-    let server = Server::start().await;
+    let (server, mut clock) = Server::start_with_clock(|setup| setup).await;
     let mut api = server.api().await;
-    let at = after_ms(3000);
-    let submits = (0..TASKS).map(|_| {
-        let mut api = api.clone();
-        async move { api.submit(submit(at)).await.unwrap() }
-    });
-    let submitted = futures::future::join_all(submits).await;
-    let last = submitted.iter().map(|task| task.submit_time).max().unwrap();
-    let mut left = TASKS;
-    while left > 0 {
-        let task = claimed(&mut api).await;
-        // On a slow machine, the last tasks are submitted after their `not_before`.
-        assert!(task.update_time >= at.min(last), "{task:?}");
-        assert!(task.update_time >= task.not_before, "{task:?}");
-        left -= 1;
+    let at = after_s(DELAY_S);
+    for _ in 0..TASKS / 500 {
+        api.submit_tasks(vec![submit(at); 500]).await.unwrap();
     }
+
+    clock.advance_s(DELAY_S);
+    let mut left = TASKS;
+    wait_until("all tasks", async || {
+        for task in api.claim_tasks(claim("w"), 100).await.unwrap() {
+            assert!(task.update_time >= at, "{task:?}");
+            left -= 1;
+        }
+        (left == 0).then_some(())
+    })
+    .await;
     assert_eq!(api.claim(claim("w")).await.unwrap(), None);
 }

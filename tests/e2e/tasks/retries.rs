@@ -37,15 +37,15 @@ async fn failures(server: &Server) -> f64 {
 
 #[tokio::test]
 async fn a_failed_task_comes_back_after_its_backoff() {
-    let server = Server::start().await;
+    let (server, mut clock) = Server::start_with_clock(|setup| setup).await;
     let mut api = server.api().await;
     let request = SubmitTaskRequest {
-        retry_backoff: backoff(1),
+        retry_backoff: backoff(600),
         ..submit("q")
     };
     let task = claimed(&mut api, request).await;
     let expected = RetryBackoff {
-        initial: 1,
+        initial: 600,
         cap: 365 * 24 * 3600,
         factor_percent: 200,
         jitter_percent: 0,
@@ -54,18 +54,19 @@ async fn a_failed_task_comes_back_after_its_backoff() {
     let failed = api.fail(fail(&task)).await.unwrap().unwrap();
     assert_eq!(failed.current_state, "submitted");
     assert_eq!(failed.last_error, "no route to host");
-    assert_eq!(failed.not_before, failed.update_time + NS_PER_S);
+    assert_eq!(failed.not_before, failed.update_time + 600 * NS_PER_S);
     assert_eq!(api.claim(claim("w")).await.unwrap(), None);
+    clock.advance_s(600);
     // It becomes claimable by itself; its next wait is twice as long.
     let request = GetNextTaskRequest {
-        wait_ms: 10_000,
+        wait_ms: 30_000,
         ..claim("w")
     };
     let again = api.claim(request).await.unwrap().unwrap();
     assert_eq!((again.uuid.as_str(), again.attempt), (&*task.uuid, 2));
     assert!(again.update_time >= failed.not_before);
     let failed = api.fail(fail(&again)).await.unwrap().unwrap();
-    assert_eq!(failed.not_before, failed.update_time + 2 * NS_PER_S);
+    assert_eq!(failed.not_before, failed.update_time + 1200 * NS_PER_S);
     // Its lease is over.
     let stale = api.fail(fail(&task)).await.unwrap_err();
     assert_eq!(stale.code(), Code::FailedPrecondition);

@@ -174,7 +174,8 @@ async fn the_default_timeout() {
 
 #[tokio::test]
 async fn the_archive_forgets() {
-    let server = Server::start_with(|setup| setup.arg("--archive-retention", "1s")).await;
+    let (server, mut clock) =
+        Server::start_with_clock(|setup| setup.arg("--archive-retention", "1h")).await;
     let mut api = server.api().await;
     let task = api.submit(submit("q", 0)).await.unwrap();
     let live = api.submit(submit("q", 0)).await.unwrap();
@@ -186,6 +187,7 @@ async fn the_archive_forgets() {
     };
     api.cancel(cancel).await.unwrap().unwrap();
     assert!(api.get(&task.uuid).await.unwrap().is_some());
+    clock.advance_s(2 * 3600);
     wait_until("the archive to forget", async || {
         api.get(&task.uuid).await.unwrap().is_none().then_some(())
     })

@@ -231,7 +231,7 @@ async fn a_lease_that_others_end_is_lost_at_once() {
     put(&mut api, 2).await;
     let mut request = hello("s", &[]);
     let claim = request.hello.as_mut().unwrap().claim.as_mut().unwrap();
-    claim.override_timeout = 2;
+    claim.override_timeout = 600;
     let mut worker = Worker::open(&api, request).await;
     worker.send(credit(2)).await;
     worker
@@ -247,6 +247,7 @@ async fn a_lease_that_others_end_is_lost_at_once() {
     worker
         .receive_until("the cancellation", |worker| worker.lost.len() == 1)
         .await;
+    assert_eq!(api.sweep_timeouts(i64::MAX, "q").await.unwrap(), 1);
     worker
         .receive_until("the timeout", |worker| worker.lost.len() == 2)
         .await;

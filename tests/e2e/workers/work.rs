@@ -149,13 +149,13 @@ async fn a_lost_lease_ends_all_that_a_handler_started() {
     let mut api = server.api().await;
     let held = api.submit(task("")).await.unwrap();
     let script = "sleep 1000 & echo $$ $! >pids.new; mv pids.new pids; wait";
-    let mut worker = Worker::start(&server, "--lease 2s", script);
+    let mut worker = Worker::start(&server, "--lease 4s", script);
     worker.until_said("pids", "\n").await;
     let pids = worker.read("pids");
     let pids = pids.split_whitespace().map(|pid| pid.parse().unwrap());
     let pids: Vec<Pid> = pids.map(|pid| Pid::from_raw(pid).unwrap()).collect();
     // This takes longer than the lease, which is extended.
-    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
     let now = api.get(&held.uuid).await.unwrap().unwrap();
     assert_eq!(
         (now.current_state.as_str(), now.attempt),

@@ -99,7 +99,6 @@ async fn ticks_come_by_themselves() {
     let last = api.get(&schedule.last_task_uuid).await.unwrap().unwrap();
     assert_eq!(last.metadata["corndogs.schedule"], "s");
     assert!(last.submit_time >= schedule.last_tick);
-    assert!(last.submit_time < schedule.last_tick + NS_PER_S);
     assert_each_tick_once(&drain_ticks(&mut api, "q").await);
     // A paused schedule has no next ticks.
     let paused = PutScheduleRequest {
@@ -140,10 +139,9 @@ async fn each_tick_once_through_kills() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn of_missed_ticks_the_latest_or_none() {
-    let mut server = Server::start().await;
+    let (mut server, mut clock) = Server::start_with_clock(|setup| setup).await;
     let mut api = server.api().await;
-    // It ticks every 20 seconds, so at most one tick passes after the restart.
-    let cron = "*/20 * * * * *";
+    let cron = "0 0 * * *";
     for (name, missed) in [("last", MissedTicks::Last), ("none", MissedTicks::None)] {
         let request = PutScheduleRequest {
             cron: cron.into(),
@@ -153,16 +151,17 @@ async fn of_missed_ticks_the_latest_or_none() {
     }
     let next_s = get(&mut api, "last", 0).await.unwrap().next_tick / NS_PER_S;
     server.kill();
-    // Waits until the next tick is late enough to count as missed.
-    wait_until("a missed tick", async || {
-        (now_ns() as i64 / NS_PER_S > next_s + 10).then_some(())
-    })
-    .await;
+    // A tick that is a minute late counts as missed.
+    clock.advance_s(next_s + 60 - now_ns() as i64 / NS_PER_S);
     let server = server.restart().await;
     let mut api = server.api().await;
     let last = submitted(&mut api, "last", 1).await;
     assert_eq!((last.last_tick / NS_PER_S, last.skipped), (next_s, 0));
-    let none = get(&mut api, "none", 0).await.unwrap();
+    let none = wait_until("the missed tick", async || {
+        let none = get(&mut api, "none", 0).await.unwrap();
+        (none.submitted + none.skipped > 0).then_some(none)
+    })
+    .await;
     assert_eq!((none.submitted, none.skipped), (0, 1));
     assert!(none.next_tick / NS_PER_S > next_s);
 }

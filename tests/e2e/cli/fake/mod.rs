@@ -7,6 +7,7 @@ pub mod queues;
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use corndogs::proto::cluster::change_request::Change;
@@ -25,6 +26,8 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 pub const NONE: &str = "none";
 /// The name of a queue that always has more tasks to requeue.
 pub const ENDLESS: &str = "endless";
+/// The number of requeue calls for that queue.
+pub static ENDLESS_CALLS: AtomicUsize = AtomicUsize::new(0);
 
 /// Serves in the background until the tests end.
 pub fn start() -> SocketAddr {
@@ -335,6 +338,7 @@ impl CorndogsService for FakeServer {
             .as_ref()
             .is_some_and(|filter| filter.queue == ENDLESS)
         {
+            ENDLESS_CALLS.fetch_add(1, Ordering::SeqCst);
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let (matched, changed, next_page_token) = inspect::bulk(Some(target));

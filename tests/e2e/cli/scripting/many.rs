@@ -1,7 +1,8 @@
 //! Commands for many tasks, and their input.
 
 use std::process::Stdio;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -85,7 +86,12 @@ fn an_act_stops_between_two_steps() {
         .stderr(Stdio::piped())
         .spawn();
     let child = child.unwrap();
-    std::thread::sleep(Duration::from_secs(1));
+    let began = Instant::now();
+    while fake::ENDLESS_CALLS.load(Ordering::SeqCst) < 4
+        && began.elapsed() < crate::common::TEST_TIMEOUT
+    {
+        std::thread::sleep(Duration::from_millis(10));
+    }
     let process = Pid::from_raw(child.id().cast_signed()).unwrap();
     kill_process(process, Signal::INT).unwrap();
     let output = child.wait_with_output().unwrap();

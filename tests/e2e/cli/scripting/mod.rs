@@ -160,7 +160,8 @@ fn a_failure_says_where_and_what() {
     assert_eq!(ran.stderr, expected);
     let ran = run("submit-task -q hang --deadline 100ms");
     assert!(ran.stderr.contains(&SERVER.to_string()), "{}", ran.stderr);
-    for queue in ["hang --deadline 100ms", "doubt"] {
+    // The advice requires that the request is sent before the deadline.
+    for queue in ["hang --deadline 2s", "doubt"] {
         let ran = run(&format!("submit-task -q {queue}"));
         let advice = "the operation may have been applied, so check before you retry it\n";
         assert!(ran.stderr.ends_with(advice), "{}", ran.stderr);
