@@ -127,7 +127,7 @@ async fn writes_stop_and_reads_go_on() {
 #[ignore = "slow"]
 async fn filled_at_full_speed() {
     let mut random = Random::seeded("full disks");
-    for _ in 0..env_number("CORNDOGS_FULL_DISKS", 2) {
+    for _ in 0..env_number("CORNDOGS_TEST_FULL_DISKS", 2) {
         let kib = 40_000 + random.below(20_000);
         println!("a disk of {kib} KiB");
         let Some(disk) = SmallDisk::mount_sized(kib) else {
