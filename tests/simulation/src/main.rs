@@ -35,7 +35,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use world::with_world;
 
-/// A seed that uses more processor time counts as hanging, and so does one that uses none for this long; a second is usual.
+/// A seed that uses more processor time counts as hanging, and so does one that is blocked for this long. A few seconds are usual.
 const HANG_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Parser)]
@@ -107,25 +107,26 @@ fn run_seed(seed: u64, args: &Args) -> ExitCode {
     })
 }
 
-/// A node in an endless loop stops the simulated time, so only real time can notice it. Other work on the machine doesn't count.
+/// An endless loop or a deadlock stops the simulated time, so only another thread can notice it. On a busy machine, a
+/// process of low priority may wait minutes for a processor, which is neither.
 fn start_watchdog() {
     std::thread::spawn(|| {
-        let mut looked_at = (0, Duration::ZERO);
-        for second in 0.. {
-            let used = libc_overrides::cpu_time();
-            // This thread, too, uses a little.
-            if used > looked_at.1 + Duration::from_millis(100) {
-                looked_at = (second, used);
-            }
-            if used > HANG_TIMEOUT || second - looked_at.0 > HANG_TIMEOUT.as_secs() {
-                eprintln!(
-                    "the seed did not finish within {} s of CPU time",
-                    used.as_secs()
-                );
-                std::process::abort();
-            }
+        let mut blocked_seconds = 0;
+        let fault = loop {
             std::thread::sleep(Duration::from_secs(1));
-        }
+            blocked_seconds = match threads::is_another_active() {
+                true => 0,
+                false => blocked_seconds + 1,
+            };
+            if blocked_seconds > HANG_TIMEOUT.as_secs() {
+                break "all threads were blocked";
+            }
+            if libc_overrides::cpu_time() > HANG_TIMEOUT {
+                break "it used a processor";
+            }
+        };
+        eprintln!("the seed did not finish: {fault} for {HANG_TIMEOUT:?}");
+        std::process::abort();
     });
 }
 
