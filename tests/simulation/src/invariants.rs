@@ -57,8 +57,6 @@ impl Invariants {
             return;
         };
         let starts = slot.starts;
-        // During an install, the state is still the old one.
-        let installed = installed_index(&slot.dir.join("group-0/log")).unwrap_or(0);
         let log = node.raft().log();
         let durable = *log.durable_index().borrow();
         // Entries on a lost volume counted for a quorum, and those on the right volume do.
@@ -106,6 +104,8 @@ impl Invariants {
             ));
         }
         if self.looks.is_multiple_of(SNAPSHOT_CHECK_INTERVAL) {
+            // During an install, the state is still the old one.
+            let installed = installed_index(&world.nodes[&id].dir.join("group-0/log")).unwrap_or(0);
             let newest = node.store().newest_snapshot().ok().flatten();
             let snapshot = newest.map_or(0, |snapshot| snapshot.index);
             let purged = log.first_index().saturating_sub(1);

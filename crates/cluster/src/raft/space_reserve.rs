@@ -140,12 +140,12 @@ fn fill_with_noise(path: &Path, bytes: u64) -> io::Result<()> {
     const CHUNK_BYTES: u64 = 2 << 20;
     let seed = clock::random_u64();
     let noise = |number: u64| xxh3_128_with_seed(&number.to_le_bytes(), seed).to_le_bytes();
-    let mut chunk = (0..CHUNK_BYTES / 16)
+    let mut chunk = (0..bytes.min(CHUNK_BYTES).div_ceil(16))
         .map(noise)
         .collect::<Vec<_>>()
         .into_flattened();
     let written = File::create(path).and_then(|mut file| {
-        for start in (0..bytes).step_by(chunk.len()) {
+        for start in (0..bytes).step_by(CHUNK_BYTES as usize) {
             // Makes every block unique, so that deduplication saves nothing.
             for (block, number) in chunk.chunks_mut(4096).zip(start..) {
                 block[..16].copy_from_slice(&noise(!number));
