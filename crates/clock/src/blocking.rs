@@ -83,10 +83,17 @@ impl SerialWorker {
 /// # Errors
 /// If the work panicked.
 pub fn run_and_join<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    let mut result = None;
+    run_on_scoped_thread(Box::new(|| result = Some(work())))?;
+    result.ok_or_else(panic_error)
+}
+
+/// Not generic, so that the standard library's thread code is compiled once instead of for each caller.
+fn run_on_scoped_thread(work: Box<dyn FnOnce() + Send + '_>) -> io::Result<()> {
     let runtime = tokio::runtime::Handle::try_current();
     let work = || {
         let _runtime = runtime.as_ref().map(tokio::runtime::Handle::enter);
-        work()
+        work();
     };
     let done = std::thread::scope(|scope| scope.spawn(work).join());
     done.map_err(|_| panic_error())
