@@ -116,7 +116,8 @@ impl Reconciler<'_> {
             let Some(id) = next_to_remove(&survey, &leaving)? else {
                 self.allow_joins(&peers, &survey).await?;
                 self.readmit(&peers, &survey, &responses).await;
-                return Ok("no member has to be removed".to_owned());
+                let other = if self.done.is_empty() { "" } else { " other" };
+                return Ok(format!("no{other} member has to be removed"));
             };
             let failed = |why| Obstacle::Blocked(format!("cannot remove node {id}: {why}"));
             request(&peers, &survey, Change::Remove(id))
