@@ -6,8 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 simulation() {
-    # Optimized, but with assertions: a seed takes about half the processor time.
-    local run=(cargo run --config profile.dev.opt-level=2 --config 'profile.dev.package."*".opt-level=3' --package simulation --
+    local run=(cargo run --config .config/optimized.toml --package simulation --
         --seeds "0..${SEEDS:-10000}" --twice 100)
     "${run[@]}" && "${run[@]}" --restores
 }

@@ -15,6 +15,9 @@ target=$(cargo metadata --no-deps --format-version 1 | python3 -c 'import json, 
 venv="$target/venv-tests"
 reports=("$target/nextest/default/junit.xml" "$target/pytest.xml")
 cores=$(getconf _NPROCESSORS_ONLN)
+scope=(--workspace)
+# Only the full tier runs long enough to regain the time that optimisation takes.
+! $full || scope+=(--config .config/optimized.toml)
 failed=()
 summary=()
 declare -A jobs=()
@@ -51,7 +54,7 @@ install() {
 
 # All binaries and tests in one build: separate builds would enable other features, and compile the libraries again.
 build() {
-    cargo build --workspace --lib --bins --tests --examples
+    cargo build "${scope[@]}" --lib --bins --tests --examples
 }
 
 # Slow tests have the attribute `#[ignore = "slow"]`. Property tests try the same cases each time, unless PROPTEST_RNG_SEED is set.
@@ -61,12 +64,12 @@ rust_tests() {
     if ! command -v cargo-nextest >/dev/null; then
         echo "cargo-nextest is not installed: the tests take longer, and their durations are not reported"
         ! $full || ignored=(--include-ignored)
-        cargo test --workspace --no-fail-fast -- "${ignored[@]}"
+        cargo test "${scope[@]}" --no-fail-fast -- "${ignored[@]}"
         return
     fi
     ! $full || ignored=(--run-ignored all)
-    cargo nextest run --workspace --test-threads $((2 * cores)) "${ignored[@]}" || result=$?
-    cargo test --workspace --doc --quiet || result=$?
+    cargo nextest run "${scope[@]}" --test-threads $((2 * cores)) "${ignored[@]}" || result=$?
+    cargo test "${scope[@]}" --doc --quiet || result=$?
     return "$result"
 }
 
@@ -77,7 +80,7 @@ python_tests() {
         selection=()
     fi
     PATH=$path CORNDOGS_TEST_KUBECONFIG='' CORNDOGS_BIN="$target/debug/corndogs" PYTHONDONTWRITEBYTECODE=1 \
-        "$venv/bin/python" -m pytest -q -p no:cacheprovider -n $((cores + 1)) --dist loadgroup --junitxml "${reports[1]}" "${selection[@]}"
+        "$venv/bin/python" -m pytest -q -p no:cacheprovider -n $((2 * cores)) --dist loadgroup --junitxml "${reports[1]}" "${selection[@]}"
 }
 
 # Only if a cluster is named: starting a control plane doesn't fit the time budget.
@@ -135,6 +138,7 @@ python3 tests/slowest.py 30 "${reports[@]}"
 printf '\n== summary\n'
 printf '%s\n' "${summary[@]}"
 if [ ${#failed[@]} -gt 0 ]; then
+    grep '^seed ' "$target/simulation.txt" || true
     printf 'FAILED after %d s: %s\n' "$SECONDS" "${failed[*]}"
     exit 1
 fi
