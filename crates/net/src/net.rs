@@ -3,9 +3,9 @@
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener as SystemListener, TcpStream as SystemStream};
@@ -93,6 +93,21 @@ impl TcpListener {
                 let (tcp, from) = tcp.accept().await?;
                 Ok((TcpStream::Simulated(tcp), from))
             }
+        }
+    }
+
+    /// The next connection that is already waiting.
+    ///
+    /// # Errors
+    /// `WouldBlock` if there is none; otherwise as [`Self::accept`].
+    pub fn try_accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        if let Self::System(tcp) = self {
+            let (tcp, from) = tcp.try_accept()?;
+            return Ok((TcpStream::System(tcp), from));
+        }
+        match pin!(self.accept()).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(accepted) => accepted,
+            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
         }
     }
 }

@@ -29,6 +29,18 @@ impl SharedListener {
 
     pub(crate) async fn accept(&self) -> io::Result<(SharedStream, SocketAddr)> {
         let (tcp, from) = self.tcp.accept().await?;
+        Ok((self.register(tcp), from))
+    }
+
+    /// Asks the kernel directly, because the runtime may not have noticed the waiting connections yet.
+    pub(crate) fn try_accept(&self) -> io::Result<(SharedStream, SocketAddr)> {
+        let (socket, from) = SockRef::from(&self.tcp).accept()?;
+        let from = from.as_socket().ok_or(io::ErrorKind::ConnectionAborted)?;
+        socket.set_nonblocking(true)?;
+        Ok((self.register(TcpStream::from_std(socket.into())?), from))
+    }
+
+    fn register(&self, tcp: TcpStream) -> SharedStream {
         let tcp = Arc::new(Mutex::new(tcp));
         let mut accepted = self.accepted.lock();
         if accepted.len() == accepted.capacity() {
@@ -38,7 +50,7 @@ impl SharedListener {
             accepted.reserve(open);
         }
         accepted.push(Arc::downgrade(&tcp));
-        Ok((tcp, from))
+        tcp
     }
 
     /// A listener on the same socket, for the current runtime.
@@ -64,5 +76,24 @@ impl SharedListener {
         // Other systems cannot shut a listener down.
         _ = SockRef::from(&self.tcp).shutdown(Shutdown::Both);
         self.close_connections();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn try_accept_finds_connections_that_the_runtime_has_not_noticed() {
+        let listener = SharedListener::new(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        // The kernel may finish the handshake later. A blocking sleep keeps the runtime from polling the socket.
+        let accepted = (0..10_000).find_map(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+            listener.try_accept().ok()
+        });
+        assert_eq!(accepted.unwrap().1, client.local_addr().unwrap());
+        let error = listener.try_accept().unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
     }
 }

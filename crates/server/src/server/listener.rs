@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -134,10 +133,10 @@ pub async fn serve(
     loop {
         let accepted = tokio::select! {
             accepted = tcp.accept() => accepted,
-            () = wait_for_stop(&mut stop) => match tcp.accept().now_or_never() {
-                // The kernel accepted this connection before the shutdown.
-                Some(accepted) => accepted,
-                None => return,
+            () = wait_for_stop(&mut stop) => match tcp.try_accept() {
+                Err(error) if !is_client_disconnect(&error) => return,
+                // The kernel accepted this connection before the shutdown, and closing the listener would reset it.
+                accepted => accepted,
             },
         };
         match accepted {
