@@ -178,23 +178,25 @@ async fn bursts_end_while_submits_go_on() {
 
 #[tokio::test]
 async fn a_thousand_old_tasks_go_in_small_steps_while_calls_come() {
-    // After a second in which the machine stood still, the server rightly finds that no calls come.
-    for _ in 0..3 {
-        let mut prepared = Prepared::start(Burst::Retention, BATCH).await;
-        let before = prepared.commands().await;
-        prepared.set(|queue| queue.retention = Some(1)).await;
-        let mut calls = 1;
-        until_true(async || {
-            let Prepared { api, last, .. } = &mut prepared;
-            api.submit(SubmitTaskRequest::default()).await.unwrap();
-            calls += 1;
-            api.get(last).await.unwrap().is_none()
-        })
-        .await;
-        // The first has 16 tasks, and each at most twice as many as the one before.
-        if prepared.commands().await - before - calls >= 6 {
-            return;
-        }
-    }
-    panic!("the steps were large");
+    let mut prepared = Prepared::start(Burst::Retention, BATCH).await;
+    let before = prepared.commands().await;
+    let mut times = vec![Instant::now()];
+    prepared.api.submit(Default::default()).await.unwrap();
+    prepared.set(|queue| queue.retention = Some(1)).await;
+    times.push(Instant::now());
+    until_true(async || {
+        let Prepared { api, last, .. } = &mut prepared;
+        api.submit(Default::default()).await.unwrap();
+        let is_deleted = api.get(last).await.unwrap().is_none();
+        times.push(Instant::now());
+        is_deleted
+    })
+    .await;
+
+    let writes = times.len();
+    let steps = prepared.commands().await - before - writes;
+    // If the machine stalls for a second between two submits, the server is right to take large steps.
+    let has_stalled = times.windows(3).any(|pair| pair[2] - pair[0] >= SECOND);
+    // The first step has 16 tasks, and each at most twice as many as the one before.
+    assert!(steps >= 6 || has_stalled, "{steps} steps");
 }
