@@ -94,11 +94,11 @@ jepsen_lite() {
         --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-90}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
 }
 
-# The simulation's result depends on no clock, so it uses the processor time that the other tests leave.
+# The simulation's result depends on no clock, so it yields to the other tests. At the lowest priority, a busy machine would starve it.
 simulation() {
     local count=${CORNDOGS_SIMULATION_SEEDS:-$seeds} result=0
-    nice -n 19 "$target/debug/simulation" --seeds "0..$count" || result=$?
-    nice -n 19 "$target/debug/simulation" --seeds "0..$((count * 2 / 5))" --restores || result=$?
+    nice -n 5 "$target/debug/simulation" --seeds "0..$count" || result=$?
+    nice -n 5 "$target/debug/simulation" --seeds "0..$((count * 2 / 5))" --restores || result=$?
     return "$result"
 }
 
