@@ -201,7 +201,7 @@ async fn two_tries_by_one_key_on_two_nodes_have_one_answer() {
 /// Claims that wait on a killed or paused node keep no task from the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_follower_holds_nobody_up() {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = Cluster::start_with_stable_leader(3).await;
     let leader = cluster.leader().await;
     let followers = cluster.other_ids(leader);
     for kills in [false, true] {
