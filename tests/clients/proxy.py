@@ -42,10 +42,11 @@ class Proxy:
                     _abort(client)
                     continue
                 link = (client, server)
+                for end in link:
+                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                # From here on, `cut` may close the sockets, and an error from using them would end this thread.
                 self._open.add(link)
                 for way in (link, link[::-1]):
-                    for end in way:
-                        end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     threading.Thread(target=self._pass, args=[link, *way], daemon=True).start()
 
     def _pass(self, link, source, target):
