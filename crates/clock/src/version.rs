@@ -91,6 +91,8 @@ gates! {
     6 RETAINED_PARTS "The parts of a live join stay in the archive."
     6 ANCESTRY "The state records the restores that led to the cluster, and the clusters that they superseded."
     6 REMOVALS "The state records removed nodes, so that they cannot add themselves again."
+    6 PAYLOAD_BUDGETS "A step that handles many tasks ends early if their payloads are large."
+    6 SHARED_PAYLOADS "Idempotency records and snapshots refer to large payloads instead of containing them."
 }
 
 /// Enables the test version in debug builds.

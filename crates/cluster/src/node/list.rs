@@ -13,7 +13,7 @@ use crate::queue::read::list::{self, ListPage, Search};
 pub(super) const SCAN_CHUNK_TASKS: usize = 256;
 /// The number of scanned tasks after which a call stops, provided that it has found a match.
 const MAX_SCANNED_TASKS: usize = 10_000;
-/// The same limit for the payloads of tasks that the caller has skipped.
+/// The same limit for the payloads of tasks that the filter or the caller has skipped.
 const MAX_SCANNED_BYTES: usize = 64 << 20;
 /// How long a call keeps scanning while it has no match, since an empty page suggests that there are none.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,8 +58,9 @@ impl Node {
                 after = Some(row.uuid);
             }
             looked_at += piece.looked_at;
+            payload_bytes += piece.skipped_bytes;
             after = piece.resume;
-            // Few tasks take long to scan if their payloads are large and are searched.
+            // Few tasks take long to scan if their payloads are large.
             let is_large = looked_at >= MAX_SCANNED_TASKS || payload_bytes >= MAX_SCANNED_BYTES;
             let is_enough = has_found || clock::monotonic() >= until;
             if after.is_none() || (is_large && is_enough) {

@@ -1,5 +1,5 @@
 //! Runs due timers in rounds. Every queue with a due timer takes part in each round, so a burst in one queue delays another queue's timers
-//! by one round at most.
+//! by one round at most. Large payloads can end a step before its last queues, so each round starts at another queue.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -21,7 +21,10 @@ impl Node {
     pub(super) async fn run_delays_by_queue(&self) -> Result<(), NodeError> {
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
         let timers = [Timer::NotBefore, Timer::Backoff, Timer::Expiry];
-        while self.run_round(&mut steps, &timers).await?.more {}
+        let mut number = 0;
+        while self.run_round(&mut steps, &timers, number).await?.more {
+            number += 1;
+        }
         Ok(())
     }
 
@@ -29,8 +32,12 @@ impl Node {
     /// the wall time was set.
     pub(super) async fn run_timeouts_by_queue(&self) -> Result<bool, NodeError> {
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
+        let mut number = 0;
         loop {
-            let round = self.run_round(&mut steps, &[Timer::Timeout]).await?;
+            let round = self
+                .run_round(&mut steps, &[Timer::Timeout], number)
+                .await?;
+            number += 1;
             if !round.more || round.tasks == 0 {
                 return Ok(!round.more);
             }
@@ -41,8 +48,10 @@ impl Node {
         &self,
         steps: &mut StepThrottle,
         timers: &[Timer],
+        number: usize,
     ) -> Result<RoundResult, NodeError> {
         let mut queues = self.due_queues(timers)?;
+        queues.rotate_left(number % queues.len().max(1));
         let mut round = RoundResult::default();
         loop {
             let step = |limit| {

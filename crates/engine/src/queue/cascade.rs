@@ -7,6 +7,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::base::document;
+use super::base::payloads::PayloadBudget;
 use super::limits::{consumption, group_review};
 use super::rules::unique_keys;
 use super::steps::{children, discard};
@@ -24,13 +25,23 @@ const MAX_CANCELED_PER_STEP: usize = 100;
 /// Records the changes in order, and only then their cascading changes, because a later change in the list may affect
 /// the same tasks.
 pub(super) fn record_all(store: &mut impl ViewMut, changes: Vec<Change>) -> Result<(), StoreError> {
+    let mut budget = PayloadBudget::for_step(store);
+    record_within(store, changes, &mut budget)
+}
+
+/// Like [`record_all`], for a step that records several lists, whose cascading changes share a budget.
+pub(super) fn record_within(
+    store: &mut impl ViewMut,
+    changes: Vec<Change>,
+    budget: &mut PayloadBudget,
+) -> Result<(), StoreError> {
     let mut then = Cascade::default();
     for change in changes {
         #[cfg(debug_assertions)]
         let change = super::admin::test_version::apply_rules(&*store, change);
         then.record(store, change)?;
     }
-    then.propagate(store)
+    then.propagate(store, budget)
 }
 
 /// Continues the work that earlier steps deferred. Costs nothing if there is none.
@@ -40,16 +51,25 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
     }
     retained_parts::resume(store)?;
     let left = store.documents().of_kind(CHANGED_PARTS);
-    let left: Vec<Name> = left
+    let left: Vec<(Name, u64)> = left
         .take(MAX_CHANGES_PER_STEP)
-        .map(|(part, _)| part.clone())
+        .map(|(part, from)| {
+            (
+                part.clone(),
+                from[..].try_into().map_or(0, u64::from_be_bytes),
+            )
+        })
         .collect();
     let mut then = Cascade::default();
-    for part in left {
+    for (part, from) in left {
         let uuid = Uuid::parse_str(&part);
         let damaged =
             |_| StoreError::corrupt("documents", format!("{part:?} is not a valid part uuid"));
-        then.parts.push_back(uuid.map_err(damaged)?);
+        then.parts.push_back(ChangedPart {
+            uuid: uuid.map_err(damaged)?,
+            from,
+            is_requeued: false,
+        });
         store.record(document::replace(store, CHANGED_PARTS, part, None))?;
     }
     for (ended, taken) in discard::take_deferred(&*store, MAX_CHANGES_PER_STEP)? {
@@ -59,7 +79,8 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
     for change in cancel_run::cancel_next_batch(&*store, MAX_CANCELED_PER_STEP)? {
         then.record(store, change)?;
     }
-    then.propagate(store)
+    let mut budget = PayloadBudget::for_step(store);
+    then.propagate(store, &mut budget)
 }
 
 /// Whether earlier steps have deferred any work.
@@ -71,6 +92,14 @@ pub(super) fn has_pending(view: &(impl View + ?Sized)) -> bool {
         || retained_parts::has_pending(view)
 }
 
+/// A part whose joins must be re-evaluated.
+struct ChangedPart {
+    uuid: Uuid,
+    /// The sequence number of the first such join.
+    from: u64,
+    is_requeued: bool,
+}
+
 #[derive(Default)]
 struct Cascade {
     /// Tasks that were just submitted to a canceled run.
@@ -78,8 +107,7 @@ struct Cascade {
     runs: runs::RunDeltas,
     /// Tasks that have ended or died while another task waits for their unique key.
     ended: VecDeque<unique_keys::EndedHolder>,
-    /// Parts whose joins must be re-evaluated.
-    parts: VecDeque<Uuid>,
+    parts: VecDeque<ChangedPart>,
     /// New links from finished parts. They are never deferred, because the command's size bounds their number.
     new_links: VecDeque<LinkKey>,
     /// The parts of joins that have ended.
@@ -97,7 +125,11 @@ impl Cascade {
             (Some(_), Change::Link { key, .. }) if retained_parts::is_enabled(&*store) => {
                 self.new_links.push_back(*key);
             }
-            (part, _) => self.parts.extend(part),
+            (part, _) => self.parts.extend(part.map(|uuid| ChangedPart {
+                uuid,
+                from: 0,
+                is_requeued: change.live_rows().1.is_some_and(|after| !after.is_dead()),
+            })),
         }
         self.unwanted
             .extend(cancel_run::submitted_to_canceled_run(&*store, &change)?);
@@ -118,22 +150,47 @@ impl Cascade {
             .try_for_each(|change| store.record(change))
     }
 
-    fn propagate(mut self, store: &mut impl ViewMut) -> Result<(), StoreError> {
+    fn has_capacity(&self, budget: &PayloadBudget) -> bool {
+        self.changes < MAX_CHANGES_PER_STEP && !budget.is_spent()
+    }
+
+    fn evaluate_part(
+        &self,
+        view: &impl View,
+        part: &ChangedPart,
+        budget: &mut PayloadBudget,
+    ) -> Result<Vec<Change>, StoreError> {
+        // A join that still counted a requeued part as finished could become claimable too early.
+        let mut unlimited = PayloadBudget::UNLIMITED;
+        let budget = match part.is_requeued {
+            true => &mut unlimited,
+            false => budget,
+        };
+        let (mut changes, rest) = match self.has_capacity(budget) {
+            true => joins::evaluate_joins(view, part.uuid, part.from, budget)?,
+            false => (Vec::new(), Some(part.from)),
+        };
+        changes.extend(rest.and_then(|from| defer_part(view, part.uuid, from)));
+        Ok(changes)
+    }
+
+    fn propagate(
+        mut self,
+        store: &mut impl ViewMut,
+        budget: &mut PayloadBudget,
+    ) -> Result<(), StoreError> {
         loop {
             let changes = if let Some(ended) = self.ended.pop_front() {
                 unique_keys::release_key(&*store, ended)?
             } else if let Some(ended) = self.children.pop_front() {
                 children::report_to_parent(&*store, ended)?
             } else if let Some(ended) = self.steps.pop_front() {
-                match self.changes < MAX_CHANGES_PER_STEP {
-                    true => discard::delete_all(&*store, ended)?,
+                match self.has_capacity(budget) {
+                    true => discard::delete_all(&*store, ended, budget)?,
                     false => vec![discard::defer(&*store, ended)],
                 }
             } else if let Some(part) = self.parts.pop_front() {
-                match self.changes < MAX_CHANGES_PER_STEP {
-                    true => joins::evaluate_joins(&*store, part)?,
-                    false => defer_part(&*store, part),
-                }
+                self.evaluate_part(&*store, &part, budget)?
             } else if let Some(key) = self.new_links.pop_front() {
                 joins::evaluate_new_link(&*store, key)?
             } else if let Some(task) = self.unwanted.pop_front() {
@@ -155,16 +212,16 @@ impl Cascade {
     }
 }
 
-/// Defers a part to a later step, unless it is already deferred.
-fn defer_part(view: &impl View, part: Uuid) -> Vec<Change> {
+/// Defers a part's joins from a sequence number on, unless they are already deferred. The document holds that number,
+/// or is empty for all joins.
+fn defer_part(view: &impl View, part: Uuid, from: u64) -> Option<Change> {
     let name = Name::from(part.to_string());
-    match view.documents().get(CHANGED_PARTS, &name) {
-        Some(_) => Vec::new(),
-        None => vec![document::replace(
-            view,
-            CHANGED_PARTS,
-            name,
-            Some(Bytes::new()),
-        )],
-    }
+    let from = match from {
+        0 => Bytes::new(),
+        from => Bytes::copy_from_slice(&from.to_be_bytes()),
+    };
+    let known = view.documents().get(CHANGED_PARTS, &name);
+    known
+        .is_none_or(|known| from < *known)
+        .then(|| document::replace(view, CHANGED_PARTS, name, Some(from)))
 }

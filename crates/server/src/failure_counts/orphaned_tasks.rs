@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::FailureCounter;
 use crate::clock;
 use crate::node::NodeError;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::read::stuck::{self, WorkerLiveness};
 use crate::store::rows::Task;
 
@@ -14,7 +15,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of lanes scanned.
 const MAX_LANES: usize = 100;
 
-/// A task, and the time at which its worker was last seen, in nanoseconds since 1970.
+/// A task without its payload, and the time at which its worker was last seen, in nanoseconds since 1970.
 pub type OrphanedTask = (Arc<Task>, i64);
 
 /// The result and time of the last lookup.
@@ -52,19 +53,20 @@ impl FailureCounter {
             }
             missed.at = Some(now);
         }
-        let mut tasks = missed.tasks.clone();
         // Cached tasks may have finished since the lookup.
-        node.read_local(|view| {
-            let mut held = Vec::new();
-            for (task, since_ns) in tasks.drain(..) {
-                let now = view.live(task.uuid)?;
-                if now.is_some_and(|now| {
-                    now.is_in_flight() && now.update_time_ns == task.update_time_ns
-                }) {
-                    held.push((task, since_ns));
+        let (mut held, mut budget) = (Vec::new(), PayloadBudget::for_read());
+        for (task, since_ns) in &missed.tasks {
+            if budget.is_spent() {
+                tokio::task::yield_now().await;
+                budget = PayloadBudget::for_read();
+            }
+            if let Some(now) = node.read_local(|view| view.live(task.uuid))? {
+                budget.charge(&now);
+                if now.is_in_flight() && now.update_time_ns == task.update_time_ns {
+                    held.push((task.clone(), *since_ns));
                 }
             }
-            Ok(held)
-        })
+        }
+        Ok(held)
     }
 }

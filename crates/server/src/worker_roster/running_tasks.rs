@@ -3,6 +3,7 @@
 use crate::node::{Node, NodeError};
 use crate::proto::durable::Filter;
 use crate::proto::v1alpha1::RunningTask;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::read::list::{self, Scope, Search};
 use crate::queue::read::stuck::{self, WorkerLiveness};
 use crate::store::rows::{Direction, Name, Task};
@@ -40,6 +41,7 @@ pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
         Ok((lanes, history.unwrap_or_default()))
     })?;
     let (mut leases, mut scanned) = (Vec::new(), 0);
+    let mut backlog = PayloadBudget::for_read();
     for (queue, state) in lanes {
         let filter = Filter {
             queue: queue.to_string(),
@@ -53,7 +55,7 @@ pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
         };
         let (usual, mut after) = (history.usual_run_time(&queue), None);
         loop {
-            if scanned >= MAX_SCANNED_TASKS {
+            if scanned >= MAX_SCANNED_TASKS || backlog.is_spent() {
                 return Ok(RunningTasks {
                     leases,
                     is_truncated: true,
@@ -61,6 +63,8 @@ pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
             }
             let page =
                 node.read_local(|view| list::read_page(view, search, after, SCAN_BATCH_SIZE))?;
+            let waiting = page.rows.iter().filter(|task| !task.is_in_flight());
+            waiting.for_each(|task| backlog.charge(task));
             let running = page.rows.iter().filter(|task| task.is_in_flight());
             leases.extend(running.map(|task| to_lease(task, usual, now_ns)));
             (scanned, after) = (scanned + page.looked_at, page.resume);

@@ -5,6 +5,7 @@ pub mod filter;
 pub(super) mod interned_names;
 pub mod lookup;
 pub mod outcome;
+pub mod payloads;
 pub mod queue_scope;
 pub mod response_size;
 pub(super) mod step;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::now::Now;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{Extras, Task, Timer};
 use crate::store::{Change, StoreError, TimerRange, View};
@@ -35,13 +36,24 @@ pub(crate) fn limit_or_default(given: u32) -> usize {
 pub(crate) fn due_before_commands<V: View>(
     view: &V,
     (before, now): (Now, Now),
-    due: impl Fn(&V, Option<&str>, Now, usize) -> Result<(Vec<Change>, bool), StoreError>,
+    due: impl Fn(
+        &V,
+        Option<&str>,
+        Now,
+        usize,
+        &mut PayloadBudget,
+    ) -> Result<(Vec<Change>, bool), StoreError>,
 ) -> Result<Vec<Change>, StoreError> {
-    let (few, more) = due(view, None, now, BACKLOG_LIMIT)?;
-    if !more || view.has(version::SMALL_BACKLOG_STEPS) && due(view, None, before, 0)?.1 {
+    let budget = &mut PayloadBudget::for_step(view);
+    let (few, more) = due(view, None, now, BACKLOG_LIMIT, budget)?;
+    if !more
+        || budget.is_spent()
+        || view.has(version::SMALL_BACKLOG_STEPS) && due(view, None, before, 0, budget)?.1
+    {
         return Ok(few);
     }
-    Ok(due(view, None, now, DEFAULT_LIMIT)?.0)
+    let budget = &mut PayloadBudget::for_step(view);
+    Ok(due(view, None, now, DEFAULT_LIMIT, budget)?.0)
 }
 
 /// Up to `limit` tasks of one queue, or of all, whose timer is due at `until_ns` or earlier, and whether there are more.

@@ -8,13 +8,29 @@ use std::sync::Arc;
 
 use super::queue_limits;
 use crate::now::Now;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::digest::digest;
 use crate::store::rows::{Task, group_key};
 use crate::store::{Change, OversizedHeads, StoreError, View, ViewMut};
 use crate::version;
 
 /// The maximum number of tasks that one claim command moves.
-pub(crate) const MAX_MOVED: usize = 1000;
+const MAX_MOVED: usize = 1000;
+
+/// How much more a claim command may move.
+pub(crate) struct MoveBudget {
+    tasks: usize,
+    payloads: PayloadBudget,
+}
+
+impl MoveBudget {
+    pub fn new(view: &impl View) -> Self {
+        Self {
+            tasks: MAX_MOVED,
+            payloads: PayloadBudget::for_step(view),
+        }
+    }
+}
 
 /// The next tasks to move in a queue and state.
 pub(crate) fn movable(
@@ -33,25 +49,27 @@ pub(crate) fn movable(
     }
 }
 
-/// Moves up to `budget` tasks of a queue and state, and subtracts their number.
+/// Moves tasks of a queue and state until the budget is spent.
 pub(crate) fn set_aside(
     store: &mut impl ViewMut,
     lane: (&str, &str),
     now: Now,
-    budget: &mut usize,
+    budget: &mut MoveBudget,
 ) -> Result<(), StoreError> {
-    loop {
+    while !budget.payloads.is_spent() {
         let mut heads = movable(&*store, lane, now)?;
-        heads.truncate(*budget);
+        heads.truncate(budget.tasks);
         if heads.is_empty() {
-            return Ok(());
+            break;
         }
-        *budget -= heads.len();
+        budget.tasks -= heads.len();
         for before in heads {
+            budget.payloads.charge(&before);
             let after = Arc::new(in_side_lane(&before));
             store.record(Change::Replace { before, after })?;
         }
     }
+    Ok(())
 }
 
 fn in_side_lane(task: &Task) -> Task {

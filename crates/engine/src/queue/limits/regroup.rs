@@ -14,6 +14,7 @@ use super::set_queue::settings_change;
 use super::{grouping, set_limit};
 use crate::proto::durable::{Regroup, Regrouping};
 use crate::queue::Outcome;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, limit_or_default};
 use crate::store::{Change, StoreError, View};
 
@@ -64,12 +65,18 @@ fn regroup_batch(
     let mut after = Uuid::from_slice(&cursor.after).ok();
     let mut changes = Vec::new();
     let mut more = true;
+    let mut budget = PayloadBudget::for_step(view);
     for _ in 0..most {
+        if budget.is_spent() {
+            break;
+        }
+
         let Some(before) = view.next_live(after)? else {
             more = false;
             break;
         };
         after = Some(before.uuid);
+        budget.charge(&before);
         if is_meant(&before.queue)
             && let Some(moved) = grouping::reassign_group(view, &before)
         {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::now::Now;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{lookup, step};
 use crate::queue::steps::timeouts;
 use crate::store::rows::{DEAD, Task, TaskCondition, Timer};
@@ -21,6 +22,7 @@ pub(crate) fn promote_due(
     queue: Option<&str>,
     now: Now,
     limit: usize,
+    budget: &mut PayloadBudget,
 ) -> Result<(Vec<Change>, bool), StoreError> {
     let mut changes = Vec::new();
     if !view.counts().any_delayed() {
@@ -30,10 +32,11 @@ pub(crate) fn promote_due(
     for timer in Timer::DELAYS {
         let (tasks, more) = step::due_timers(view, (timer, queue), timer.now_ns(now), left)?;
         for uuid in tasks {
-            if left == 0 {
+            if left == 0 || budget.is_spent() {
                 return Ok((changes, true));
             }
             let before = lookup::load_indexed(view, "timers", uuid)?;
+            budget.charge(&before);
             if let Some(steps) = before
                 .extras
                 .steps
@@ -42,6 +45,7 @@ pub(crate) fn promote_due(
             {
                 // All of its steps are read, so each counts like a task.
                 left = left.saturating_sub(steps.names as usize);
+                budget.charge_bytes(usize::try_from(steps.bytes).unwrap_or(usize::MAX));
                 changes.extend(timeouts::time_out_waits(view, now, before)?);
                 continue;
             }

@@ -7,7 +7,7 @@ use crate::proto::durable::{Forget, ForgetEarly};
 use crate::queue::Outcome;
 use crate::queue::base::step::{Step, limit_or_default};
 use crate::queue::workflows::{results, runs};
-use crate::store::rows::{ExpiringKind, Name};
+use crate::store::rows::{ExpiringKind, Expiry, Footprint, Name};
 use crate::store::{Change, StoreError, View};
 
 /// Whether any row has expired at the given steady time.
@@ -72,16 +72,33 @@ pub(crate) fn purge_early(view: &impl View, forget: ForgetEarly) -> Result<Step,
         let key = Name::from(key);
         // Runs with live tasks never expire, and neither do the rows of their queues.
         let may_go = ExpiringKind::of(&key).is_some() && expires_ns < i64::MAX;
-        let row = view.expiring_row(&key)?;
-        if let Some(row) = row.filter(|row| may_go && row.expires_ns == expires_ns) {
-            changes.extend(runs::purge_queue_rows(view, &key, usize::MAX)?);
-            changes.push(Change::Forget {
-                expiry: row.expiry(&key),
-                footprint: row.footprint(&key),
-            });
+        let expiry = Expiry { expires_ns, key };
+        if may_go && let Some(footprint) = find_footprint(view, &expiry)? {
+            changes.extend(runs::purge_queue_rows(view, &expiry.key, usize::MAX)?);
+            changes.push(Change::Forget { expiry, footprint });
             answers += 1;
         }
     }
     let more = false;
     Ok((Outcome::Forgotten { answers, more }, changes))
+}
+
+/// Looks a row up in the expiry index, because reading the row would load the payloads of its response.
+fn find_footprint(view: &impl View, wanted: &Expiry) -> Result<Option<Footprint>, StoreError> {
+    // A key's prefix sorts shortly before it.
+    let mut after = wanted
+        .key
+        .char_indices()
+        .next_back()
+        .map(|(last, _)| Expiry {
+            expires_ns: wanted.expires_ns,
+            key: wanted.key[..last].into(),
+        });
+    loop {
+        match view.next_expiry(after.as_ref())? {
+            Some((next, _)) if next < *wanted => after = Some(next),
+            Some((next, footprint)) if next == *wanted => return Ok(Some(footprint)),
+            _ => return Ok(None),
+        }
+    }
 }

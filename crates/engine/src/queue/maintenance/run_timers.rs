@@ -7,19 +7,29 @@
 use super::{delayed, start_deadline, timeout};
 use crate::now::Now;
 use crate::proto::durable::{Ripen, RunTimers};
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::limit_or_default;
 use crate::queue::limits::group_review;
 use crate::queue::{Outcome, cascade};
 use crate::store::{Change, StoreError, ViewMut};
 
 /// The work of a step so far.
-#[derive(Default)]
 struct StepProgress {
     tasks: usize,
     more: bool,
+    /// Separate from the budget of the timers, so that a full step doesn't defer all of its cascading changes.
+    cascades: PayloadBudget,
 }
 
 impl StepProgress {
+    fn new(store: &impl ViewMut, more: bool) -> Self {
+        Self {
+            tasks: 0,
+            more,
+            cascades: PayloadBudget::for_step(store),
+        }
+    }
+
     fn record(
         &mut self,
         store: &mut impl ViewMut,
@@ -27,7 +37,7 @@ impl StepProgress {
     ) -> Result<(), StoreError> {
         self.tasks += changes.len();
         self.more |= more;
-        cascade::record_all(store, changes)
+        cascade::record_within(store, changes, &mut self.cascades)
     }
 
     /// Ends up to `limit` delays and expires up to `limit` tasks, in one queue or in all.
@@ -37,9 +47,16 @@ impl StepProgress {
         queue: Option<&str>,
         now: Now,
         limit: usize,
+        budget: &mut PayloadBudget,
     ) -> Result<(), StoreError> {
-        self.record(store, delayed::promote_due(store, queue, now, limit)?)?;
-        self.record(store, start_deadline::expire_due(store, queue, now, limit)?)
+        self.record(
+            store,
+            delayed::promote_due(store, queue, now, limit, budget)?,
+        )?;
+        self.record(
+            store,
+            start_deadline::expire_due(store, queue, now, limit, budget)?,
+        )
     }
 
     fn into_outcome(self) -> Outcome {
@@ -56,11 +73,9 @@ pub(crate) fn apply_in_due_order(
     now: Now,
     ripen: Ripen,
 ) -> Result<Outcome, StoreError> {
-    let mut progress = StepProgress {
-        tasks: 0,
-        more: cascade::has_pending(store),
-    };
-    progress.promote_and_expire(store, None, now, limit_or_default(ripen.limit))?;
+    let mut progress = StepProgress::new(store, cascade::has_pending(store));
+    let budget = &mut PayloadBudget::for_step(store);
+    progress.promote_and_expire(store, None, now, limit_or_default(ripen.limit), budget)?;
     Ok(progress.into_outcome())
 }
 
@@ -71,14 +86,16 @@ pub(crate) fn apply_by_queue(
     run: RunTimers,
 ) -> Result<Outcome, StoreError> {
     let limit = limit_or_default(run.limit);
-    let mut progress = StepProgress::default();
+    let mut progress = StepProgress::new(store, false);
+    let budget = &mut PayloadBudget::for_step(store);
     for (done, queue) in run.queues.iter().enumerate() {
         let share = (limit.saturating_sub(progress.tasks) / (run.queues.len() - done)).max(1);
         if run.timeouts {
-            let due = timeout::time_out_due(store, queue, now, (share, run.uses_up_timeout))?;
+            let due =
+                timeout::time_out_due(store, queue, now, (share, run.uses_up_timeout), budget)?;
             progress.record(store, due)?;
         } else {
-            progress.promote_and_expire(store, Some(queue), now, share)?;
+            progress.promote_and_expire(store, Some(queue), now, share, budget)?;
         }
     }
     if !run.timeouts {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::now::Now;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{interned_names, lookup, step};
 use crate::queue::rules::archive::to_archived;
 use crate::store::rows::{Task, TaskCondition, Timer, TransitionKind};
@@ -19,11 +20,16 @@ pub(crate) fn expire_due(
     queue: Option<&str>,
     now: Now,
     limit: usize,
+    budget: &mut PayloadBudget,
 ) -> Result<(Vec<Change>, bool), StoreError> {
     let mut changes = Vec::new();
     let (tasks, more) = step::due_timers(view, (Timer::Expiry, queue), now.steady_ns, limit)?;
     for uuid in tasks {
+        if budget.is_spent() {
+            return Ok((changes, true));
+        }
         let before = lookup::load_indexed(view, "timers", uuid)?;
+        budget.charge(&before);
         changes.push(match postpone_if_delayed(view, now, &before) {
             Some(after) => Change::Replace {
                 before,

@@ -6,6 +6,7 @@ use crate::now::Now;
 use crate::proto::durable::TimeOut;
 use crate::queue::Outcome;
 use crate::queue::base::lookup;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, due_timers, limit_or_default};
 use crate::queue::rules::release::{Retry, to_released, with_error};
 use crate::store::rows::{Deadline, LEASE_EXPIRED, Task, Timer, TransitionKind};
@@ -30,8 +31,15 @@ pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
     };
     let due = view.timers(Timer::Timeout, range)?;
     let mut changes = Vec::new();
-    for (_, uuid) in &due {
+    let (mut budget, mut last) = (PayloadBudget::for_step(view), None);
+    for (deadline, uuid) in &due {
+        if budget.is_spent() {
+            break;
+        }
+
         let before = lookup::load_indexed(view, "timers", *uuid)?;
+        budget.charge(&before);
+        last = Some(*deadline);
         if time_out.queue.is_empty() || *before.queue == *time_out.queue {
             changes.extend(timeout_change(
                 view,
@@ -42,10 +50,9 @@ pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
             ));
         }
     }
-    let last = due.last().map(|(deadline, _)| *deadline);
     let outcome = Outcome::TimedOut {
         tasks: time_out.already.saturating_add(changes.len() as u64),
-        resume: last.filter(|_| due.len() == limit),
+        resume: last.filter(|_| due.len() == limit || budget.is_spent()),
     };
     Ok((outcome, changes))
 }
@@ -56,12 +63,17 @@ pub(crate) fn time_out_due(
     queue: &str,
     now: Now,
     (limit, uses_up_timeout): (usize, bool),
+    budget: &mut PayloadBudget,
 ) -> Result<(Vec<Change>, bool), StoreError> {
     let until_ns = last_due_ns(now, now.wall_ns);
     let (tasks, more) = due_timers(view, (Timer::Timeout, Some(queue)), until_ns, limit)?;
     let mut changes = Vec::new();
     for uuid in tasks {
+        if budget.is_spent() {
+            return Ok((changes, true));
+        }
         let before = lookup::load_indexed(view, "timers", uuid)?;
+        budget.charge(&before);
         changes.extend(timeout_change(
             view,
             now,

@@ -5,6 +5,7 @@ use uuid::Uuid;
 use crate::proto::durable::Found;
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::workflows::joins::PartStatus;
 use crate::queue::workflows::links::{PARTS_PER_LINK, parts_key};
 use crate::queue::workflows::results;
@@ -29,7 +30,7 @@ pub struct Part {
 }
 
 /// Visits the parts of a live join in the order in which they were added, starting at index `from`, until `goes_on`
-/// returns false.
+/// returns false or the payload budget of a read is spent.
 ///
 /// # Errors
 /// If the store can't read them.
@@ -40,6 +41,7 @@ pub fn for_each_part(
     mut goes_on: impl FnMut(&Part) -> bool,
 ) -> Result<(), StoreError> {
     let all = join.extras.join.as_ref().map_or(0, |join| join.parts);
+    let mut budget = PayloadBudget::for_read();
     for number in from / PARTS_PER_LINK..all.div_ceil(PARTS_PER_LINK) {
         let link = view
             .link(&parts_key(join.uuid, number))?
@@ -49,12 +51,12 @@ pub fn for_each_part(
             if at < from {
                 continue;
             }
-            let row = lookup::find_by_uuid(view, uuid)?;
+            let row = lookup::find_by_uuid(view, uuid)?.inspect(|task| budget.charge(task));
             let found = match &row {
                 Some(row) if row.extras.keeps_result => results::get_even_if_expired(view, uuid)?,
                 _ => None,
             };
-            if !goes_on(&Part { uuid, row, found }) {
+            if !goes_on(&Part { uuid, row, found }) || budget.is_spent() {
                 return Ok(());
             }
         }
@@ -98,10 +100,13 @@ pub fn critical_path(
 ) -> Result<Vec<TaskRow>, StoreError> {
     let (mut way, mut looks) = (Vec::new(), 0);
     let mut next = Uuid::from_slice(last_uuid).ok();
-    while let Some(uuid) = next.filter(|_| way.len() < MAX_PATH_LEN && looks < MAX_PATH_LOOKUPS)
+    let mut budget = PayloadBudget::for_read();
+    while !budget.is_spent()
+        && let Some(uuid) = next.filter(|_| way.len() < MAX_PATH_LEN && looks < MAX_PATH_LOOKUPS)
         && let Some(task) = lookup::find_by_uuid(view, uuid)?
     {
         looks += 1;
+        budget.charge(&task);
         let join = task.extras.join.as_ref();
         next = join
             .and_then(|join| join.last_part)

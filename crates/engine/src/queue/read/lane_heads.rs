@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::queue::base::interned_names;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{ClaimOrder, Task};
 use crate::store::{StoreError, View};
 
@@ -14,16 +15,18 @@ pub(super) const MAX_PRIORITIES: usize = 10;
 /// order.
 ///
 /// `next` returns the lane's first task, or the next task after a position. Each task after the first decrements
-/// `looks`. Returns false if the search stopped because `looks` reached 0.
+/// `looks`. Returns false if the search stopped because `looks` reached 0, or the payloads are too large.
 pub(super) fn for_each_priority_head(
     next: impl Fn(Option<ClaimOrder>) -> Result<Option<Arc<Task>>, StoreError>,
     looks: &mut usize,
     mut see: impl FnMut(&Task),
 ) -> Result<bool, StoreError> {
+    let mut budget = PayloadBudget::for_read();
     let mut found = next(None)?;
     while let Some(task) = found {
         see(&task);
-        if *looks == 0 {
+        budget.charge(&task);
+        if *looks == 0 || budget.is_spent() {
             return Ok(false);
         }
         *looks -= 1;

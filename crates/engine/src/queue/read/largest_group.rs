@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{DEAD, Direction, TaskList};
 use crate::store::{StoreError, View};
 use crate::traces::context;
@@ -27,8 +28,16 @@ pub fn find(view: &dyn View, queue: &str) -> Result<Option<(String, String)>, St
     }
     let mut tasks = 0;
     let mut values: BTreeMap<(String, String), usize> = BTreeMap::new();
-    for uuid in sample {
-        let Some(task) = view.live(uuid)?.filter(|task| *task.current_state != *DEAD) else {
+    let mut budget = PayloadBudget::for_read();
+    // Alternates between the ends, so that a sample that is cut short covers both.
+    while !budget.is_spent()
+        && let Some(uuid) = match sample.len() % 2 {
+            0 => sample.pop_first(),
+            _ => sample.pop_last(),
+        }
+    {
+        let task = view.live(uuid)?.inspect(|task| budget.charge(task));
+        let Some(task) = task.filter(|task| *task.current_state != *DEAD) else {
             continue;
         };
         tasks += 1;

@@ -41,6 +41,8 @@ pub struct ListPage {
     pub rows: Vec<TaskRow>,
     /// How many tasks were scanned.
     pub looked_at: usize,
+    /// The payload bytes of the scanned tasks that are not in `rows`.
+    pub skipped_bytes: usize,
     /// The uuid up to which all tasks were scanned, or `None` if none remain.
     pub resume: Option<Uuid>,
 }
@@ -91,6 +93,7 @@ pub fn read_page(
         (live, archived) => live.or(archived),
     };
     let looked_at = live.tasks.len() + archived.tasks.len();
+    let loaded: usize = live.tasks.iter().map(|task| task.payload.len()).sum();
     let live = live.tasks.into_iter().map(TaskRow::Live);
     let archived = archived.tasks.into_iter().map(TaskRow::Archived);
     let is_within = |uuid: &Uuid| resume.is_none_or(|resume| !direction.is_after(uuid, &resume));
@@ -100,6 +103,7 @@ pub fn read_page(
         .collect();
     direction.sort(&mut rows, |row| &row.uuid);
     Ok(ListPage {
+        skipped_bytes: loaded - rows.iter().map(|row| row.payload.len()).sum::<usize>(),
         rows,
         looked_at,
         resume,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::backlog;
 use super::lane_heads::for_each_waiting_head;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{Direction, LaneCount, Name, TaskList};
 use crate::store::stats::{Event, Histogram, SlotKey, StatsCell, SubjectKind, Window};
 use crate::store::{StoreError, View};
@@ -130,12 +131,19 @@ pub fn count_suspended(
         return Ok(at_least);
     }
     let mut found = 0;
+    let mut budget = PayloadBudget::for_read();
+
     for uuid in view
         .list_page(list, None, Direction::Forward, *looks)?
         .uuids
     {
+        if budget.is_spent() {
+            *looks = 0;
+            break;
+        }
         *looks = looks.saturating_sub(1);
-        let task = view.live(uuid)?.filter(|task| task.is_suspended());
+        let task = view.live(uuid)?.inspect(|task| budget.charge(task));
+        let task = task.filter(|task| task.is_suspended());
         found += u64::from(
             task.is_some_and(|task| *task.queue == *queue && *task.current_state == *state),
         );

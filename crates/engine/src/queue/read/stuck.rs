@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::joins::unfinished_parts;
 use crate::queue::TaskRow;
+use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::workflows::joins::PartStatus;
 use crate::queue::workflows::links::{join_links, linked_join};
 use crate::store::rows::{DEAD, Direction, IfPartFails, Name, Task, TaskCondition, TaskList};
@@ -102,7 +103,7 @@ pub fn in_flight_lanes(view: &dyn View) -> Vec<(Name, Name)> {
 }
 
 /// Returns the tasks of a queue and state whose workers are unresponsive, each with the time when its worker was last
-/// seen.
+/// seen. The tasks have no payloads.
 ///
 /// # Errors
 /// If the view can't be read.
@@ -116,33 +117,48 @@ pub fn abandoned_tasks(
     // The tasks that were submitted first have usually been in flight the longest.
     let page = view.list_page(list, None, Direction::Forward, MAX_SCANNED_IN_FLIGHT)?;
     let mut missed = Vec::new();
+    let mut budget = PayloadBudget::for_read();
     for uuid in page.uuids {
-        if let Some(task) = view.live(uuid)?
+        if budget.is_spent() {
+            break;
+        }
+        if let Some(task) = view.live(uuid)?.inspect(|task| budget.charge(task))
             && let Some(since_ns) = signs.unresponsive_since_ns(&task, now_ns)
         {
-            missed.push((task, since_ns));
+            missed.push((payloads::strip(&task), since_ns));
         }
     }
     Ok(missed)
 }
 
-/// Returns the joins that are blocked until a dead task is requeued and completed.
+/// Returns the joins that are blocked until a dead task is requeued and completed, without their payloads. Stops after
+/// the join that spends the budget.
 ///
 /// # Errors
 /// If the view can't be read.
-pub fn joins_blocked_by(view: &dyn View, dead: Uuid) -> Result<Vec<Arc<Task>>, StoreError> {
-    let row = view.live(dead)?.map(TaskRow::Live);
+pub fn joins_blocked_by(
+    view: &dyn View,
+    dead: Uuid,
+    budget: &mut PayloadBudget,
+) -> Result<Vec<Arc<Task>>, StoreError> {
+    let row = view
+        .live(dead)?
+        .inspect(|task| budget.charge(task))
+        .map(TaskRow::Live);
     if !matches!(row.as_ref().map(PartStatus::of), Some(PartStatus::Dead)) {
         return Ok(Vec::new());
     }
     let mut joins = Vec::new();
     for link in join_links(view, dead)? {
-        let join = linked_join(view, &link)?;
+        let join = linked_join(view, &link)?.inspect(|task| budget.charge(task));
         let waits = |join: &Arc<Task>| {
             let held = join.blocked_join();
             held.is_some_and(|held| held.if_part_fails == IfPartFails::Wait)
         };
-        joins.extend(join.filter(waits));
+        joins.extend(join.filter(waits).as_deref().map(payloads::strip));
+        if budget.is_spent() {
+            break;
+        }
     }
     Ok(joins)
 }
@@ -191,20 +207,25 @@ pub fn find_run_blocker(
     }
     let list = TaskList::Run { run };
     let page = view.list_page(list, None, Direction::Forward, MAX_SCANNED_RUN_TASKS)?;
+    let mut budget = PayloadBudget::for_read();
     let (mut dead_part, mut joins) = (None, Vec::new());
     for uuid in page.uuids {
-        let Some(task) = view.live(uuid)? else {
+        if budget.is_spent() {
+            break;
+        }
+        let Some(task) = view.live(uuid)?.inspect(|task| budget.charge(task)) else {
             continue;
         };
         match task.condition() {
             // A delayed task becomes claimable automatically, so the run isn't stuck.
             TaskCondition::Delayed => return Ok(None),
             TaskCondition::Dead
-                if dead_part.is_none() && !joins_blocked_by(view, uuid)?.is_empty() =>
+                if dead_part.is_none()
+                    && !joins_blocked_by(view, uuid, &mut budget)?.is_empty() =>
             {
                 dead_part = Some(RunBlocker::DeadPart(task));
             }
-            TaskCondition::HeldBack => joins.push(task),
+            TaskCondition::HeldBack => joins.push(payloads::strip(&task)),
             _ => {}
         }
     }
@@ -220,14 +241,16 @@ fn find_dead_dependency(
     mut joins: Vec<Arc<Task>>,
 ) -> Result<Option<Arc<Task>>, StoreError> {
     let mut followed = BTreeSet::new();
+    let mut budget = PayloadBudget::for_read();
     while followed.len() < MAX_FOLLOWED_JOINS
+        && !budget.is_spent()
         && let Some(join) = joins.pop()
     {
         if !followed.insert(join.uuid) {
             continue;
         }
         for uuid in unfinished_parts(view, &join, MAX_FOLLOWED_JOINS)? {
-            match view.live(uuid)? {
+            match view.live(uuid)?.inspect(|task| budget.charge(task)) {
                 Some(part) if part.is_dead() => return Ok(Some(part)),
                 part => joins.extend(part.filter(|part| part.blocked_join().is_some())),
             }

@@ -20,7 +20,7 @@ use super::transition;
 use crate::now::Now;
 use crate::proto::durable::{Submit, UniqueMode};
 use crate::queue::base::step::amend;
-use crate::queue::base::{interned_names, lookup};
+use crate::queue::base::{interned_names, lookup, payloads};
 use crate::store::rows::{Costs, DEAD, Name, Predecessor, Task, TaskCondition, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -180,7 +180,7 @@ pub(crate) fn replace_payload(
     if costs != after.extras.costs {
         after.extras = after.extras.with(|extras| extras.costs = costs);
     }
-    after.payload = submit.payload.into();
+    after.payload = payloads::detach(&submit.payload);
     after.update_time_ns = now.wall_ns;
     after.history = transition::append(&before, TransitionKind::Updated, now.wall_ns);
     let after = Arc::new(after);

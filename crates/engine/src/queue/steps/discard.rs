@@ -1,10 +1,11 @@
 //! Deletes steps: all of them when their task is archived, and the later ones when it is requeued from a step.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::rows;
 use crate::proto::durable::EndedSteps;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{document, interned_names};
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::release::with_error;
@@ -25,19 +26,35 @@ pub(crate) fn ended_by(change: &Change) -> Option<EndedSteps> {
 }
 
 /// Returns the changes that delete an archived task's steps and, if it was canceled, cancel its children.
-pub(crate) fn delete_all(view: &impl View, ended: EndedSteps) -> Result<Vec<Change>, StoreError> {
-    let (mut changes, mut children) = (Vec::new(), BTreeSet::new());
+/// The steps that exceed the budget are deferred.
+pub(crate) fn delete_all(
+    view: &impl View,
+    mut ended: EndedSteps,
+    budget: &mut PayloadBudget,
+) -> Result<Vec<Change>, StoreError> {
+    let (mut changes, mut children) = (Vec::new(), BTreeMap::new());
     for row in rows::scan(view, ended.seq, ended.names)? {
+        if budget.is_spent() {
+            changes.push(defer(view, ended));
+            break;
+        }
+        ended.names -= 1;
         changes.push(rows::remove(ended.seq, &row)?);
+        if let StepRow::Written(step) = &row {
+            budget.charge_bytes(step.value.len());
+        }
         let child = row
             .child()
             .filter(|child| child.is_owned && ended.is_canceled);
-        children.extend(child.map(|child| child.uuid));
-    }
-    for uuid in children {
-        if let Some(before) = view.live(uuid)?
-            && is_orphan(view, &before, ended.seq)?
+        if let Some(child) = child
+            && let Some(task) = view.live(child.uuid)?
         {
+            budget.charge(&task);
+            children.insert(task.uuid, task);
+        }
+    }
+    for before in children.into_values() {
+        if is_orphan(view, &before, ended.seq)? {
             let state = interned_names::canceled();
             let after = to_archived(view.header().now, &before, TransitionKind::Canceled, state);
             let after = Arc::new(with_error(after, "its parent task was canceled"));

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use crate::now::Now;
 use crate::proto::durable::{self, BulkCursor, bulk::Act};
 use crate::queue::base::outcome::BulkProgress;
+use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
 use crate::queue::base::{filter, interned_names, queue_scope};
 use crate::queue::maintenance::delayed;
@@ -46,6 +47,7 @@ pub(crate) fn step(view: &impl View, now: Now, bulk: durable::Bulk) -> Result<St
         changes: Vec::new(),
         notes: Vec::new(),
         taken_keys: Vec::new(),
+        budget: PayloadBudget::for_step(view),
         most: match bulk.max_tasks {
             0 => u64::MAX,
             max_tasks => max_tasks.saturating_sub(bulk.already_changed),
@@ -97,6 +99,7 @@ struct Matches {
     /// The unique keys that dead tasks have reclaimed, as queue, key and task.
     taken_keys: Vec<(Name, Name, Uuid)>,
     most: u64,
+    budget: PayloadBudget,
 }
 
 impl Matches {
@@ -105,8 +108,8 @@ impl Matches {
     }
 }
 
-/// Scans exactly `limit` tasks, or fewer if none remain or enough were changed: the result must not depend on the page
-/// size, which differs between nodes. Returns the last task's uuid, or `None` if no tasks remain.
+/// Scans exactly `limit` tasks, or fewer if none remain, enough were changed or the budget is spent: the result must not
+/// depend on the page size, which differs between nodes. Returns the last task's uuid, or `None` if no tasks remain.
 fn scan(
     view: &impl View,
     filter: &durable::Filter,
@@ -127,15 +130,16 @@ fn scan(
             None => view.live_after(after, direction, left)?,
         };
         for task in &page.tasks {
-            if left == 0 || found.is_full() {
+            if left == 0 || found.is_full() || found.budget.is_spent() {
                 return Ok(after);
             }
+            found.budget.charge(task);
             look(task, found)?;
             left -= 1;
             after = Some(task.uuid);
         }
         // Checked before the page's `resume`, because nodes also differ in whether a full page is marked as the last.
-        if left == 0 || found.is_full() {
+        if left == 0 || found.is_full() || found.budget.is_spent() {
             return Ok(after);
         }
         after = page.resume;
@@ -175,7 +179,11 @@ fn plan_change(
             interned_names::canceled(),
         )),
         Act::Requeue(requeue) => to_requeued(view, now, requeue, before),
-        Act::Change(change) => Some(to_updated(view, now, change, before)),
+        Act::Change(change) => {
+            let written = change.payload.as_ref().map_or(0, bytes::Bytes::len);
+            found.budget.charge_bytes(written);
+            Some(to_updated(view, now, change, before))
+        }
     };
     let Some(mut after) = after else {
         return Ok(Ok(None));
@@ -326,7 +334,7 @@ fn to_updated(view: &impl View, now: Now, change: &durable::Change, before: &Tas
         extras: before.extras.clone(),
         payload: match &change.payload {
             None => before.payload.clone(),
-            Some(payload) => payload.clone().into(),
+            Some(payload) => payloads::detach(payload),
         },
         worker: before.worker.clone(),
         known_hash: CachedHash::default(),

@@ -46,7 +46,7 @@ pub(crate) fn set_aside_oversized(
     now: Now,
     claim: &Claim,
 ) -> Result<(), StoreError> {
-    let mut budget = oversized::MAX_MOVED;
+    let mut budget = oversized::MoveBudget::new(store);
     requested_queues(claim).try_for_each(|queue| {
         oversized::set_aside(store, (queue, &claim.current_state), now, &mut budget)
     })

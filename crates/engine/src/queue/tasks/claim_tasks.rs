@@ -60,8 +60,7 @@ pub(crate) fn apply(
 struct Candidates<'a> {
     claim: &'a Claim,
     firsts: BTreeMap<&'a str, Arc<Task>>,
-    /// How many more oversized tasks this command may move.
-    movable: usize,
+    movable: oversized::MoveBudget,
 }
 
 impl<'a> Candidates<'a> {
@@ -69,7 +68,7 @@ impl<'a> Candidates<'a> {
         let mut next = Self {
             claim,
             firsts: BTreeMap::new(),
-            movable: oversized::MAX_MOVED,
+            movable: oversized::MoveBudget::new(store),
         };
         claim::requested_queues(claim).try_for_each(|queue| next.refresh(queue, store, now))?;
         Ok(next)

@@ -6,8 +6,9 @@ use super::complete::decide;
 use crate::now::Now;
 use crate::proto::durable::{Complete, CompleteTasks};
 use crate::queue::base::lookup;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::parse_uuid;
-use crate::queue::cascade::record_all;
+use crate::queue::cascade::record_within;
 use crate::queue::{Outcome, Rejection};
 use crate::store::{StoreError, ViewMut};
 use crate::version;
@@ -26,6 +27,7 @@ pub(crate) fn apply(
     // The next tasks submitted by this batch. Later items may refer to them, since the caller was authorized to submit
     // them.
     let mut made = BTreeSet::new();
+    let mut budget = PayloadBudget::for_step(store);
     for mut complete in batch.tasks {
         // The API doesn't accept further tasks in a batch.
         complete.further_tasks.clear();
@@ -40,7 +42,7 @@ pub(crate) fn apply(
                 made.extend(
                     next.filter(|next| submitted.is_some_and(|uuid| *next == uuid.as_bytes()[..])),
                 );
-                record_all(store, changes)?;
+                record_within(store, changes, &mut budget)?;
                 Ok(completion)
             }
             Err(refusal) => Err(refusal),

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::now::Now;
 use crate::proto::durable::Submit;
 use crate::queue::base::step::{Step, parse_uuid, reject};
-use crate::queue::base::{interned_names, lookup};
+use crate::queue::base::{interned_names, lookup, payloads};
 use crate::queue::limits::{grouping, queue_limits};
 use crate::queue::rules::unique_keys::{self, HolderDecision};
 use crate::queue::workflows::dependencies::{AuthorizedQueues, Dependencies};
@@ -288,7 +288,7 @@ fn new_task(
         },
         given_timeout_s: 0,
         priority: submit.priority,
-        payload: std::mem::take(&mut submit.payload).into(),
+        payload: payloads::detach(&std::mem::take(&mut submit.payload)),
         attempt: 0,
         worker: Name::default(),
         claim_timeout_s: submit.claim_timeout_s.max(0),

@@ -1,12 +1,12 @@
 //! Suspend: a worker releases its task until named values exist, and submits the task's children in the same step.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::submit_planner::SubmitPlanner;
 use crate::now::Now;
 use crate::proto::durable::{Submit, Suspend, Wait};
 use crate::queue::base::lookup::{Lookup, find_target};
+use crate::queue::base::payloads;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::limits::consumption;
 use crate::queue::rules::release::{Retry, to_released};
@@ -14,8 +14,8 @@ use crate::queue::steps::editor::StepEditor;
 use crate::queue::steps::{children, rows};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{
-    ChildTask, HashedBytes, OpenWait, ParentLink, StepRow, StepSource, StepValue, Task,
-    TransitionKind, group_key,
+    ChildTask, OpenWait, ParentLink, StepRow, StepSource, StepValue, Task, TransitionKind,
+    group_key,
 };
 use crate::store::{Change, StoreError, View};
 
@@ -298,12 +298,8 @@ fn outcome(task: &Task, mut steps: Vec<StepValue>) -> Outcome {
         }
         bytes <= MAX_OUTCOME_BYTES
     });
-    let task = Task {
-        payload: HashedBytes::default(),
-        ..task.clone()
-    };
     Outcome::Suspension {
-        task: TaskRow::Live(Arc::new(task)),
+        task: TaskRow::Live(payloads::strip(task)),
         steps,
     }
 }

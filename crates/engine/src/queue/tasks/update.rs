@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::now::Now;
 use crate::proto::durable::Update;
-use crate::queue::base::interned_names;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
+use crate::queue::base::{interned_names, payloads};
 use crate::queue::maintenance::delayed;
 use crate::queue::rules::{transition, unique_keys};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -40,7 +40,7 @@ fn to_updated(view: &impl View, now: Now, update: Update, before: &Task) -> Task
     let state = |name: &str| interned_names::state(view.counts(), &before.queue, &known, name);
     let payload = match update.payload.is_empty() {
         true => before.payload.clone(),
-        false => update.payload.into(),
+        false => payloads::detach(&update.payload),
     };
     let is_held = before.is_in_flight() && *before.current_state == *update.new_state;
     let timeout_s = match update.timeout_s {

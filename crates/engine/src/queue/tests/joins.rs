@@ -88,7 +88,7 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
 }
 
 /// Applies to the run's tasks in all queues.
-fn cancel_run(run: &str, undo: bool) -> Kind {
+pub fn cancel_run(run: &str, undo: bool) -> Kind {
     let all = durable::Queues {
         names: vec!["*".into()],
         ..durable::Queues::default()

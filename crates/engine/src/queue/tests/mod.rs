@@ -15,6 +15,7 @@ mod fuzz;
 mod history_limits;
 mod idempotency;
 mod joins;
+mod large_payloads;
 mod limit_histories;
 mod limit_replay;
 mod limit_trees;

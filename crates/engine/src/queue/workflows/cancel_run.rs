@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::runs;
 use crate::now::Now;
 use crate::proto::durable::{CancelMark, CancelRun, Canceling, Queues, Run};
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::queue_scope::{contains, is_unrestricted};
 use crate::queue::base::step::Step;
 use crate::queue::base::{document, interned_names, lookup};
@@ -166,11 +167,13 @@ pub(crate) fn cancel_next_batch(view: &impl View, limit: usize) -> Result<Vec<Ch
     let looks = if is_all { limit } else { SCAN_FACTOR * limit };
     let uuids = list_run_tasks(view, run, upto, looks)?;
     let (mut changes, mut last) = (Vec::new(), None);
+    let mut budget = PayloadBudget::for_step(view);
     for uuid in &uuids {
-        if changes.len() == limit {
+        if changes.len() == limit || budget.is_spent() {
             break;
         }
         let task = lookup::load_indexed(view, "runs", *uuid)?;
+        budget.charge(&task);
         last = Some(*uuid);
         if is_wanted(&task.queue) {
             changes.push(cancel_task(view, task, &canceling.operator));

@@ -13,6 +13,7 @@ use super::links::{join_links, linked_join};
 use super::{results, retained_parts};
 use crate::now::Now;
 use crate::queue::TaskRow;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{interned_names, lookup};
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::release::with_error;
@@ -72,29 +73,40 @@ pub(crate) fn changed_part(view: &impl View, change: &Change) -> Result<Option<U
     Ok(is_news.then_some(before.uuid))
 }
 
-/// Re-evaluates a part's joins, and returns the changes that follow from the part's status.
-pub(crate) fn evaluate_joins(view: &impl View, part: Uuid) -> Result<Vec<Change>, StoreError> {
-    evaluate_links(view, part, join_links(view, part)?)
+/// Re-evaluates a part's joins, starting at the sequence number `from`. Returns the changes that follow from the part's
+/// status, and the sequence number at which to continue if the budget was spent first.
+pub(crate) fn evaluate_joins(
+    view: &impl View,
+    part: Uuid,
+    from: u64,
+    budget: &mut PayloadBudget,
+) -> Result<(Vec<Change>, Option<u64>), StoreError> {
+    let links = join_links(view, part)?.into_iter();
+    let mut links = links.filter(|(key, _)| key.number >= from);
+    let changes = evaluate_links(view, part, &mut links, budget)?;
+    Ok((changes, links.next().map(|(key, _)| key.number)))
 }
 
 /// Evaluates only the join of a new link from a finished part, which may have any number of other joins.
 pub(crate) fn evaluate_new_link(view: &impl View, key: LinkKey) -> Result<Vec<Change>, StoreError> {
-    evaluate_links(view, key.from, view.link(&key)?.map(|link| (key, link)))
+    let link = view.link(&key)?.map(|link| (key, link));
+    evaluate_links(view, key.from, link, &mut PayloadBudget::for_step(view))
 }
 
 fn evaluate_links(
     view: &impl View,
     part: Uuid,
     links: impl IntoIterator<Item = (LinkKey, Link)>,
+    budget: &mut PayloadBudget,
 ) -> Result<Vec<Change>, StoreError> {
     let now = view.header().now;
-    let row = lookup::find_by_uuid(view, part)?;
+    let row = lookup::find_by_uuid(view, part)?.inspect(|row| budget.charge(row));
     let fate = row.as_ref().map_or(PartStatus::Ended, PartStatus::of);
     let is_live = matches!(row, Some(TaskRow::Live(_)));
     let stays = is_live || results::exists(view, part)?;
     let mut changes = Vec::new();
     for link in links {
-        let join = linked_join(view, &link)?;
+        let join = linked_join(view, &link)?.inspect(|join| budget.charge(join));
         let stays = stays || (join.is_some() && retained_parts::is_enabled(view));
         let (key, before) = link;
         let mut after = before.clone();
@@ -134,6 +146,9 @@ fn evaluate_links(
                 before: Some(before),
                 after,
             });
+        }
+        if budget.is_spent() {
+            break;
         }
     }
     Ok(changes)

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::links;
 use crate::proto::durable::{ReleasedParts, RelinkCursor};
 use crate::queue::base::document;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::store::reserved::{RELEASED_PARTS, RELINK_CURSOR};
 use crate::store::rows::{Bucket, Link, LinkDirection, LinkKey, Task};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -144,10 +145,12 @@ fn resume_relinking(store: &mut impl ViewMut) -> Result<(), StoreError> {
     };
     let mut key = links::parts_key(decode_uuid(&cursor.join)?, cursor.number);
     let mut parts = 0;
-    while parts < MAX_PARTS_PER_STEP {
+    let mut budget = PayloadBudget::for_step(store);
+    while parts < MAX_PARTS_PER_STEP && !budget.is_spent() {
         // The join at the cursor may have ended since the last step.
         if let (Some(join), Some(link)) = (store.live(key.from)?, store.link(&key)?) {
             parts += link.to.len();
+            budget.charge(&join);
             relink(store, &join, &link.to)?;
         }
         key = match links::next_parts_key(&*store, &key)? {

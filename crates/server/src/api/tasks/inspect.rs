@@ -311,7 +311,10 @@ async fn is_known_cause(
 
 fn to_listed_task(row: &TaskRow, payload_bytes: usize) -> api::ListedTask {
     let mut task = responses::task_to_proto(row);
-    task.payload.truncate(payload_bytes);
+    if task.payload.len() > payload_bytes {
+        // Truncating would keep the whole payload in memory.
+        task.payload = task.payload[..payload_bytes].to_vec().into();
+    }
     api::ListedTask {
         task: Some(task),
         is_suspended: row.is_suspended(),

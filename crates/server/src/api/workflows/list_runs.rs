@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tonic::Status;
 use uuid::Uuid;
@@ -14,6 +15,7 @@ use crate::api::monitoring::status_messages;
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
+use crate::clock;
 use crate::failure_counts::OrphanedTask;
 use crate::proto::durable::Run;
 use crate::proto::v1alpha1::{ListRunsRequest, ListRunsResponse, RunSummary, TaskFilter};
@@ -29,6 +31,8 @@ const STATES: [&str; 5] = ["stuck", "going_on", "dead", "completed", "canceled"]
 const DEFAULT_RUNS: usize = 100;
 /// The number of runs scanned per acquisition of the store lock.
 const SCAN_BATCH_SIZE: usize = 100;
+/// A batch ends early after this long, because explaining a stuck run loads the payloads of its tasks.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(20);
 
 /// Handles `ListRuns`.
 ///
@@ -74,13 +78,17 @@ pub async fn list(
             let named = known
                 .into_iter()
                 .filter(|(name, ..)| name.contains(&request.search));
+            let until = clock::monotonic() + MAX_BATCH_TIME;
             for known in named {
-                let place = sort_key(&known);
+                let (place, scanned) = (sort_key(&known), known.0.clone());
                 if newest.accepts(place)
                     && let Some(run) = summarize(view, known, &caller, &missed)?
                     && (request.state.is_empty() || run.state == request.state)
                 {
                     newest.add(place, run);
+                }
+                if clock::monotonic() >= until {
+                    return Ok(Some(scanned));
                 }
             }
             Ok::<_, StoreError>(name)

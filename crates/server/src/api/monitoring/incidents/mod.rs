@@ -19,6 +19,7 @@ use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::durable::Schedule;
 use crate::proto::v1alpha1::Incident;
+use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::read::incidents::{self, QueueIncident, QueueIncidents};
 use crate::queue::read::overview::QueueSummary;
 use crate::queue::read::{largest_group, stuck};
@@ -204,9 +205,15 @@ type BlockedJoin = (Arc<Task>, Arc<Task>);
 /// The joins that are blocked by dead tasks, each with one of those tasks.
 fn blocked_joins(view: &dyn View, parts: &[uuid::Uuid]) -> Result<Vec<BlockedJoin>, StoreError> {
     let mut found = BTreeMap::new();
+    let mut budget = PayloadBudget::for_read();
     for uuid in parts {
-        let joins = stuck::joins_blocked_by(view, *uuid)?;
+        if budget.is_spent() {
+            break;
+        }
+
+        let joins = stuck::joins_blocked_by(view, *uuid, &mut budget)?;
         if let Some(part) = view.live(*uuid)?.filter(|_| !joins.is_empty()) {
+            let part = payloads::strip(&part);
             for join in joins {
                 found.entry(join.uuid).or_insert((join, part.clone()));
             }
