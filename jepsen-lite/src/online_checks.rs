@@ -14,6 +14,8 @@ pub enum OnlineCheck {
     Availability,
     /// A node that serves after a corruption has all its rows.
     CompleteState,
+    /// A backlog that fills the disks can be drained.
+    Drain,
 }
 
 impl OnlineCheck {
@@ -23,6 +25,7 @@ impl OnlineCheck {
             Self::Liveness => "liveness",
             Self::Availability => "availability",
             Self::CompleteState => "complete state",
+            Self::Drain => "drain",
         }
     }
 
@@ -31,6 +34,7 @@ impl OnlineCheck {
             Self::Liveness => "after a fault is repaired, every member catches up with the leader",
             Self::Availability => "a healthy, connected majority accepts writes",
             Self::CompleteState => "a node that serves after a corruption has all its rows",
+            Self::Drain => "a backlog that fills the disks can be drained, and submits then resume",
         }
     }
 

@@ -43,6 +43,7 @@ pub async fn run(settings: &RunSettings) -> Result<Report, RunError> {
     let machine = Environment {
         nodes: settings.nodes,
         has_old_binary: settings.old_binary.is_some(),
+        time_s: settings.time_s,
     };
     let chosen = nemesis::select_supported(&settings.nemeses, machine).await?;
     let mut planner = Planner::new(Random::new(settings.seed, FAULT_STREAM), &chosen.nemeses);

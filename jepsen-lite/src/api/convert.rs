@@ -7,7 +7,7 @@ use tonic::metadata::AsciiMetadataValue;
 
 use crate::history::{
     Claim, ClusterView, Limit, LimitUsage, NodeView, ObservedTask, Response, TaskSpec,
-    WorkerOperation,
+    WorkerOperation, payload,
 };
 use crate::proto::cluster::StatusResponse;
 use crate::proto::v1alpha1::*;
@@ -15,7 +15,7 @@ use crate::proto::v1alpha1::*;
 pub fn submit_request(task: &TaskSpec) -> SubmitTaskRequest {
     SubmitTaskRequest {
         queue: task.queue.clone(),
-        payload: task.payload.clone().into_bytes(),
+        payload: payload::expand(&task.payload),
         priority: task.priority,
         uuid: task.uuid.clone(),
         claim_timeout: task.lease_s,
@@ -145,7 +145,7 @@ pub fn to_observed_task(task: Task) -> ObservedTask {
     ObservedTask {
         uuid: task.uuid,
         queue: task.queue,
-        payload: String::from_utf8_lossy(&task.payload).into_owned(),
+        payload: payload::name_of(&task.payload),
         is_archived: matches!(
             task.current_state.as_str(),
             "completed" | "canceled" | "expired"

@@ -3,6 +3,7 @@
 use super::finding::Findings;
 use super::history_index::{HistoryIndex, TaskAccess};
 use super::origin::{Certainty, Origin};
+use crate::history::payload::CORRUPT_PREFIX;
 
 /// Answers with a task that can't exist, or that differs from the submitted one.
 pub fn check(view: &HistoryIndex, findings: &mut Findings) {
@@ -38,7 +39,9 @@ fn check_observed(uuid: &str, origin: &Origin, touch: &TaskAccess, findings: &mu
     }
     // Archived tasks have no payload, and a newer submit may have replaced it.
     let is_first = submitted.newest_key.is_empty() && !seen.is_archived;
-    if seen.payload != submitted.payload && is_first {
+    if seen.payload.starts_with(CORRUPT_PREFIX) {
+        broken("has a corrupt payload");
+    } else if seen.payload != submitted.payload && is_first {
         broken("has a different payload");
     }
     if seen.priority != submitted.priority {

@@ -57,13 +57,14 @@ impl Probe {
             None => self.readiness().await,
         };
         let group = self.data.join("group-0");
-        let [snapshots, checkpoint, rebuilt] = ["snapshot", "checkpoint", "checkpoint.new"]
-            .map(|name| files::list(&group.join(name)).unwrap_or_default());
+        let [snapshots, checkpoint, rebuilt, payloads] =
+            ["snapshot", "checkpoint", "checkpoint.new", "payloads"]
+                .map(|name| files::list(&group.join(name)).unwrap_or_default());
         let applied = raft.as_ref().map_or(0, |raft| raft.applied);
         let is_busy = snapshots.iter().any(|file| is_in_progress(file, applied))
             || processes::is_waiting_for_disk(self.process);
         let files = snapshots.iter().chain(&checkpoint).chain(&rebuilt);
-        let files = files.filter_map(|file| {
+        let files = files.chain(&payloads).filter_map(|file| {
             let metadata = fs::metadata(file).ok()?;
             Some((metadata.len(), metadata.modified().ok()?))
         });

@@ -15,7 +15,7 @@ pub struct TaskSpec {
     pub queue: String,
     /// Chosen by the client; if empty, the server chooses it.
     pub uuid: String,
-    /// Unique in the whole run.
+    /// The name of its payload, unique in the whole run.
     pub payload: String,
     /// Tasks with a higher one are claimed first.
     pub priority: i64,
@@ -233,7 +233,7 @@ pub struct ObservedTask {
     pub uuid: String,
     /// Its queue.
     pub queue: String,
-    /// Its payload; archived tasks have none.
+    /// The name of its payload; archived tasks have none.
     pub payload: String,
     /// Its current state.
     pub state: String,

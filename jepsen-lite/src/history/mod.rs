@@ -4,6 +4,7 @@ mod event;
 mod limit;
 mod messages;
 mod operation;
+pub mod payload;
 mod steps;
 
 pub use event::{Event, EventKind, read, to_events};

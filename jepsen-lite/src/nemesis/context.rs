@@ -7,9 +7,11 @@ use parking_lot::Mutex;
 
 use super::plan::{FaultTarget, PlannedFault};
 use crate::RunError;
+use crate::api::NodeAddrs;
 use crate::cluster::Cluster;
 use crate::random::Random;
 use crate::recorder::Recorder;
+use crate::session::Session;
 use crate::timeline::{Fault, Timeline};
 
 /// Shorter faults end on time, so that some still end during an election.
@@ -47,6 +49,17 @@ impl<'a> FaultContext<'a> {
             timeline,
             place: None,
         }
+    }
+
+    /// A client whose calls are part of the history.
+    pub fn session(
+        &mut self,
+        name: String,
+        places: &[NodeAddrs],
+        at: usize,
+    ) -> Result<Session, RunError> {
+        let random = Random::new(self.random.next_u64(), 0);
+        Session::new(name, places, at, random, self.record.clone())
     }
 
     /// The current leader, if it is known.

@@ -29,10 +29,11 @@ pub enum CorruptionKind {
 const SECTOR_BYTES: usize = 512;
 
 /// The kinds of files, by the beginning of their path within the data directory.
-const FILE_KINDS: [&str; 5] = [
+const FILE_KINDS: [&str; 6] = [
     "identity",
     "group-0/log/",
     "group-0/checkpoint/",
+    "group-0/payloads/",
     "group-0/redo",
     "group-0/snapshot/",
 ];
@@ -243,7 +244,7 @@ mod tests {
             choose_file(home.path(), CorruptionKind::Flip, &mut random).unwrap(),
             None
         );
-        for name in ["log", "checkpoint", "snapshot"] {
+        for name in ["log", "checkpoint", "payloads", "snapshot"] {
             let directory = home.path().join("group-0").join(name);
             fs::create_dir_all(&directory).unwrap();
             fs::write(directory.join("empty"), "").unwrap();

@@ -37,6 +37,8 @@ pub enum Nemesis {
     DiskFull,
     /// A node's disk has no free inode
     NoInodes,
+    /// A backlog fills all disks, and workers drain it
+    FillDrain,
     /// Syncs and writes of a node's files fail
     FailingDisk,
     /// Syncs, writes or reads of a node's files stop returning
@@ -83,6 +85,7 @@ impl Nemesis {
             Self::ClockDrift => "clock-drift",
             Self::DiskFull => "disk-full",
             Self::NoInodes => "no-inodes",
+            Self::FillDrain => "fill-drain",
             Self::FailingDisk => "failing-disk",
             Self::HungDisk => "hung-disk",
             Self::Power => "power",

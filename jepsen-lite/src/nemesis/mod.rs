@@ -19,6 +19,7 @@ mod context;
 mod corruption;
 mod disk_full;
 mod failing_disk;
+mod fill_drain;
 mod hung_disk;
 mod kill;
 mod kind;
@@ -60,6 +61,7 @@ impl Nemesis {
             Self::ClockDrift => clock::drift(scene).await,
             Self::DiskFull => disk_full::inject(scene, DiskResource::Bytes).await,
             Self::NoInodes => disk_full::inject(scene, DiskResource::Inodes).await,
+            Self::FillDrain => fill_drain::inject(scene).await,
             Self::FailingDisk => failing_disk::inject(scene).await,
             Self::HungDisk => hung_disk::inject(scene).await,
             Self::Power => power_loss::inject(scene, 1).await,

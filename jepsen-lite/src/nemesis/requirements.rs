@@ -6,6 +6,9 @@ use super::kind::Nemesis;
 use crate::RunError;
 use crate::cluster::{FaultFeatures, clock, strace, volume};
 
+/// `fill-drain` takes minutes, so it would displace the other faults of a shorter run.
+const FILL_DRAIN_MIN_TIME_S: u64 = 600;
+
 /// Something that not every machine or run offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Requirement {
@@ -36,7 +39,7 @@ impl Nemesis {
             | Self::Narrow => &[Requirement::Peers, Requirement::Links],
             Self::ClockJump | Self::ClockDrift => &[Requirement::Clocks],
             Self::FailingDisk | Self::HungDisk => &[Requirement::Tracer],
-            Self::DiskFull | Self::NoInodes | Self::Power | Self::PowerAll => {
+            Self::DiskFull | Self::NoInodes | Self::FillDrain | Self::Power | Self::PowerAll => {
                 &[Requirement::Volumes]
             }
             Self::PowerTwo => &[Requirement::Peers, Requirement::Volumes],
@@ -58,9 +61,19 @@ pub struct Environment {
     pub nodes: u64,
     /// Whether there is another version of the server.
     pub has_old_binary: bool,
+    /// The duration of the run, in seconds.
+    pub time_s: u64,
 }
 
 impl Environment {
+    /// Why `all` does not include a nemesis that could run.
+    fn exclusion_reason(self, nemesis: Nemesis) -> Option<String> {
+        let is_suitable = self.time_s >= FILL_DRAIN_MIN_TIME_S && !self.has_old_binary;
+        (nemesis == Nemesis::FillDrain && !is_suitable).then(|| {
+            format!("unless it is named, it requires --time {FILL_DRAIN_MIN_TIME_S} or more, and no --old-binary")
+        })
+    }
+
     async fn unsupported_reason(self, need: Requirement) -> Option<String> {
         match need {
             Requirement::Peers => (self.nodes < 3).then(|| {
@@ -109,7 +122,8 @@ pub async fn select_supported(
         left_out: BTreeMap::new(),
     };
     for nemesis in all.into_iter().filter(|one| *one != Nemesis::All) {
-        let mut missing = None;
+        let excluded = machine.exclusion_reason(nemesis);
+        let mut missing = excluded.filter(|_| !asked.contains(&nemesis));
         for need in nemesis.requirements() {
             if !found.contains_key(need) {
                 found.insert(*need, machine.unsupported_reason(*need).await);
@@ -146,6 +160,7 @@ mod tests {
     const SINGLE_NODE: Environment = Environment {
         nodes: 1,
         has_old_binary: false,
+        time_s: 90,
     };
 
     #[tokio::test]
@@ -170,6 +185,7 @@ mod tests {
         assert!(!chosen.nemeses.contains(&Nemesis::All));
         assert!(chosen.left_out["versions"].contains("--nodes"));
         assert!(chosen.left_out.contains_key("halves"));
+        assert!(chosen.left_out["fill-drain"].contains("--time"));
     }
 
     #[test]
