@@ -16,6 +16,7 @@ mod liveness;
 mod nemesis;
 mod network;
 mod node;
+mod payload;
 mod restores;
 mod run;
 mod tail_loss;

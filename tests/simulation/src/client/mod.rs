@@ -14,6 +14,7 @@ use tower::service_fn;
 use turmoil::net::TcpStream;
 
 use crate::node::{NODES, PORT, host_name};
+use crate::payload;
 use crate::world::with_world;
 
 mod explain;
@@ -26,7 +27,10 @@ mod unique_keys;
 
 pub use explain::ExplainClient;
 pub use history::with_history;
-use history::{LEASE_S, Lease, NAME_KEY, check_read, expected_result, now_ms, report_violation};
+use history::{
+    LEASE_S, Lease, NAME_KEY, check_payload, check_payload_name, check_read, expected_result,
+    now_ms, report_violation,
+};
 pub use stream_worker::StreamWorker;
 
 type Client = CorndogsServiceClient<Channel>;
@@ -140,7 +144,6 @@ impl Caller {
         let request = SubmitTaskRequest {
             queue: self.random_queue(),
             priority: self.chance.random_range(0..3),
-            payload: vec![b'x'; self.chance.random_range(0..300)].into(),
             claim_timeout: LEASE_S,
             keep_result: self.chance.random_bool(0.5),
             expires_in: i64::from(self.chance.random_bool(0.1)),
@@ -149,7 +152,7 @@ impl Caller {
         self.submit(request).await
     }
 
-    /// Submits a task under a name of its own. None if that was not acknowledged.
+    /// Submits a task under a name of its own, which determines its payload. None if that was not acknowledged.
     async fn submit(&mut self, mut request: SubmitTaskRequest) -> Option<Task> {
         // Half of the tasks are identified by their uuid, the others only by the call's key.
         let is_named = self.chance.random_bool(0.5);
@@ -160,6 +163,7 @@ impl Caller {
             false => told.submits.insert(uuid.clone(), false),
         });
         request.metadata.insert(NAME_KEY.to_owned(), name.clone());
+        request.payload = payload::expand(&name).into();
         if !is_named {
             request.uuid.clone_from(&uuid);
         }
@@ -170,6 +174,7 @@ impl Caller {
             .await;
         let made = answer.and_then(|answer| answer.into_inner().task);
         if let Some(made) = &made {
+            check_payload_name(made, Some(&name));
             with_history(|told| {
                 told.names
                     .entry(name)

@@ -4,7 +4,10 @@
 use corndogs_protocol::proto::v1alpha1::*;
 
 use super::history::steps::check_still_suspended;
-use super::{Caller, Client, LEASE_S, NAME_KEY, now_ms, report_violation, with_history};
+use super::{
+    Caller, Client, LEASE_S, NAME_KEY, check_payload, now_ms, report_violation, with_history,
+};
+use crate::payload;
 use crate::world::with_world;
 
 const PARENTS: &str = "parents";
@@ -68,6 +71,7 @@ impl Caller {
             .await?
             .into_inner()
             .task?;
+        check_payload(&task);
         with_history(|told| told.steps.check_claim(&task, asked_ms));
         Some(task)
     }
@@ -103,7 +107,7 @@ impl Caller {
             uuid: task.uuid.clone(),
             attempt: task.attempt,
             name: STEP.into(),
-            value: task.attempt.to_string().into(),
+            value: payload::expand(&format!("{} in {}", task.uuid, task.attempt)).into(),
         };
         let save = async |client: &mut Client, request| client.save_step(request).await;
         let step = self
@@ -129,6 +133,7 @@ impl Caller {
         with_history(|told| told.names.insert(name.clone(), false));
         let child = SubmitTaskRequest {
             queue: CHILDREN.into(),
+            payload: payload::expand(&name).into(),
             metadata: [(NAME_KEY.to_owned(), name)].into(),
             ..Default::default()
         };

@@ -8,12 +8,10 @@ use super::{Caller, LEASE_S, now_ms, with_history};
 impl Caller {
     /// Submits a task, or replaces the payload of the one that waits.
     pub async fn submit_replacing(&mut self) {
-        let payload = format!("{} {}", self.name, self.calls).into_bytes();
         let request = SubmitTaskRequest {
             queue: QUEUE.into(),
             unique_key: format!("{}", self.random_below(KEYS)),
             unique_mode: UniqueMode::Replace.into(),
-            payload: payload.clone().into(),
             claim_timeout: LEASE_S,
             ..Default::default()
         };
@@ -24,7 +22,7 @@ impl Caller {
                 asked_ms,
                 told_ms: now_ms(),
             };
-            with_history(|told| told.newest.0.insert(payload, sent));
+            with_history(|told| told.newest.0.insert(task.payload.to_vec(), sent));
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::client::channel;
 use crate::disk::{self, CrashPlan};
 use crate::libc_overrides;
 use crate::node::{self, NODES, host_name};
+use crate::payload;
 use crate::volumes::{check_io, dir};
 use crate::world::{NodeSlot, with_world};
 
@@ -277,7 +278,12 @@ async fn write(id: u64, acknowledged: Rc<RefCell<Vec<(Uuid, Uuid)>>>) -> turmoil
         let Some(cluster) = cluster_id() else {
             continue;
         };
-        let submit = client.submit_task(SubmitTaskRequest::default());
+        let uuid = Uuid::from_u64_pair(id, with_world(|world| world.now_ms)).to_string();
+        let submit = client.submit_task(SubmitTaskRequest {
+            payload: payload::expand(&uuid).into(),
+            uuid,
+            ..Default::default()
+        });
         let Ok(Ok(response)) = tokio::time::timeout(CALL_TIMEOUT, submit).await else {
             client = CorndogsServiceClient::new(channel(id));
             continue;

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use crate::disk;
 use crate::node::{NODES, host_name};
+use crate::payload;
 use crate::volumes::dir;
 use crate::world::with_world;
 use deployment::{Deployment, Values, Verdict, ready, record, running, stored_state};
@@ -143,8 +144,14 @@ impl Operator {
             }
             for (number, (cluster, task)) in self.nodes.acknowledged.borrow().iter().enumerate() {
                 let is_due = number < self.backed_up || *cluster == current;
-                if is_due && !matches!(node.read_local(|view| view.live(*task)), Ok(Some(_))) {
+                if !is_due {
+                    continue;
+                }
+                let Ok(Some(live)) = node.read_local(|view| view.live(*task)) else {
                     return Err(format!("acknowledged task {number} is lost"));
+                };
+                if live.payload[..] != *payload::expand(&task.to_string()).as_bytes() {
+                    return Err(format!("acknowledged task {number} has a wrong payload"));
                 }
             }
         }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use corndogs_protocol::proto::v1alpha1::{GetTaskResponse, ListedTask, Task};
 
+use crate::payload;
 use crate::world::with_world;
 use joins::JoinHistory;
 use keyed_limits::LimitHistory;
@@ -67,6 +68,7 @@ pub(super) fn report_violation(what: String) {
 
 impl ClientHistory {
     pub(super) fn record_lease(&mut self, task: &Task, lease: Lease) {
+        check_payload(task);
         let uuid = &task.uuid;
         if !self.was_submitted(task) {
             report_violation(format!("{uuid} was claimed, but never submitted"));
@@ -147,6 +149,7 @@ impl ClientHistory {
         let mut found: BTreeMap<&str, bool> = BTreeMap::new();
         for listed in tasks {
             let Some(task) = &listed.task else { continue };
+            check_payload(task);
             if found.insert(&task.uuid, listed.is_archived).is_some() {
                 report_violation(format!("{} exists twice", task.uuid));
             }
@@ -175,9 +178,31 @@ impl ClientHistory {
     }
 }
 
+/// Checks that a task has the payload of its submit, or of any submit if a newer one may have replaced it.
+pub(super) fn check_payload(task: &Task) {
+    let name = task.metadata.get(NAME_KEY).map(String::as_str);
+    check_payload_name(task, name.filter(|_| task.queue != unique_keys::QUEUE));
+}
+
+/// Checks that a payload is intact, and has the expected name if there is one. Finished tasks have no payload.
+pub(super) fn check_payload_name(task: &Task, expected: Option<&str>) {
+    let is_finished = ["completed", "canceled", "expired"].contains(&task.current_state.as_str());
+    let found = payload::name_of(&task.payload);
+    let is_valid = match found {
+        Some(_) => expected.is_none() || found == expected,
+        None => is_finished && task.payload.is_empty(),
+    };
+    if !is_valid {
+        let (uuid, bytes) = (&task.uuid, task.payload.len());
+        report_violation(format!(
+            "{uuid} has a wrong payload of {bytes} bytes: {found:?}, expected {expected:?}"
+        ));
+    }
+}
+
 /// What the worker of an attempt says that came of its task.
 pub(super) fn expected_result(uuid: &str, attempt: i64) -> String {
-    format!("{uuid} by {attempt}")
+    payload::expand(&format!("{uuid} by {attempt}"))
 }
 
 /// Checks what a node says of a task that was submitted, and was completed by this attempt, if by any.
@@ -190,6 +215,7 @@ pub(super) fn check_read(
     let Some(task) = &answer.task else {
         return report_violation(format!("{uuid} was submitted, but is not found at {at}"));
     };
+    check_payload(task);
     if task.current_state == "expired" {
         with_history(|told| {
             let first = told.expired.entry(uuid.to_owned());
