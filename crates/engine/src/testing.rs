@@ -109,6 +109,7 @@ pub fn expiring_row(number: u64) -> ExpiringRow {
         request_digest: 1 << 100 | u128::from(number),
         expires_ns: 1_700_000_000_000_000_000,
         value: Bytes::from(format!("outcome {number}")),
+        payloads: Vec::new(),
     }
 }
 

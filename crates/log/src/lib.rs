@@ -5,7 +5,7 @@
 //! A log is a sequence of bytes that is split into segment files, each named after its starting offset. Every file
 //! starts with the log's state, so older files can be removed. Only the newest file grows. A sync is faster if a file's
 //! size and disk allocation don't change, so the newest file is preallocated with zeros a little ahead, and records
-//! overwrite them.
+//! overwrite them. Large writes are appended without zeros.
 //!
 //! # Crash recovery
 //!

@@ -9,6 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 
+/// Zeros double the bytes written, which pays only if at least this many syncs benefit from each preallocation.
+const MIN_WRITES_PER_FILL: usize = 16;
+/// The number of writes over which their size is averaged.
+const AVERAGED_WRITES: usize = 16;
+
 /// Called once a write, and all writes before it, have been synced. If it is dropped without being called, the log has
 /// stopped.
 pub type OnSynced = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -60,6 +65,8 @@ pub struct SegmentWriter {
     filled: u64,
     /// How many bytes are preallocated at a time.
     fill_bytes: usize,
+    /// The moving average of the writes' sizes.
+    mean_write_bytes: usize,
     done: Arc<WriteStats>,
 }
 
@@ -79,6 +86,7 @@ impl SegmentWriter {
             end,
             filled: end,
             fill_bytes,
+            mean_write_bytes: 0,
             done,
         }
     }
@@ -139,8 +147,9 @@ impl SegmentWriter {
         self.end += length;
         self.done.written.fetch_add(length, Ordering::Release);
         self.done.bytes.fetch_add(length, Ordering::Relaxed);
-        // Preallocation gains nothing if the write is larger than the preallocated region.
-        if self.end > self.filled && bytes.len() < self.fill_bytes {
+        self.mean_write_bytes =
+            (self.mean_write_bytes * (AVERAGED_WRITES - 1) + bytes.len()) / AVERAGED_WRITES;
+        if self.end > self.filled && self.mean_write_bytes < self.fill_bytes / MIN_WRITES_PER_FILL {
             self.preallocate()?;
         }
         Ok(())

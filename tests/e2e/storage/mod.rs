@@ -5,6 +5,7 @@ pub mod crash;
 pub mod directory;
 pub mod disk_space;
 pub mod diskfull;
+mod drain;
 pub mod formats;
 pub mod fsync;
 pub mod history_checker;

@@ -34,7 +34,7 @@ async fn changed_row_is_found_at_startup_and_the_checkpoint_rebuilt() {
 #[tokio::test]
 async fn corruption_stops_a_running_node_and_the_next_start_rebuilds() {
     let (mut server, _) = with_task().await;
-    // A large row has its own file, which sled's cache doesn't hide.
+    // A large payload is in a segment, which sled's cache doesn't hide.
     let submit = SubmitTaskRequest {
         payload: vec![7; 512 << 10].into(),
         ..Default::default()
@@ -42,7 +42,7 @@ async fn corruption_stops_a_running_node_and_the_next_start_rebuilds() {
     let task = server.api().await.submit(submit).await.unwrap();
     assert_eq!(server.stop().await, Some(0));
     let mut server = server.restart().await;
-    let large = server.data_dir().join("group-0/checkpoint/large");
+    let large = server.data_dir().join("group-0/payloads");
     let file = fs::read_dir(large).unwrap().next().unwrap().unwrap().path();
     let file = fs::OpenOptions::new().write(true).open(file).unwrap();
     file.write_all_at(&[0; 512], 4096).unwrap();

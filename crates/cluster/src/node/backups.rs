@@ -6,6 +6,7 @@ use super::{Node, NodeError};
 use crate::blocking;
 use crate::proto::durable::{BackupAttempt, LogPoint, NoteBackup, command::Kind};
 use crate::queue::admin::{backup_status, lineage};
+use crate::store::SnapshotExport;
 
 /// The most recently reported backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,17 +33,12 @@ impl Node {
     ///
     /// # Errors
     /// If this can't be guaranteed now, or no snapshot can be written.
-    pub fn backup(&self) -> BoxFuture<'_, Result<std::fs::File, NodeError>> {
+    pub fn backup(&self) -> BoxFuture<'_, Result<SnapshotExport, NodeError>> {
         Box::pin(async move {
             self.read(|_| Ok(())).await?;
             let store = self.store.clone();
-            let written = blocking::run(move || {
-                let snapshot = store
-                    .write_snapshot(true)
-                    .map_err(|error| error.to_string())?;
-                // An open file stays readable when a newer snapshot replaces it.
-                std::fs::File::open(&snapshot.path).map_err(|error| error.to_string())
-            });
+            let written =
+                blocking::run(move || store.export_state().map_err(|error| error.to_string()));
             let opened = written.await.unwrap_or_else(|error| Err(error.to_string()));
             opened.map_err(|why| NodeError::Unavailable(format!("cannot write a snapshot: {why}")))
         })

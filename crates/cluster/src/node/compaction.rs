@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::{Node, disk_space};
 use crate::blocking;
+use crate::clock;
 use crate::raft::purge::RetainedBytes;
 
 /// How often to check whether the log should be compacted.
@@ -25,11 +26,16 @@ const LOG_DIVISOR: u64 = 8;
 const MAX_RETAINED_BYTES: u64 = 64 << 20;
 /// The same limit while a peer receives a snapshot, which may take a long time.
 const MAX_TRANSFER_RETAINED_BYTES: u64 = 4 << 30;
+/// A snapshot is also due if it would free this much of the state's files, and more than its own size, …
+const MIN_GARBAGE_BYTES: u64 = 8 << 20;
+/// … but at most once in this time.
+const GARBAGE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the sync marker is written.
 const SYNC_MARKER_INTERVAL: Duration = Duration::from_secs(1);
 /// Runs until the node stops.
 pub async fn run(node: Node, snapshot_every: u64) {
     let (mut asked_at, mut pause, mut applied) = (0, COMPACT_INTERVAL, 0);
+    let mut taken_at = clock::monotonic();
     loop {
         tokio::time::sleep(pause).await;
         let total_bytes = node.space().total_bytes;
@@ -39,7 +45,7 @@ pub async fn run(node: Node, snapshot_every: u64) {
             true => LOW_SPACE_INTERVAL,
             false => COMPACT_INTERVAL,
         };
-        let kept = retained_bytes(total_bytes, is_filling);
+        let kept = retained_bytes(total_bytes, is_filling && !node.has_peer_behind_snapshot());
         if let Err(error) = node.raft.purge(kept).await {
             tracing::debug!(%error, "cannot purge the log");
         }
@@ -55,11 +61,12 @@ pub async fn run(node: Node, snapshot_every: u64) {
         let growth = LogGrowth {
             entries: status.applied_index.saturating_sub(covered),
             bytes: log.bytes_after(covered),
-            freed_bytes: log.bytes_upto(status.applied_index),
             log_bytes: log.stats().disk_bytes,
             snapshot_bytes,
         };
-        let is_due = growth.is_snapshot_due(snapshot_every, max_log_bytes(total_bytes), is_filling);
+        let is_due = growth.is_snapshot_due(snapshot_every, max_log_bytes(total_bytes))
+            || is_filling && disk_space::would_snapshot_free_space(&node)
+            || clock::monotonic() - taken_at >= GARBAGE_INTERVAL && node.has_much_garbage();
         if !is_due || !is_filling && node.keeps_log_for_peer(growth.log_bytes, kept) {
             continue;
         }
@@ -70,7 +77,7 @@ pub async fn run(node: Node, snapshot_every: u64) {
             "taking a snapshot"
         );
         match node.raft.snapshot().await {
-            Ok(()) => asked_at = status.applied_index,
+            Ok(()) => (asked_at, taken_at) = (status.applied_index, clock::monotonic()),
             Err(error) => {
                 tracing::warn!(%error, "cannot take a snapshot");
                 pause = RETRY_DELAY;
@@ -84,8 +91,6 @@ pub async fn run(node: Node, snapshot_every: u64) {
 struct LogGrowth {
     entries: u64,
     bytes: u64,
-    /// The bytes that could be purged after another snapshot.
-    freed_bytes: u64,
     /// The size of the whole log.
     log_bytes: u64,
     snapshot_bytes: u64,
@@ -93,12 +98,8 @@ struct LogGrowth {
 
 impl LogGrowth {
     /// Whether to take a snapshot, given the thresholds in entries and bytes. The log must also have outgrown the last
-    /// snapshot, so that the cost per task stays constant. On an almost full disk, freeing space takes priority over
-    /// cost.
-    fn is_snapshot_due(&self, every_entries: u64, every_bytes: u64, is_filling: bool) -> bool {
-        if is_filling && self.entries > 0 && self.freed_bytes > self.snapshot_bytes / 4 {
-            return true;
-        }
+    /// snapshot, so that the cost per task stays constant.
+    fn is_snapshot_due(&self, every_entries: u64, every_bytes: u64) -> bool {
         let is_long = self.entries >= every_entries || self.bytes >= every_bytes;
         is_long && self.log_bytes >= self.snapshot_bytes
     }
@@ -143,6 +144,24 @@ pub async fn write_sync_markers(node: Node) {
 }
 
 impl Node {
+    fn has_much_garbage(&self) -> bool {
+        let space = self.store.estimate_space();
+        space.garbage >= MIN_GARBAGE_BYTES.max(space.snapshot)
+    }
+
+    /// Whether a peer lacks entries that could be purged. Its disk may be too full to receive a snapshot instead.
+    fn has_peer_behind_snapshot(&self) -> bool {
+        let status = self.raft.status();
+        let purgeable = self.raft.log().first_index().saturating_sub(1)..status.snapshot_index;
+        let others = status
+            .members
+            .iter()
+            .filter(|member| member.id != status.id);
+        others
+            .filter_map(|member| member.matched_index)
+            .any(|index| purgeable.contains(&index))
+    }
+
     /// Whether a peer still needs entries that a new snapshot would purge, and the disk has space for them.
     fn keeps_log_for_peer(&self, log_bytes: u64, kept: RetainedBytes) -> bool {
         // The log may take half of the space that would be free without it. The rest is for the state and its
@@ -170,8 +189,8 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn is_due(growth: &LogGrowth, is_filling: bool) -> bool {
-        growth.is_snapshot_due(100_000, max_log_bytes(2048 * MIB), is_filling)
+    fn is_due(growth: &LogGrowth) -> bool {
+        growth.is_snapshot_due(100_000, max_log_bytes(2048 * MIB))
     }
 
     #[test]
@@ -182,9 +201,8 @@ mod tests {
             log_bytes: bytes,
             ..LogGrowth::default()
         };
-        assert!(!is_due(&growth(255 * MIB), false));
-        assert!(is_due(&growth(256 * MIB), false));
-        assert!(!is_due(&growth(0), true));
+        assert!(!is_due(&growth(255 * MIB)));
+        assert!(is_due(&growth(256 * MIB)));
     }
 
     #[test]
@@ -192,15 +210,11 @@ mod tests {
         let growth = |log_bytes| LogGrowth {
             entries: 200_000,
             bytes: log_bytes,
-            freed_bytes: log_bytes,
             log_bytes,
             snapshot_bytes: 1000 * MIB,
         };
-        assert!(!is_due(&growth(999 * MIB), false));
-        assert!(is_due(&growth(1000 * MIB), false));
-        // Compaction is due earlier when disk space is low.
-        assert!(is_due(&growth(251 * MIB), true));
-        assert!(!is_due(&growth(250 * MIB), true));
+        assert!(!is_due(&growth(999 * MIB)));
+        assert!(is_due(&growth(1000 * MIB)));
     }
 
     #[test]

@@ -3,14 +3,70 @@
 //!
 //! The node that receives a call makes this decision, so the state machine has no rule for it.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::proto::durable::{Submit, Target, Update, bulk, command::Kind};
+use super::{Node, NodeError};
+use crate::proto::durable::{Command, Complete, Submit, Target, Update, bulk, command::Kind};
 use crate::store::View;
 
+/// The rejection of a write that is likely to be accepted soon.
+pub const DELAYED_MESSAGE: &str =
+    "the disk is almost full, so this call must wait until space is reclaimed; retry later";
+
+/// The limits that the last check of the disk has set, in addition to the node's health.
+#[derive(Debug)]
+pub struct Admission {
+    /// Once the log has written this many bytes, writes that need more space wait for the next check. A burst could
+    /// otherwise fill the disk between two checks.
+    pub max_log_bytes: AtomicU64,
+    /// Whether claims wait, because workers use space faster than it is reclaimed.
+    pub delays_claims: AtomicBool,
+}
+
+impl Default for Admission {
+    fn default() -> Self {
+        Self {
+            max_log_bytes: AtomicU64::new(u64::MAX),
+            delays_claims: AtomicBool::default(),
+        }
+    }
+}
+
+impl Node {
+    /// Rejects commands that the node's health or free space doesn't allow.
+    pub(super) fn check_admission(&self, commands: &[Command]) -> Result<(), NodeError> {
+        let kinds = || commands.iter().filter_map(|command| command.kind.as_ref());
+        let grows = || self.read_local(|view| Ok(kinds().any(|kind| needs_more_space(view, kind))));
+        let is_delayed = if self.health.accepts_all_writes() {
+            self.has_outrun_disk_check() && grows()?
+        } else {
+            let health = self.health.get();
+            if let Some(why) = health.growth_rejection()
+                && (health.write_rejection().is_some() || grows()?)
+            {
+                return Err(NodeError::Unavailable(why));
+            }
+            self.admission.delays_claims.load(Ordering::Relaxed)
+                && kinds().any(|kind| matches!(kind, Kind::Claim(_) | Kind::ClaimTasks(_)))
+        };
+        match is_delayed {
+            true => Err(NodeError::Unavailable(DELAYED_MESSAGE.to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    fn has_outrun_disk_check(&self) -> bool {
+        let limit = self.admission.max_log_bytes.load(Ordering::Relaxed);
+        limit < u64::MAX
+            && self.raft.log().stats().written_bytes + self.proposer.proposed_bytes() >= limit
+    }
+}
+
 /// Whether a command needs more space than the data that it replaces.
-pub fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
+fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
     match kind {
         Kind::Submit(_) | Kind::SubmitTasks(_) => true,
         Kind::PutSchedule(_) | Kind::RunSchedule(_) => true,
@@ -20,15 +76,8 @@ pub fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
         Kind::Update(Update {
             target, payload, ..
         }) => is_payload_larger(view, target.as_ref(), payload),
-        Kind::Complete(complete) => {
-            let has_several = !complete.further_tasks.is_empty();
-            has_several
-                || has_larger_next_payload(view, complete.target.as_ref(), &complete.next_task)
-        }
-        Kind::CompleteTasks(batch) => {
-            let mut tasks = batch.tasks.iter();
-            tasks.any(|task| has_larger_next_payload(view, task.target.as_ref(), &task.next_task))
-        }
+        Kind::Complete(complete) => submits_more(view, complete),
+        Kind::CompleteTasks(batch) => batch.tasks.iter().any(|task| submits_more(view, task)),
         Kind::Bulk(step) => match &step.act {
             Some(bulk::Act::Change(change)) => {
                 let payload = change.payload.as_ref();
@@ -40,14 +89,11 @@ pub fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
     }
 }
 
-/// Whether the next task has a larger payload than the task being completed.
-fn has_larger_next_payload(
-    view: &dyn View,
-    target: Option<&Target>,
-    next: &Option<Submit>,
-) -> bool {
-    next.as_ref()
-        .is_some_and(|next| is_payload_larger(view, target, &next.payload))
+/// Whether a completion submits several tasks, or one with a larger payload than its own.
+fn submits_more(view: &dyn View, complete: &Complete) -> bool {
+    let is_larger =
+        |next: &Submit| is_payload_larger(view, complete.target.as_ref(), &next.payload);
+    !complete.further_tasks.is_empty() || complete.next_task.as_ref().is_some_and(is_larger)
 }
 
 /// Whether a payload is larger than the target task's. An empty payload never is.

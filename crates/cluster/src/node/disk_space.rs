@@ -6,6 +6,9 @@
 //! second, it rejects all writes. If another voter has space, a node transfers leadership and rejects all writes as
 //! soon as it is below the first threshold, so that clients move to another node. A follower that has used half of its
 //! reserve accepts no more entries from its leader, because a failed log write would stop it.
+//!
+//! Finishing tasks needs space too, until it is reclaimed. Between the thresholds, claims therefore wait whenever
+//! workers would take the space that the next checkpoint and snapshot need.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +21,8 @@ use crate::background;
 use crate::blocking;
 use crate::clock;
 use crate::raft::pending_batches::BatchFailure;
-use crate::store::DiskSpace;
+use crate::store::rows::ExpiringKind;
+use crate::store::{DiskSpace, SpaceEstimate, View};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The interval while entries are arriving and the disk is filling up: large payloads can use up the remaining space in
@@ -38,8 +42,13 @@ const CHECKPOINT_DIVISOR: u64 = 8;
 const RESERVE_FILES: u64 = 64;
 /// The minimum inode reserve, for file systems with few inodes.
 const MIN_RESERVE_FILES: u64 = 4;
-/// Writes that need more space require this many times the inode reserve, since each large payload may become a file.
+/// Writes that need more space require this many times the inode reserve, since large payloads add files.
 const GROWTH_FILES_FACTOR: u64 = 4;
+
+/// Writes cannot use up this much space between two checks.
+const AMPLE_BYTES: u64 = 2 << 30;
+/// Even on a full disk, a snapshot is not taken to free less than this.
+const MIN_RECLAIMED_BYTES: u64 = 1 << 20;
 
 /// The required free space, in bytes or inodes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,9 +72,8 @@ impl Thresholds {
     /// A new snapshot needs space before the old one and the log can be deleted, so the reserve grows with the state.
     fn bytes(node: &Node, space: DiskSpace) -> Self {
         let for_all = reserve_bytes(space.total_bytes);
-        let checkpoint = node.store.checkpoint_bytes();
-        let checkpoint = checkpoint.min(space.total_bytes / CHECKPOINT_DIVISOR);
-        let next = checkpoint + node.store.snapshot_bytes();
+        let needs = estimate(node, space);
+        let next = needs.checkpoint + needs.snapshot + needs.drain;
         match space.total_bytes {
             0 => Self::default(),
             _ => Self {
@@ -100,6 +108,12 @@ impl Thresholds {
     }
 }
 
+fn estimate(node: &Node, space: DiskSpace) -> SpaceEstimate {
+    let mut needs = node.store.estimate_space();
+    needs.checkpoint = needs.checkpoint.min(space.total_bytes / CHECKPOINT_DIVISOR);
+    needs
+}
+
 /// The bytes that are reserved for writes in flight.
 pub fn reserve_bytes(total_bytes: u64) -> u64 {
     RESERVE_BYTES.min(total_bytes / RESERVE_DIVISOR)
@@ -120,6 +134,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
     loop {
         let broken = node.store().fatal_error();
         let broken = broken.map(|why| format!("cannot write checkpoints any longer: {why}"));
+        let log_bytes = node.raft.log().stats().written_bytes;
         let (looks, dir) = (node.clone(), data_dir.clone());
         let looked =
             blocking::run(move || (looks.raft.log().is_in_place(), inspect_disk(&looks, &dir)))
@@ -138,6 +153,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
         let (now, why) = evaluate_space(&node, space, refusal, &data_dir, room);
         let waits = !has_other.load(Ordering::Relaxed) && can_reclaim_space(&node, space);
         node.makes_room.store(waits, Ordering::Relaxed);
+        let is_near = update_admission(&node, space, log_bytes);
         let health = match now {
             SpaceLevel::Enough => Health::Ready,
             SpaceLevel::Little if !has_other.load(Ordering::Relaxed) => Health::Tight(format!(
@@ -162,7 +178,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
             node.raft.batches().fail_all(BatchFailure::HeldUp);
         }
         let before = std::mem::replace(&mut written, node.raft.status().last_log_index);
-        let is_urgent = written != before && is_space_low(&node);
+        let is_urgent = waits || written != before && (is_near || is_space_low(&node));
         tokio::time::sleep(if is_urgent { SHORT_INTERVAL } else { INTERVAL }).await;
     }
 }
@@ -237,12 +253,64 @@ fn evaluate_space(
     (by_bytes, why)
 }
 
-/// Whether space is low only because of the log, so that compaction will free enough.
-fn can_reclaim_space(node: &Node, space: DiskSpace) -> bool {
+/// Sets the limits that apply until the next check. Returns whether fast producers could reach them before it.
+fn update_admission(node: &Node, space: DiskSpace, log_bytes: u64) -> bool {
     let least = Thresholds::bytes(node, space);
-    let log_bytes = node.raft.log().stats().disk_bytes;
+    let headroom = match space.total_bytes {
+        0 => u64::MAX,
+        _ => space.free_bytes.saturating_sub(least.for_growth),
+    };
+    // A payload is in the log and in the state until the next snapshot, and other nodes admit writes too.
+    let limit = match headroom < AMPLE_BYTES {
+        true => log_bytes + headroom.max(least.for_all) / 4,
+        false => u64::MAX,
+    };
+    let admission = &node.admission;
+    admission.max_log_bytes.store(limit, Ordering::Relaxed);
+    admission
+        .delays_claims
+        .store(must_delay_claims(node, space), Ordering::Relaxed);
+    headroom < AMPLE_BYTES / 4
+}
+
+/// Claims wait only for space that will return. The exception is the last bit, which is kept for purges and clean-up.
+fn must_delay_claims(node: &Node, space: DiskSpace) -> bool {
+    let needs = estimate(node, space);
+    let free = space.free_bytes + space.unfinished_bytes;
+    let Some(spare) = free.checked_sub(reserve_bytes(space.total_bytes) * 3 / 2) else {
+        return true;
+    };
+    if space.total_bytes == 0 || spare >= needs.checkpoint / 2 + needs.snapshot {
+        return false;
+    }
+    let responses = node
+        .store
+        .lock()
+        .ledger()
+        .history()
+        .bytes_of(ExpiringKind::Response);
+    let limit = node.max_bytes_of(ExpiringKind::Response);
+    limit.is_some_and(|limit| responses > limit)
+        || spare >= needs.snapshot && would_snapshot_free_space(node)
+}
+
+/// Whether a snapshot would free enough to be worth its cost on an almost full disk.
+pub fn would_snapshot_free_space(node: &Node) -> bool {
+    let (status, log) = (node.raft.status(), node.raft.log());
+    let covered = log.bytes_upto(status.snapshot_index);
+    let purgeable = log.bytes_upto(status.applied_index).saturating_sub(covered);
+    let store = node.store.estimate_space();
+    purgeable + store.garbage > MIN_RECLAIMED_BYTES.max(store.snapshot / 4)
+}
+
+/// Whether space is low only because of the log and deleted rows, so that compaction will free enough.
+fn can_reclaim_space(node: &Node, space: DiskSpace) -> bool {
+    let (least, log) = (Thresholds::bytes(node, space), node.raft.log());
+    let reclaimable = log.stats().disk_bytes + node.store.estimate_space().garbage;
     least.level(space.free_bytes, SpaceLevel::Little) != SpaceLevel::Enough
-        && space.free_bytes + log_bytes >= least.for_growth
+        && space.free_bytes + reclaimable >= least.for_growth
+        && (would_snapshot_free_space(node)
+            || log.bytes_upto(node.raft.status().snapshot_index) > 0)
 }
 
 /// Whether the log should be compacted immediately, because space will soon be insufficient.

@@ -98,7 +98,7 @@ impl HealthState {
             };
             let is_same = std::mem::discriminant(health) == std::mem::discriminant(&to);
             let changes = is_about_room(health) && !is_same;
-            if changes {
+            if is_about_room(health) {
                 *health = to;
             }
             changes

@@ -116,8 +116,9 @@ pub struct NodeInner {
     /// The health that the free disk space allows, which applies unless the node is unavailable for another reason.
     /// `None` until the first check.
     room: Mutex<Option<Health>>,
-    /// Whether space is low only because of the log, which is being compacted.
+    /// Whether space is low only because of data that is being compacted.
     makes_room: AtomicBool,
+    admission: disk_growth::Admission,
     /// The observed clock skew.
     clocks: Mutex<clock_skew::SkewState>,
     /// Decides whether a schedule may submit its task. No schedule runs until this is set.
@@ -217,22 +218,7 @@ impl Node {
 
     fn check_writes(&self, commands: &[durable::Command]) -> Result<(), NodeError> {
         self.check_version(commands)?;
-        if self.health.accepts_all_writes() {
-            return Ok(());
-        }
-        let health = self.health.get();
-        let Some(why) = health.growth_rejection() else {
-            return Ok(());
-        };
-        let mut kinds = commands.iter().filter_map(|command| command.kind.as_ref());
-        if health.write_rejection().is_some()
-            || self.read_local(|view| {
-                Ok(kinds.any(|kind| disk_growth::needs_more_space(view, kind)))
-            })?
-        {
-            return Err(NodeError::Unavailable(why));
-        }
-        Ok(())
+        self.check_admission(commands)
     }
 
     /// The tasks that a worker's session holds, as far as this node knows.

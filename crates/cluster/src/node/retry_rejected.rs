@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::disk_growth::DELAYED_MESSAGE;
 use super::health::Health;
 use super::{Node, NodeError};
 use crate::clock;
@@ -24,6 +25,7 @@ impl Node {
         let is_short = matches!(self.health.get(), Health::Tight(_) | Health::ReadOnly(_));
         match refusal {
             NodeError::TooEarly(_) => VERSION_TIMEOUT,
+            NodeError::Unavailable(why) if why == DELAYED_MESSAGE => SPACE_TIMEOUT,
             NodeError::Unavailable(_) if is_short && self.makes_room.load(Ordering::Relaxed) => {
                 SPACE_TIMEOUT
             }

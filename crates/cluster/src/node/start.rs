@@ -77,6 +77,7 @@ impl Node {
             space: Mutex::default(),
             room: Mutex::default(),
             makes_room: AtomicBool::default(),
+            admission: super::disk_growth::Admission::default(),
             clocks: Mutex::default(),
             may_tick: OnceLock::new(),
         }));

@@ -99,6 +99,8 @@ pub struct LogStats {
     pub syncs: u64,
     /// Bytes on disk.
     pub disk_bytes: u64,
+    /// The bytes written since startup.
+    pub written_bytes: u64,
 }
 
 impl LogStore {
@@ -196,6 +198,7 @@ impl LogStore {
         LogStats {
             syncs: log.syncs(),
             disk_bytes: log.disk_bytes(),
+            written_bytes: log.written_bytes(),
         }
     }
 

@@ -264,8 +264,11 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 /// Takes a checkpoint and writes a snapshot of it. The log can then be purged up to that point.
 pub(super) async fn write_snapshot(store: &Store) -> Result<SnapshotFile, io::Error> {
     store.wait_until_durable().await?;
+    // If the disk is too full for a checkpoint, a snapshot of the previous one may free the space.
+    let covered = store.newest_snapshot()?.map_or(0, |newest| newest.index);
+    let fresh = store.checkpoint_error().is_none() || store.checkpoint_index() <= covered;
     let store = store.clone();
-    Ok(blocking::run_low_priority(SNAPSHOT_THREAD, move || store.write_snapshot(true)).await??)
+    Ok(blocking::run_low_priority(SNAPSHOT_THREAD, move || store.write_snapshot(fresh)).await??)
 }
 
 fn open_snapshot(path: PathBuf) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {

@@ -100,13 +100,19 @@ fn apply_command<S: ViewMut>(
         key,
         audit_record,
     } = command;
+    let payloads = match (&key, &kind) {
+        (Some(_), Some(kind)) => rules::stored_outcome::request_payloads(kind),
+        _ => Vec::new(),
+    };
     let perform_audited = |store: &mut S| match audit_record {
         None => dispatch(store, now, kind),
         Some(record) => admin::audit::apply_audited(store, now, *record, kind, dispatch),
     };
     match key {
         None => perform_audited(store),
-        Some(key) => rules::idempotency_records::apply_once(store, now, key, perform_audited),
+        Some(key) => {
+            rules::idempotency_records::apply_once(store, now, key, &payloads, perform_audited)
+        }
     }
 }
 

@@ -8,8 +8,10 @@
 //! Numbers are little-endian. Each file format defines its kinds of blocks, and which one ends the file.
 
 use std::fs::File;
-use std::io::{BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::disk_activity;
 use crate::store::durable_fs::io_error;
@@ -17,7 +19,11 @@ use crate::store::error::{Result, StoreError};
 use crate::store::incremental_sync::{IncrementalSyncFile, WRITEBACK_BYTES};
 
 const MAGIC_BYTES: usize = 8;
-const HEADER_BYTES: usize = 9;
+const FILE_HEADER_BYTES: usize = MAGIC_BYTES + size_of::<u32>();
+/// The size of a block without its bytes.
+pub const HEADER_BYTES: usize = 9;
+/// The offset of the first block's bytes.
+pub const FIRST_BLOCK_OFFSET: usize = FILE_HEADER_BYTES + HEADER_BYTES;
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// A file format and its version.
@@ -27,6 +33,21 @@ pub struct Format {
     pub magic: [u8; MAGIC_BYTES],
     /// The version that is written, and the only one that is read.
     pub version: u32,
+}
+
+impl Format {
+    /// The bytes before the first block.
+    pub fn file_header(self) -> Vec<u8> {
+        [&self.magic[..], &self.version.to_le_bytes()].concat()
+    }
+}
+
+/// The part of a block that precedes its bytes.
+pub fn block_header(kind: u8, bytes: &[u8]) -> Result<[u8; HEADER_BYTES]> {
+    let too_large = |_| StoreError::Checkpoint("block exceeds 4 GiB".to_owned());
+    let [l0, l1, l2, l3] = u32::try_from(bytes.len()).map_err(too_large)?.to_le_bytes();
+    let [c0, c1, c2, c3] = checksum(kind, bytes).to_le_bytes();
+    Ok([l0, l1, l2, l3, c0, c1, c2, c3, kind])
 }
 
 /// Writes blocks.
@@ -47,19 +68,13 @@ impl BlockWriter {
             file: BufWriter::with_capacity(WRITEBACK_BYTES, IncrementalSyncFile::new(file)),
             written: 0,
         };
-        writer.write_raw(&format.magic)?;
-        writer.write_raw(&format.version.to_le_bytes())?;
+        writer.write_raw(&format.file_header())?;
         Ok(writer)
     }
 
     /// Writes one block.
     pub fn write(&mut self, kind: u8, bytes: &[u8]) -> Result<()> {
-        let length = u32::try_from(bytes.len());
-        let length =
-            length.map_err(|_| StoreError::Checkpoint("block exceeds 4 GiB".to_owned()))?;
-        self.write_raw(&length.to_le_bytes())?;
-        self.write_raw(&checksum(kind, bytes).to_le_bytes())?;
-        self.write_raw(&[kind])?;
+        self.write_raw(&block_header(kind, bytes)?)?;
         self.write_raw(bytes)
     }
 
@@ -71,10 +86,26 @@ impl BlockWriter {
         Ok(self.written)
     }
 
-    fn write_raw(&mut self, bytes: &[u8]) -> Result<()> {
+    /// Writes bytes outside a block.
+    pub fn write_raw(&mut self, bytes: &[u8]) -> Result<()> {
         self.written += bytes.len() as u64;
         let put = self.file.write_all(bytes);
         put.map_err(io_error("write", &self.path))
+    }
+}
+
+/// Reads a shared file at its own offset.
+#[derive(Debug)]
+struct OffsetReader {
+    file: Arc<File>,
+    at: u64,
+}
+
+impl Read for OffsetReader {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read_at(buf, self.at)?;
+        self.at += length as u64;
+        Ok(length)
     }
 }
 
@@ -82,7 +113,8 @@ impl BlockWriter {
 #[derive(Debug)]
 pub struct BlockReader {
     path: PathBuf,
-    file: BufReader<File>,
+    file: BufReader<OffsetReader>,
+    file_bytes: u64,
     /// The number of unread bytes. A larger block length is treated as corruption, so no memory is allocated for it.
     left: u64,
 }
@@ -95,7 +127,14 @@ impl BlockReader {
         let left = file.metadata().map_err(io_error("open", path))?.len();
         let mut reader = Self {
             path: path.to_owned(),
-            file: BufReader::with_capacity(BUFFER_BYTES, file),
+            file: BufReader::with_capacity(
+                BUFFER_BYTES,
+                OffsetReader {
+                    file: file.into(),
+                    at: 0,
+                },
+            ),
+            file_bytes: left,
             left,
         };
         if reader.read_array::<MAGIC_BYTES>()? != format.magic {
@@ -106,6 +145,17 @@ impl BlockReader {
             return Err(reader.corruption_error(&format!("unknown version {version}")));
         }
         Ok(reader)
+    }
+
+    /// Another reader that begins at the first block, even if the file has been deleted.
+    pub fn rewound(&self) -> Self {
+        let (file, at) = (self.file.get_ref().file.clone(), FILE_HEADER_BYTES as u64);
+        Self {
+            path: self.path.clone(),
+            file: BufReader::with_capacity(BUFFER_BYTES, OffsetReader { file, at }),
+            file_bytes: self.file_bytes,
+            left: self.file_bytes - at,
+        }
     }
 
     /// The next block; `None` at the end of the file.

@@ -5,7 +5,15 @@ use std::path::Path;
 
 use crate::disk_activity;
 use crate::simulation;
+use crate::store::durable_fs::io_error;
+use crate::store::error::{Result, StoreError};
 
+/// Free space that checkpoints and snapshots leave to the log.
+pub const RESERVED_LOG_BYTES: u64 = 16 << 20;
+/// On a small disk, they leave its size divided by this, so that they still work when a node rejects all writes.
+const RESERVED_LOG_DIVISOR: u64 = 32;
+/// Above this much free space, a disk is not short of it, however large it is.
+const AMPLE_BYTES: u64 = 4 << 30;
 /// The size and free space of a simulated disk. Using the real free space would make simulations nondeterministic.
 const SIMULATED_BYTES: u64 = 1 << 40;
 
@@ -24,7 +32,32 @@ pub struct DiskSpace {
     pub unfinished_bytes: u64,
 }
 
+/// Checks that the disk of a directory has space for this many bytes, and then still some for the log.
+///
+/// # Errors
+/// If it hasn't, or can't be inspected.
+pub fn check_space(path: &Path, bytes: u64) -> Result<()> {
+    let space = DiskSpace::of(path).map_err(io_error("inspect", path))?;
+    let reserved = RESERVED_LOG_BYTES.min(space.total_bytes / RESERVED_LOG_DIVISOR);
+    let missing = bytes
+        .saturating_add(reserved)
+        .saturating_sub(space.free_bytes);
+    if missing == 0 || space.total_bytes == 0 {
+        return Ok(());
+    }
+    Err(StoreError::NoSpace {
+        path: path.to_owned(),
+        free: space.free_bytes,
+        missing,
+    })
+}
+
 impl DiskSpace {
+    /// Whether freeing space on a directory's disk matters more than the writes that it costs.
+    pub(super) fn is_low(path: &Path) -> bool {
+        Self::of(path).is_ok_and(|space| space.free_bytes < AMPLE_BYTES.min(space.total_bytes / 2))
+    }
+
     /// Queries the disk that holds this file or directory.
     ///
     /// # Errors

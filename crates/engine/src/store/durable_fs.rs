@@ -81,6 +81,30 @@ pub fn create_dir(path: &Path) -> Result<()> {
     sync_dir(parent(path))
 }
 
+/// Frees the disk space of a file's first bytes, if the file system supports that.
+pub fn discard_start(path: &Path, bytes: u64) {
+    #[cfg(target_os = "linux")]
+    if let Ok(file) = File::options().write(true).open(path) {
+        use rustix::fs::{FallocateFlags, fallocate};
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        _ = fallocate(file, flags, 0, bytes);
+    }
+    let _ = (path, bytes);
+}
+
+/// The size of a file, or of all files below a directory.
+pub fn tree_bytes(path: &Path) -> Result<u64> {
+    let found = fs::metadata(path).map_err(io_error("inspect", path))?;
+    if !found.is_dir() {
+        return Ok(found.len());
+    }
+    let mut bytes = 0;
+    for entry in fs::read_dir(path).map_err(io_error("read", path))? {
+        bytes += tree_bytes(&entry.map_err(io_error("read", path))?.path())?;
+    }
+    Ok(bytes)
+}
+
 fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

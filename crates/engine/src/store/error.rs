@@ -43,6 +43,16 @@ pub enum StoreError {
         /// The newest supported version.
         known: u32,
     },
+    /// An operation was not attempted or was abandoned, because the disk lacks space for it.
+    #[error("the disk is full: {} has {} MiB free, and needs at least {} MiB more", path.display(), free >> 20, missing.div_ceil(1 << 20))]
+    NoSpace {
+        /// A directory on the disk.
+        path: PathBuf,
+        /// The free bytes.
+        free: u64,
+        /// The additional bytes that are needed.
+        missing: u64,
+    },
     /// The embedded store failed.
     #[error("checkpoint: {0}")]
     Checkpoint(String),
@@ -67,6 +77,7 @@ impl StoreError {
     pub fn is_disk_full(&self) -> bool {
         let source = match self {
             Self::Io { source, .. } | Self::Sled { source, .. } => source,
+            Self::NoSpace { .. } => return true,
             _ => return false,
         };
         matches!(

@@ -369,6 +369,7 @@ pub(crate) fn replace_row(
         request_digest: 0,
         expires_ns,
         value: message.encode_to_vec().into(),
+        payloads: Vec::new(),
     };
     let mut changes = Vec::with_capacity(2);
     if let Some(earlier) = view.expiring_row(&name)? {

@@ -5,13 +5,14 @@
 //! The state exists in three forms. The Raft log contains every command since the last snapshot, and is the only one
 //! that is synced for each operation. The checkpoint (sled) makes startup fast and allows the state to be larger than
 //! memory. The snapshot is used to rebuild sled, and is the content of a backup. After a crash, the log is replayed
-//! from the checkpoint's position.
+//! from the checkpoint's position. The checkpoint and the snapshot share one copy of each large payload.
 //!
 //! Imports are acyclic. From the bottom up: `rows`, `change`, `stats`, `ledger` (aggregates over all rows), and the
-//! state machine's interfaces, [`view`] and [`limit_capacity`] (the remaining capacity of limits); then `layers`,
+//! state machine's interfaces, [`view`] and [`limit_capacity`] (the remaining capacity of limits); then `layers`, `blobs`,
 //! `checkpoint`, `memtable`, `snapshot`, `recovery` (opens and rebuilds checkpoints), `handle` and `integrity`.
 //! [`reserved`] defines all names and numbers reserved for internal use.
 
+mod blobs;
 mod block_file;
 mod change;
 mod checkpoint;
@@ -44,9 +45,9 @@ pub mod view;
 pub mod virtual_time;
 
 pub use change::Change;
-pub use disk_space::DiskSpace;
+pub use disk_space::{DiskSpace, check_space};
 pub use error::StoreError;
-pub use handle::{Store, StoreGuard};
+pub use handle::{SpaceEstimate, Store, StoreGuard};
 pub use incremental_sync::IncrementalSyncFile;
 pub use integrity::{
     read_data_loss_marker, read_divergence_marker, read_log_conflict_marker, scrub, verify,
@@ -61,6 +62,6 @@ pub use memtable::state::StoreState;
 pub use memtable::{claim_wakeups, failed_tasks, hash_history, lease_events, waiters};
 pub use options::{CheckpointHook, StoreMetrics, StoreOptions};
 pub use progress::{ProgressReporter, ProgressTracker};
-pub use snapshot::chunks::read_chunks;
+pub use snapshot::export::{ExportChunks, SnapshotExport};
 pub use snapshot::file::{SnapshotFile, SnapshotReader, parse_position, read_snapshot};
 pub use view::{AdmissibleCount, OversizedHeads, TaskPage, TimerRange, UuidPage, View, ViewMut};

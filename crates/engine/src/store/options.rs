@@ -88,6 +88,6 @@ pub struct StoreMetrics {
     pub checkpoint_duration: Duration,
     /// Failed attempts to write a checkpoint.
     pub checkpoint_failures: u64,
-    /// The size on disk when the last checkpoint was written.
+    /// The size of sled and the payload segments.
     pub checkpoint_disk_bytes: u64,
 }

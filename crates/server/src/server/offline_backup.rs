@@ -88,7 +88,7 @@ pub fn back_up_offline(
     let live = store.lock().counts().total();
     let restored_from = lineage::restored_from(&*store.lock(), &identity.cluster_id.to_string())?;
     Ok(OfflineBackup {
-        file: store.write_snapshot(true)?.path,
+        file: copy.write_backup(&store)?,
         identity,
         live,
         term: last.term,

@@ -1,7 +1,7 @@
 //! Accepts commands, and queues them for the orderer on the leader or for the forwarder on a follower.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +36,8 @@ pub struct Proposer {
     orderer: mpsc::Sender<OrdererInput>,
     forwarder: mpsc::Sender<Proposal>,
     in_flight: Arc<AtomicUsize>,
+    /// The part of `in_flight` that waits to be proposed.
+    unproposed: Arc<AtomicUsize>,
 }
 
 impl Proposer {
@@ -48,6 +50,7 @@ impl Proposer {
             orderer,
             forwarder,
             in_flight: Arc::default(),
+            unproposed: Arc::default(),
         };
         (proposer, to_order, to_forward)
     }
@@ -112,9 +115,18 @@ impl Proposer {
     ///
     /// # Errors
     /// If the limit on bytes in flight would be exceeded.
-    pub fn reserve(&self, commands: &[durable::Command]) -> Result<BytesInFlight, NodeError> {
+    pub fn reserve(&self, commands: &[durable::Command]) -> Result<[BytesInFlight; 2], NodeError> {
         let bytes = commands.iter().map(prost::Message::encoded_len).sum();
-        reserve_bytes(&self.in_flight, bytes)
+        Ok([
+            reserve_bytes(&self.in_flight, bytes)?,
+            reserve_bytes(&self.unproposed, bytes)?,
+        ])
+    }
+
+    /// The size of the commands that were proposed and have no outcome yet.
+    pub fn proposed_bytes(&self) -> u64 {
+        let in_flight = self.in_flight.load(Ordering::Relaxed);
+        in_flight.saturating_sub(self.unproposed.load(Ordering::Relaxed)) as u64
     }
 
     /// The Raft group that commands go to.

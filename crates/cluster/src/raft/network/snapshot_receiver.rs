@@ -22,8 +22,8 @@ use crate::raft::codec::membership_from_bytes;
 use crate::raft::partial_snapshot::PartialSnapshot;
 use crate::raft::state_machine::{SNAPSHOT_THREAD, SnapshotData};
 use crate::raft::types::TypeConfig;
-use crate::store::IncrementalSyncFile;
 use crate::store::verify::check_snapshot;
+use crate::store::{IncrementalSyncFile, check_space};
 use prost::Message;
 
 /// How long a partial snapshot is kept for the transfer to resume.
@@ -56,6 +56,9 @@ pub async fn receive(
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let meta = decode_meta(&start)?;
     let path = begin_or_resume(raft, &start)?;
+    let remaining = start.file_bytes.saturating_sub(start.offset);
+    check_space(raft.store.directory(), remaining)
+        .map_err(|error| Status::unavailable(format!("cannot receive a snapshot: {error}")))?;
     tracing::info!(
         bytes = start.file_bytes,
         held_bytes = start.offset,

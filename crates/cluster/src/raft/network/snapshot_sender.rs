@@ -1,9 +1,8 @@
 //! Sends a snapshot to a peer, and resumes the transfer if the connection breaks.
 
-use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -22,13 +21,12 @@ use super::wire;
 use crate::background;
 use crate::blocking;
 use crate::clock;
-use crate::disk_activity;
 use crate::proto::peer::{self, SnapshotStart, snapshot_chunk::Part};
 use crate::raft::codec::{log_id_to_proto, membership_to_proto};
 use crate::raft::member_id::MemberId;
 use crate::raft::state_machine::{self, SnapshotData};
 use crate::raft::types::{TypeConfig, Vote};
-use crate::store::read_chunks;
+use crate::store::{ExportChunks, SnapshotExport, Store, StoreError};
 
 /// The number of snapshot messages buffered for a slow peer.
 const CHUNK_BUFFER: usize = 4;
@@ -67,20 +65,6 @@ impl Drop for TransferGuard<'_> {
     }
 }
 
-/// Reads a file at its own offset, which is unaffected by readers that belong to earlier connections.
-struct OffsetReader {
-    file: Arc<File>,
-    at: u64,
-}
-
-impl Read for OffsetReader {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        let length = self.file.read_at(buf, self.at)?;
-        self.at += length as u64;
-        Ok(length)
-    }
-}
-
 impl NetSnapshot<TypeConfig> for RaftPeer {
     type SnapshotData = SnapshotData;
 
@@ -109,11 +93,10 @@ impl RaftPeer {
         snapshot: SnapshotOf<TypeConfig, SnapshotData>,
     ) -> Result<SnapshotResponse<TypeConfig>, SendFailure> {
         let failed = |error: io::Error| SendFailure::Network(NetworkError::new(&error));
-        // While open, the file can be read even if a newer snapshot replaces it.
-        let file = {
-            let _disk = disk_activity::begin();
-            Arc::new(File::open(&snapshot.snapshot.path).map_err(failed)?)
-        };
+        let (export, file_bytes) = self
+            .open_export(snapshot.snapshot.path)
+            .await
+            .map_err(failed)?;
         let mut start = SnapshotStart {
             vote: Some(wire::encode_vote(vote)),
             last_log_id: wire::encode_log_id(snapshot.meta.last_log_id),
@@ -123,7 +106,7 @@ impl RaftPeer {
                 membership.log_id = stored.log_id().as_ref().map(log_id_to_proto);
                 membership
             }),
-            file_bytes: file.metadata().map_err(failed)?.len(),
+            file_bytes,
             log_outline: wire::encode_log_ids(&self.log.outline()),
             ..SnapshotStart::default()
         };
@@ -135,17 +118,14 @@ impl RaftPeer {
             start.offset = retry(retries, || self.query_received_bytes(&start))
                 .await
                 .map_err(|status| unreachable_error(&status))?;
-            let rest = OffsetReader {
-                file: file.clone(),
-                at: start.offset,
-            };
+            let rest = export.chunks(start.offset);
             let sent_bytes = sending.sent_bytes.clone();
             let status = match self.send_from_offset(&start, rest, sent_bytes).await {
                 Ok(answer) => break answer,
                 Err(status) => status,
             };
             if status.code() == Code::DataLoss {
-                self.rewrite_snapshot().await;
+                rewrite_snapshot(&self.store, status.message()).await;
                 return Err(unreachable_error(&status));
             }
             // Retry here while attempts make progress: Raft would back off, and might then start over with a newer
@@ -206,7 +186,7 @@ impl RaftPeer {
     async fn send_from_offset(
         &self,
         start: &SnapshotStart,
-        rest: OffsetReader,
+        rest: ExportChunks,
         sent_bytes: Arc<AtomicU64>,
     ) -> Result<peer::SnapshotResponse, Status> {
         tracing::info!(
@@ -217,22 +197,41 @@ impl RaftPeer {
         );
         let (chunks, stream) = mpsc::channel(CHUNK_BUFFER);
         let mut client = self.client()?;
-        background::spawn(send_chunks(start.clone(), rest, chunks, sent_bytes));
+        background::spawn(send_chunks(
+            start.clone(),
+            self.store.clone(),
+            rest,
+            chunks,
+            sent_bytes,
+        ));
         let answer = client.install_snapshot(ReceiverStream::new(stream)).await;
         self.peers.record_response(self.target, &answer);
         answer.map(tonic::Response::into_inner)
     }
 
-    /// Writes a new snapshot after a peer has found this node's snapshot corrupt. The next attempt sends the new one.
-    async fn rewrite_snapshot(&self) {
-        match state_machine::write_snapshot(&self.store).await {
-            Ok(_) => {
-                tracing::warn!(
-                    "a peer reported this node's snapshot as corrupt; wrote a new snapshot"
-                )
-            }
-            Err(error) => tracing::error!(%error, "cannot write a new snapshot; will retry"),
+    /// Opens a snapshot, and determines the size of its stream.
+    async fn open_export(&self, path: PathBuf) -> io::Result<(SnapshotExport, u64)> {
+        let store = self.store.clone();
+        let opened = blocking::run(move || {
+            let export = store.export_snapshot(&path)?;
+            export.bytes().map(|bytes| (export, bytes))
+        });
+        let opened = opened.await?;
+        if let Err(error @ StoreError::Damaged { .. }) = &opened {
+            rewrite_snapshot(&self.store, &error.to_string()).await;
         }
+        Ok(opened?)
+    }
+}
+
+/// Replaces a snapshot that this node or the peer has found corrupt. The next attempt sends the new one.
+async fn rewrite_snapshot(store: &Store, reason: &str) {
+    match state_machine::write_snapshot(store).await {
+        Ok(_) => tracing::warn!(
+            reason,
+            "this node's snapshot was corrupt; wrote a new snapshot"
+        ),
+        Err(error) => tracing::error!(%error, "cannot write a new snapshot; will retry"),
     }
 }
 
@@ -257,14 +256,14 @@ fn unreachable_error(status: &Status) -> SendFailure {
 /// stream early, which the receiver detects from the length.
 async fn send_chunks(
     start: SnapshotStart,
-    rest: OffsetReader,
+    store: Store,
+    mut pieces: ExportChunks,
     chunks: mpsc::Sender<peer::SnapshotChunk>,
     all_sent_bytes: Arc<AtomicU64>,
 ) {
     let started = clock::monotonic();
     let offset = start.offset;
     let mut sent_bytes = 0;
-    let mut pieces = read_chunks(rest);
     let mut part = Part::Start(start);
     loop {
         if let Part::Data(data) = &part {
@@ -277,18 +276,15 @@ async fn send_chunks(
         all_sent_bytes.store(offset + sent_bytes, Ordering::Relaxed);
         let due = started + Duration::from_secs_f64(sent_bytes as f64 / BYTES_PER_S);
         tokio::time::sleep(due.saturating_sub(clock::monotonic())).await;
-        let read = blocking::run(move || {
-            let _disk = disk_activity::begin();
-            (pieces.next(), pieces)
-        })
-        .await;
+        let read = blocking::run(move || (pieces.next(), pieces)).await;
         part = match read {
             Ok((Some(Ok(data)), rest)) => {
                 pieces = rest;
                 Part::Data(data)
             }
             Ok((None, _)) => break,
-            Ok((Some(Err(error)), _)) | Err(error) => {
+            Ok((Some(Err(error)), _)) => return rewrite_snapshot(&store, &error.to_string()).await,
+            Err(error) => {
                 tracing::warn!(%error, "cannot read the snapshot");
                 return;
             }

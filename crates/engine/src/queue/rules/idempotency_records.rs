@@ -7,10 +7,12 @@
 //! so a retry finds both or neither, on any node and under any leader. Keys are looked up only while a log entry is
 //! applied, so a retry never has to wait for a call that is tracked in memory.
 
+use bytes::Bytes;
+
+use super::stored_outcome;
 use crate::now::Now;
 use crate::proto::durable::RequestKey;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::encoding::{decode, encode};
 use crate::store::rows::{ExpiringKey, ExpiringRow, Name};
 use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
@@ -65,6 +67,7 @@ pub(crate) fn apply_once<S: ViewMut>(
     store: &mut S,
     now: Now,
     key: RequestKey,
+    request_payloads: &[Bytes],
     perform_once: impl FnOnce(&mut S) -> Result<Outcome, StoreError>,
 ) -> Result<Outcome, StoreError> {
     let Ok(digest) = <[u8; 16]>::try_from(&key.request_digest[..]) else {
@@ -80,7 +83,7 @@ pub(crate) fn apply_once<S: ViewMut>(
     };
     if let Some(answer) = answer {
         return match answer.request_digest == request_digest {
-            true => decode("an idempotency record", &answer.value),
+            true => stored_outcome::decode(&answer, request_payloads),
             false => Ok(Outcome::Refused(Rejection::KeyReused)),
         };
     }
@@ -95,10 +98,12 @@ pub(crate) fn apply_once<S: ViewMut>(
                 footprint: expired.footprint(&name),
             })?;
         }
+        let (value, payloads) = stored_outcome::encode(store, &outcome, request_payloads)?;
         let answer = ExpiringRow {
             request_digest,
             expires_ns: now.steady_ns.saturating_add(key.window_ns),
-            value: encode(&outcome)?.into(),
+            value,
+            payloads,
         };
         store.record(Change::insert_expiring(name, answer))?;
     }

@@ -4,5 +4,6 @@ pub(super) mod archive;
 pub(super) mod backoff;
 pub mod idempotency_records;
 pub(super) mod release;
+pub(super) mod stored_outcome;
 pub mod transition;
 pub(super) mod unique_keys;

@@ -84,6 +84,7 @@ fn to_stored(seq: u64, row: &StepRow) -> Result<(Name, ExpiringRow), StoreError>
         request_digest: 0,
         expires_ns: i64::MAX,
         value: encode(row)?.into(),
+        payloads: Vec::new(),
     };
     Ok((row_key(seq, row.name()), stored))
 }

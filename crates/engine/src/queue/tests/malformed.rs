@@ -188,6 +188,7 @@ fn a_remembered_answer_that_is_none_is_damage() {
         request_digest: u128::from_be_bytes([1; 16]),
         expires_ns: 5,
         value: Bytes::from_static(b"damaged"),
+        payloads: Vec::new(),
     };
     store
         .record(Change::insert_expiring("k".into(), answer))

@@ -23,6 +23,7 @@ mod malformed;
 mod model;
 mod model_assertions;
 mod model_types;
+mod payload_storage;
 mod promotion;
 mod property;
 mod queue_settings_model;

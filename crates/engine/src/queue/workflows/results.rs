@@ -12,6 +12,7 @@ use super::links;
 use crate::now::Now;
 use crate::proto::durable::{Complete, Found, ResultsHeld};
 use crate::queue::base::document;
+use crate::queue::base::payloads::PayloadBudget;
 use crate::store::reserved::RESULT_BYTES;
 use crate::store::rows::{ExpiringKey, ExpiringRow, Expiry, Footprint, Name, Task};
 use crate::store::{Change, StoreError, View};
@@ -86,6 +87,7 @@ pub(crate) fn save(
             .saturating_add(complete.kept_ns)
             .saturating_add(EXPIRY_OFFSET_NS),
         value: found.encode_to_vec().into(),
+        payloads: Vec::new(),
     };
     let mut held = ResultBytes::read(view)?;
     let mut changes = Vec::new();
@@ -127,11 +129,16 @@ pub(crate) fn purge_expired(
     }
     let mut held = ResultBytes::read(view)?;
     let mut changes = Vec::new();
-    while let Some((expiry, footprint)) = next.take_if(|_| changes.len() < limit) {
+    let mut budget = PayloadBudget::for_step(view);
+    while let Some((expiry, footprint)) =
+        next.take_if(|_| changes.len() < limit && !budget.is_spent())
+    {
         next = view
             .next_expiry(Some(&expiry))?
             .filter(|(expiry, _)| is_expired(expiry, now.steady_ns));
-        held.evict_or_extend(view, now, (expiry, footprint), &mut changes)?;
+        if !held.evict_or_extend(view, now, (expiry, footprint), &mut changes)? {
+            budget.charge_bytes(usize::try_from(footprint.value_bytes).unwrap_or(usize::MAX));
+        }
     }
     changes.push(held.write(view));
     Ok((changes, next.is_some()))

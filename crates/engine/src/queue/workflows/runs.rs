@@ -246,6 +246,7 @@ fn replace_row(
         request_digest: 0,
         expires_ns,
         value: sum.encode_to_vec().into(),
+        payloads: Vec::new(),
     };
     let mut changes = Vec::new();
     if let Some(earlier) = view.expiring_row(&name)? {

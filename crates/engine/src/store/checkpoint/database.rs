@@ -1,14 +1,20 @@
 //! The checkpoint: typed access to its rows, and reads that run concurrently with writes.
 
+use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::ops::{Bound, Deref};
 use std::path::Path;
+use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
+use uuid::Uuid;
 
 use super::raw_rows::prefix_end;
 use super::scan::{Scan, ScannedRows};
 use super::sled_trees::Trees;
+use crate::store::blobs::directory::{BlobDirectory, resolve};
+use crate::store::blobs::stub::Stub;
+use crate::store::blobs::writer::StoredTasks;
 use crate::store::error::{Result, StoreError};
 use crate::store::layers::{Base, KeyRange, RowPage};
 use crate::store::row_block::RowRef;
@@ -22,6 +28,7 @@ const SCAN_BUFFER_LIMIT_BYTES: usize = 32 << 20;
 #[derive(Debug)]
 pub struct Checkpoint {
     trees: Trees,
+    pub blobs: Arc<BlobDirectory>,
     /// The scan for a snapshot, if one is in progress.
     scan: Mutex<Option<Scan>>,
     /// Lock this to read several chunks of an index: entries move between chunks when one is split or merged.
@@ -36,28 +43,44 @@ impl Deref for Checkpoint {
     }
 }
 
-impl From<Trees> for Checkpoint {
-    fn from(trees: Trees) -> Self {
-        Self {
-            trees,
-            scan: Mutex::default(),
-            packed: RwLock::default(),
-        }
+impl StoredTasks for Checkpoint {
+    fn stub_of(&self, task: Uuid) -> Result<Option<Stub>> {
+        self.get_stub(Table::Live, task.as_bytes())
     }
 }
 
 impl Checkpoint {
+    fn new(trees: Trees, blobs: &Arc<BlobDirectory>) -> Self {
+        Self {
+            trees,
+            blobs: blobs.clone(),
+            scan: Mutex::default(),
+            packed: RwLock::default(),
+        }
+    }
+
     /// Creates an empty checkpoint.
-    pub fn create(path: &Path) -> Result<Self> {
-        let disk = Self::from(Trees::create(path)?);
+    pub fn create(path: &Path, blobs: &Arc<BlobDirectory>) -> Result<Self> {
+        let disk = Self::new(Trees::create(path)?, blobs);
         let header = Header::encode(&StoredHeader::default())?;
         disk.write(Table::Header, &[(&HEADER.to_bytes(), Some(&header))])?;
         Ok(disk)
     }
 
     /// Opens an existing checkpoint.
-    pub fn open(path: &Path) -> Result<Self> {
-        Trees::open(path).map(Self::from)
+    pub fn open(path: &Path, blobs: &Arc<BlobDirectory>) -> Result<Self> {
+        Ok(Self::new(Trees::open(path)?, blobs))
+    }
+
+    /// A stored row with its blobs.
+    pub fn resolve<'a>(&self, table: Table, key: &[u8], stored: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+        resolve(self.blobs.path(), table, key, stored)
+    }
+
+    /// A row's stub; `None` if the row doesn't exist or has no blobs.
+    pub fn get_stub(&self, table: Table, key: &[u8]) -> Result<Option<Stub>> {
+        let stored = self.get_bytes(table, key)?;
+        stored.map_or(Ok(None), |stored| Stub::parse(table, key, &stored))
     }
 
     /// The header of the last finished checkpoint.
@@ -99,9 +122,11 @@ impl Checkpoint {
 
     /// One value.
     pub fn get<R: TableSchema>(&self, key: &R::Key) -> Result<Option<R::Value>> {
-        let bytes = self.get_bytes(R::TABLE, &key.to_bytes())?;
-        let value = bytes.map(|bytes| R::decode(key, &bytes)).transpose();
-        self.track_corruption(value)
+        let raw_key = key.to_bytes();
+        let stored = self.get_bytes(R::TABLE, &raw_key)?;
+        let value =
+            stored.map(|stored| R::decode(key, &self.resolve(R::TABLE, &raw_key, &stored)?));
+        self.track_corruption(value.transpose())
     }
 
     /// Up to `limit` rows in key order, starting at a bound.
@@ -117,7 +142,9 @@ impl Checkpoint {
             Bound::Unbounded,
             limit,
         )?;
-        let rows = rows.iter().map(|(key, value)| decode_row::<R>(key, value));
+        let rows = rows
+            .iter()
+            .map(|(key, value)| decode_row::<R>(key, &self.resolve(R::TABLE, key, value)?));
         self.track_corruption(rows.collect())
     }
 
@@ -220,10 +247,10 @@ impl<R: TableSchema> Base<R::Key, R::Value> for TableBase<'_, R> {
                 rows: Vec::with_capacity(rows.len()),
                 resume,
             };
-            for (key, value) in &rows {
-                let key = parse_key(key)?;
+            for (raw_key, stored) in &rows {
+                let key = parse_key(raw_key)?;
                 if wanted(&key) {
-                    let value = R::decode(&key, value)?;
+                    let value = R::decode(&key, &self.0.resolve(R::TABLE, raw_key, stored)?)?;
                     part.rows.push((key, value));
                 }
             }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::database::Checkpoint;
-use super::large_rows::LARGE_BYTES;
 use super::packed_index::PackedLane;
 use super::raw_rows::{ByteChange, Sink};
 use super::redo::RedoWriter;
+use crate::store::blobs::writer::BlobWriter;
+use crate::store::disk_space::check_space;
 use crate::store::error::Result;
 use crate::store::layers::overlay::Overlay;
 use crate::store::rows::key::RowKey;
@@ -34,7 +35,7 @@ pub trait FrozenTable: Debug + Send + Sync {
 pub struct FrozenMemtable {
     /// The number of times a snapshot has replaced the state.
     pub epoch: u64,
-    /// The approximate memory used by the changes. Their redo file is about as large.
+    /// The approximate memory used by the changes. Their redo file and blobs are at most about as large.
     pub bytes: u64,
     /// The header.
     pub header: StoredHeader,
@@ -56,7 +57,8 @@ impl FrozenMemtable {
         }
     }
 
-    /// Writes a redo file and syncs it, but not its directory entry. Returns the free bytes needed to apply it.
+    /// Writes the blobs, and a redo file that is synced except for its directory entry. Fails if the disk then has no
+    /// space to apply it.
     ///
     /// The new index chunks are computed from those in the checkpoint, so the checkpoint must not change until all of
     /// them are written. `give_way` is called before each row.
@@ -65,7 +67,7 @@ impl FrozenMemtable {
         path: &Path,
         disk: &Checkpoint,
         give_way: &dyn Fn() -> Result<()>,
-    ) -> Result<u64> {
+    ) -> Result<()> {
         let bundled = Table::ALL.iter().filter(|table| table.is_bundled());
         let last_keys = bundled.map(|table| {
             let last = disk.last_key(*table)?.unwrap_or_default();
@@ -75,32 +77,31 @@ impl FrozenMemtable {
         let mut sink = ThrottledSink {
             sink: &mut redo,
             give_way,
-            large_bytes: 0,
+            blobs: BlobWriter::new(&disk.blobs, disk),
         };
         for table in &self.tables {
             table.write(&mut sink, disk)?;
         }
-        let large_bytes = sink.large_bytes;
+        let mut blobs = sink.blobs;
+        blobs.flush()?;
         put_row::<Header>(&mut redo, &HEADER, &self.header)?;
-        let small_bytes = redo.finish()?.saturating_sub(large_bytes);
-        Ok(small_bytes.saturating_mul(WRITE_AMPLIFICATION) + large_bytes)
+        check_space(path, redo.finish()?.saturating_mul(WRITE_AMPLIFICATION))?;
+        blobs.finish()
     }
 }
 
-/// A sink that yields before each change.
-struct ThrottledSink<'a> {
+/// A sink that yields before each change, and replaces rows that have blobs with stubs.
+struct ThrottledSink<'a, 'b> {
     sink: &'a mut dyn Sink,
     give_way: &'a dyn Fn() -> Result<()>,
-    /// The bytes of rows that get files of their own.
-    large_bytes: u64,
+    blobs: BlobWriter<'b>,
 }
 
-impl Sink for ThrottledSink<'_> {
+impl Sink for ThrottledSink<'_, '_> {
     fn push(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         (self.give_way)()?;
-        let large = value.filter(|value| table.is_bundled() && value.len() >= LARGE_BYTES);
-        self.large_bytes += large.map_or(0, <[u8]>::len) as u64;
-        self.sink.push(table, key, value)
+        let stored = value.map(|row| self.blobs.store(table, key, row));
+        self.sink.push(table, key, stored.transpose()?.as_deref())
     }
 
     fn push_batch(&mut self, table: Table, changes: &[ByteChange]) -> Result<()> {

@@ -4,13 +4,14 @@
 //! before the first one is written to sled. The log has every later entry, so an interrupted checkpoint loses nothing.
 //!
 //! sled's cost is per key, regardless of the value. Many rows therefore share one key ([`bundles`]), as do many index
-//! entries ([`packed_index`]). Large rows are stored in separate files ([`large_rows`]).
+//! entries ([`packed_index`]). sled rewrites a page after every few changes, so large values are stored outside it, as
+//! [`blobs`](super::blobs).
 
 pub mod bundles;
 pub mod chunk;
 pub mod database;
 pub mod frozen;
-pub mod large_rows;
+pub mod legacy_rows;
 pub mod packed_index;
 pub mod raw_rows;
 pub mod redo;

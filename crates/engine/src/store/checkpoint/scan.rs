@@ -9,9 +9,9 @@ use std::ops::Bound;
 use super::raw_rows::{ByteBound, ByteRow};
 use super::sled_trees::Trees;
 use crate::store::error::Result;
-use crate::store::rows::{Record, Table};
+use crate::store::rows::Table;
 
-const BATCH_ROWS: usize = 256;
+pub(in crate::store) const BATCH_ROWS: usize = 256;
 /// A batch ends once its values reach this many bytes, since payloads and stored responses can be large.
 pub(in crate::store) const BATCH_BYTES: usize = 1024 * 1024;
 
@@ -128,11 +128,4 @@ impl TableScan {
 
 fn row_bytes(key: &[u8], old: Option<&sled::IVec>) -> usize {
     key.len() + old.map_or(0, |old| old.len())
-}
-
-/// Decodes the rows of one batch of a scan.
-pub fn decode_rows((table, rows): &ScannedRows) -> Result<Vec<Record>> {
-    let rows = rows.iter();
-    rows.map(|(key, value)| Record::decode(*table, key, value))
-        .collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -13,9 +13,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::bundles::{Bundles, valid_rows};
-use super::large_rows::{LARGE_BYTES, LargeRows};
+use super::legacy_rows;
 use super::raw_rows::{ByteBound, ByteRow};
 use crate::disk_activity;
+use crate::store::blobs::stub;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
 use crate::store::incremental_sync::SYNC_INTERVAL_BYTES;
@@ -26,11 +27,13 @@ use crate::store::rows::Table;
 const CACHE_BYTES: u64 = 24 * 1024 * 1024;
 const FORMAT_KEY: &[u8] = b"format";
 /// Older binaries don't recognize this layout, and rebuild their own from the snapshot and the log.
-const FORMAT: &[u8] = b"corndogs checkpoint 4";
-/// Layouts with the same rows, but other indexes.
-const LEGACY_FORMATS: [&[u8]; 2] = [b"corndogs checkpoint 2", b"corndogs checkpoint 3"];
-/// A row may change between reading its key and reading its file, in which case both are read again.
-const READ_TRIES: u32 = 3;
+const FORMAT: &[u8] = b"corndogs checkpoint 5";
+/// Layouts whose rows can be migrated.
+const LEGACY_FORMATS: [&[u8]; 3] = [
+    b"corndogs checkpoint 2",
+    b"corndogs checkpoint 3",
+    b"corndogs checkpoint 4",
+];
 /// A process that was just killed, or a handle that was just dropped, may hold the lock for a moment.
 const LOCK_RETRIES: u32 = 100;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -43,7 +46,6 @@ pub struct Trees {
     trees: Vec<sled::Tree>,
     /// Blob files that are known to be durable: sled does not sync them.
     blobs: Mutex<HashSet<std::ffi::OsString>>,
-    large: LargeRows,
     has_earlier_layout: bool,
     /// The first corruption found. Once it is set, the state reads nothing more from this checkpoint.
     corruption: OnceLock<(String, String)>,
@@ -106,7 +108,6 @@ impl Trees {
     }
 
     fn open_or_create(path: &Path) -> Result<Self> {
-        let large = LargeRows::open(path.join("large"))?;
         let config = sled::Config::new().path(path).cache_capacity(CACHE_BYTES);
         let config = config.flush_every_ms(None);
         let mut tries = 0;
@@ -126,7 +127,6 @@ impl Trees {
             db: Some(db),
             trees: Vec::new(),
             blobs: Mutex::default(),
-            large,
             has_earlier_layout: false,
             corruption: OnceLock::new(),
             unflushed: AtomicUsize::new(0),
@@ -161,7 +161,7 @@ impl Trees {
             for (key, value) in self.with_sled(|| valid_rows(&value, end))? {
                 match value.filter(|value| !value.is_empty()) {
                     Some(value) => visit(key, value)?,
-                    None => visit(key, &self.large_row(table, key)?.unwrap_or_default())?,
+                    None => visit(key, &legacy_rows::read(&self.path, table, key)?)?,
                 }
             }
         }
@@ -189,7 +189,7 @@ impl Trees {
         limit: usize,
         bytes: usize,
     ) -> Result<(Vec<ByteRow>, bool)> {
-        self.with_sled(|| collect_page(self.rows(table, from, to)?, limit, bytes))
+        self.with_sled(|| collect_page(table, self.rows(table, from, to)?, limit, bytes))
     }
 
     /// Like `read_page`, for the rows before a key or all rows, in descending order.
@@ -204,12 +204,11 @@ impl Trees {
             let tree = self.tree(table);
             if table.is_bundled() {
                 let rows = Bundles(tree).iter_rev(before);
-                let rows = rows.filter_map(|row| self.resolve_large_value(table, row).transpose());
-                return collect_page(rows, limit, bytes);
+                return collect_page(table, rows, limit, bytes);
             }
             let before = before.map_or(Bound::Unbounded, Bound::Excluded);
             let rows = tree.range::<&[u8], _>((Bound::Unbounded, before));
-            collect_page(rows.rev(), limit, bytes)
+            collect_page(table, rows.rev(), limit, bytes)
         })
     }
 
@@ -231,25 +230,7 @@ impl Trees {
         if !table.is_bundled() {
             return self.with_sled(|| self.tree(table).get(key));
         }
-        let found = self.with_sled(|| Bundles(self.tree(table)).get(key))?;
-        match found {
-            Some(value) if value.is_empty() => self.large_row(table, key),
-            found => Ok(found),
-        }
-    }
-
-    /// The value of a row that had a file when its key was read.
-    fn large_row(&self, table: Table, key: &[u8]) -> Result<Option<sled::IVec>> {
-        for _ in 0..READ_TRIES {
-            if let Some(value) = self.track_corruption(self.large.get(table, key))? {
-                return Ok(Some(value.into()));
-            }
-            let found = self.with_sled(|| Bundles(self.tree(table)).get(key))?;
-            if found.as_ref().is_none_or(|value| !value.is_empty()) {
-                return Ok(found);
-            }
-        }
-        self.track_corruption(Err(self.corruption_error("a row's file is missing")))
+        self.with_sled(|| Bundles(self.tree(table)).get(key))
     }
 
     /// The last key of a table.
@@ -276,7 +257,7 @@ impl Trees {
     /// Writes key by key, since sled blocks all readers during a batch.
     pub fn write(&self, table: Table, changes: &[RowRef<'_>]) -> Result<()> {
         if table.is_bundled() {
-            return self.write_bundled(table, changes);
+            return self.with_sled(|| Bundles(self.tree(table)).apply(changes));
         }
         let tree = self.tree(table);
         self.with_sled(|| {
@@ -288,20 +269,6 @@ impl Trees {
                 Ok(())
             })
         })
-    }
-
-    /// Writes rows of a bundled table: the large ones to files, and then all keys to sled.
-    fn write_bundled(&self, table: Table, changes: &[RowRef<'_>]) -> Result<()> {
-        let mut rows = changes.to_vec();
-        for (key, value) in &mut rows {
-            if let Some(large) = value.filter(|value| value.len() >= LARGE_BYTES) {
-                self.large.put(table, key, large)?;
-                *value = Some(&[]);
-            }
-        }
-        self.with_sled(|| Bundles(self.tree(table)).apply(&rows))?;
-        let mut without_file = rows.iter().filter(|(_, value)| *value != Some(&[]));
-        without_file.try_for_each(|(key, _)| self.large.remove(table, key))
     }
 
     /// Flushes sled frequently, so that log syncs never wait for one large flush. Call this after each write.
@@ -330,7 +297,6 @@ impl Trees {
         self.with_sled(|| self.db()?.flush())?;
         // sled syncs its log with sync_file_range, which flushes neither metadata nor the disk cache.
         self.sync_blobs()?;
-        self.large.sync()?;
         durable_fs::sync_file(&self.path.join("db"))?;
         durable_fs::sync_dir(&self.path)
     }
@@ -364,7 +330,7 @@ impl Trees {
 
     /// Bytes on disk.
     pub fn size(&self) -> Result<u64> {
-        Ok(self.with_sled(|| self.db()?.size_on_disk())? + self.large.bytes())
+        self.with_sled(|| self.db()?.size_on_disk())
     }
 
     /// Returns the result, after passing any error to [`Self::record_error`].
@@ -395,7 +361,7 @@ impl Trees {
         self.track_corruption(catch_sled_errors(&self.path, action))
     }
 
-    /// The logical rows between two bounds, with bundles and large rows resolved.
+    /// The stored rows between two bounds, taken out of their bundles.
     fn rows<'a>(
         &'a self,
         table: Table,
@@ -404,32 +370,9 @@ impl Trees {
     ) -> sled::Result<Box<dyn Iterator<Item = sled::Result<ByteRow>> + 'a>> {
         let tree = self.tree(table);
         Ok(match table.is_bundled() {
-            true => {
-                let rows = Bundles(tree).range(from, to)?;
-                Box::new(
-                    rows.filter_map(move |row| self.resolve_large_value(table, row).transpose()),
-                )
-            }
+            true => Box::new(Bundles(tree).range(from, to)?),
             false => Box::new(tree.range::<&[u8], _>((from, to))),
         })
-    }
-
-    /// A row with its value, which is read from a file if necessary; `None` if the row has been removed in the
-    /// meantime.
-    fn resolve_large_value(
-        &self,
-        table: Table,
-        row: sled::Result<ByteRow>,
-    ) -> sled::Result<Option<ByteRow>> {
-        let (key, value) = row?;
-        if !value.is_empty() {
-            return Ok(Some((key, value)));
-        }
-        let value = self.large_row(table, &key).map_err(|error| match error {
-            StoreError::Io { source, .. } | StoreError::Sled { source, .. } => source,
-            damaged => io::Error::new(ErrorKind::InvalidData, damaged),
-        })?;
-        Ok(value.map(|value| (key, value)))
     }
 
     fn tree(&self, table: Table) -> &sled::Tree {
@@ -464,6 +407,7 @@ fn catch_sled_errors<T>(path: &Path, action: impl FnOnce() -> sled::Result<T>) -
 
 /// Collects rows until there are `limit` or their values reach `bytes` bytes. Also returns whether no rows remain.
 fn collect_page(
+    table: Table,
     all: impl Iterator<Item = sled::Result<ByteRow>>,
     limit: usize,
     bytes: usize,
@@ -475,7 +419,7 @@ fn collect_page(
             return Ok((rows, false));
         }
         let row = row?;
-        room = room.saturating_sub(row.1.len());
+        room = room.saturating_sub(stub::row_bytes(table, &row.0, &row.1));
         rows.push(row);
     }
     Ok((rows, true))

@@ -8,18 +8,22 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::pacing::DurationEstimator;
+use crate::store::blobs::directory::BlobDirectory;
+use crate::store::blobs::stub::Stub;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenMemtable;
 use crate::store::error::{Result, StoreError};
 use crate::store::memtable::state::StoreState;
 use crate::store::options::StoreOptions;
 use crate::store::recovery::Paths;
-use crate::store::rows::Header;
+use crate::store::rows::{Header, Table};
+use crate::store::snapshot::export::BlobOwner;
 
 /// Shared by all handles and the checkpoint thread. Acquire multiple locks in the order of these fields.
 #[derive(Debug)]
 pub struct StoreInner {
     pub paths: Paths,
+    pub blobs: Arc<BlobDirectory>,
     pub options: StoreOptions,
     /// Held while a snapshot is written or installed.
     pub snapshots: Mutex<()>,
@@ -45,6 +49,27 @@ impl StoreInner {
         let locked = self.snapshots.lock();
         self.snapshots_wanted.fetch_sub(1, Ordering::Relaxed);
         locked
+    }
+}
+
+impl BlobOwner for StoreInner {
+    fn report_unreadable(
+        &self,
+        table: Table,
+        key: &[u8],
+        stored: &[u8],
+        error: &StoreError,
+    ) -> bool {
+        let state = self.state.lock();
+        if let Ok(disk) = state.disk()
+            && let Ok(Some(current)) = disk.get_stub(table, key)
+            && let Ok(Some(failed)) = Stub::parse(table, key, stored)
+            && current.blobs().eq(failed.blobs())
+        {
+            disk.record_error(error);
+            return true;
+        }
+        false
     }
 }
 
@@ -88,7 +113,8 @@ pub struct CheckpointProgress {
     pub disk_bytes: u64,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
-    /// The number of consecutive attempts that failed with an I/O error in sled.
+    /// The number of consecutive attempts that failed with an I/O error in sled; the maximum if sled could not be
+    /// reopened.
     pub refusals: u32,
     /// The fraction of the running checkpoint that has been written to sled, out of [`PROGRESS_SCALE`].
     pub written: usize,

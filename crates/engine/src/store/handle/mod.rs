@@ -3,10 +3,9 @@
 mod inner;
 mod pacing;
 mod snapshots;
+mod space;
 mod writer;
 
-use std::ffi::OsStr;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -16,18 +15,20 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::simulation;
-use crate::store::checkpoint::frozen::WRITE_AMPLIFICATION;
+use crate::store::blobs::directory::BlobDirectory;
 use crate::store::disk_space::DiskSpace;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
 use crate::store::memtable::state::StoreState;
 use crate::store::options::{StoreMetrics, StoreOptions};
 use crate::store::recovery::{self, Paths};
+use crate::store::snapshot::export::SnapshotExport;
 use crate::store::snapshot::file::{SnapshotFile, TEMP_EXTENSION, list_snapshots};
 use crate::store::view::View;
 use inner::{CheckpointProgress, PROGRESS_SCALE, Signal, WriterState};
 
 pub(in crate::store) use inner::StoreInner;
+pub use space::SpaceEstimate;
 
 /// The store is full when changes use this many times `memtable_bytes`.
 const CAPACITY_FACTOR: usize = 2;
@@ -35,7 +36,7 @@ const CAPACITY_FACTOR: usize = 2;
 /// several times their size.
 const DISK_TO_MEMTABLE_RATIO: u64 = 32;
 /// The minimum size of changes that makes a checkpoint due on a small disk.
-const MIN_MEMTABLE_BYTES: usize = 16 << 20;
+const MIN_MEMTABLE_BYTES: usize = 2 << 20;
 /// The store counts as failed after this many consecutive I/O errors in sled.
 const MAX_IO_FAILURES: u32 = 3;
 
@@ -70,9 +71,12 @@ impl Store {
             options.memtable_bytes = options.memtable_bytes.min(most);
         }
         let paths = Paths::new(dir);
-        let (disk, history) = recovery::open_checkpoint(&paths, &options.report)?;
+        let blobs = BlobDirectory::open(dir)?;
+        let (disk, sizes) = recovery::open_checkpoint(&paths, &blobs, &options.report)?;
         let disk = Arc::new(disk);
-        let state = StoreState::new(disk.clone(), history, 0, options.known_version)?;
+        let mut state = StoreState::new(disk.clone(), sizes, 0, options.known_version)?;
+        let snapshots = list_snapshots(&paths.snapshots)?;
+        state.last_snapshot_bytes = snapshots.iter().map(|snapshot| snapshot.bytes).sum();
         let progress = CheckpointProgress {
             index: state.header().position.index,
             disk_bytes: disk.size()?,
@@ -80,6 +84,7 @@ impl Store {
         };
         let inner = Arc::new(StoreInner {
             paths,
+            blobs,
             options,
             snapshots: Mutex::new(()),
             snapshots_wanted: AtomicUsize::new(0),
@@ -162,9 +167,9 @@ impl Store {
             .saturating_mul(CAPACITY_FACTOR)
     }
 
-    /// The approximate size of the next snapshot in bytes.
-    pub fn snapshot_bytes(&self) -> u64 {
-        self.inner.state.lock().held_bytes
+    /// The disk space that the store needs, and could free.
+    pub fn estimate_space(&self) -> SpaceEstimate {
+        self.inner.estimate_space()
     }
 
     /// The directory of the store's files.
@@ -174,22 +179,7 @@ impl Store {
 
     /// The space that unfinished files already use, out of what the next checkpoint and snapshot need.
     pub fn temp_file_bytes(&self) -> u64 {
-        let paths = &self.inner.paths;
-        let snapshots = fs::read_dir(&paths.snapshots).into_iter().flatten();
-        let snapshots = snapshots.filter_map(|entry| Some(entry.ok()?.path()));
-        let unfinished =
-            snapshots.filter(|path| path.extension() == Some(OsStr::new(TEMP_EXTENSION)));
-        unfinished
-            .chain([paths.redo_tmp.clone(), paths.redo.clone()])
-            .filter_map(|path| Some(fs::metadata(path).ok()?.len()))
-            .sum()
-    }
-
-    /// The approximate free space needed to checkpoint all changes.
-    pub fn checkpoint_bytes(&self) -> u64 {
-        let active = self.inner.state.lock().active_bytes() as u64;
-        let frozen = self.inner.job.lock().as_ref().map_or(0, |job| job.bytes);
-        (active + frozen) * (WRITE_AMPLIFICATION + 1) + writer::RESERVED_LOG_BYTES
+        self.inner.temp_file_bytes()
     }
 
     /// Waits until the next log entry may be applied, so that memory stays bounded.
@@ -309,7 +299,7 @@ impl Store {
             checkpoints: progress.checkpoints,
             checkpoint_duration: progress.duration,
             checkpoint_failures: progress.failures,
-            checkpoint_disk_bytes: progress.disk_bytes,
+            checkpoint_disk_bytes: progress.disk_bytes + self.inner.blobs.bytes(),
         }
     }
 
@@ -329,7 +319,7 @@ impl Store {
             .next())
     }
 
-    /// Writes the last finished checkpoint as a snapshot file and removes older ones. Blocks.
+    /// Writes the last finished checkpoint as a snapshot file, and removes older ones and unused blobs. Blocks.
     ///
     /// With `fresh`, or if nothing was ever written, a checkpoint is taken first.
     ///
@@ -337,15 +327,47 @@ impl Store {
     /// If files can't be read or written, or another snapshot is installed meanwhile.
     pub fn write_snapshot(&self, fresh: bool) -> Result<SnapshotFile> {
         let _one = self.inner.lock_snapshots();
+        self.write_snapshot_locked(fresh)
+    }
+
+    fn write_snapshot_locked(&self, fresh: bool) -> Result<SnapshotFile> {
+        let (released, estimate) = {
+            let state = self.lock();
+            (state.released_blob_bytes, state.snapshot_bytes())
+        };
         if fresh || self.checkpoint_index() == 0 {
             futures::executor::block_on(self.checkpoint_now())?;
         }
-        self.inner.write_snapshot()
+        let snapshot = self.inner.write_snapshot()?;
+        let mut state = self.lock();
+        if fresh {
+            state.released_blob_bytes -= released;
+            state.last_snapshot_bytes = estimate;
+        }
+        Ok(snapshot)
     }
 
-    /// Replaces the whole state with a snapshot file, which is moved into the snapshot directory. Blocks.
+    /// Opens one of the store's snapshots for a backup or a peer.
     ///
-    /// No log entries may be applied meanwhile. A corrupt file changes nothing.
+    /// # Errors
+    /// If the file is corrupt, or a newer snapshot has replaced it.
+    pub fn export_snapshot(&self, path: &Path) -> Result<SnapshotExport> {
+        let owner = Arc::downgrade(&self.inner);
+        SnapshotExport::open(path, &self.inner.blobs, owner)
+    }
+
+    /// Writes a snapshot of all applied entries, and opens it. Blocks.
+    ///
+    /// # Errors
+    /// As [`Self::write_snapshot`].
+    pub fn export_state(&self) -> Result<SnapshotExport> {
+        let _one = self.inner.lock_snapshots();
+        self.export_snapshot(&self.write_snapshot_locked(true)?.path)
+    }
+
+    /// Replaces the whole state with a snapshot file, which is consumed. Blocks.
+    ///
+    /// No log entries may be applied meanwhile. A corrupt file leaves the state unchanged.
     ///
     /// # Errors
     /// If the file is corrupt, or files can't be read or written. After an error partway through, the store is

@@ -8,24 +8,26 @@ use std::time::Duration;
 use super::inner::StoreInner;
 use crate::clock;
 use crate::io_throttle::IoThrottle;
+use crate::store::blobs::directory::Marks;
 use crate::store::checkpoint::database::Checkpoint;
-use crate::store::checkpoint::scan::decode_rows;
+use crate::store::checkpoint::scan::ScannedRows;
 use crate::store::checkpoint::sled_trees::corruption_marker;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError, check_version};
-use crate::store::memtable::state::StoreState;
+use crate::store::memtable::state::{StateSizes, StoreState};
 use crate::store::progress::ProgressReporter;
 use crate::store::recovery;
 use crate::store::rows::Header;
-use crate::store::snapshot::check::{RowChecksum, check_snapshot};
+use crate::store::snapshot::check::RowChecksum;
 use crate::store::snapshot::file::{
-    SnapshotFile, SnapshotWriter, TEMP_EXTENSION, list_snapshots, read_snapshot, remove_all_except,
-    snapshot_path,
+    SnapshotFile, SnapshotWriter, TEMP_EXTENSION, list_snapshots, mark_blobs, read_snapshot,
+    remove_all_except, snapshot_path,
 };
 use crate::store::view::View;
+use crate::version;
 
 /// The bytes of a snapshot that are written between two checks of the free space.
-const SPACE_CHECK_INTERVAL_BYTES: u64 = 4 << 20;
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 512 << 10;
 /// A snapshot pauses this many times as long as it works.
 const THROTTLE_FACTOR: u32 = 4;
 /// Throttling stops after this time, because a backup waits ten minutes, possibly for two snapshots.
@@ -34,8 +36,8 @@ const MAX_THROTTLED_TIME: Duration = Duration::from_secs(90);
 const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl StoreInner {
-    /// Begins a scan of the last finished checkpoint, and returns its header.
-    pub fn begin_scan(&self) -> Result<(Arc<Checkpoint>, Header)> {
+    /// Begins a scan of the last finished checkpoint, and returns its header and empty marks for its blobs.
+    pub fn begin_scan(&self) -> Result<(Arc<Checkpoint>, Header, Marks)> {
         loop {
             {
                 let writer = self.writer.lock();
@@ -43,7 +45,7 @@ impl StoreInner {
                 // A checkpoint whose first attempt failed may be half written: wait until a retry finishes it.
                 if !writer.published {
                     disk.begin_scan()?;
-                    return Ok((disk, writer.header.clone()));
+                    return Ok((disk, writer.header.clone(), self.blobs.begin_marks()));
                 }
             }
             if self.signal.borrow().stop {
@@ -53,40 +55,54 @@ impl StoreInner {
         }
     }
 
-    /// Writes the last finished checkpoint as a snapshot.
+    /// Writes the last finished checkpoint as a snapshot, then frees the space that only older ones needed.
     pub fn write_snapshot(&self) -> Result<SnapshotFile> {
-        let dir = &self.paths.snapshots;
-        let (disk, header) = self.begin_scan()?;
-        let index = header.position.index;
-        let path = snapshot_path(dir, index);
+        let (disk, header, mut marks) = self.begin_scan()?;
+        let written = self.publish_scanned(&disk, &header, &mut marks);
+        disk.end_scan();
+        let snapshot = disk.track_corruption(written)?;
+        drop(disk);
+        remove_all_except(&self.paths.snapshots, snapshot.index)?;
+        let row_bytes = self.state.lock().sizes.inline.max(snapshot.bytes);
+        let swept = self.blobs.sweep(&marks);
+        if let Err(error) = swept.and_then(|()| self.compact_checkpoint_if_bloated(row_bytes)) {
+            tracing::warn!(%error, "cannot reclaim disk space; will retry after the next snapshot");
+        }
+        Ok(snapshot)
+    }
+
+    fn publish_scanned(
+        &self,
+        disk: &Checkpoint,
+        header: &Header,
+        marks: &mut Marks,
+    ) -> Result<SnapshotFile> {
+        let (dir, index) = (&self.paths.snapshots, header.position.index);
         let newest = list_snapshots(dir)?.into_iter().next();
         if let Some(same) = newest.filter(|newest| newest.index == index) {
-            match check_snapshot(&same.path, index) {
-                Ok(_) => {
-                    disk.end_scan();
-                    return Ok(same);
-                }
+            match mark_blobs(&same.path, marks) {
+                // After a rebuild, the checkpoint can have other blobs than a snapshot of the same state.
+                Ok(()) => return mark_scanned(disk, header, marks, |_| Ok(())).map(|()| same),
                 Err(error) => tracing::error!(%error, "snapshot is corrupt; rewriting it"),
             }
         }
+        let path = snapshot_path(dir, index);
         let tmp = path.with_extension(TEMP_EXTENSION);
-        let written = self.write_scanned(&disk, &header, &tmp);
-        disk.end_scan();
-        let bytes = match written {
-            Ok(bytes) => bytes,
-            Err(error) => {
-                durable_fs::remove_file(&tmp)?;
-                return disk.track_corruption(Err(error));
-            }
-        };
+        let written = self.write_scanned(disk, header, marks, &tmp);
+        let bytes = written.inspect_err(|_| drop(durable_fs::remove_file(&tmp)))?;
         durable_fs::publish(&tmp, &path)?;
-        remove_all_except(dir, index)?;
         Ok(SnapshotFile { path, index, bytes })
     }
 
     /// Writes the rows of a scan that has begun to a file, and returns its size.
-    fn write_scanned(&self, disk: &Checkpoint, header: &Header, path: &Path) -> Result<u64> {
-        let held_bytes = self.state.lock().held_bytes;
+    fn write_scanned(
+        &self,
+        disk: &Checkpoint,
+        header: &Header,
+        marks: &mut Marks,
+        path: &Path,
+    ) -> Result<u64> {
+        let held_bytes = self.state.lock().snapshot_bytes();
         self.check_space(held_bytes)?;
         // The log grows until the snapshot is done. So throttle only if the disk has space for that growth, and only
         // while the snapshot writes more than the concurrent checkpoints do.
@@ -100,14 +116,13 @@ impl StoreInner {
         };
         let (mut bytes, mut checked) = (0, 0);
         let mut snapshot = SnapshotWriter::create(path, header)?;
-        let mut sum = RowChecksum::default();
-        while let Some(scanned) = disk.next_rows()? {
-            decode_rows(&scanned)?
-                .iter()
-                .for_each(|record| sum.add(record));
-            let (table, rows) = scanned;
-            for (key, value) in &rows {
-                snapshot.push(table, key, value)?;
+        mark_scanned(disk, header, marks, |(table, rows)| {
+            for (key, stored) in &rows {
+                let value = match version::SHARED_PAYLOADS.is_in(header.version) {
+                    true => stored[..].into(),
+                    false => disk.resolve(table, key, stored)?,
+                };
+                snapshot.push(table, key, &value)?;
                 bytes += value.len() as u64;
             }
             // Other writers fill the disk in the meantime, and the log needs the remaining space.
@@ -123,10 +138,8 @@ impl StoreInner {
             {
                 pace.pause(rest);
             }
-        }
-        // The log is purged and older snapshots are removed once this one exists, so it must be loadable.
-        let whole = sum.check(header.state_hash);
-        whole.map_err(|why| StoreError::corrupt("checkpoint", why))?;
+            Ok(())
+        })?;
         snapshot.finish()
     }
 
@@ -135,40 +148,31 @@ impl StoreInner {
         let header = read_snapshot(path)?.header().clone();
         check_version(header.version, self.options.known_version)?;
         let index = header.position.index;
-        let bytes = fs::metadata(path).map_err(io_error("read", path))?.len();
-        let mut snapshot = SnapshotFile {
-            path: path.to_owned(),
-            index,
-            bytes,
-        };
-        let history = recovery::build(&self.paths, Some(&snapshot), &ProgressReporter::default())?;
-        snapshot.path = snapshot_path(&self.paths.snapshots, index);
-        let near = snapshot.path.with_extension(TEMP_EXTENSION);
-        if snapshot.path != path {
-            durable_fs::sync_file(path)?;
-            durable_fs::move_file(path, &near)?;
-        }
+        let installed = snapshot_path(&self.paths.snapshots, index);
+        let near = installed.with_extension(TEMP_EXTENSION);
+        let sizes = self.stage_snapshot(path, (installed != path).then_some(&near), &header)?;
         let mut writer = self.writer.lock();
         let mut state = self.state.lock();
         // From here on the old checkpoint is invalid: after a crash, the next startup rebuilds it from the newest
         // snapshot.
         durable_fs::create_marker(&corruption_marker(&self.paths.checkpoint))?;
-        if snapshot.path != path {
-            durable_fs::publish(&near, &snapshot.path)?;
+        if installed != path {
+            durable_fs::publish(&near, &installed)?;
         }
         remove_all_except(&self.paths.snapshots, index)?;
         durable_fs::remove_file(&self.paths.diverged)?;
         state.close();
         writer.disk = None;
-        let disk = Arc::new(recovery::swap(&self.paths)?);
+        let disk = Arc::new(recovery::swap(&self.paths, &self.blobs)?);
         writer.epoch += 1;
         writer.published = false;
         *state = StoreState::new(
             disk.clone(),
-            history,
+            sizes,
             writer.epoch,
             self.options.known_version,
         )?;
+        state.last_snapshot_bytes = state.snapshot_bytes();
         writer.header = state.header().clone();
         let disk_bytes = disk.size()?;
         writer.disk = Some(disk);
@@ -181,6 +185,58 @@ impl StoreInner {
             progress.refusals = 0;
             progress.disk_bytes = disk_bytes;
         });
-        Ok(snapshot)
+        let metadata = fs::metadata(&installed).map_err(io_error("read", &installed))?;
+        Ok(SnapshotFile {
+            path: installed,
+            index,
+            bytes: metadata.len(),
+        })
     }
+
+    /// Builds the new checkpoint. A snapshot from elsewhere also becomes a local one at `local`.
+    fn stage_snapshot(
+        &self,
+        source: &Path,
+        local: Option<&Path>,
+        header: &Header,
+    ) -> Result<StateSizes> {
+        if let Some(local) = local
+            && version::SHARED_PAYLOADS.is_in(header.version)
+        {
+            let imported = recovery::import(&self.paths, &self.blobs, source, local);
+            return imported.inspect_err(|_| drop(durable_fs::remove_file(local)));
+        }
+        let sizes = recovery::build(
+            &self.paths,
+            &self.blobs,
+            source,
+            &ProgressReporter::default(),
+        )?;
+        if let Some(local) = local {
+            durable_fs::sync_file(source)?;
+            durable_fs::move_file(source, local)?;
+        }
+        Ok(sizes)
+    }
+}
+
+/// Marks the blobs of a scan's rows, and passes the rows on. The log, older snapshots and unmarked blobs are deleted
+/// afterwards, so the rows are verified to be complete.
+fn mark_scanned(
+    disk: &Checkpoint,
+    header: &Header,
+    marks: &mut Marks,
+    mut visit: impl FnMut(ScannedRows) -> Result<()>,
+) -> Result<()> {
+    let mut sum = RowChecksum::default();
+    while let Some((table, rows)) = disk.next_rows()? {
+        for (key, stored) in &rows {
+            if let Some(stub) = sum.add_stored(table, key, stored)? {
+                marks.add(&stub);
+            }
+        }
+        visit((table, rows))?;
+    }
+    let whole = sum.check(header.state_hash);
+    whole.map_err(|why| StoreError::corrupt("checkpoint", why))
 }

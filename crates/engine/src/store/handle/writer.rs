@@ -21,7 +21,7 @@ use crate::simulation;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenMemtable;
 use crate::store::checkpoint::redo;
-use crate::store::disk_space::DiskSpace;
+use crate::store::disk_space::check_space;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
 use crate::store::memtable::state::StoreState;
@@ -30,8 +30,6 @@ const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// With time to spare, a checkpoint pauses this many times as long as it works.
 const THROTTLE_FACTOR: u32 = 12;
-/// Free space that a checkpoint leaves to the log.
-pub const RESERVED_LOG_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Starts the thread; in a simulation there is none.
 pub fn start(inner: &Arc<StoreInner>) -> io::Result<Option<JoinHandle<()>>> {
@@ -192,6 +190,7 @@ impl StoreInner {
             progress.failures += 1;
             progress.error = Some(error.to_string());
             match error {
+                _ if progress.refusals == u32::MAX => {}
                 StoreError::Sled { .. } => progress.refusals += 1,
                 _ => progress.refusals = 0,
             }
@@ -293,9 +292,9 @@ impl StoreInner {
         disk: &Checkpoint,
         give_way: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
-        self.check_space(frozen.bytes)?;
-        let written = frozen.write_redo(&self.paths.redo_tmp, disk, give_way);
-        let checked = written.and_then(|needed| self.check_space(needed));
+        // Beyond this size, the changes are mostly payloads, which may be stored already.
+        self.check_space(frozen.bytes.min(self.options.memtable_bytes as u64))?;
+        let checked = frozen.write_redo(&self.paths.redo_tmp, disk, give_way);
         if checked.is_err() {
             // The log needs the space. If the file can't be removed, the next attempt overwrites it.
             drop(durable_fs::remove_file(&self.paths.redo_tmp));
@@ -333,16 +332,7 @@ impl StoreInner {
 
     /// Fails if the disk has no space for this many bytes of a checkpoint or a snapshot.
     pub fn check_space(&self, bytes: u64) -> Result<()> {
-        let path = &self.paths.checkpoint;
-        let free = DiskSpace::of(path)
-            .map_err(io_error("inspect", path))?
-            .free_bytes;
-        let wanted = bytes.saturating_add(RESERVED_LOG_BYTES);
-        if free >= wanted {
-            return Ok(());
-        }
-        let detail = format!("the disk is full: {free} bytes free, {wanted} needed");
-        Err(StoreError::Checkpoint(detail))
+        check_space(&self.paths.directory, bytes)
     }
 
     fn check_interrupt(&self, step: &'static str) -> Result<()> {

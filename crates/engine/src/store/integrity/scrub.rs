@@ -4,15 +4,19 @@
 //! checksum verification, and summing their hashes finds missing and altered rows. As for a snapshot, all rows are read
 //! as of one point in time.
 
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::clock;
-use crate::store::checkpoint::scan::decode_rows;
+use crate::store::blobs::directory::resolve;
+use crate::store::checkpoint::scan::{BATCH_BYTES, BATCH_ROWS};
 use crate::store::error::{Result, StoreError};
 use crate::store::handle::{Store, StoreInner};
+use crate::store::rows::Table;
 use crate::store::snapshot::check::RowChecksum;
+use crate::store::snapshot::export::BlobOwner;
 
 /// A scrub pauses this many times as long as it works.
 const THROTTLE_FACTOR: u32 = 19;
@@ -51,15 +55,52 @@ impl Scrubber {
     /// # Errors
     /// If data is unreadable or corrupt. Corruption is recorded for the next startup.
     pub fn run(&self) -> Result<ScrubOutcome> {
+        for table in Table::ALL.iter().filter(|table| table.has_blobs()) {
+            self.verify_blobs(*table)?;
+        }
+        self.verify_rows()
+    }
+
+    /// Snapshots don't read blobs, so this runs beside them instead of yielding.
+    fn verify_blobs(&self, table: Table) -> Result<()> {
+        let Some(last) = self.0.state.lock().disk()?.last_key(table)? else {
+            return Ok(());
+        };
+        let (mut from, to) = (Bound::Unbounded, Bound::Included(&last[..]));
+        while self.0.blobs.bytes() > 0 && !self.0.signal.borrow().stop {
+            let began = clock::monotonic();
+            let after = from.as_ref().map(Vec::as_slice);
+            let state = self.0.state.lock();
+            let (rows, _) = state
+                .disk()?
+                .read_page(table, after, to, BATCH_ROWS, BATCH_BYTES)?;
+            drop(state);
+            for (key, stored) in &rows {
+                if let Err(error) = resolve(self.0.blobs.path(), table, key, stored)
+                    && self.0.report_unreadable(table, key, stored, &error)
+                {
+                    return Err(error);
+                }
+            }
+            match rows.last() {
+                Some((last, _)) => from = Bound::Excluded(last.to_vec()),
+                None => break,
+            }
+            pause_after(began);
+        }
+        Ok(())
+    }
+
+    fn verify_rows(&self) -> Result<ScrubOutcome> {
         let Some(_one) = self.0.snapshots.try_lock() else {
             return Ok(ScrubOutcome::GaveWay);
         };
-        let (disk, header) = self.0.begin_scan()?;
+        let (disk, header, _) = self.0.begin_scan()?;
         let mut sum = RowChecksum::default();
         let read = (|| {
             loop {
                 let began = clock::monotonic();
-                let Some(scanned) = disk.next_rows()? else {
+                let Some((table, rows)) = disk.next_rows()? else {
                     let whole = sum.check(header.state_hash);
                     whole.map_err(|why| StoreError::corrupt("checkpoint", why))?;
                     return Ok(ScrubOutcome::Sound {
@@ -67,15 +108,14 @@ impl Scrubber {
                         index: header.position.index,
                     });
                 };
-                decode_rows(&scanned)?
-                    .iter()
-                    .for_each(|record| sum.add(record));
+                for (key, stored) in &rows {
+                    sum.add_stored(table, key, stored)?;
+                }
                 if self.should_yield() {
                     return Ok(ScrubOutcome::GaveWay);
                 }
                 if !disk.is_scan_buffer_full() {
-                    let took = clock::monotonic().saturating_sub(began);
-                    std::thread::sleep((took * THROTTLE_FACTOR).min(MAX_SLEEP));
+                    pause_after(began);
                 }
             }
         })();
@@ -86,4 +126,9 @@ impl Scrubber {
     fn should_yield(&self) -> bool {
         self.0.snapshots_wanted.load(Ordering::Relaxed) > 0 || self.0.signal.borrow().stop
     }
+}
+
+fn pause_after(began: Duration) {
+    let took = clock::monotonic().saturating_sub(began);
+    std::thread::sleep((took * THROTTLE_FACTOR).min(MAX_SLEEP));
 }

@@ -3,15 +3,16 @@
 //! sled writes to its files when it opens them, so the check runs on a copy of the checkpoint.
 
 use std::fs::{self, DirBuilder};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::store::blobs::directory::{self, BlobDirectory, list_segments};
 use crate::store::checkpoint::redo;
 use crate::store::checkpoint::sled_trees::corruption_marker;
 use crate::store::disk_space::DiskSpace;
-use crate::store::durable_fs::{self, io_error};
+use crate::store::durable_fs::{self, io_error, tree_bytes};
 use crate::store::error::Result;
 use crate::store::memtable::state::StoreState;
 use crate::store::progress::ProgressReporter;
@@ -97,7 +98,7 @@ pub fn required_copy_bytes(group: &Path) -> Result<Option<u64>> {
 /// # Errors
 /// If fewer than `bytes` bytes are free, or files can't be copied.
 pub fn copy_checkpoint(group: &Path, dir: PathBuf, bytes: u64) -> Result<CheckpointCopy> {
-    let copy = CheckpointCopy::create(dir)?;
+    let copy = CheckpointCopy::create(group, dir)?;
     let space = DiskSpace::of(&copy.dir).map_err(io_error("inspect", &copy.dir))?;
     if space.free_bytes < bytes {
         return Err(io_error("copy the checkpoint to", &copy.dir)(
@@ -124,25 +125,23 @@ pub fn copy_state(group: &Path, dir: PathBuf) -> Result<CheckpointCopy> {
         Some(bytes) if check_corruption_marker(group).is_ok() => {
             copy_checkpoint(group, dir, 2 * bytes)?
         }
-        _ => CheckpointCopy::create(dir)?,
+        _ => CheckpointCopy::create(group, dir)?,
     };
-    let links = Paths::new(&copy.dir).snapshots;
-    durable_fs::create_dir(&links)?;
-    for snapshot in snapshots(group)? {
-        let path = snapshot.path.canonicalize();
-        let path = path.map_err(io_error("inspect", &snapshot.path))?;
-        let link = links.join(snapshot.path.file_name().unwrap_or_default());
-        symlink(path, &link).map_err(io_error("create", &link))?;
-    }
+    let files = snapshots(group)?.into_iter().map(|snapshot| snapshot.path);
+    link_files(files, &Paths::new(&copy.dir).snapshots)?;
     Ok(copy)
 }
 
 impl CheckpointCopy {
     /// Creates the directory with access for its owner only, because the state contains payloads.
-    fn create(dir: PathBuf) -> Result<Self> {
+    fn create(group: &Path, dir: PathBuf) -> Result<Self> {
         let made = DirBuilder::new().mode(0o700).create(&dir);
         made.map_err(io_error("create", &dir))?;
-        Ok(Self { dir })
+        let copy = Self { dir };
+        let segments = list_segments(&group.join(directory::DIRECTORY))?;
+        let files = segments.into_iter().map(|(_, path)| path);
+        link_files(files, &copy.dir.join(directory::DIRECTORY))?;
+        Ok(copy)
     }
 
     /// Opens the copy as startup would.
@@ -157,20 +156,35 @@ impl CheckpointCopy {
         Store::open(&self.dir, options)
     }
 
+    /// Writes a backup of the opened copy into its directory.
+    ///
+    /// # Errors
+    /// If the state is corrupt, or files can't be read or written.
+    pub fn write_backup(&self, store: &Store) -> Result<PathBuf> {
+        let path = self.dir.join("backup");
+        let mut file = fs::File::create(&path).map_err(io_error("create", &path))?;
+        for chunk in store.export_state()?.chunks(0) {
+            file.write_all(&chunk?).map_err(io_error("write", &path))?;
+        }
+        Ok(path)
+    }
+
     /// Opens the copy as startup would, and compares the hash, counts and indexes with the rows.
     ///
     /// # Errors
     /// If any data is corrupt.
     pub fn check(&self) -> Result<VerifiedSummary> {
-        let (disk, history) =
-            recovery::reopen(&Paths::new(&self.dir), &ProgressReporter::default())?;
+        let blobs = BlobDirectory::open(&self.dir)?;
+        let (disk, sizes) =
+            recovery::reopen(&Paths::new(&self.dir), &blobs, &ProgressReporter::default())?;
         let disk = Arc::new(disk);
-        let state = StoreState::new(disk.clone(), history, 0, version::max_supported())?;
+        let state = StoreState::new(disk.clone(), sizes, 0, version::max_supported())?;
         state.check()?;
         let count = |table: &Table| Ok((table.name(), disk.row_count(*table)?));
         Ok(VerifiedSummary {
             rows: Table::ALL.iter().map(count).collect::<Result<_>>()?,
             position: state.header().position.clone(),
+            sizes: state.sizes,
             live: state.counts().total(),
             state_hash: state.header().state_hash,
         })
@@ -190,16 +204,15 @@ pub fn check_corruption_marker(group: &Path) -> Result<()> {
     Ok(())
 }
 
-fn tree_bytes(path: &Path) -> Result<u64> {
-    let found = fs::metadata(path).map_err(io_error("inspect", path))?;
-    if !found.is_dir() {
-        return Ok(found.len());
+/// Links files into a new directory. A store never modifies snapshots or segments, so they need no copy.
+fn link_files(files: impl IntoIterator<Item = PathBuf>, dir: &Path) -> Result<()> {
+    durable_fs::create_dir(dir)?;
+    for file in files {
+        let link = dir.join(file.file_name().unwrap_or_default());
+        let target = file.canonicalize().map_err(io_error("inspect", &file))?;
+        symlink(target, &link).map_err(io_error("create", &link))?;
     }
-    let mut bytes = 0;
-    for entry in fs::read_dir(path).map_err(io_error("read", path))? {
-        bytes += tree_bytes(&entry.map_err(io_error("read", path))?.path())?;
-    }
-    Ok(bytes)
+    Ok(())
 }
 
 fn copy_tree(from: &Path, to: &Path) -> Result<()> {

@@ -12,7 +12,7 @@ use crate::store::reserved::SEPARATOR;
 use crate::store::rows::schema::Live;
 use crate::store::rows::{
     Bucket, BucketKey, DEAD, ExpiringRow, Expiry, Footprint, IndexEntry, Link, LinkKey, Name,
-    Position, Task,
+    Position, RowSizes, Task,
 };
 use crate::store::view::{View, ViewMut};
 use crate::traces;
@@ -95,7 +95,8 @@ impl ViewMut for StoreState {
 
     fn end_entry(&mut self, position: Position) -> Result<()> {
         for (key, bucket) in self.ledger.end_entry(position)? {
-            self.held_bytes += bucket.disk_bytes();
+            self.sizes
+                .insert(RowSizes::without_blobs(bucket.disk_bytes()));
             self.tables.buckets.insert(key, bucket);
         }
         self.in_entry = false;
@@ -146,7 +147,7 @@ impl StoreState {
             return Err(damaged("unique keys", "has the unique key of another task"));
         }
         self.loose_bytes += task.memory_bytes();
-        self.held_bytes += task.disk_bytes();
+        self.sizes.insert(RowSizes::of_task(task));
         self.tables.live.insert(task.uuid, task.clone());
         self.update_indexes(None, Some(task));
         Ok(())
@@ -158,8 +159,11 @@ impl StoreState {
         self.mark_lists_stale(before, recent.as_ref());
         self.release_row_memory(recent);
         self.loose_bytes += after.memory_bytes();
-        let grown = self.held_bytes + after.disk_bytes();
-        self.held_bytes = grown.saturating_sub(before.disk_bytes());
+        self.sizes.insert(RowSizes::of_task(after));
+        match before.payload.hash() == after.payload.hash() {
+            true => self.sizes.remove(RowSizes::of_task(before)),
+            false => self.release_disk_space(RowSizes::of_task(before)),
+        }
         self.update_indexes(Some(before), Some(after));
         Ok(())
     }
@@ -169,7 +173,7 @@ impl StoreState {
         let recent = self.tables.live.remove(&before.uuid);
         self.mark_lists_stale(before, recent.as_ref());
         self.release_row_memory(recent);
-        self.held_bytes = self.held_bytes.saturating_sub(before.disk_bytes());
+        self.release_disk_space(RowSizes::of_task(before));
         self.update_indexes(Some(before), None);
         self.insert_archived(after)
     }
@@ -214,7 +218,8 @@ impl StoreState {
             }
             self.release_row_memory(recent);
         }
-        self.held_bytes = self.held_bytes.saturating_sub(bucket.disk_bytes());
+        self.sizes
+            .remove(RowSizes::without_blobs(bucket.disk_bytes()));
         let oldest = self.oldest_bucket(&key.queue)?;
         self.ledger.record_purge(key, bucket, oldest.as_ref());
         Ok(())
@@ -234,8 +239,8 @@ impl StoreState {
         if is_there {
             return Err(corrupt_row(key, "already exists"));
         }
-        self.loose_bytes += row.value.len();
-        self.held_bytes += footprint.disk_bytes();
+        self.loose_bytes += footprint.value_bytes as usize;
+        self.sizes.insert(RowSizes::of_expiring(footprint));
         self.limit_rows.invalidate(key);
         self.tables.expiring.insert(key.clone(), row.clone());
         self.tables.expiries.insert(row.expiry(key), footprint);
@@ -257,9 +262,9 @@ impl StoreState {
         self.limit_rows.invalidate(&expiry.key);
         self.tables.expiries.remove(expiry);
         let recent = self.tables.expiring.remove(&expiry.key);
-        let in_memory = recent.map_or(0, |row| row.value.len());
+        let in_memory = recent.map_or(0, |_| footprint.value_bytes as usize);
         self.loose_bytes = self.loose_bytes.saturating_sub(in_memory);
-        self.held_bytes = self.held_bytes.saturating_sub(footprint.disk_bytes());
+        self.release_disk_space(RowSizes::of_expiring(*footprint));
         Ok(())
     }
 
@@ -286,8 +291,8 @@ impl StoreState {
         let on_disk = |link: &Option<Link>| link.as_ref().map_or(0, Link::disk_bytes);
         let grown = self.loose_bytes + in_memory(after);
         self.loose_bytes = grown.saturating_sub(in_memory(&recent));
-        let grown = self.held_bytes + on_disk(after);
-        self.held_bytes = grown.saturating_sub(on_disk(before));
+        self.sizes.insert(RowSizes::without_blobs(on_disk(after)));
+        self.sizes.remove(RowSizes::without_blobs(on_disk(before)));
         Ok(())
     }
 
@@ -343,6 +348,11 @@ impl StoreState {
         if recent.is_none() {
             self.outdated.add_live(before);
         }
+    }
+
+    fn release_disk_space(&mut self, row: RowSizes) {
+        self.sizes.remove(row);
+        self.released_blob_bytes += row.blobs;
     }
 
     /// Subtracts the memory of a row that has left the active overlays.

@@ -26,15 +26,30 @@ use crate::store::ledger::Ledger;
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::history_size::HistorySize;
-use crate::store::rows::{Header, Name, StoredHeader, Task, Timer, schema};
+use crate::store::rows::{Header, Name, Record, RowSizes, StoredHeader, Task, Timer, schema};
 use crate::store::stats::Stats;
 use crate::store::view::{TimerRange, View};
 use crate::traces::EndedSpans;
+use crate::version;
 
 /// The approximate memory used by a changed key, in bytes.
 const KEY_BYTES: usize = 90;
 /// The additional memory used by a changed task or expiring row, excluding its variable-length fields.
 const ROW_BYTES: usize = 330;
+
+/// The sums that are not stored, but computed while a checkpoint is verified or built.
+#[derive(Debug, Default)]
+pub struct StateSizes {
+    pub history: HistorySize,
+    pub rows: RowSizes,
+}
+
+impl StateSizes {
+    pub fn add_row(&mut self, record: &Record) {
+        self.history.add_row(record);
+        self.rows.insert(RowSizes::of(record));
+    }
+}
 
 /// The state behind [`crate::store::Store::lock`].
 #[derive(Debug)]
@@ -65,7 +80,11 @@ pub struct StoreState {
     pub(in crate::store) last_read: RefCell<Option<Arc<Task>>>,
     /// The bytes that the rows in the active overlays use in addition to their fixed fields.
     pub(in crate::store) loose_bytes: usize,
-    pub(in crate::store) held_bytes: u64,
+    pub(in crate::store) sizes: RowSizes,
+    /// The bytes of blobs that rows have released since the last snapshot. Not all of them have reached a segment.
+    pub(in crate::store) released_blob_bytes: u64,
+    /// The estimated size of the last snapshot.
+    pub(in crate::store) last_snapshot_bytes: u64,
     pub(in crate::store) in_entry: bool,
     /// The header and the counts at the last freeze.
     frozen_header: Header,
@@ -82,11 +101,11 @@ pub struct StoreState {
 impl StoreState {
     pub(in crate::store) fn new(
         disk: Arc<Checkpoint>,
-        history: HistorySize,
+        sizes: StateSizes,
         epoch: u64,
         known_version: u32,
     ) -> Result<Self> {
-        let StoredHeader { header, held_bytes } = disk.header()?;
+        let header = disk.header()?.header;
         check_version(header.version, known_version)?;
         let counts = disk.read_all::<schema::Counts>()?;
         let counts: Counts = counts.into_iter().collect();
@@ -97,7 +116,7 @@ impl StoreState {
             counts.clone(),
             Documents::new(documents.into_iter().collect()),
             Stats::new(figures.into_iter().collect(), header.now.wall_ns),
-            history,
+            sizes.history,
         )?;
         let mut state = Self {
             ledger,
@@ -116,11 +135,13 @@ impl StoreState {
             watched: WatchedSessions::default(),
             traced: SpanCollector::default(),
             troubled: FailedTaskTracker::default(),
+            released_blob_bytes: disk.blobs.bytes().saturating_sub(sizes.rows.blobs),
+            last_snapshot_bytes: 0,
             disk: Some(disk),
             known_version,
             last_read: RefCell::default(),
             loose_bytes: 0,
-            held_bytes,
+            sizes: sizes.rows,
             in_entry: false,
             frozen_header: header,
             frozen_counts: counts,
@@ -169,6 +190,14 @@ impl StoreState {
         rows * ROW_BYTES
             + (tables.active_keys() + self.outdated.len()) * KEY_BYTES
             + self.loose_bytes
+    }
+
+    /// The approximate size of the next snapshot.
+    pub(in crate::store) fn snapshot_bytes(&self) -> u64 {
+        match self.has(version::SHARED_PAYLOADS) {
+            true => self.sizes.inline,
+            false => self.sizes.total(),
+        }
     }
 
     /// How many tasks changed since the last freeze.
@@ -264,7 +293,7 @@ impl StoreState {
             bytes,
             header: StoredHeader {
                 header: self.header().clone(),
-                held_bytes: self.held_bytes,
+                held_bytes: self.sizes.total(),
             },
             tables,
         }
@@ -297,6 +326,11 @@ impl StoreState {
     /// Closes the checkpoint; subsequent reads fail.
     pub(in crate::store) fn close(&mut self) {
         self.disk = None;
+    }
+
+    /// Continues with a checkpoint that has the same rows as the closed one.
+    pub(in crate::store) fn reopen(&mut self, disk: Arc<Checkpoint>) {
+        self.disk = Some(disk);
     }
 
     /// Fails if corruption was found in the checkpoint.

@@ -16,7 +16,7 @@ use crate::store::checkpoint::chunk;
 use crate::store::checkpoint::database::{Checkpoint, decode_row};
 use crate::store::error::{Result, StoreError};
 use crate::store::ledger::counts::Counts;
-use crate::store::ledger::history_size::HistorySize;
+use crate::store::memtable::state::StateSizes;
 use crate::store::memtable::task_lists::{archived_lane, for_each_live_lane};
 use crate::store::progress::{ProgressReporter, ProgressTracker};
 use crate::store::row_block;
@@ -40,11 +40,11 @@ const INDEX_TABLES: [Table; 6] = [
 const BLOCK_BYTES: usize = 256 << 10;
 const BLOCKS_AHEAD: usize = 8;
 
-/// Reads the whole checkpoint. Returns the size of its history.
+/// Reads the whole checkpoint. Returns the sizes of its rows.
 ///
 /// # Errors
 /// If rows or index entries are missing, outdated or corrupt, or can't be read.
-pub fn check(disk: &Checkpoint, report: &ProgressReporter) -> Result<HistorySize> {
+pub fn check(disk: &Checkpoint, report: &ProgressReporter) -> Result<StateSizes> {
     let stored = disk.header()?;
     let mut eta = ProgressTracker::new(
         "verifying the checkpoint",
@@ -78,7 +78,7 @@ pub fn check(disk: &Checkpoint, report: &ProgressReporter) -> Result<HistorySize
             "its index {:?} does not match its rows",
             table.name()
         ))),
-        None => Ok(check.history),
+        None => Ok(check.sizes),
     }
 }
 
@@ -109,7 +109,7 @@ fn read_blocks(disk: &Checkpoint, mut pass_on: impl FnMut(Vec<u8>) -> Result<()>
     for table in Table::IN_SNAPSHOT.into_iter().chain(INDEX_TABLES) {
         let mut block = vec![table.number()];
         disk.for_each_row(table, |key, value| {
-            row_block::append(&mut block, key, Some(value));
+            row_block::append(&mut block, key, Some(&disk.resolve(table, key, value)?));
             match block.len() < BLOCK_BYTES {
                 true => Ok(()),
                 false => pass_on(std::mem::replace(&mut block, vec![table.number()])),
@@ -124,7 +124,7 @@ fn read_blocks(disk: &Checkpoint, mut pass_on: impl FnMut(Vec<u8>) -> Result<()>
 struct Checker {
     rows: RowChecksum,
     counts: Counts,
-    history: HistorySize,
+    sizes: StateSizes,
     /// The index entries that the rows imply.
     implied: IndexSums,
     /// The index entries that the checkpoint holds.
@@ -150,7 +150,7 @@ impl Checker {
 
     fn add_row(&mut self, record: &Record) {
         self.rows.add(record);
-        self.history.add_row(record);
+        self.sizes.add_row(record);
         match record {
             Record::Live(task) => self.add_live(task),
             Record::Archived(task) => {

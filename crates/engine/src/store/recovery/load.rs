@@ -1,39 +1,51 @@
-//! Builds a new checkpoint from a snapshot, or from the rows of a checkpoint with an earlier layout.
+//! Builds a new checkpoint from a snapshot, or from the rows of another checkpoint.
 
-use std::path::Path;
+use std::borrow::Cow;
 
+use crate::store::blobs::writer::BlobWriter;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::{FrozenTable, put_row};
 use crate::store::checkpoint::raw_rows::{ByteChange, Sink};
 use crate::store::checkpoint::redo::{BATCH_BYTES, BATCH_KEYS};
+use crate::store::disk_space::check_space;
 use crate::store::error::Result;
 use crate::store::ledger::counts::Counts;
-use crate::store::ledger::history_size::HistorySize;
 use crate::store::memtable::frozen_counts::FrozenCounts;
+use crate::store::memtable::state::StateSizes;
 use crate::store::memtable::tables::Tables;
 use crate::store::memtable::task_lists::{ListChanges, list_keys};
 use crate::store::progress::{ProgressReporter, ProgressTracker};
 use crate::store::rows::schema::{Expiries, HEADER, Header};
 use crate::store::rows::{Record, StoredHeader, Table};
 use crate::store::snapshot::check::RowChecksum;
-use crate::store::snapshot::file::read_snapshot;
+use crate::store::snapshot::file::SnapshotReader;
 
 /// The number of index entries buffered before they are written, so that they can be sorted and fill whole chunks.
 const MAX_BUFFERED_KEYS: usize = 100_000;
 
 /// Fills an empty checkpoint with the rows of a snapshot, and with the indexes and counts derived from them.
+/// `on_stored` receives each row as it is stored, and the number of bytes read so far.
 ///
 /// # Errors
 /// If the snapshot is corrupt, or a read or write fails.
-pub fn load(disk: &Checkpoint, path: &Path, report: &ProgressReporter) -> Result<HistorySize> {
-    let mut reader = read_snapshot(path)?;
+pub fn load(
+    disk: &Checkpoint,
+    mut reader: SnapshotReader,
+    report: &ProgressReporter,
+    mut on_stored: impl FnMut(Table, &[u8], &[u8], u64) -> Result<()>,
+) -> Result<StateSizes> {
     let all = reader.remaining_bytes();
     let mut eta = ProgressTracker::new("building the checkpoint", all, report.clone());
     let mut loader = Loader::new(disk);
     while let Some(row) = reader.next() {
         eta.update(all - reader.remaining_bytes());
         let row = row?;
-        loader.add(&row.record, row.table, (&row.key, &row.value))?;
+        let stored = match row.is_stub {
+            true => Cow::from(&row.value[..]),
+            false => loader.blobs.store(row.table, &row.key, &row.value)?,
+        };
+        loader.add(&row.record, row.table, (&row.key, &stored))?;
+        on_stored(row.table, &row.key, &stored, all - reader.remaining_bytes())?;
     }
     let header = reader.header().clone();
     let whole = loader.sum.check(header.state_hash);
@@ -49,7 +61,7 @@ pub fn migrate(
     disk: &Checkpoint,
     earlier: &Checkpoint,
     report: &ProgressReporter,
-) -> Result<HistorySize> {
+) -> Result<StateSizes> {
     let StoredHeader { header, held_bytes } = earlier.header()?;
     let mut eta = ProgressTracker::new("migrating the checkpoint", held_bytes, report.clone());
     let (mut loader, mut bytes) = (Loader::new(disk), 0);
@@ -57,12 +69,22 @@ pub fn migrate(
         earlier.for_each_row(table, |key, value| {
             bytes += (key.len() + value.len()) as u64;
             eta.update(bytes);
-            loader.add(&Record::decode(table, key, value)?, table, (key, value))
+            let stored = loader.blobs.store(table, key, value)?;
+            loader.add(&Record::decode(table, key, value)?, table, (key, &stored))
         })?;
     }
     let whole = loader.sum.check(header.state_hash);
     whole.map_err(|why| earlier.corruption_error(why))?;
     loader.finish(header)
+}
+
+/// Copies all tables of a checkpoint with the current layout.
+pub fn copy(disk: &Checkpoint, source: &Checkpoint) -> Result<()> {
+    let mut sink = DirectSink::new(disk);
+    for &table in Table::ALL {
+        source.for_each_row(table, |key, value| sink.push(table, key, Some(value)))?;
+    }
+    sink.flush()
 }
 
 struct Loader<'a> {
@@ -71,8 +93,8 @@ struct Loader<'a> {
     indexes: IndexBuilder<'a>,
     counts: Counts,
     sum: RowChecksum,
-    history: HistorySize,
-    held_bytes: u64,
+    sizes: StateSizes,
+    blobs: BlobWriter<'a>,
 }
 
 impl<'a> Loader<'a> {
@@ -83,17 +105,16 @@ impl<'a> Loader<'a> {
             indexes: IndexBuilder::new(disk),
             counts: Counts::default(),
             sum: RowChecksum::default(),
-            history: HistorySize::default(),
-            held_bytes: 0,
+            sizes: StateSizes::default(),
+            blobs: BlobWriter::new(&disk.blobs, disk),
         }
     }
 
     fn add(&mut self, record: &Record, table: Table, (key, value): (&[u8], &[u8])) -> Result<()> {
         self.sum.add(record);
-        self.history.add_row(record);
+        self.sizes.add_row(record);
         match record {
             Record::Live(task) => {
-                self.held_bytes += task.disk_bytes();
                 self.counts.add_task(task);
                 for entry in task.index_entries().into_iter().flatten() {
                     self.indexes.gathered.set(entry, Some(task.uuid));
@@ -107,32 +128,30 @@ impl<'a> Loader<'a> {
             }
             Record::Expiring(key, kept) => {
                 let footprint = kept.footprint(key);
-                self.held_bytes += footprint.disk_bytes();
                 put_row::<Expiries>(&mut self.rows, &kept.expiry(key), &footprint)?;
             }
-            Record::Link(_, link) => self.held_bytes += link.disk_bytes(),
-            Record::Bucket(_, bucket) => self.held_bytes += bucket.disk_bytes(),
-            Record::Document(..) | Record::Figure(..) => {}
+            Record::Link(..) | Record::Bucket(..) | Record::Document(..) | Record::Figure(..) => {}
         }
         self.indexes.flush_if_full()?;
         self.rows.push(table, key, Some(value))
     }
 
-    fn finish(mut self, header: crate::store::rows::Header) -> Result<HistorySize> {
+    fn finish(mut self, header: crate::store::rows::Header) -> Result<StateSizes> {
         self.indexes.flush()?;
         let counts = FrozenCounts {
             before: Counts::default(),
             now: self.counts,
         };
         counts.write(&mut self.rows, self.disk)?;
-        let held_bytes = self.held_bytes;
+        let held_bytes = self.sizes.rows.total();
         put_row::<Header>(
             &mut self.rows,
             &HEADER,
             &StoredHeader { header, held_bytes },
         )?;
         self.rows.flush()?;
-        Ok(self.history)
+        self.blobs.finish()?;
+        Ok(self.sizes)
     }
 }
 
@@ -204,6 +223,7 @@ impl<'a> DirectSink<'a> {
     }
 
     fn flush(&mut self) -> Result<()> {
+        check_space(self.disk.blobs.path(), 0)?;
         let changes = self.piece.iter();
         let changes = changes.map(|(key, value)| (&key[..], value.as_deref()));
         self.disk.apply(self.table, &changes.collect::<Vec<_>>())?;

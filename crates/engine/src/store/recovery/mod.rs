@@ -7,23 +7,34 @@ mod completeness;
 mod load;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use crate::store::blobs::directory::BlobDirectory;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::redo;
 use crate::store::checkpoint::sled_trees::corruption_marker;
+use crate::store::disk_space::{DiskSpace, check_space};
 use crate::store::durable_fs;
 use crate::store::error::{Result, StoreError};
-use crate::store::ledger::history_size::HistorySize;
+use crate::store::memtable::state::StateSizes;
 use crate::store::progress::ProgressReporter;
 use crate::store::rows::schema::{HEADER, Header};
-use crate::store::rows::{Table, TableSchema};
-use crate::store::snapshot::file::{SnapshotFile, list_snapshots, remove_unfinished};
+use crate::store::rows::{Record, RowSizes, Table, TableSchema};
+use crate::store::snapshot::check::check_snapshot;
+use crate::store::snapshot::file::{
+    SnapshotFile, SnapshotWriter, list_snapshots, mark_blobs, read_local_snapshot, read_snapshot,
+    remove_unfinished,
+};
 use load::{load, migrate};
 
-/// A checkpoint is bloated if it is larger than this …
+/// A checkpoint is bloated if it is larger than this, or than an eighth of its disk, …
 const BLOATED_BYTES: u64 = 256 * 1024 * 1024;
 /// … and more than this many times as large as its rows.
 const BLOAT_FACTOR: u64 = 4;
+/// A new checkpoint takes at most about this many times the size of its rows, without their blobs.
+const BUILD_FACTOR: u64 = 2;
+/// How much of an imported snapshot is read before its space is freed.
+const DISCARD_BYTES: u64 = 4 << 20;
 
 /// The files of one data directory.
 #[derive(Clone, Debug)]
@@ -70,14 +81,18 @@ impl Paths {
     }
 }
 
-/// A checkpoint that is known to be complete, and the size of its history.
-pub type Verified = (Checkpoint, HistorySize);
+/// A checkpoint that is known to be complete, and the sizes of its rows.
+pub type Verified = (Checkpoint, StateSizes);
 
 /// Opens the checkpoint. Rebuilds it if it is missing, corrupt or bloated.
 ///
 /// # Errors
 /// If the files can't be read or written, or the checkpoint and all snapshots are corrupt.
-pub fn open_checkpoint(paths: &Paths, report: &ProgressReporter) -> Result<Verified> {
+pub fn open_checkpoint(
+    paths: &Paths,
+    blobs: &Arc<BlobDirectory>,
+    report: &ProgressReporter,
+) -> Result<Verified> {
     durable_fs::create_dir(&paths.snapshots)?;
     remove_unfinished(&paths.snapshots)?;
     durable_fs::remove_file(&paths.redo_tmp)?;
@@ -89,10 +104,14 @@ pub fn open_checkpoint(paths: &Paths, report: &ProgressReporter) -> Result<Verif
     } else if !exists(&paths.checkpoint)? {
         StoreError::corrupt("checkpoint", "the checkpoint is missing")
     } else {
-        match reopen(paths, report) {
-            Ok(verified) if !should_compact(paths, &verified.0)? => return Ok(verified),
+        match reopen(paths, blobs, report) {
+            Ok(verified) if !should_compact(paths, &verified)? => return Ok(verified),
             Ok(_) => StoreError::corrupt("checkpoint", "its files are far larger than its data"),
             Err(error @ (StoreError::Io { .. } | StoreError::Sled { .. })) => return Err(error),
+            Err(StoreError::NoSpace { missing, .. }) => {
+                check_space_without_checkpoint(paths, missing)?;
+                StoreError::Checkpoint("the disk has no space to migrate a copy".to_owned())
+            }
             Err(error) => error,
         }
     };
@@ -101,8 +120,8 @@ pub fn open_checkpoint(paths: &Paths, report: &ProgressReporter) -> Result<Verif
     } else {
         tracing::warn!(reason = %why, "rebuilding the checkpoint");
     }
-    let history = build_from_newest(paths, report)?;
-    Ok((swap(paths)?, history))
+    let sizes = build_from_newest(paths, blobs, report)?;
+    Ok((swap(paths, blobs)?, sizes))
 }
 
 /// Opens a checkpoint that is not marked as corrupt, finishes an interrupted one from its redo file, and verifies it.
@@ -110,14 +129,18 @@ pub fn open_checkpoint(paths: &Paths, report: &ProgressReporter) -> Result<Verif
 ///
 /// # Errors
 /// If files can't be read or written, or the checkpoint or a redo file is corrupt.
-pub fn reopen(paths: &Paths, report: &ProgressReporter) -> Result<Verified> {
+pub fn reopen(
+    paths: &Paths,
+    blobs: &Arc<BlobDirectory>,
+    report: &ProgressReporter,
+) -> Result<Verified> {
     let has_redo = exists(&paths.redo)?;
     if has_redo {
         // Check the whole file before applying any of it. It was synced before it was renamed, so corruption means that
         // the disk lost data, and some of the changes may already be in the checkpoint.
         redo::read(&paths.redo, |_, _| Ok(()))?;
     }
-    let disk = Checkpoint::open(&paths.checkpoint)?;
+    let disk = Checkpoint::open(&paths.checkpoint, blobs)?;
     if has_redo {
         redo::read(&paths.redo, |table, changes| disk.apply(table, changes))?;
         disk.sync()?;
@@ -126,12 +149,13 @@ pub fn reopen(paths: &Paths, report: &ProgressReporter) -> Result<Verified> {
     check_last_write(paths, &disk)?;
     if disk.has_legacy_layout() {
         tracing::info!("migrating the checkpoint of an earlier version");
-        let history = create_new_checkpoint(paths, |new| migrate(new, &disk, report))?;
+        prepare_migration(paths, &disk)?;
+        let sizes = create_new_checkpoint(paths, blobs, |new| migrate(new, &disk, report))?;
         drop(disk);
-        return Ok((swap(paths)?, history));
+        return Ok((swap(paths, blobs)?, sizes));
     }
-    let history = completeness::check(&disk, report)?;
-    Ok((disk, history))
+    let sizes = completeness::check(&disk, report)?;
+    Ok((disk, sizes))
 }
 
 /// Checks that the checkpoint contains its last write. If that data is corrupt, sled silently opens an older state.
@@ -157,27 +181,111 @@ fn check_last_write(paths: &Paths, disk: &Checkpoint) -> Result<()> {
     Err(StoreError::corrupt("checkpoint", detail))
 }
 
-fn should_compact(paths: &Paths, disk: &Checkpoint) -> Result<bool> {
+/// Removes the segments of an interrupted migration, and checks the free space.
+fn prepare_migration(paths: &Paths, earlier: &Checkpoint) -> Result<()> {
+    if let Err(error) = sweep_for_snapshots(paths, &earlier.blobs) {
+        tracing::warn!(%error, "cannot remove unused payload segments");
+    }
+    if check_space(
+        &paths.directory,
+        BUILD_FACTOR * earlier.header()?.held_bytes,
+    )
+    .is_ok()
+    {
+        return Ok(());
+    }
+    let mut sizes = RowSizes::default();
+    for table in Table::IN_SNAPSHOT {
+        earlier.for_each_row(table, |key, value| {
+            sizes.insert(RowSizes::of(&Record::decode(table, key, value)?));
+            Ok(())
+        })?;
+    }
+    check_space(&paths.directory, build_bytes(sizes))
+}
+
+fn build_bytes(sizes: RowSizes) -> u64 {
+    BUILD_FACTOR * sizes.inline + sizes.blobs
+}
+
+/// Checks that deleting the checkpoint would free the bytes that are missing for a new one.
+fn check_space_without_checkpoint(paths: &Paths, missing: u64) -> Result<()> {
+    let files = [&paths.checkpoint, &paths.redo, &paths.redo_done];
+    let sizes = files.map(|path| durable_fs::tree_bytes(path).unwrap_or(0));
+    match missing.saturating_sub(sizes.iter().sum()) {
+        0 => Ok(()),
+        missing => Err(StoreError::NoSpace {
+            path: paths.directory.clone(),
+            free: DiskSpace::of(&paths.directory)
+                .unwrap_or_default()
+                .free_bytes,
+            missing,
+        }),
+    }
+}
+
+/// Removes all blobs that no snapshot refers to. The checkpoint must have none of its own.
+fn sweep_for_snapshots(paths: &Paths, blobs: &BlobDirectory) -> Result<()> {
+    let mut marks = blobs.begin_marks();
+    for snapshot in list_snapshots(&paths.snapshots)? {
+        mark_blobs(&snapshot.path, &mut marks)?;
+    }
+    blobs.sweep(&marks)
+}
+
+/// If two checkpoints don't fit on the disk, deletes the old one, once it is certain that the snapshot can replace it.
+fn make_space(paths: &Paths, blobs: &BlobDirectory, snapshot: &SnapshotFile) -> Result<()> {
+    if check_space(
+        &paths.directory,
+        BLOAT_FACTOR * snapshot.bytes + blobs.bytes(),
+    )
+    .is_ok()
+    {
+        return Ok(());
+    }
+    let needed = build_bytes(check_snapshot(&snapshot.path, snapshot.index)?.sizes);
+    if let Err(StoreError::NoSpace { missing, .. }) = check_space(&paths.directory, needed) {
+        check_space_without_checkpoint(paths, missing.saturating_sub(blobs.bytes()))?;
+    }
+    remove_checkpoint(paths)?;
+    // Replaying the log writes the newer blobs again.
+    sweep_for_snapshots(paths, blobs)
+}
+
+fn should_compact(paths: &Paths, (disk, sizes): &Verified) -> Result<bool> {
     let Some(newest) = list_snapshots(&paths.snapshots)?.into_iter().next() else {
         return Ok(false);
     };
-    // `disk_bytes` omits the metadata of tasks archived before cluster version 5; the size of a snapshot includes it.
-    let held_bytes = disk.header()?.held_bytes.max(newest.bytes);
-    Ok(is_bloated(disk.size()?, held_bytes))
+    // The estimate omits the metadata of tasks archived before cluster version 5; the size of a snapshot includes it.
+    let row_bytes = sizes.rows.inline.max(newest.bytes);
+    Ok(is_bloated(&paths.directory, disk.size()?, row_bytes)
+        && check_snapshot(&newest.path, newest.index).is_ok())
 }
 
-fn is_bloated(disk_bytes: u64, held_bytes: u64) -> bool {
-    disk_bytes > BLOATED_BYTES && disk_bytes / BLOAT_FACTOR > held_bytes
+/// Whether sled's files in a directory are far larger than their rows.
+pub fn is_bloated(dir: &Path, disk_bytes: u64, row_bytes: u64) -> bool {
+    let volume = DiskSpace::of(dir).unwrap_or_default().total_bytes;
+    is_bloated_on(volume, disk_bytes, row_bytes)
+}
+
+fn is_bloated_on(volume: u64, disk_bytes: u64, row_bytes: u64) -> bool {
+    let least = (volume / 8).clamp(BLOATED_BYTES / 16, BLOATED_BYTES);
+    disk_bytes > least && disk_bytes / BLOAT_FACTOR > row_bytes
 }
 
 /// Fills `checkpoint.new` from the newest valid snapshot, or leaves it empty if there is no snapshot.
-fn build_from_newest(paths: &Paths, report: &ProgressReporter) -> Result<HistorySize> {
+fn build_from_newest(
+    paths: &Paths,
+    blobs: &Arc<BlobDirectory>,
+    report: &ProgressReporter,
+) -> Result<StateSizes> {
     let mut first_error = None;
     for snapshot in list_snapshots(&paths.snapshots)? {
-        match build(paths, Some(&snapshot), report) {
-            Ok(history) => {
+        let space = make_space(paths, blobs, &snapshot);
+        match space.and_then(|()| build(paths, blobs, &snapshot.path, report)) {
+            Ok(sizes) => {
                 tracing::info!(snapshot = snapshot.index, "checkpoint built");
-                return Ok(history);
+                return Ok(sizes);
             }
             Err(error) => {
                 tracing::error!(%error, "cannot build a checkpoint from a snapshot");
@@ -187,45 +295,87 @@ fn build_from_newest(paths: &Paths, report: &ProgressReporter) -> Result<History
     }
     match first_error {
         Some(error) => Err(error),
-        None => build(paths, None, report),
+        None => create_new_checkpoint(paths, blobs, |_| Ok(StateSizes::default())),
     }
 }
 
-/// Fills `checkpoint.new` from a snapshot, or leaves it empty without one.
+/// Fills `checkpoint.new` from a snapshot.
 pub fn build(
     paths: &Paths,
-    snapshot: Option<&SnapshotFile>,
+    blobs: &Arc<BlobDirectory>,
+    snapshot: &Path,
     report: &ProgressReporter,
-) -> Result<HistorySize> {
-    create_new_checkpoint(paths, |disk| match snapshot {
-        Some(snapshot) => load(disk, &snapshot.path, report),
-        None => Ok(HistorySize::default()),
+) -> Result<StateSizes> {
+    let reader = read_local_snapshot(snapshot)?;
+    create_new_checkpoint(paths, blobs, |disk| {
+        load(disk, reader, report, |_, _, _, _| Ok(()))
     })
 }
 
-/// Creates `checkpoint.new`, lets `write` fill it, and syncs it.
-fn create_new_checkpoint(
+/// Fills `checkpoint.new` from a self-contained snapshot, and writes a local one that shares its blobs. The source is
+/// destroyed as it is read, since the disk may not hold the payloads twice.
+pub fn import(
     paths: &Paths,
-    write: impl FnOnce(&Checkpoint) -> Result<HistorySize>,
-) -> Result<HistorySize> {
+    blobs: &Arc<BlobDirectory>,
+    source: &Path,
+    local: &Path,
+) -> Result<StateSizes> {
+    let reader = read_snapshot(source)?;
+    let mut snapshot = SnapshotWriter::create(local, reader.header())?;
+    let mut discarded = 0;
+    let sizes = create_new_checkpoint(paths, blobs, |disk| {
+        load(
+            disk,
+            reader,
+            &ProgressReporter::default(),
+            |table, key, stored, read| {
+                if read - discarded >= DISCARD_BYTES {
+                    discarded = read;
+                    durable_fs::discard_start(source, read);
+                }
+                snapshot.push(table, key, stored)
+            },
+        )
+    })?;
+    snapshot.finish()?;
+    durable_fs::remove_file(source)?;
+    Ok(sizes)
+}
+
+/// Fills `checkpoint.new` with a compact copy of a checkpoint, which must not change meanwhile.
+pub fn copy_checkpoint(paths: &Paths, source: &Checkpoint, row_bytes: u64) -> Result<()> {
+    check_space(&paths.directory, BUILD_FACTOR * row_bytes)?;
+    create_new_checkpoint(paths, &source.blobs, |disk| load::copy(disk, source))
+}
+
+/// Creates `checkpoint.new`, lets `write` fill it, and syncs it.
+fn create_new_checkpoint<T>(
+    paths: &Paths,
+    blobs: &Arc<BlobDirectory>,
+    write: impl FnOnce(&Checkpoint) -> Result<T>,
+) -> Result<T> {
     let path = paths.new_checkpoint();
     durable_fs::remove_dir(&path)?;
-    let disk = Checkpoint::create(&path)?;
-    let history = write(&disk)?;
-    disk.sync()?;
-    Ok(history)
+    let created = Checkpoint::create(&path, blobs).and_then(|disk| {
+        let written = write(&disk)?;
+        disk.sync().map(|()| written)
+    });
+    created.inspect_err(|_| drop(durable_fs::remove_dir(&path)))
 }
 
 /// Replaces the checkpoint with `checkpoint.new`. The old one must not be open.
-pub fn swap(paths: &Paths) -> Result<Checkpoint> {
-    let marker = corruption_marker(&paths.checkpoint);
-    durable_fs::create_marker(&marker)?;
+pub fn swap(paths: &Paths, blobs: &Arc<BlobDirectory>) -> Result<Checkpoint> {
+    remove_checkpoint(paths)?;
+    durable_fs::publish(&paths.new_checkpoint(), &paths.checkpoint)?;
+    durable_fs::remove_file(&corruption_marker(&paths.checkpoint))?;
+    Checkpoint::open(&paths.checkpoint, blobs)
+}
+
+fn remove_checkpoint(paths: &Paths) -> Result<()> {
+    durable_fs::create_marker(&corruption_marker(&paths.checkpoint))?;
     durable_fs::remove_dir(&paths.checkpoint)?;
     durable_fs::remove_file(&paths.redo)?;
-    durable_fs::remove_file(&paths.redo_done)?;
-    durable_fs::publish(&paths.new_checkpoint(), &paths.checkpoint)?;
-    durable_fs::remove_file(&marker)?;
-    Checkpoint::open(&paths.checkpoint)
+    durable_fs::remove_file(&paths.redo_done)
 }
 
 fn exists(path: &Path) -> Result<bool> {
@@ -235,11 +385,13 @@ fn exists(path: &Path) -> Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use super::is_bloated;
+    use super::is_bloated_on;
 
     #[test]
     fn bloated_is_large_and_mostly_empty() {
         let mib = 1024 * 1024;
+        assert!(is_bloated_on(256 * mib, 33 * mib, 0));
+        let is_bloated = |disk_bytes, row_bytes| is_bloated_on(1 << 40, disk_bytes, row_bytes);
         assert!(!is_bloated(256 * mib, 0));
         assert!(is_bloated(257 * mib, 0));
         assert!(is_bloated(1024 * mib, 255 * mib));

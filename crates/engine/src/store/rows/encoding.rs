@@ -5,7 +5,7 @@
 //!
 //! Payloads and histories have their own hashes, which are computed once and included in the row's hash.
 
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 
 use bincode::Options as _;
 use bytes::Bytes;
@@ -18,6 +18,9 @@ use crate::store::error::{Result, StoreError};
 
 /// The initial size of hashing buffers. Most rows fit.
 pub const HASH_BUFFER_BYTES: usize = 256;
+
+/// No encoded integer or enum begins with this byte, so it can introduce another format in their place.
+pub const EXTENSION_MARKER: u8 = 255;
 
 /// Encodes a value.
 ///
@@ -46,6 +49,19 @@ pub fn decode<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8]) -> Result<T> 
     let options = bincode::options().with_limit(bytes.len() as u64);
     let decoded = options.deserialize(bytes);
     decoded.map_err(|error| StoreError::corrupt(what, error.to_string()))
+}
+
+/// Like [`decode`], but ignores the bytes after the value.
+pub(super) fn decode_prefix<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8]) -> Result<T> {
+    let options = bincode::options().with_limit(bytes.len() as u64);
+    let decoded = options.allow_trailing_bytes().deserialize(bytes);
+    decoded.map_err(|error| StoreError::corrupt(what, error.to_string()))
+}
+
+/// The position of a field that borrows from the bytes that it was decoded from.
+pub(super) fn range_within(bytes: &[u8], field: &[u8]) -> Range<usize> {
+    let start = field.as_ptr().addr() - bytes.as_ptr().addr();
+    start..start + field.len()
 }
 
 /// A row's contribution to the state hash. It is the same on every machine, and in every version that supports the row.

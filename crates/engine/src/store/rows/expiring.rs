@@ -4,15 +4,17 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use super::encoding::hash;
+use super::encoding::{HashedBytes, append, decode, decode_prefix, encode, hash, range_within};
 use super::expiring_key::ExpiringKey;
 use super::key::key_of_fields;
 use super::name::Name;
 use super::table::Table;
+use crate::store::error::{Result, StoreError};
 
 /// An expiring row. It is immutable: it is added once and removed once.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ExpiringRow {
     /// For an idempotency response, identifies the call and request. 0 for all other rows.
     pub request_digest: u128,
@@ -20,9 +22,58 @@ pub struct ExpiringRow {
     pub expires_ns: i64,
     /// The value, whose format is defined by the row's owner.
     pub value: Bytes,
+    /// The payloads that the value refers to, by task, since cluster version 6. They share memory and disk space with
+    /// those tasks. Encoded only if there are any.
+    #[serde(skip)]
+    pub payloads: Vec<(Uuid, HashedBytes)>,
+}
+
+/// The fields of an encoded row, without copies.
+pub(super) struct EncodedExpiringRow<'a> {
+    request_digest: u128,
+    expires_ns: i64,
+    pub value: &'a [u8],
+    pub payloads: Vec<(Uuid, &'a [u8])>,
+}
+
+impl<'a> EncodedExpiringRow<'a> {
+    pub fn parse(bytes: &'a [u8]) -> Result<Self> {
+        let what = Table::Expiring.name();
+        let (request_digest, expires_ns, value) = decode_prefix(what, bytes)?;
+        let payloads = match &bytes[range_within(bytes, value).end..] {
+            [] => Vec::new(),
+            [0] => return Err(StoreError::corrupt(what, "empty list of payloads")),
+            rest => decode(what, rest)?,
+        };
+        Ok(Self {
+            request_digest,
+            expires_ns,
+            value,
+            payloads,
+        })
+    }
 }
 
 impl ExpiringRow {
+    pub(super) fn encode(&self) -> Result<Vec<u8>> {
+        let mut bytes = encode(self)?;
+        if !self.payloads.is_empty() {
+            append(&mut bytes, &self.payloads)?;
+        }
+        Ok(bytes)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self> {
+        let row = EncodedExpiringRow::parse(bytes)?;
+        let copy = |(task, payload)| (task, Bytes::copy_from_slice(payload).into());
+        Ok(Self {
+            request_digest: row.request_digest,
+            expires_ns: row.expires_ns,
+            value: Bytes::copy_from_slice(row.value),
+            payloads: row.payloads.into_iter().map(copy).collect(),
+        })
+    }
+
     /// The row's position in expiry order.
     pub fn expiry(&self, key: &Name) -> Expiry {
         Expiry {
@@ -33,10 +84,15 @@ impl ExpiringRow {
 
     /// Its hash and size.
     pub fn footprint(&self, key: &Name) -> Footprint {
-        Footprint {
+        let mut footprint = Footprint {
             hash: hash(Table::Expiring, key, self),
             value_bytes: self.value.len() as u64,
+        };
+        for (task, payload) in &self.payloads {
+            footprint.hash = hash(Table::Expiring, task, &(footprint.hash, payload.hash()));
+            footprint.value_bytes += payload.len() as u64;
         }
+        footprint
     }
 }
 
@@ -87,7 +143,7 @@ impl ExpiringKind {
 pub struct Footprint {
     /// Its contribution to the state hash.
     pub hash: u64,
-    /// The length of its value.
+    /// The length of its value and payloads.
     pub value_bytes: u64,
 }
 
@@ -108,6 +164,10 @@ mod tests {
         let hash = |row: &ExpiringRow, key: &str| row.footprint(&key.into()).hash;
         let one = expiring_row(7);
         let others = [
+            ExpiringRow {
+                payloads: vec![(Uuid::nil(), Bytes::from("p").into())],
+                ..one.clone()
+            },
             ExpiringRow {
                 request_digest: 0,
                 ..one.clone()

@@ -67,6 +67,6 @@ impl Default for Header {
 pub struct StoredHeader {
     /// The replicated part.
     pub header: Header,
-    /// The approximate size of the rows in bytes. A checkpoint that is much larger on disk is rebuilt.
+    /// The approximate size of the rows in bytes, for reporting the progress of startup.
     pub held_bytes: u64,
 }

@@ -64,7 +64,6 @@ macro_rules! rows {
 }
 
 rows! {
-    Expiring: Name => ExpiringRow;
     Documents: DocumentKey => Bytes;
     Figures: StatsKey => StatsCell;
     Header: u8 => StoredHeader;
@@ -73,6 +72,24 @@ rows! {
     Expiries: Expiry => Footprint;
     Leases: (Name, u64) => Uuid;
     Links: LinkKey => Link;
+}
+
+/// The rows of [`Table::Expiring`].
+#[derive(Debug)]
+pub struct Expiring;
+
+impl TableSchema for Expiring {
+    const TABLE: Table = Table::Expiring;
+    type Key = Name;
+    type Value = ExpiringRow;
+
+    fn encode(row: &ExpiringRow) -> Result<Vec<u8>> {
+        row.encode()
+    }
+
+    fn decode(_: &Name, bytes: &[u8]) -> Result<ExpiringRow> {
+        ExpiringRow::decode(bytes)
+    }
 }
 
 /// The rows of [`Table::Buckets`].

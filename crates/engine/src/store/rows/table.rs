@@ -79,6 +79,11 @@ impl Table {
         matches!(self, Table::Live | Table::Archive)
     }
 
+    /// Whether large parts of its rows are stored outside sled.
+    pub fn has_blobs(self) -> bool {
+        matches!(self, Table::Live | Table::Expiring)
+    }
+
     /// Whether its rows are chunks. Reads that span several chunks must see a single point in time.
     pub fn is_packed(self) -> bool {
         matches!(self, Table::Ready | Table::Deadlines | Table::Listed)

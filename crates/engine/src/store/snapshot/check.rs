@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use super::file::read_snapshot;
+use super::file::{SnapshotReader, read_local_snapshot, read_snapshot};
+use crate::store::blobs::stub::Stub;
 use crate::store::error::{Result, StoreError};
-use crate::store::rows::{Position, Record, Table};
+use crate::store::rows::{Position, Record, RowSizes, Table};
 
 /// Sums the hashes of rows as they are read.
 #[derive(Debug, Default)]
@@ -30,6 +31,17 @@ impl RowChecksum {
             }
             _ => {}
         }
+    }
+
+    /// Adds a stored row without reading its blobs. Returns its stub, if it is one.
+    pub fn add_stored(&mut self, table: Table, key: &[u8], stored: &[u8]) -> Result<Option<Stub>> {
+        let Some(stub) = Stub::parse(table, key, stored)? else {
+            self.add(&Record::decode(table, key, stored)?);
+            return Ok(None);
+        };
+        self.rows += 1;
+        self.hash = self.hash.wrapping_add(stub.row_hash);
+        Ok(Some(stub))
     }
 
     /// Checks that the added rows are exactly those of a state with this hash.
@@ -59,6 +71,8 @@ pub struct VerifiedSummary {
     pub state_hash: u64,
     /// How many rows each table has. Empty tables of a snapshot are left out.
     pub rows: Vec<(&'static str, u64)>,
+    /// The size of its rows, without the blobs that a snapshot only refers to.
+    pub sizes: RowSizes,
 }
 
 /// Reads a whole snapshot, and compares its rows with its hash, and its position with the expected `index`.
@@ -66,7 +80,7 @@ pub struct VerifiedSummary {
 /// # Errors
 /// If it is corrupt, or can't be read.
 pub fn check_snapshot(path: &Path, index: u64) -> Result<VerifiedSummary> {
-    let sound = check_backup(path)?;
+    let sound = check_rows(read_local_snapshot(path)?)?;
     if sound.position.index != index {
         let detail = format!(
             "it contains the state at log index {}",
@@ -82,13 +96,22 @@ pub fn check_snapshot(path: &Path, index: u64) -> Result<VerifiedSummary> {
 /// # Errors
 /// If it is corrupt, or can't be read.
 pub fn check_backup(path: &Path) -> Result<VerifiedSummary> {
-    let mut reader = read_snapshot(path)?;
+    check_rows(read_snapshot(path)?)
+}
+
+fn check_rows(mut reader: SnapshotReader) -> Result<VerifiedSummary> {
+    let mut sizes = RowSizes::default();
     let (mut sum, mut live) = (RowChecksum::default(), 0);
     let mut rows: Vec<(&'static str, u64)> = Vec::new();
     for row in reader.by_ref() {
         let row = row?;
         live += u64::from(row.table == Table::Live);
         sum.add(&row.record);
+        let size = RowSizes::of(&row.record);
+        sizes.insert(RowSizes {
+            blobs: if row.is_stub { 0 } else { size.blobs },
+            ..size
+        });
         let table = row.table.name();
         match rows.last_mut() {
             Some((last, count)) if *last == table => *count += 1,
@@ -103,5 +126,6 @@ pub fn check_backup(path: &Path) -> Result<VerifiedSummary> {
         live,
         state_hash: header.state_hash,
         rows,
+        sizes,
     })
 }

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use crate::disk_activity;
+use crate::store::blobs::directory::{self, Marks};
+use crate::store::blobs::stub::{self, Stub};
 use crate::store::block_file::{BlockReader, BlockWriter, Format, first_block};
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
@@ -18,19 +20,22 @@ use crate::store::row_block;
 use crate::store::rows::encoding::{decode, encode};
 use crate::store::rows::{Header, Position, Record, Table};
 
-const FORMAT: Format = Format {
+pub(super) const FORMAT: Format = Format {
     magic: *b"cdogsnap",
     version: 1,
 };
 const HEADER: u8 = 1;
-const ROWS: u8 = 2;
-const TRAILER: u8 = 3;
+pub(super) const ROWS: u8 = 2;
+pub(super) const TRAILER: u8 = 3;
+/// Rows of which some are stubs.
+pub(super) const STUB_ROWS: u8 = 4;
 
 const BLOCK_BYTES: usize = 64 * 1024;
 const SUFFIX: &str = "snap";
 /// The extension of an unfinished snapshot.
 pub const TEMP_EXTENSION: &str = "tmp";
 const INDEX_DIGITS: usize = 20;
+const NOT_A_BACKUP: &str = "this is a node's own snapshot, whose payloads are in other files; create a backup with `corndogs backup --data-dir`";
 
 /// A snapshot on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +54,8 @@ pub struct SnapshotWriter {
     blocks: BlockWriter,
     table: Option<Table>,
     block: Vec<u8>,
+    /// How much larger the block is with its blobs.
+    blob_bytes: usize,
     rows: u64,
 }
 
@@ -61,18 +68,20 @@ impl SnapshotWriter {
             blocks,
             table: None,
             block: Vec::with_capacity(BLOCK_BYTES),
+            blob_bytes: 0,
             rows: 0,
         })
     }
 
     /// Adds a row.
     pub fn push(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<()> {
-        if self.table != Some(table) || self.block.len() >= BLOCK_BYTES {
+        if self.table != Some(table) || self.block.len() + self.blob_bytes >= BLOCK_BYTES {
             self.write_block()?;
             self.table = Some(table);
             self.block.push(table.number());
         }
         row_block::append(&mut self.block, key, Some(value));
+        self.blob_bytes += stub::row_bytes(table, key, value).saturating_sub(value.len());
         self.rows += 1;
         Ok(())
     }
@@ -86,7 +95,9 @@ impl SnapshotWriter {
 
     fn write_block(&mut self) -> Result<()> {
         if !self.block.is_empty() {
-            self.blocks.write(ROWS, &self.block)?;
+            let has_stubs = std::mem::take(&mut self.blob_bytes) > 0;
+            let kind = if has_stubs { STUB_ROWS } else { ROWS };
+            self.blocks.write(kind, &self.block)?;
             self.block.clear();
         }
         Ok(())
@@ -104,6 +115,8 @@ pub struct SnapshotRow {
     pub key: Bytes,
     /// The value, encoded as in the checkpoint.
     pub value: Bytes,
+    /// Whether the value is a stub.
+    pub is_stub: bool,
 }
 
 /// Reads a snapshot row by row, with at most one block in memory.
@@ -112,6 +125,8 @@ pub struct SnapshotRow {
 #[derive(Debug)]
 pub struct SnapshotReader {
     blocks: BlockReader,
+    /// The directory of the blobs; `None` if the file must be self-contained.
+    segments: Option<PathBuf>,
     header: Header,
     block: VecDeque<SnapshotRow>,
     rows: u64,
@@ -131,11 +146,56 @@ pub fn read_snapshot(path: &Path) -> Result<SnapshotReader> {
     let header = header.map_err(|error| blocks.corruption_error(&error.to_string()))?;
     Ok(SnapshotReader {
         blocks,
+        segments: None,
         header,
         block: VecDeque::new(),
         rows: 0,
         done: false,
     })
+}
+
+/// Opens a snapshot in a store's snapshot directory, which may refer to that store's blobs.
+pub fn read_local_snapshot(path: &Path) -> Result<SnapshotReader> {
+    Ok(SnapshotReader {
+        segments: path
+            .parent()
+            .map(|dir| dir.with_file_name(directory::DIRECTORY)),
+        ..read_snapshot(path)?
+    })
+}
+
+/// Marks the blobs of a snapshot without reading them, and verifies the file's checksums.
+pub fn mark_blobs(path: &Path, marks: &mut Marks) -> Result<()> {
+    let mut blocks = BlockReader::open(path, FORMAT)?;
+    loop {
+        match blocks.next()? {
+            Some((STUB_ROWS, block)) => {
+                let (table, rows) = parse_block(&blocks, &block)?;
+                for (key, stored) in rows {
+                    if let Some(stub) = Stub::parse(table, key, stored)? {
+                        marks.add(&stub);
+                    }
+                }
+            }
+            Some((TRAILER, _)) if blocks.remaining_bytes() == 0 => return Ok(()),
+            Some(_) => {}
+            None => return Err(blocks.corruption_error("the file is truncated")),
+        }
+    }
+}
+
+/// A key and its stored value.
+type StoredRow<'a> = (&'a [u8], &'a [u8]);
+
+pub(super) fn parse_block<'a>(
+    file: &BlockReader,
+    block: &'a [u8],
+) -> Result<(Table, Vec<StoredRow<'a>>)> {
+    let parsed = row_block::parse(block).and_then(|(table, rows)| {
+        let rows = rows.into_iter().map(|(key, value)| Some((key, value?)));
+        Some((table, rows.collect::<Option<_>>()?))
+    });
+    parsed.ok_or_else(|| file.corruption_error("malformed block"))
 }
 
 /// Parses a snapshot's position from its first bytes. Returns `None` if more bytes are needed.
@@ -179,7 +239,7 @@ impl SnapshotReader {
                 return Ok(Some(row));
             }
             match self.blocks.next()? {
-                Some((ROWS, bytes)) => self.parse(&bytes.into())?,
+                Some((kind @ (ROWS | STUB_ROWS), bytes)) => self.parse(kind, &bytes.into())?,
                 Some((TRAILER, bytes)) => return self.check_trailer(&bytes).map(|()| None),
                 Some(_) => return Err(self.corruption_error("unknown block kind")),
                 None => return Err(self.corruption_error("the file is truncated")),
@@ -187,18 +247,22 @@ impl SnapshotReader {
         }
     }
 
-    fn parse(&mut self, block: &Bytes) -> Result<()> {
-        let (table, rows) =
-            row_block::parse(block).ok_or_else(|| self.corruption_error("malformed block"))?;
+    fn parse(&mut self, kind: u8, block: &Bytes) -> Result<()> {
+        let (table, rows) = parse_block(&self.blocks, block)?;
         for (key, value) in rows {
-            let value = value.ok_or_else(|| self.corruption_error("unexpected row deletion"))?;
-            let record = Record::decode(table, key, value);
+            let row = match &self.segments {
+                _ if kind == ROWS => value.into(),
+                Some(segments) => directory::resolve(segments, table, key, value)?,
+                None => return Err(self.corruption_error(NOT_A_BACKUP)),
+            };
+            let record = Record::decode(table, key, &row);
             let record = record.map_err(|error| self.corruption_error(&error.to_string()))?;
             self.block.push_back(SnapshotRow {
                 record,
                 table,
                 key: block.slice_ref(key),
                 value: block.slice_ref(value),
+                is_stub: row.len() != value.len(),
             });
         }
         Ok(())

@@ -1,5 +1,8 @@
 //! Snapshots: the whole state in one file, from which a checkpoint can be rebuilt. A backup is also a snapshot.
 //!
+//! From cluster version 6, a node's own snapshot shares the checkpoint's blobs, and [`export`] adds them for backups and
+//! peers. Before that, it is self-contained, so that an earlier binary can read it after a rollback.
+//!
 //! A snapshot is valid once it has its final name: it is then fully durable, and its rows match its hash.
 //!
 //! Snapshots are written, sent and read as streams, so their memory use does not grow with the state. They are written
@@ -7,5 +10,5 @@
 //! later checkpoints. The Raft log is purged only up to a durable snapshot.
 
 pub mod check;
-pub mod chunks;
+pub mod export;
 pub mod file;

@@ -24,11 +24,12 @@ fn many_segments() -> Harness {
         let mut state = harness.store().lock();
         let mut position = state.header().position.clone();
         position.index += 1;
-        for number in 0..40 {
+        for number in 0..90 {
             let row = ExpiringRow {
                 request_digest: 1,
                 expires_ns: i64::MAX,
-                value: Bytes::from(vec![round + 1; 2000]),
+                value: Bytes::from(vec![round + 1; if number == 0 { 2000 } else { 900 }]),
+                payloads: Vec::new(),
             };
             state
                 .record(Change::insert_expiring(

@@ -33,6 +33,7 @@ fn remember(number: usize) -> Change {
         request_digest: number as u128,
         expires_ns: number as i64,
         value: Bytes::from(vec![1; VALUE_BYTES]),
+        payloads: Vec::new(),
     };
     Change::insert_expiring(format!("{number:04}").into(), row)
 }
@@ -46,7 +47,7 @@ fn forget_first(store: &Store) -> Change {
 /// The state's own estimates of its memory and its disk space.
 fn sizes(store: &Store) -> (usize, u64) {
     let state = store.lock();
-    (state.active_bytes(), state.held_bytes)
+    (state.active_bytes(), state.sizes.total())
 }
 
 #[test]

@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use crate::now::Now;
 use crate::proto::durable::QueueSettings;
-use crate::store::checkpoint::large_rows::LARGE_BYTES;
 use crate::store::options::CheckpointHook;
 use crate::store::reserved::SETTINGS;
 use crate::store::rows::DocumentKey;
+use crate::store::rows::MIN_BLOB_BYTES;
 use crate::store::rows::{
     BucketKey, Costs, Direction, ExpiringRow, Extras, HashedBytes, Link, LinkDirection, LinkKey,
     Name, Position, SharedExtras, Task, TaskList, Timer, Transition, TransitionKind,
@@ -101,7 +101,11 @@ impl Log {
                 after.priority = i64::from(c % 5) - 2;
                 after.timeout_s = i64::from(b % 2) * 30;
                 after.current_state = state.into();
-                let large = if c.is_multiple_of(16) { LARGE_BYTES } else { 0 };
+                let large = if c.is_multiple_of(2) {
+                    usize::from(b % 8) * MIN_BLOB_BYTES
+                } else {
+                    0
+                };
                 after.payload = Bytes::from(vec![c; usize::from(c) + large]).into();
                 if after.extras != SharedExtras::default() && c.is_multiple_of(3) {
                     let group = GROUPS[usize::from(a) % 4].into();
@@ -247,6 +251,7 @@ impl Log {
             request_digest: u128::from(c) << 100,
             expires_ns: now_ns + i64::from(b % 3) * 2_000_000_000,
             value: Bytes::from(vec![b; usize::from(c) * usize::from(b % 2)]),
+            payloads: Vec::new(),
         };
         Some(Change::insert_expiring(key.into(), answer))
     }

@@ -6,6 +6,7 @@ use std::thread;
 
 use uuid::Uuid;
 
+use crate::store::blobs::directory::BlobDirectory;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::packed_index::PackedLane;
 use crate::store::checkpoint::raw_rows::ByteChange;
@@ -48,7 +49,8 @@ fn apply(disk: &Checkpoint, changes: impl Iterator<Item = (Deadline, Option<Uuid
 #[test]
 fn see_every_entry_that_stays() {
     let dir = tempfile::tempdir().unwrap();
-    let disk = Checkpoint::create(&dir.path().join("checkpoint")).unwrap();
+    let blobs = BlobDirectory::open(dir.path()).unwrap();
+    let disk = Checkpoint::create(&dir.path().join("checkpoint"), &blobs).unwrap();
     let index = lane(&disk);
     let stays: Vec<_> = (0..KEYS).step_by(STAYS as usize).map(entry).collect();
     let puts = stays.iter().map(|(key, uuid)| (*key, Some(*uuid)));

@@ -1,7 +1,5 @@
 //! Backups: streams them to clients, and records their outcomes.
 
-use std::fs::File;
-
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use tokio::sync::mpsc;
@@ -22,7 +20,7 @@ use crate::proto::cluster::{
     BackupChunk, BackupRequest, LastBackup, NoteBackupRequest, NoteBackupResponse, RestoredFrom,
 };
 use crate::proto::durable::{BackupAttempt, LogPoint};
-use crate::store::read_chunks;
+use crate::store::SnapshotExport;
 
 /// How many chunks of a backup are buffered for a slow client.
 const BUFFERED_CHUNKS: usize = 4;
@@ -72,14 +70,14 @@ pub async fn record_attempt(
 }
 
 /// Streams a file at the client's pace, and stops when the client disconnects.
-fn stream_file(file: File) -> impl Stream<Item = Result<BackupChunk, Status>> {
+fn stream_file(file: SnapshotExport) -> impl Stream<Item = Result<BackupChunk, Status>> {
     let (chunks, stream) = mpsc::channel(BUFFERED_CHUNKS);
     background::spawn(send_chunks(file, chunks));
     ReceiverStream::new(stream)
 }
 
-async fn send_chunks(file: File, chunks: mpsc::Sender<Result<BackupChunk, Status>>) {
-    let mut pieces = read_chunks(file);
+async fn send_chunks(file: SnapshotExport, chunks: mpsc::Sender<Result<BackupChunk, Status>>) {
+    let mut pieces = file.chunks(0);
     loop {
         let piece = match blocking::run(move || (pieces.next(), pieces)).await {
             Ok((None, _)) => return,

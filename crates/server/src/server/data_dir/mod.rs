@@ -13,6 +13,7 @@
 //! group-0/log/                the Raft log, in files of 8 MiB, with a checksum for each record
 //! group-0/log-synced          the position up to which the log is known to be synced
 //! group-0/checkpoint/         sled
+//! group-0/payloads/           large payloads and values, shared by the checkpoint and the snapshot
 //! group-0/redo                the checkpoint that is being written
 //! group-0/snapshot/           the newest snapshot
 //! group-0/snapshot-installed  the last index of the newest snapshot from a peer; the log may end before it

@@ -1,0 +1,116 @@
+//! The encoding of an outcome in an idempotency record.
+//!
+//! From cluster version 6, large payloads are not copied into it. One that came with the request is omitted, because a
+//! retry sends it again. Any other is shared with its task, and outlives the task if the record does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::proto::durable::{Complete, command::Kind};
+use crate::queue::{Outcome, Rejection, TaskRow};
+use crate::store::rows::encoding::{self, EXTENSION_MARKER};
+use crate::store::rows::{ExpiringRow, HashedBytes, Task};
+use crate::store::{StoreError, View};
+use crate::version;
+
+/// Smaller payloads are copied. This affects the state hash, so a change needs a new cluster version.
+const MIN_SHARED_BYTES: usize = 1024;
+const WHAT: &str = "an idempotency record";
+
+/// For each task of an outcome, the position of its payload among those of the request followed by those of the record;
+/// `None` if the task contains it.
+type PayloadPositions = Vec<Option<usize>>;
+type SharedPayloads = Vec<(Uuid, HashedBytes)>;
+
+/// The large payloads of a command. Their order is part of the format.
+pub(crate) fn request_payloads(kind: &Kind) -> Vec<Bytes> {
+    fn large<'a>(payloads: impl IntoIterator<Item = &'a Bytes>) -> Vec<Bytes> {
+        let is_large = |payload: &&Bytes| payload.len() >= MIN_SHARED_BYTES;
+        payloads.into_iter().filter(is_large).cloned().collect()
+    }
+    fn of_next(complete: &Complete) -> impl Iterator<Item = &Bytes> {
+        let tasks = complete.next_task.iter().chain(&complete.further_tasks);
+        tasks.map(|task| &task.payload)
+    }
+    match kind {
+        Kind::Submit(submit) => large([&submit.payload]),
+        Kind::SubmitTasks(batch) => large(batch.tasks.iter().map(|task| &task.payload)),
+        Kind::Update(update) => large([&update.payload]),
+        Kind::Complete(complete) => large(of_next(complete)),
+        Kind::CompleteTasks(batch) => large(batch.tasks.iter().flat_map(of_next)),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the value and the payloads of a record.
+pub(super) fn encode(
+    view: &impl View,
+    outcome: &Outcome,
+    request: &[Bytes],
+) -> Result<(Bytes, SharedPayloads), StoreError> {
+    let (mut outcome, mut shared) = (outcome.clone(), Vec::new());
+    let tasks = live_tasks(&mut outcome);
+    let is_large = |task: &Task| task.payload.len() >= MIN_SHARED_BYTES;
+    if !view.has(version::SHARED_PAYLOADS) || !tasks.iter().any(|task| is_large(task)) {
+        return Ok((encoding::encode(&outcome)?.into(), shared));
+    }
+    let in_request: BTreeMap<&[u8], usize> = request.iter().map(AsRef::as_ref).zip(0..).collect();
+    let mut take_payload = |task: &mut Task| {
+        let payload = std::mem::take(&mut task.payload);
+        in_request.get(&payload[..]).copied().unwrap_or_else(|| {
+            shared.push((task.uuid, payload));
+            request.len() + shared.len() - 1
+        })
+    };
+    let positions: PayloadPositions = tasks
+        .into_iter()
+        .map(|task| is_large(task).then(|| take_payload(Arc::make_mut(task))))
+        .collect();
+    let value = encoding::encode(&(EXTENSION_MARKER, outcome, positions))?;
+    Ok((value.into(), shared))
+}
+
+/// Returns the outcome that was encoded for the same request.
+pub(super) fn decode(row: &ExpiringRow, request: &[Bytes]) -> Result<Outcome, StoreError> {
+    let [EXTENSION_MARKER, value @ ..] = &row.value[..] else {
+        return encoding::decode(WHAT, &row.value);
+    };
+    let (mut outcome, positions): (Outcome, PayloadPositions) = encoding::decode(WHAT, value)?;
+    let request = request.iter().cloned().map(HashedBytes::from);
+    let shared = row.payloads.iter().map(|(_, payload)| payload.clone());
+    let payloads: Vec<_> = request.chain(shared).collect();
+    for (task, position) in live_tasks(&mut outcome).into_iter().zip(positions) {
+        match position.map(|position| payloads.get(position)) {
+            Some(Some(payload)) => Arc::make_mut(task).payload = payload.clone(),
+            Some(None) => return Ok(Outcome::Refused(Rejection::KeyReused)),
+            None => {}
+        }
+    }
+    Ok(outcome)
+}
+
+/// The tasks of an outcome that can have payloads.
+fn live_tasks(outcome: &mut Outcome) -> Vec<&mut Arc<Task>> {
+    fn live<'a>(rows: impl IntoIterator<Item = &'a mut TaskRow>) -> Vec<&'a mut Arc<Task>> {
+        let tasks = rows.into_iter().filter_map(|row| match row {
+            TaskRow::Live(task) => Some(task),
+            TaskRow::Archived(_) => None,
+        });
+        tasks.collect()
+    }
+    match outcome {
+        Outcome::Task(task)
+        | Outcome::Completed {
+            next_task: task, ..
+        } => live(task),
+        Outcome::Tasks(tasks) => live(tasks),
+        Outcome::Held(task) => live([task]),
+        Outcome::Completions(all) => {
+            live(all.iter_mut().flatten().flat_map(|one| &mut one.next_task))
+        }
+        _ => Vec::new(),
+    }
+}

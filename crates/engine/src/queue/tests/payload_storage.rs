@@ -1,0 +1,214 @@
+//! A large payload is stored once, and its space returns when no row needs it.
+
+use std::fs;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+
+use super::two_stores::{TwoStores, claim};
+use super::{bytes_of, command, request_key, submit, uuid_of};
+use crate::now::Now;
+use crate::proto::durable::{self, Command, LogEntry, Submit, Target, command::Kind};
+use crate::queue::{Outcome, apply};
+use crate::store::rows::Position;
+use crate::store::rows::encoding::encode;
+use crate::store::verify::{check_backup, check_snapshot};
+use crate::store::{SnapshotExport, Store, StoreError, StoreOptions, View};
+
+const BYTES: usize = 10_000;
+const WINDOW_NS: i64 = 1000;
+
+fn task(number: u8) -> Submit {
+    Submit {
+        payload: Bytes::from(vec![number; BYTES]),
+        ..submit(&number.to_string())
+    }
+}
+
+fn with_tasks(version: u32, count: u8) -> TwoStores {
+    let mut stores = TwoStores::at_version(Now::from_ns(1), version);
+    stores.submit_all((0..count).map(task));
+    stores.restart();
+    stores
+}
+
+fn cancel(stores: &mut TwoStores, numbers: impl IntoIterator<Item = u8>) {
+    for number in numbers {
+        let uuid = bytes_of(uuid_of(&number.to_string()));
+        stores.apply(Kind::Cancel(durable::Cancel {
+            target: Some(Target {
+                uuid,
+                ..Target::default()
+            }),
+            ..Default::default()
+        }));
+    }
+}
+
+/// Returns the encoded outcome, which omits the histories that no response includes.
+fn apply_keyed(stores: &mut TwoStores, key: &str, kind: Kind) -> Vec<u8> {
+    let key = Some(request_key(key, 1, WINDOW_NS));
+    let entry = LogEntry {
+        now: Some(stores.now),
+        commands: vec![Command {
+            key,
+            ..command(kind)
+        }],
+        ..LogEntry::default()
+    };
+    let index = stores.memory.header().position.index + 1;
+    let position = Position {
+        index,
+        ..Position::default()
+    };
+    apply(&mut stores.memory, entry.clone(), position.clone()).unwrap();
+    let outcomes: Vec<Outcome> = apply(&mut *stores.store().lock(), entry, position).unwrap();
+    encode(&outcomes).unwrap()
+}
+
+fn segments(store: &Store) -> Vec<PathBuf> {
+    let files = fs::read_dir(store.directory().join("payloads")).unwrap();
+    files.map(|file| file.unwrap().path()).collect()
+}
+
+/// Takes a snapshot, and counts the payloads that fit in it and in the segments.
+fn copies(store: &Store) -> u64 {
+    let snapshot = store.write_snapshot(true).unwrap();
+    check_snapshot(&snapshot.path, snapshot.index).unwrap();
+    let sizes = segments(store)
+        .into_iter()
+        .map(|path| fs::metadata(path).unwrap().len());
+    (snapshot.bytes + sizes.sum::<u64>()) / BYTES as u64
+}
+
+fn read(export: &SnapshotExport, offset: u64) -> Vec<u8> {
+    export
+        .chunks(offset)
+        .map(Result::unwrap)
+        .collect::<Vec<_>>()
+        .concat()
+}
+
+#[test]
+fn retried_submit_gets_its_payload_back_although_none_is_stored() {
+    let mut stores = with_tasks(6, 0);
+    let tasks = vec![task(0), submit("small"), task(1)];
+    let batch = Kind::SubmitTasks(durable::SubmitTasks { tasks });
+    let first = apply_keyed(&mut stores, "key", batch.clone());
+    cancel(&mut stores, 0..2);
+    assert_eq!(copies(stores.store()), 0);
+    stores.restart();
+    assert!(first.len() > 2 * BYTES && apply_keyed(&mut stores, "key", batch) == first);
+}
+
+#[test]
+fn stored_claim_shares_the_payload_and_keeps_it_until_it_expires() {
+    let mut stores = with_tasks(6, 1);
+    stores.apply(Kind::Submit(task(1)));
+    let claims = |stores: &mut TwoStores| {
+        ["on disk", "in memory"].map(|key| apply_keyed(stores, key, claim("default")))
+    };
+    let first = claims(&mut stores);
+    assert_eq!(copies(stores.store()), 2);
+    cancel(&mut stores, 0..2);
+    assert_eq!(copies(stores.store()), 2);
+    stores.restart();
+    assert!(claims(&mut stores) == first);
+    stores.now = Now::from_ns(2 * WINDOW_NS);
+    stores.apply(Kind::Forget(durable::Forget::default()));
+    assert_eq!(copies(stores.store()), 0);
+}
+
+#[test]
+fn surviving_task_does_not_retain_its_segment() {
+    let mut stores = with_tasks(6, 30);
+    cancel(&mut stores, (0..30).filter(|number| *number != 7));
+    assert!(stores.store().estimate_space().garbage >= 29 * BYTES as u64);
+    assert_eq!(copies(stores.store()), 1);
+    assert_eq!(stores.store().estimate_space().garbage, 0);
+    // Rebuilding the checkpoint adds no copy either.
+    fs::write(stores.store().directory().join("checkpoint.damaged"), "").unwrap();
+    stores.restart();
+    assert_eq!(
+        (segments(stores.store()).len(), copies(stores.store())),
+        (1, 1)
+    );
+    assert_eq!(stores.claim("default"), Some(uuid_of("7")));
+}
+
+#[test]
+fn export_is_self_contained_resumable_and_outlives_its_tasks() {
+    let mut stores = with_tasks(6, 30);
+    let (export, header) = (
+        stores.store().export_state().unwrap(),
+        stores.memory.header().clone(),
+    );
+    cancel(&mut stores, 0..30);
+    assert_eq!(copies(stores.store()), 30);
+    let backup = read(&export, 0);
+    assert_eq!(export.bytes().unwrap(), backup.len() as u64);
+    for offset in [1, 12, 70_000, 290_000, backup.len()] {
+        assert!(read(&export, offset as u64) == backup[offset..], "{offset}");
+    }
+    drop(export);
+    assert!(stores.store().estimate_space().garbage > 0);
+    assert_eq!(copies(stores.store()), 0);
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("backup");
+    fs::write(&path, &backup).unwrap();
+    assert_eq!(check_backup(&path).unwrap().live, 30);
+    let other = Store::open(dir.path(), StoreOptions::default()).unwrap();
+    other.install_snapshot(&path).unwrap();
+    assert_eq!((copies(&other), path.exists()), (30, false));
+    assert_eq!(other.lock().header(), &header);
+    assert!(read(&other.export_state().unwrap(), 0) == backup);
+}
+
+#[test]
+fn local_snapshot_is_self_contained_only_while_a_rollback_is_possible() {
+    let check = |version| {
+        let stores = with_tasks(version, 1);
+        check_backup(&stores.store().write_snapshot(true).unwrap().path)
+    };
+    assert_eq!(check(5).unwrap().live, 1);
+    assert!(
+        check(6)
+            .unwrap_err()
+            .to_string()
+            .contains("corndogs backup")
+    );
+}
+
+#[test]
+fn corrupt_payload_stops_the_store_only_if_a_row_needs_it() {
+    type Reader = fn(&Store) -> Result<(), StoreError>;
+    let readers: [Reader; 3] = [
+        |store| store.lock().live(uuid_of("1")).map(drop),
+        |store| store.scrubber().run().map(drop),
+        |store| {
+            store
+                .export_state()?
+                .chunks(0)
+                .try_for_each(|chunk| chunk.map(drop))
+        },
+    ];
+    for (reader, is_live) in readers
+        .into_iter()
+        .flat_map(|reader| [(reader, true), (reader, false)])
+    {
+        let mut stores = with_tasks(6, 3);
+        let earlier = stores.store().export_state().unwrap();
+        cancel(&mut stores, (!is_live).then_some(1));
+        let store = stores.store();
+        store.write_snapshot(true).unwrap();
+        let path = segments(store).remove(0);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[BYTES * 3 / 2] ^= 1;
+        fs::write(path, bytes).unwrap();
+        assert_eq!(reader(store).is_err(), is_live);
+        assert_eq!(store.corruption().is_some(), is_live);
+        assert!(earlier.chunks(0).any(|chunk| chunk.is_err()));
+        assert_eq!(store.corruption().is_some(), is_live);
+    }
+}

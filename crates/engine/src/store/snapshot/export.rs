@@ -1,0 +1,150 @@
+//! Streams a local snapshot as a self-contained file, for a backup or a peer. It needs no disk space.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use bytes::{Bytes, BytesMut};
+
+use super::file::{FORMAT, ROWS, STUB_ROWS, TRAILER, parse_block};
+use crate::store::blobs::directory::{BlobDirectory, SegmentPin, resolve};
+use crate::store::blobs::stub;
+use crate::store::block_file::{BlockReader, HEADER_BYTES, block_header};
+use crate::store::error::{Result, StoreError};
+use crate::store::row_block;
+use crate::store::rows::Table;
+
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The store whose blobs are read outside its locks.
+pub trait BlobOwner: Send + Sync {
+    /// Reports that a stored row's blobs could not be read. Returns whether the state still needs them.
+    fn report_unreadable(
+        &self,
+        table: Table,
+        key: &[u8],
+        stored: &[u8],
+        error: &StoreError,
+    ) -> bool;
+}
+
+/// An open snapshot. It stays readable when a newer one replaces it.
+#[derive(Clone, Debug)]
+pub struct SnapshotExport {
+    blocks: Arc<BlockReader>,
+    segments: PathBuf,
+    owner: Weak<dyn BlobOwner>,
+    _pin: SegmentPin,
+}
+
+impl SnapshotExport {
+    pub(in crate::store) fn open(
+        path: &Path,
+        blobs: &BlobDirectory,
+        owner: Weak<dyn BlobOwner>,
+    ) -> Result<Self> {
+        // A snapshot is deleted before its blobs are, so the pin is in time if the file can still be opened.
+        let pin = blobs.pin();
+        Ok(Self {
+            blocks: Arc::new(BlockReader::open(path, FORMAT)?),
+            segments: blobs.path().to_owned(),
+            owner,
+            _pin: pin,
+        })
+    }
+
+    /// The size of the stream. Reads all rows, but not their blobs.
+    ///
+    /// # Errors
+    /// If the snapshot is corrupt, or can't be read.
+    pub fn bytes(&self) -> Result<u64> {
+        let mut chunks = self.chunks(u64::MAX);
+        chunks.fill()?;
+        Ok(u64::MAX - chunks.skip)
+    }
+
+    /// The stream from an offset on.
+    pub fn chunks(&self, offset: u64) -> ExportChunks {
+        let mut chunks = ExportChunks {
+            export: self.clone(),
+            blocks: self.blocks.rewound(),
+            buffer: BytesMut::new(),
+            skip: offset,
+            is_done: false,
+        };
+        chunks.push(&FORMAT.file_header());
+        chunks
+    }
+}
+
+/// The chunks of a stream. Ends after an error.
+#[derive(Debug)]
+pub struct ExportChunks {
+    export: SnapshotExport,
+    blocks: BlockReader,
+    buffer: BytesMut,
+    /// The bytes that are still to be omitted.
+    skip: u64,
+    is_done: bool,
+}
+
+impl ExportChunks {
+    fn fill(&mut self) -> Result<()> {
+        while !self.is_done && self.buffer.len() < CHUNK_BYTES {
+            match self.blocks.next()? {
+                Some((STUB_ROWS, block)) => self.push_resolved(&block)?,
+                Some((kind, block)) => self.push_block(kind, &block)?,
+                None => return Err(self.blocks.corruption_error("the file is truncated")),
+            }
+        }
+        Ok(())
+    }
+
+    fn push_resolved(&mut self, block: &[u8]) -> Result<()> {
+        let (table, rows) = parse_block(&self.blocks, block)?;
+        let bytes = rows.iter().fold(block.len(), |bytes, (key, stored)| {
+            bytes - stored.len() + stub::row_bytes(table, key, stored)
+        });
+        if let Some(skip) = self.skip.checked_sub((HEADER_BYTES + bytes) as u64) {
+            self.skip = skip;
+            return Ok(());
+        }
+        let mut resolved = vec![table.number()];
+        for (key, stored) in rows {
+            let row = resolve(&self.export.segments, table, key, stored);
+            if let Err(error) = &row
+                && let Some(owner) = self.export.owner.upgrade()
+            {
+                owner.report_unreadable(table, key, stored, error);
+            }
+            row_block::append(&mut resolved, key, Some(&row?));
+        }
+        self.push_block(ROWS, &resolved)
+    }
+
+    fn push_block(&mut self, kind: u8, block: &[u8]) -> Result<()> {
+        self.push(&block_header(kind, block)?);
+        self.push(block);
+        self.is_done = kind == TRAILER;
+        Ok(())
+    }
+
+    fn push(&mut self, bytes: &[u8]) {
+        let skipped = self.skip.min(bytes.len() as u64);
+        self.skip -= skipped;
+        self.buffer.extend_from_slice(&bytes[skipped as usize..]);
+    }
+}
+
+impl Iterator for ExportChunks {
+    type Item = Result<Bytes>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Err(error) = self.fill() {
+            self.is_done = true;
+            self.buffer.clear();
+            return Some(Err(error));
+        }
+        let chunk = self.buffer.split_to(self.buffer.len().min(CHUNK_BYTES));
+        (!chunk.is_empty()).then(|| Ok(chunk.freeze()))
+    }
+}

@@ -1,0 +1,93 @@
+//! A backlog that filled the volume can be drained, and submits then resume.
+
+use corndogs::proto::v1alpha1::*;
+use futures::future::join_all;
+use tonic::Code;
+
+use crate::common::small_disk::SmallDisk;
+use crate::common::{Api, ServerSetup, wait_until, with_idempotency_key};
+
+const VOLUME_BYTES: usize = 96 << 20;
+
+fn batch(bytes: usize) -> Vec<SubmitTaskRequest> {
+    let task = SubmitTaskRequest {
+        payload: vec![7; bytes].into(),
+        ..Default::default()
+    };
+    vec![task; 500_000 / bytes]
+}
+
+async fn fill(mut api: Api, bytes: usize) -> usize {
+    let mut accepted = 0;
+    loop {
+        match api.submit_tasks(batch(bytes)).await {
+            Ok(tasks) => accepted += tasks.len(),
+            Err(status) if status.code() == Code::Unavailable => return accepted,
+            Err(status) => panic!("{status}"),
+        }
+    }
+}
+
+/// Claims a batch with an idempotency key, and completes it. Returns its size.
+async fn work(api: &mut Api, key: &str, bytes: usize) -> usize {
+    let claim = GetNextTasksRequest {
+        next: Some(GetNextTaskRequest::default()),
+        max_tasks: 200,
+        ..Default::default()
+    };
+    let claimed = wait_until("a claim to be accepted", async || {
+        api.client
+            .get_next_tasks(with_idempotency_key(key, claim.clone()))
+            .await
+            .ok()
+    });
+    let tasks = claimed.await.into_inner().tasks;
+    assert!(!tasks.is_empty() && tasks.iter().all(|task| task.payload == vec![7; bytes]));
+    let complete = |task: &Task| CompleteTaskRequest {
+        uuid: task.uuid.clone(),
+        ..Default::default()
+    };
+    wait_until("completions to be accepted", async || {
+        api.complete_tasks(tasks.iter().map(complete).collect())
+            .await
+            .ok()
+    })
+    .await;
+    tasks.len()
+}
+
+async fn fill_and_drain(bytes: usize) {
+    let Some(disk) = SmallDisk::mount_sized(VOLUME_BYTES as u64 >> 10) else {
+        return;
+    };
+    let setup = ServerSetup::new(&disk.data_dir()).arg("--idempotency-window", "5s");
+    let server = setup.start().await;
+    let mut api = server.api().await;
+    let producers = join_all((0..8).map(|_| fill(api.clone(), bytes))).await;
+    let mut left: usize = producers.into_iter().sum();
+    assert!(left * bytes > VOLUME_BYTES / 20, "{left} tasks");
+    while left > 0 {
+        left -= work(&mut api, &left.to_string(), bytes).await;
+    }
+    assert_eq!(api.queues().await.unwrap().1, 0);
+    wait_until("the space to return", async || {
+        (disk.free_bytes() > VOLUME_BYTES as u64 / 2).then_some(())
+    })
+    .await;
+    wait_until("submits to resume", async || {
+        api.submit_tasks(batch(bytes)).await.ok()
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn volume_full_of_segments_is_drained() {
+    fill_and_drain(10_000).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn volume_full_of_small_rows_is_drained() {
+    fill_and_drain(900).await;
+}
