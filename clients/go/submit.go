@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -69,7 +70,9 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 		}
 	}
 	var answer wire.TasksResponse
-	if err := c.change(ctx, "SubmitTasks", wire.Submits{Tasks: requests}, &answer); err != nil {
+	call := nodes.Call{Method: "SubmitTasks", Request: wire.Submits{Tasks: requests}, Answer: &answer, Key: nodes.NewKey()}
+	call.Header = nodes.PlaceholderHeader(requests...)
+	if err := c.do(ctx, call); err != nil {
 		return nil, err
 	}
 	if len(answer.Tasks) != len(requests) || slices.Contains(answer.Tasks, nil) {
@@ -77,6 +80,7 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 	}
 	tasks := make([]TaskInfo, len(requests))
 	for at, task := range answer.Tasks {
+		call.RestorePayload(task, requests[at])
 		tasks[at] = infoOf(task)
 		tasks[at].Existing = requests[at].UniqueKey != "" && !strings.EqualFold(task.UUID, requests[at].UUID)
 	}

@@ -25,7 +25,7 @@ _PREFIX = struct.Struct(">BI")
 _END = 2
 _STREAM = "application/connect+json"
 _METADATA = ("authorization", "idempotency-key", "traceparent", "tracestate")
-_METADATA += ("corndogs-client", "corndogs-slots", "corndogs-instance")
+_METADATA += ("corndogs-client", "corndogs-slots", "corndogs-instance", "corndogs-payload-placeholder")
 _HTTP = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401]
 _BROKEN = (OSError, h2.exceptions.ProtocolError)
 

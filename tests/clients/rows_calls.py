@@ -199,3 +199,14 @@ def row_27_an_unreachable_server_is_logged(trial):
     worker.logs("is reachable again")
     assert worker.log().count("cannot reach a server") == 1
     until(lambda: trial.ends(trial.submit()), "work as before")
+
+
+def row_60_a_large_submit_asks_for_a_new_payload_placeholder(trial):
+    gate = trial.gate()
+    adapter = trial.adapter(gate.address)
+    for size in (1, 2000, 100_000):
+        steps = [{"do": "return", "value": "x" * size}]
+        adapter.do("submit", function="act", arguments={"steps": steps}, queue=trial.queue)
+    small, *large = {call.key: call.metadata.get("corndogs-payload-placeholder") for call in gate.calls}.values()
+    assert small is None
+    assert len(set(large) - {None}) == 2

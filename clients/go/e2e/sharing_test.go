@@ -77,3 +77,16 @@ func TestStuckAndCanceledSubmitsAffectNoOthers(t *testing.T) {
 		is(t, receive(t, ended), corndogs.ErrClosed)
 	}
 }
+
+func TestLargeSubmitsReturnTheirOwnOrTheExistingPayload(t *testing.T) {
+	ctx, client := begin(t), open(t, corndogs.Config{}, corndogstest.Start(t))
+	a, b, key := letter{strings.Repeat("a", 2000)}, letter{strings.Repeat("b", 2000)}, corndogs.Unique("key")
+	tasks, err := client.SubmitMany(ctx, post.With(a, key), post.With(b), post.With(b, key))
+	is(t, err, nil)
+	existing, err := post.Submit(ctx, client, b, key)
+	is(t, err, nil)
+	tasks = append(tasks, existing)
+	for at, want := range []letter{a, b, a, a} {
+		equal(t, string(tasks[at].Payload), fmt.Sprintf(`{"text":"%s"}`, want.Text))
+	}
+}

@@ -15,6 +15,7 @@ from ._proto import corndogs_pb2 as pb
 from ._proto import looking_pb2, steps_pb2
 from ._protocol import cost_units, responses, scalars, wire
 from ._serialization.values import VALUES
+from ._submits import placeholder
 from ._submits.coroutines import AsyncSubmitter
 from ._submits.group import Submitter
 from ._transport import async_nodes, node_addresses
@@ -114,8 +115,12 @@ class Client:
         request = pb.SubmitTasksRequest(tasks=[wire.submit(task, self._codec) for task in tasks])
         if not request.tasks:
             return []
-        answer = await self._nodes.call("SubmitTasks", request, pb.SubmitTasksResponse, key=idempotency_key)
-        return [wire.task(task) for task in answer.tasks]
+        sent = placeholder.headers()
+        answer = await self._nodes.call(
+            "SubmitTasks", request, pb.SubmitTasksResponse, key=idempotency_key, headers=sent
+        )
+        pairs = zip(answer.tasks, request.tasks, strict=False)
+        return [wire.task(task, payload=placeholder.payload(task, submit, sent)) for task, submit in pairs]
 
     async def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Submits `parts` and the task `then`, which can be claimed once all parts have finished (fan-out/fan-in).

@@ -10,6 +10,7 @@ use serde::Serialize;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
+use crate::placeholder::Placeholder;
 use crate::proto::{
     CancelTaskRequest, CompleteTaskRequest, ExtendTaskRequest, GetNextTasksRequest,
     GetQueueAndStateCountsRequest, GetQueuesRequest, GetTaskStateByIdRequest,
@@ -164,7 +165,11 @@ impl Client {
             tasks,
             ..Default::default()
         };
-        let answer = self.write(request, NodeClient::submit_tasks).await?;
+        let placeholder = Placeholder::new(&request.tasks);
+        let policy = CallPolicy::write().with_header(placeholder.header());
+        let rpc = NodeClient::submit_tasks;
+        let mut answer = self.nodes.call(&policy, request, rpc).await?.message;
+        placeholder.restore_payloads(&mut answer.tasks);
         convert_tasks(answer.tasks)
     }
 

@@ -41,6 +41,7 @@ mod log_throttle;
 mod options;
 mod outage_log;
 mod outbox;
+mod placeholder;
 mod queue_settings;
 mod results;
 mod retry;

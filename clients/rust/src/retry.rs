@@ -32,6 +32,7 @@ const MAX_WARNINGS: usize = 1000;
 pub struct CallPolicy {
     /// The idempotency key of a write, which is the same for all tries. `None` for reads.
     key: Option<MetadataValue<Ascii>>,
+    header: Option<(&'static str, MetadataValue<Ascii>)>,
     /// How long the server may wait before it responds.
     wait: Duration,
     /// How long the call is retried, excluding `wait`. The client's own limit applies if it is shorter.
@@ -43,6 +44,7 @@ impl CallPolicy {
     pub fn read() -> Self {
         Self {
             key: None,
+            header: None,
             wait: Duration::ZERO,
             within: Duration::MAX,
         }
@@ -63,6 +65,11 @@ impl CallPolicy {
     pub fn key(&self) -> &str {
         let key = self.key.as_ref().and_then(|key| key.to_str().ok());
         key.unwrap_or_default()
+    }
+
+    /// Sends an additional header with each try.
+    pub fn with_header(self, header: Option<(&'static str, MetadataValue<Ascii>)>) -> Self {
+        Self { header, ..self }
     }
 
     /// Allows the server this much additional time to respond.
@@ -276,6 +283,9 @@ pub fn jittered(span: Duration) -> Duration {
 
 fn apply_policy<Q>(mut request: Request<Q>, call: &CallPolicy, limit: Duration) -> Request<Q> {
     request.set_timeout(limit);
+    if let Some((name, value)) = call.header.clone() {
+        request.metadata_mut().insert(name, value);
+    }
     if let Some(key) = &call.key {
         request
             .metadata_mut()

@@ -11,6 +11,7 @@ use tonic::{Code, Status};
 
 use crate::Error;
 use crate::error::is_retryable;
+use crate::placeholder::Placeholder;
 use crate::proto::{
     KeyedSubmit, SubmitEachRequest, SubmitResult, SubmitTaskRequest, SubmitTaskResponse,
 };
@@ -101,6 +102,8 @@ impl SharedSubmits {
             }
         };
         let policy = policy.with_timeout(retry_for.saturating_sub(begin.elapsed()));
+        let placeholder = Placeholder::new(std::slice::from_ref(&request));
+        let policy = policy.with_header(placeholder.header());
         let rpc = NodeClient::submit_task;
         match self.nodes.call(&policy, request, rpc).await {
             Err(Error::Unavailable { tries, last, .. }) => Err(Error::Unavailable {
@@ -108,7 +111,11 @@ impl SharedSubmits {
                 elapsed: begin.elapsed(),
                 last,
             }),
-            response => Ok(response?.message),
+            response => {
+                let mut response = response?.message;
+                placeholder.restore_payloads(response.task.as_mut_slice());
+                Ok(response)
+            }
         }
     }
 

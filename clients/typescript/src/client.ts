@@ -23,6 +23,7 @@ import { Schedules } from "./schedules.js";
 import { check, type Schema } from "./schema.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
 import { deadFiltersOf, filtersOf, type ListedTask, type TaskFilter } from "./task-filter.js";
+import { placeholderFor, restorePayloads } from "./transport/placeholder.js";
 import type { AnyDefinition, InputAnd, Submission, SubmissionData, SubmitOptions, TaskDefinition, TaskRef } from "./types.js";
 import { encode } from "./values.js";
 import * as wire from "./wire.js";
@@ -96,11 +97,14 @@ export class Client {
     const { signal, idempotencyKey, ...options } = given[1] ?? {};
     const submission = definition.with(...([given[0], options] as InputAnd<Input, SubmitOptions>));
     const request = await requestOf(submission, inherited(this));
+    const placeholder = placeholderFor([request]);
     const answer = await this.connection.call<{ task: wire.Task; existing?: boolean }>("SubmitTask", request, {
       signal,
       idempotencyKey,
+      placeholder,
       mayShare: true,
     });
+    restorePayloads([answer.task], [request], placeholder);
     return Object.assign(defined<Result>(answer.task, submission), { existing: answer.existing ?? false });
   }
 
@@ -144,8 +148,10 @@ export class Client {
     const made: wire.Task[] = [];
     for (let first = 0; first < requests.length; first += wire.MAX_BATCH) {
       const tasks = requests.slice(first, first + wire.MAX_BATCH);
-      const policy = { signal, idempotencyKey: key && first ? `${key}-${first}` : key };
-      made.push(...(await this.connection.call<{ tasks: wire.Task[] }>("SubmitTasks", { tasks }, policy)).tasks);
+      const policy = { signal, idempotencyKey: key && first ? `${key}-${first}` : key, placeholder: placeholderFor(tasks) };
+      const answer = await this.connection.call<{ tasks: wire.Task[] }>("SubmitTasks", { tasks }, policy);
+      restorePayloads(answer.tasks, tasks, policy.placeholder);
+      made.push(...answer.tasks);
     }
     return made;
   }

@@ -33,6 +33,8 @@ export interface Policy extends ChangeOptions {
   isRepeated?: boolean;
   /** The call is a submit whose first try may share a message with others. */
   mayShare?: boolean;
+  /** The value that the server may return instead of a submitted payload. */
+  placeholder?: string;
   /** Called before each retry. */
   onRetry?: () => void;
 }
@@ -145,13 +147,13 @@ export class Nodes implements Caller {
   }
 
   async #retry<Response>(method: string, request: object, policy: Policy): Promise<Response> {
-    const { signal, waitMs = 0 } = policy;
+    const { signal, placeholder, waitMs = 0 } = policy;
     const body = JSON.stringify(request);
     const key = /^(Get(?!Next)|List)/.test(method) ? undefined : (policy.idempotencyKey ?? timeOrderedUuid());
     if (key !== undefined && !/^[!-~]([ -~]*[!-~])?$/.test(key)) throw new TypeError("idempotencyKey: must be printable ASCII");
     const began = performance.now();
     const end = began + this.settings.retryForMs + waitMs;
-    const call = { method, body, key, waitMs, end, signal };
+    const call = { method, body, key, placeholder, waitMs, end, signal };
     for (let tries = 1; ; tries++) {
       signal?.throwIfAborted();
       const submit = request as wire.Submit;
@@ -182,10 +184,10 @@ export class Nodes implements Caller {
   }
 
   /** Makes one try on the preferred node. */
-  async #send({ method, body, key, waitMs, end, signal }: EncodedCall): Promise<Tried> {
+  async #send({ method, body, key, placeholder, waitMs, end, signal }: EncodedCall): Promise<Tried> {
     const [node, shown] = [this.#preferred, this.token.header()];
     const limitMs = Math.min(this.settings.tryTimeoutMs + waitMs, Math.max(end - performance.now(), 1));
-    return { node, shown, answer: await this.tryOnce(node, method, body, { key, shown, limitMs, signal }) };
+    return { node, shown, answer: await this.tryOnce(node, method, body, { key, placeholder, shown, limitMs, signal }) };
   }
 
   /** Makes one try on one node. Returns its response, or the error. */
@@ -193,7 +195,7 @@ export class Nodes implements Caller {
     node: number,
     method: string,
     body: string,
-    { key, shown, limitMs, signal, post = this.#post }: Try,
+    { key, placeholder, shown, limitMs, signal, post = this.#post }: Try,
   ): Promise<object> {
     const headers: Record<string, string> = {
       "content-type": "application/json",
@@ -201,6 +203,7 @@ export class Nodes implements Caller {
       ...this.headers,
     };
     if (key) headers["idempotency-key"] = key;
+    if (placeholder) headers["corndogs-payload-placeholder"] = placeholder;
     if (shown) headers.authorization = shown;
     let exchange: Exchange | undefined;
     let isAborted = false;
@@ -251,6 +254,7 @@ export class Nodes implements Caller {
 interface Try {
   post?: Post;
   key?: string;
+  placeholder?: string;
   /** The value of `authorization`. */
   shown?: string;
   limitMs: number;

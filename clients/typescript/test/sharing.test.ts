@@ -148,3 +148,11 @@ test("submits finish although timers are faked", async (t) => {
   for (let hop = 0; hop < 100; hop++) await undefined;
   await Promise.all([first, direct.submit(task), direct.submit(task)]);
 });
+
+test("large submits return their own or the existing payload", async () => {
+  const task = defineTask<{ text: string }>("job", { queue: crypto.randomUUID() });
+  const [a, b, key] = [{ text: "a".repeat(2000) }, { text: "b".repeat(2000) }, { unique: "key" }];
+  const many = await direct.submitMany([task.with(a, key), task.with(b), task.with(b, key)]);
+  const inputs = [...many, await direct.submit(task, b), await direct.submit(task, b, key)].map(({ input }) => input);
+  assert.deepEqual(inputs, [a, b, a, b, a]);
+});

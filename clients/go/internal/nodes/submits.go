@@ -39,7 +39,7 @@ type submitQueue struct {
 // waitingSubmit is a submit whose first try is made by another goroutine.
 type waitingSubmit struct {
 	ctx  context.Context
-	key  string
+	call Call
 	body []byte
 	// The node that the submit was sent to; -1 until then. Guarded by the queue's lock.
 	at int32
@@ -55,11 +55,11 @@ func (n *Nodes) Submit(ctx context.Context, request *wire.Submit, answer *wire.T
 	if err != nil {
 		return err
 	}
-	call, began := Call{Method: "SubmitTask", Answer: answer, Key: NewKey()}, time.Now()
+	call, began := Call{Method: "SubmitTask", Answer: answer, Key: NewKey(), Header: PlaceholderHeader(request)}, time.Now()
 	var failure *tried
 	// SubmitEach returns no payloads, and that of an existing task may differ from the request's.
 	if request.UniqueKey == "" && request.UUID == "" && len(body) <= maxSharedSubmitBytes {
-		if waiting := n.enqueue(ctx, call.Key, body); waiting == nil {
+		if waiting := n.enqueue(ctx, call, body); waiting == nil {
 			defer n.endMessage()
 		} else if err := n.awaitFirstTry(ctx, waiting, call); err != nil {
 			return err
@@ -71,11 +71,12 @@ func (n *Nodes) Submit(ctx context.Context, request *wire.Submit, answer *wire.T
 		}
 	}
 	_, err = n.retry(ctx, call, body, began, failure)
+	call.RestorePayload(answer.Task, request)
 	return err
 }
 
 // enqueue returns nil if the caller should send the submit itself, and then call endMessage.
-func (n *Nodes) enqueue(ctx context.Context, key string, body []byte) *waitingSubmit {
+func (n *Nodes) enqueue(ctx context.Context, call Call, body []byte) *waitingSubmit {
 	q := &n.submits
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -86,7 +87,7 @@ func (n *Nodes) enqueue(ctx context.Context, key string, body []byte) *waitingSu
 	if q.bytes+len(body) > maxSharedBytes {
 		n.flush()
 	}
-	submit := &waitingSubmit{ctx: ctx, key: key, body: body, at: -1, done: make(chan struct{})}
+	submit := &waitingSubmit{ctx: ctx, call: call, body: body, at: -1, done: make(chan struct{})}
 	q.waiting, q.bytes = append(q.waiting, submit), q.bytes+len(body)
 	switch len(q.waiting) {
 	case 1:
@@ -173,12 +174,13 @@ func (n *Nodes) trySubmits(to *node, submits []*waitingSubmit, token string) ([]
 	ctx, within := context.Background(), n.tryTimeout(n.RetryFor)
 	if len(submits) == 1 {
 		results := make([]wire.SubmitResult, 1)
-		call := Call{Method: "SubmitTask", Answer: &results[0], Key: submits[0].key}
+		call := submits[0].call
+		call.Answer = &results[0]
 		return results, n.try(ctx, to, call, submits[0].body, token, within)
 	}
 	body, before := []byte(`{"submits":`), '['
 	for _, submit := range submits {
-		body, before = fmt.Appendf(body, `%c{"key":"%s","task":%s}`, before, submit.key, submit.body), ','
+		body, before = fmt.Appendf(body, `%c{"key":"%s","task":%s}`, before, submit.call.Key, submit.body), ','
 	}
 	var answer wire.SubmitResults
 	err := n.try(ctx, to, Call{Method: "SubmitEach", Answer: &answer}, append(body, "]}"...), token, within)

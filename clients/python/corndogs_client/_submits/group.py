@@ -11,6 +11,7 @@ from .._protocol import wire
 from .._status import Code, TryFailed
 from .._transport.nodes import KEY_HEADER, RETRIED, Call, Failure, Nodes, new_key
 from ..model import Task
+from . import placeholder
 
 W = TypeVar("W")
 
@@ -25,12 +26,13 @@ _UNSUPPORTED_S = 300.0
 class Pending(Generic[W]):
     """One submit. `waiter` is the object on which its caller waits for the first try."""
 
-    __slots__ = ("began", "data", "key", "outcome", "request", "waiter")
+    __slots__ = ("began", "data", "key", "outcome", "placeholder", "request", "waiter")
 
     def __init__(self, request: pb.SubmitTaskRequest, key: str | None, waiter: W) -> None:
         self.request = request
         self.data = request.SerializeToString()
         self.key = key or new_key()
+        self.placeholder = placeholder.headers(len(self.data))
         self.began = time.monotonic()
         self.waiter = waiter
         self.outcome: pb.SubmitTaskResponse | pb.SubmitResult | Failure | None = None
@@ -81,7 +83,8 @@ class Submitter:
         )
 
     def _call(self, submit: Pending[W]) -> Call:
-        return Call("SubmitTask", submit.data, ((KEY_HEADER, submit.key),), self._nodes.retry_for_s, submit.began)
+        headers = ((KEY_HEADER, submit.key), *submit.placeholder)
+        return Call("SubmitTask", submit.data, headers, self._nodes.retry_for_s, submit.began)
 
     async def _try(self, call: Call) -> bytes | Failure | None:
         return await self._nodes.try_once(call)
@@ -124,7 +127,8 @@ class Submitter:
         if not isinstance(outcome, pb.SubmitTaskResponse):
             failure = outcome if isinstance(outcome, Failure) else None
             outcome = pb.SubmitTaskResponse.FromString(await self._nodes.finish(self._call(submit), failure))
-        return wire.task(outcome.task, existing=outcome.existing)
+        payload = placeholder.payload(outcome.task, submit.request, submit.placeholder)
+        return wire.task(outcome.task, existing=outcome.existing, payload=payload)
 
 
 def _is_as_submitted(task: pb.Task) -> bool:

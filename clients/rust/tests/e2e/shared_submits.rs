@@ -1,6 +1,6 @@
 //! Properties of concurrent submits that the contract suite doesn't cover.
 
-use corndogs_client::Client;
+use corndogs_client::{Client, Submit};
 use futures::future::join_all;
 use futures::{FutureExt, poll};
 
@@ -37,4 +37,20 @@ async fn a_waiting_submit_can_be_dropped_and_does_not_depend_on_stuck_ones() {
     assert!(submit(&client, "dropped", vec![3]).now_or_never().is_none());
     join_all([4, 5].map(|n| submit(&client, "work", vec![n]))).await;
     assert_eq!(client.counts_of("dropped").await.unwrap().total, 0);
+}
+
+#[tokio::test]
+async fn large_submits_return_their_own_or_the_existing_payload() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let [a, b] = ["a", "b"].map(|letter| letter.repeat(2000));
+    let payloads = [a, String::new(), b.clone()];
+    let keyed = || ["0", "1", "2"].into_iter().zip(payloads.clone());
+    let submits = keyed().map(|(key, payload)| Submit::bytes("work", payload).unique_key(key));
+    let tasks = client.submit_many(submits).await.unwrap();
+    assert!(tasks.iter().map(|task| &task.payload).eq(&payloads));
+    for (key, payload) in keyed() {
+        let again = client.submit_bytes("work", b.clone()).unique_key(key);
+        assert_eq!(again.send().await.unwrap().payload, payload);
+    }
 }

@@ -17,6 +17,7 @@ export interface EncodedCall {
   method: string;
   body: string;
   key?: string;
+  placeholder?: string;
   waitMs: number;
   /** When retries end, on the clock of `performance.now`. */
   end: number;

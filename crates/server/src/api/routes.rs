@@ -18,7 +18,7 @@ use super::request::authorization::{
 };
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
-use super::tasks::{bulk, completions, inspect, lifecycle, steps, submit_each};
+use super::tasks::{bulk, completions, inspect, lifecycle, steps, submit, submit_each};
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
@@ -98,13 +98,13 @@ macro_rules! calls {
 
 calls! {
     "corndogs.v1alpha1.CorndogsService" {
-        SubmitTask: run_write(lifecycle::submit),
+        SubmitTask: delegate(submit::submit),
             SubmitTaskRequest: |r, needs| {
                 needs.require_on_queue(SUBMIT, &r.queue)?;
                 r.after.iter().try_for_each(|part| needs.require_on_task(ANY_ROLE, part, "", 0))?;
                 r.before.iter().try_for_each(|join| needs.require_on_task(SUBMIT, join, "", 0))
             };
-        SubmitTasks: run_write(lifecycle::submit_batch),
+        SubmitTasks: delegate(submit::submit_batch),
             SubmitTasksRequest: |r, needs| {
                 needs.require(SUBMIT, RoleScope::AnyQueue)?;
                 r.tasks.iter().try_for_each(|task| task.check(needs))

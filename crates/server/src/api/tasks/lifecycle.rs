@@ -1,4 +1,4 @@
-//! Calls for the task lifecycle: submit, claim, update, extend, fail, cancel and timeout sweeps. Completion is in
+//! Calls for the task lifecycle: claim, update, extend, fail, cancel and timeout sweeps. See also `submit` and
 //! `completions`.
 
 use std::pin::pin;
@@ -22,37 +22,6 @@ use crate::node::WaitTime;
 use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
-
-pub async fn submit(
-    backend: &Backend,
-    request: SubmitTaskRequest,
-    terms: CommandContext,
-) -> Result<SubmitTaskResponse, Status> {
-    let submit = backend
-        .translator
-        .submit(request, backend.uuid_generator())?;
-    submit_response(backend.execute(Kind::Submit(submit), terms).await?)
-}
-
-pub(super) fn submit_response(outcome: Outcome) -> Result<SubmitTaskResponse, Status> {
-    Ok(SubmitTaskResponse {
-        existing: matches!(outcome, Outcome::Held(_)),
-        task: task_from_outcome(outcome)?,
-    })
-}
-
-pub async fn submit_batch(
-    backend: &Backend,
-    request: SubmitTasksRequest,
-    terms: CommandContext,
-) -> Result<SubmitTasksResponse, Status> {
-    let batch = backend
-        .translator
-        .submit_tasks(request, backend.uuid_generator())?;
-    let outcome = backend.execute(Kind::SubmitTasks(batch), terms).await?;
-    let tasks = batch::tasks_from_outcome(outcome, responses::task_to_proto)?;
-    Ok(SubmitTasksResponse { tasks })
-}
 
 pub async fn claim(
     backend: &Backend,

@@ -7,6 +7,7 @@ pub(super) mod inspect;
 pub(super) mod lifecycle;
 pub(super) mod list_filter;
 pub(super) mod steps;
+pub(super) mod submit;
 pub(super) mod submit_each;
 pub(super) mod work;
 mod worker_identity;

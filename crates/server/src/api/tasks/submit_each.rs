@@ -5,7 +5,7 @@ use std::pin::pin;
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
-use super::lifecycle;
+use super::submit::submit_response;
 use crate::api::convert::validate;
 use crate::api::request::authorization::AuthorizedCall;
 use crate::api::request::backend::Backend;
@@ -96,7 +96,7 @@ async fn execute(
     let outcomes = backend.node.execute_all(&commands);
     drop(commands);
     let outcomes = outcomes.await.map_err(to_status)?.into_iter();
-    Ok(outcomes.map(lifecycle::submit_response).collect())
+    Ok(outcomes.map(submit_response).collect())
 }
 
 /// Omits the payload, because existing tasks could otherwise add a gigabyte to the response.
