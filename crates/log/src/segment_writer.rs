@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, JoinHandle};
 
-/// Zeros double the bytes written, which pays only if at least this many syncs benefit from each preallocation.
-const MIN_WRITES_PER_FILL: usize = 16;
+/// Zeros double the bytes written, which pays only while writes are smaller than this on average.
+const SMALL_WRITE_BYTES: usize = 16 << 10;
 /// The number of writes over which their size is averaged.
 const AVERAGED_WRITES: usize = 16;
 
@@ -149,7 +149,8 @@ impl SegmentWriter {
         self.done.bytes.fetch_add(length, Ordering::Relaxed);
         self.mean_write_bytes =
             (self.mean_write_bytes * (AVERAGED_WRITES - 1) + bytes.len()) / AVERAGED_WRITES;
-        if self.end > self.filled && self.mean_write_bytes < self.fill_bytes / MIN_WRITES_PER_FILL {
+        let is_small = self.mean_write_bytes < SMALL_WRITE_BYTES && bytes.len() < self.fill_bytes;
+        if self.end > self.filled && is_small {
             self.preallocate()?;
         }
         Ok(())

@@ -347,3 +347,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn zeros_are_written_only_while_most_writes_are_small() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open_with(dir.path(), 0, LARGE).unwrap();
+    let (_, path) = list_segments(dir.path()).unwrap().remove(0);
+    let zeros = |log: &Log| fs::metadata(&path).unwrap().len() - log.end();
+    write(&mut log, [LogRecord::Entry(id(0), vec![7; 400_000].into())]).unwrap();
+    write(&mut log, [entry(1)]).unwrap();
+    assert_eq!(zeros(&log), 0);
+    for index in 2..20 {
+        write(&mut log, [entry(index)]).unwrap();
+    }
+    assert!(zeros(&log) > 0);
+}

@@ -101,8 +101,8 @@ async fn a_newer_format_is_refused() {
     let server = used().await;
     let identity = server.data_dir().join("identity");
     let good = fs::read_to_string(&identity).unwrap();
-    fs::write(&identity, good.replace("format = 1", "format = 2")).unwrap();
-    assert_refused(&server.setup(), &["format 2", "newer version"]);
+    fs::write(&identity, good.replace("format = 1", "format = 3")).unwrap();
+    assert_refused(&server.setup(), &["format 3", "newer version"]);
     fs::write(&identity, good).unwrap();
     assert_serves_all(server).await;
 }
@@ -232,4 +232,28 @@ async fn a_log_that_has_lost_what_was_synced_is_refused() {
     assert_eq!(fs::read(&file).unwrap(), cut, "it was changed");
     fs::write(&file, good).unwrap();
     server.restart().await.api().await.assert_serves().await;
+}
+
+#[tokio::test]
+async fn format_is_raised_once_snapshots_share_payloads() {
+    let mut server = Server::start_with(|setup| setup.arg("--snapshot-every", "1")).await;
+    let identity = server.data_dir().join("identity");
+    let is_raised = || {
+        fs::read_to_string(&identity)
+            .unwrap()
+            .contains("format = 2")
+    };
+    assert!(!is_raised());
+    let large = corndogs::proto::v1alpha1::SubmitTaskRequest {
+        payload: vec![7; 5000].into(),
+        ..Default::default()
+    };
+    let task = server.api().await.submit(large).await.unwrap();
+    crate::common::wait_until("format 2", async || is_raised().then_some(())).await;
+    server.kill();
+    let server = server.restart().await;
+    assert_eq!(
+        server.api().await.get(&task.uuid).await.unwrap(),
+        Some(task)
+    );
 }

@@ -77,6 +77,7 @@ pub async fn run(node: Node, snapshot_every: u64) {
             "taking a snapshot"
         );
         match node.raft.snapshot().await {
+            Ok(()) if node.store.checkpoint_error().is_some() => pause = RETRY_DELAY,
             Ok(()) => (asked_at, taken_at) = (status.applied_index, clock::monotonic()),
             Err(error) => {
                 tracing::warn!(%error, "cannot take a snapshot");
@@ -146,7 +147,7 @@ pub async fn write_sync_markers(node: Node) {
 impl Node {
     fn has_much_garbage(&self) -> bool {
         let space = self.store.estimate_space();
-        space.garbage >= MIN_GARBAGE_BYTES.max(space.snapshot)
+        space.has_failed_compaction || space.garbage >= MIN_GARBAGE_BYTES.max(space.snapshot)
     }
 
     /// Whether a peer lacks entries that could be purged. Its disk may be too full to receive a snapshot instead.

@@ -101,6 +101,7 @@ pub struct Raft {
     partial: Arc<Mutex<Option<PartialSnapshot>>>,
     /// The index of the last snapshot that Raft fetched to send to a peer.
     lent_snapshot: Arc<AtomicU64>,
+    given_snapshot: Arc<AtomicU64>,
     step_times: Arc<Mutex<StepTimes>>,
     applied_at_start: Option<LogId>,
     log_conflict: Arc<OnceLock<String>>,
@@ -132,6 +133,7 @@ impl Raft {
             let news = Arc::new(ClaimableHook::default());
             let machine =
                 StateMachine::new(log.clone(), store.clone(), batches.clone(), news.clone())?;
+            let given_snapshot = machine.given_snapshot_index();
             let (lent_snapshot, step_times) = (machine.sent_snapshot_index(), machine.step_times());
             let raft = openraft::Raft::new(me, Arc::new(config), network, log.clone(), machine)
                 .await
@@ -150,6 +152,7 @@ impl Raft {
                 incoming: Arc::default(),
                 partial: Arc::default(),
                 lent_snapshot,
+                given_snapshot,
                 step_times,
                 keep_entries: options.keep_entries,
                 timeout_scale,
@@ -357,7 +360,10 @@ impl Raft {
     pub fn snapshot(&self) -> BoxFuture<'_, Result<(), io::Error>> {
         Box::pin(async move {
             // Raft stops permanently if it requests a snapshot and gets none, so write one before it does.
-            state_machine::write_snapshot(&self.store).await?;
+            let written = state_machine::write_snapshot(&self.store).await?;
+            if written.index <= self.given_snapshot.load(Ordering::Relaxed) {
+                return Ok(());
+            }
             let asked = self.raft.trigger().snapshot().await;
             asked.map_err(io::Error::other)
         })

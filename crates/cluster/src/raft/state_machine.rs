@@ -80,6 +80,10 @@ impl StateMachine {
         self.lent.clone()
     }
 
+    pub(super) fn given_snapshot_index(&self) -> Arc<AtomicU64> {
+        self.given.clone()
+    }
+
     pub(super) fn step_times(&self) -> Arc<Mutex<StepTimes>> {
         self.step_times.clone()
     }
@@ -265,8 +269,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 pub(super) async fn write_snapshot(store: &Store) -> Result<SnapshotFile, io::Error> {
     store.wait_until_durable().await?;
     // If the disk is too full for a checkpoint, a snapshot of the previous one may free the space.
-    let covered = store.newest_snapshot()?.map_or(0, |newest| newest.index);
-    let fresh = store.checkpoint_error().is_none() || store.checkpoint_index() <= covered;
+    let fresh = store.checkpoint_error().is_none();
     let store = store.clone();
     Ok(blocking::run_low_priority(SNAPSHOT_THREAD, move || store.write_snapshot(fresh)).await??)
 }

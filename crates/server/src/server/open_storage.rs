@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::data_dir;
 use super::error::{ServerError, start_error};
 use crate::blocking;
 use crate::node::health::{Health, HealthState};
@@ -14,6 +15,7 @@ use crate::store::{self, ProgressReporter, ProgressTracker, Store, StoreError, V
 
 /// How often a long replay reports its progress.
 const REPLAY_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const FORMAT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The directory of a Raft group's log.
 pub(super) fn log_dir(group: &Path) -> PathBuf {
@@ -102,4 +104,24 @@ pub(super) async fn report_replay(last_index: u64, store: Store, report: Progres
 /// Makes the progress of startup visible to probes.
 pub(super) fn health_progress_reporter(health: Arc<HealthState>) -> ProgressReporter {
     ProgressReporter::new(move |what| health.set(Health::Starting(what)))
+}
+
+/// Raises the directory's format once snapshots share payloads. An earlier binary then reports that it is too old,
+/// instead of taking the snapshot for corrupt and advising to replace the node.
+pub(super) async fn raise_format_when_needed(store: Store, dir: PathBuf) {
+    loop {
+        if store.shares_payloads() {
+            let dir = dir.clone();
+            match blocking::run(move || data_dir::raise_format(&dir))
+                .await
+                .flatten()
+            {
+                Ok(()) => return,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot raise the data directory's format; will retry")
+                }
+            }
+        }
+        tokio::time::sleep(FORMAT_CHECK_INTERVAL).await;
+    }
 }

@@ -17,7 +17,9 @@ use super::log_loss_check::check_no_entries_lost;
 use super::membership::auto_join::JoinPolicy;
 use super::membership::bootstrap;
 use super::membership::fencing::Fencing;
-use super::open_storage::{health_progress_reporter, open_log_and_store, report_replay};
+use super::open_storage::{
+    health_progress_reporter, open_log_and_store, raise_format_when_needed, report_replay,
+};
 use super::resource_limits::ResourceLimits;
 use super::restore::{FetchBackup, Participant};
 use super::web::WebHandler;
@@ -323,6 +325,10 @@ async fn start_raft(
     }
     let replicated = clock_epoch::read(&*store.lock()).map_err(|error| failed(error.into()))?;
     clock.observe(replicated);
+    background::spawn(raise_format_when_needed(
+        store.clone(),
+        config.data_dir.clone(),
+    ));
     let replay = background::spawn(report_replay(log.last_index(), store.clone(), report));
     let network = PeerNetwork::new(peers.clone(), clock.clone(), log.clone(), store.clone());
     let keep_entries = match config.cluster {

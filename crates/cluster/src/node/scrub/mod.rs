@@ -182,7 +182,7 @@ pub async fn scrub_periodically(node: Node, every: Duration) {
                 failures.increment(1);
                 tracing::error!(%error, "checkpoint scrub found corruption; stopping the node");
                 let why = format!(
-                    "{error}; restart the node to rebuild the checkpoint from the snapshot and the log"
+                    "{error}; restart the node to rebuild the checkpoint from the snapshot and the log; if that is impossible, it reports the remedy"
                 );
                 node.health.set(Health::Failed(why));
                 return;

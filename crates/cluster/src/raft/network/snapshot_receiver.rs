@@ -22,7 +22,7 @@ use crate::raft::codec::membership_from_bytes;
 use crate::raft::partial_snapshot::PartialSnapshot;
 use crate::raft::state_machine::{SNAPSHOT_THREAD, SnapshotData};
 use crate::raft::types::TypeConfig;
-use crate::store::verify::check_snapshot;
+use crate::store::verify::{VerifiedSummary, check_snapshot};
 use crate::store::{IncrementalSyncFile, check_space};
 use prost::Message;
 
@@ -57,8 +57,7 @@ pub async fn receive(
     let meta = decode_meta(&start)?;
     let path = begin_or_resume(raft, &start)?;
     let remaining = start.file_bytes.saturating_sub(start.offset);
-    check_space(raft.store.directory(), remaining)
-        .map_err(|error| Status::unavailable(format!("cannot receive a snapshot: {error}")))?;
+    require_space(raft, remaining)?;
     tracing::info!(
         bytes = start.file_bytes,
         held_bytes = start.offset,
@@ -70,7 +69,9 @@ pub async fn receive(
     // If the disk fails or is full, the partial snapshot is deleted.
     let whole = raft.partial.lock().take_if(|one| one.path == path);
     saved.map_err(failed)?;
-    check(path.clone(), &meta).await?;
+    let summary = check(path.clone(), &meta).await?;
+    // Running out of space during the installation would stop Raft.
+    require_space(raft, summary.install_bytes())?;
     // Another message may have revealed a conflict during the transfer.
     admit(&start)?;
     raft.log().record_snapshot_install(&meta).map_err(failed)?;
@@ -92,6 +93,14 @@ pub async fn receive(
     Ok(SnapshotResponse {
         vote: Some(wire::encode_vote(&installed.vote)),
         held_bytes: start.file_bytes,
+    })
+}
+
+fn require_space(raft: &Raft, bytes: u64) -> Result<(), Status> {
+    check_space(raft.store.directory(), bytes).map_err(|error| {
+        let why = format!("cannot receive a snapshot: {error}; enlarge the volume, drain the backlog, or replace this node with an empty one");
+        tracing::warn!("{why}");
+        Status::resource_exhausted(why)
     })
 }
 
@@ -135,14 +144,15 @@ async fn expire_partial(partial: Arc<Mutex<Option<PartialSnapshot>>>, path: Path
 }
 
 /// Checks the received file, row by row.
-async fn check(path: PathBuf, meta: &SnapshotMetaOf<TypeConfig>) -> Result<(), Status> {
+async fn check(
+    path: PathBuf,
+    meta: &SnapshotMetaOf<TypeConfig>,
+) -> Result<VerifiedSummary, Status> {
     let index = meta.last_log_id.map_or(0, |log_id| log_id.index);
     let checked =
         blocking::run_low_priority(SNAPSHOT_THREAD, move || check_snapshot(&path, index)).await;
     let checked = checked.map_err(|error| Status::unavailable(error.to_string()))?;
-    checked
-        .map(drop)
-        .map_err(|error| Status::data_loss(format!("invalid snapshot received: {error}")))
+    checked.map_err(|error| Status::data_loss(format!("invalid snapshot received: {error}")))
 }
 
 pub(super) fn decode_meta(start: &SnapshotStart) -> Result<SnapshotMetaOf<TypeConfig>, Status> {

@@ -36,6 +36,8 @@ const BYTES_PER_S: f64 = (32 << 20) as f64;
 /// although the peer is reachable.
 const RESUME_RETRIES: u32 = 5;
 const RESUME_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The pause after a peer had no space for the snapshot.
+const FULL_PEER_DELAY: Duration = Duration::from_secs(5);
 
 type SendFailure = StreamingError<TypeConfig>;
 
@@ -93,10 +95,6 @@ impl RaftPeer {
         snapshot: SnapshotOf<TypeConfig, SnapshotData>,
     ) -> Result<SnapshotResponse<TypeConfig>, SendFailure> {
         let failed = |error: io::Error| SendFailure::Network(NetworkError::new(&error));
-        let (export, file_bytes) = self
-            .open_export(snapshot.snapshot.path)
-            .await
-            .map_err(failed)?;
         let mut start = SnapshotStart {
             vote: Some(wire::encode_vote(vote)),
             last_log_id: wire::encode_log_id(snapshot.meta.last_log_id),
@@ -106,10 +104,17 @@ impl RaftPeer {
                 membership.log_id = stored.log_id().as_ref().map(log_id_to_proto);
                 membership
             }),
-            file_bytes,
             log_outline: wire::encode_log_ids(&self.log.outline()),
             ..SnapshotStart::default()
         };
+        // An export delays the reclamation of space, so none is opened for a peer that is down.
+        let reached = self.query_received_bytes(&start).await;
+        reached.map_err(|status| unreachable_error(&status))?;
+        let (export, file_bytes) = self
+            .open_export(snapshot.snapshot.path)
+            .await
+            .map_err(failed)?;
+        start.file_bytes = file_bytes;
         start.file_id = self.file_id(&start);
         let sending = TransferGuard::new(self, start.file_bytes);
         let mut known = None;
@@ -124,6 +129,11 @@ impl RaftPeer {
                 Ok(answer) => break answer,
                 Err(status) => status,
             };
+            if status.code() == Code::ResourceExhausted {
+                drop((export, sending));
+                tokio::time::sleep(FULL_PEER_DELAY).await;
+                return Err(unreachable_error(&status));
+            }
             if status.code() == Code::DataLoss {
                 rewrite_snapshot(&self.store, status.message()).await;
                 return Err(unreachable_error(&status));

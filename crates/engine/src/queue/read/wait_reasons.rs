@@ -7,7 +7,6 @@ use uuid::Uuid;
 use super::limit_usage::LimitUsage;
 use super::{joins, limit_usage as limits_by_key};
 use crate::now::Now;
-use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::limits::queue_limits;
 use crate::store::rows::{Task, TaskCondition, group_key};
 use crate::store::stats::{Event, SubjectKind};
@@ -29,8 +28,7 @@ pub struct WaitReasons {
     /// The names of the queue settings that currently prevent it from being claimed.
     pub limits: Vec<&'static str>,
     /// How many tasks will be claimed before it, at most 1,000. Excludes tasks that are blocked by their own keys, and
-    /// those of other groups that alternate with its group in a fair queue. A lower bound if their payloads exceed the
-    /// budget of a read.
+    /// those of other groups that alternate with its group in a fair queue.
     pub ahead: u64,
     /// How many of them have a higher priority.
     pub ahead_by_priority: u64,
@@ -86,15 +84,10 @@ fn count_ahead(
     now: Now,
     waits: &mut WaitReasons,
 ) -> Result<(), StoreError> {
-    let budget = &mut PayloadBudget::for_read();
-    count_in_group(view, task, task, u64::MAX, waits, budget)?;
+    count_in_group(view, task, task, u64::MAX, waits)?;
     let mut seen = BTreeSet::from([task.extras.group.clone()]);
     let mut after = None;
     for _ in 0..=MAX_COUNTED_AHEAD {
-        if budget.is_spent() {
-            break;
-        }
-
         let head = view.next_group_head(&task.queue, &task.current_state, after)?;
         let Some(head) = head.filter(|head| {
             waits.ahead < MAX_COUNTED_AHEAD && head.claim_order() < task.claim_order()
@@ -102,7 +95,6 @@ fn count_ahead(
             break;
         };
         after = Some(head.claim_order());
-        budget.charge(&head);
         if seen.insert(head.extras.group.clone()) {
             count_in_group(
                 view,
@@ -110,7 +102,6 @@ fn count_ahead(
                 &head,
                 own_capacity(view, &head, task, now)?,
                 waits,
-                budget,
             )?;
         }
     }
@@ -141,19 +132,13 @@ fn count_in_group(
     member: &Task,
     most: u64,
     waits: &mut WaitReasons,
-    budget: &mut PayloadBudget,
 ) -> Result<(), StoreError> {
     let alternates = view.controls().fair_queues().contains(&task.queue)
         && group_key::prefix(&member.extras.group, 1) != group_key::prefix(&task.extras.group, 1);
     let mut after = None;
     for _ in 0..most.min(MAX_COUNTED_AHEAD - waits.ahead) {
-        if budget.is_spent() {
-            break;
-        }
-
         let next = view
             .next_in_group(member, after)?
-            .inspect(|task| budget.charge(task))
             .filter(|next| match alternates {
                 true => next.priority > task.priority,
                 false => next.claim_order() < task.claim_order(),

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use crate::now::Now;
 use crate::proto::durable::{self, BulkCursor, bulk::Act};
 use crate::queue::base::outcome::BulkProgress;
-use crate::queue::base::payloads::{self, PayloadBudget};
+use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
 use crate::queue::base::{filter, interned_names, queue_scope};
 use crate::queue::maintenance::delayed;
@@ -334,7 +334,7 @@ fn to_updated(view: &impl View, now: Now, change: &durable::Change, before: &Tas
         extras: before.extras.clone(),
         payload: match &change.payload {
             None => before.payload.clone(),
-            Some(payload) => payloads::detach(payload),
+            Some(payload) => payload.clone().into(),
         },
         worker: before.worker.clone(),
         known_hash: CachedHash::default(),

@@ -15,7 +15,7 @@ use super::stub::Stub;
 use crate::disk_activity;
 use crate::store::disk_space::{DiskSpace, check_space};
 use crate::store::durable_fs::{self, io_error};
-use crate::store::error::Result;
+use crate::store::error::{Result, StoreError};
 use crate::store::rows::Table;
 
 /// The directory's name, beside the checkpoint and the snapshots.
@@ -241,8 +241,11 @@ impl BlobDirectory {
         // The emptiest segments need the least space, and free some for the others.
         sparse.sort_by_key(|(_, live)| live.bytes);
         for (segment, live) in sparse {
-            if let Err(error) = self.compact(segment, live) {
-                tracing::warn!(%error, "cannot compact a payload segment");
+            match self.compact(segment, live) {
+                Err(error @ StoreError::Damaged { .. }) => {
+                    tracing::warn!(%error, "cannot compact a payload segment")
+                }
+                compacted => compacted?,
             }
         }
         Ok(())

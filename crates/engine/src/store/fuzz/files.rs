@@ -1,4 +1,4 @@
-//! Fuzzes redo files and snapshots: a file must be rejected, or its contents must round-trip.
+//! Fuzzes redo files, snapshots and segments: a file must be rejected, or its contents must round-trip.
 
 use std::fs;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{inputs_of, tasks, write_input_file};
 use crate::now::Now;
+use crate::store::blobs::segment::{self, BlobRef};
 use crate::store::checkpoint::raw_rows::Sink;
 use crate::store::checkpoint::redo::{self, RedoWriter};
 use crate::store::error::Result;
@@ -21,6 +22,8 @@ use crate::testing::expiring_row;
 use corndogs_fuzzing::{fuzz_target, scratch_dir};
 
 const REDO_HEADER: &[u8] = b"cdogredo\x01\0\0\0";
+const SEGMENT_HEADER: &[u8] = b"cdogblob\x01\0\0\0";
+const BLOBS: [&[u8]; 3] = [b"first", b"", b"third"];
 const SNAPSHOT_HEADER: &[u8] = b"cdogsnap\x01\0\0\0";
 
 fuzz_target!(
@@ -30,6 +33,10 @@ fuzz_target!(
 fuzz_target!(
     /// A whole state, from disk or from a peer.
     snapshot_file, 30_000, snapshot_seeds, snapshot_file_run
+);
+fuzz_target!(
+    /// A segment of payloads.
+    segment_file, 5_000, segment_seeds, segment_file_run
 );
 
 type Changes = Vec<(Table, Vec<u8>, Option<Vec<u8>>)>;
@@ -195,4 +202,31 @@ fn snapshot_file_run(bytes: &[u8]) {
     write_snapshot(&header, &records);
     let again = read(&scratch_dir().join("snapshot-again")).unwrap();
     assert_eq!(again, (header, records));
+}
+
+fn segment_seeds() -> Vec<Vec<u8>> {
+    let path = scratch_dir().join("segment-seed");
+    segment::write(&path, &BLOBS).unwrap();
+    let file = fs::read(&path).unwrap();
+    let mut seeds = inputs_of(&file[..file.len() - BLOBS.concat().len()], SEGMENT_HEADER);
+    seeds[0].extend(BLOBS.concat());
+    seeds
+}
+
+/// A blob is read correctly or not at all.
+fn segment_file_run(bytes: &[u8]) {
+    let path = write_input_file("segment", SEGMENT_HEADER, bytes);
+    if let Ok(blobs) = segment::read_live(&path, |_| true) {
+        assert!(blobs.concat().len() as u64 <= fs::metadata(&path).unwrap().len());
+    }
+    for (number, blob) in (0..).zip(BLOBS) {
+        let reference = BlobRef {
+            segment: 0,
+            number,
+            bytes: blob.len() as u32,
+            checksum: segment::checksum(blob),
+        };
+        let mut read = Vec::new();
+        assert!(segment::read(&path, &reference, &mut read).is_err() || read == blob);
+    }
 }

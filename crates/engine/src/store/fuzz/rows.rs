@@ -159,11 +159,13 @@ fn seeds() -> Vec<Vec<u8>> {
     seeds.push(seed_of::<Counts>(&names, &count));
     seeds.push(seed_of::<Unique>(&names, &uuid));
     seeds.push(seed_of::<Header>(&HEADER, &StoredHeader::default()));
-    let (name, row) = ("key".into(), expiring_row(7));
+    let (name, mut row) = ("key".into(), expiring_row(7));
     seeds.push(seed_of::<Expiries>(
         &row.expiry(&name),
         &row.footprint(&name),
     ));
+    seeds.push(seed_of::<Expiring>(&name, &row));
+    row.payloads.push((uuid, row.value.clone().into()));
     seeds.push(seed_of::<Expiring>(&name, &row));
     let (key, cell) = stats_row();
     seeds.push(seed_of::<Figures>(&key, &cell));

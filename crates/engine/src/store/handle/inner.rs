@@ -111,6 +111,7 @@ pub struct CheckpointProgress {
     pub failures: u64,
     pub duration: Duration,
     pub disk_bytes: u64,
+    pub has_failed_compaction: bool,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
     /// The number of consecutive attempts that failed with an I/O error in sled; the maximum if sled could not be

@@ -172,6 +172,11 @@ impl Store {
         self.inner.estimate_space()
     }
 
+    /// Whether snapshots may refer to payload segments.
+    pub fn shares_payloads(&self) -> bool {
+        self.inner.blobs.bytes() > 0 && self.lock().has(crate::version::SHARED_PAYLOADS)
+    }
+
     /// The directory of the store's files.
     pub fn directory(&self) -> &Path {
         &self.inner.paths.directory

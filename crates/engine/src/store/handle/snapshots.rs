@@ -65,8 +65,11 @@ impl StoreInner {
         remove_all_except(&self.paths.snapshots, snapshot.index)?;
         let row_bytes = self.state.lock().sizes.inline.max(snapshot.bytes);
         let swept = self.blobs.sweep(&marks);
-        if let Err(error) = swept.and_then(|()| self.compact_checkpoint_if_bloated(row_bytes)) {
-            tracing::warn!(%error, "cannot reclaim disk space; will retry after the next snapshot");
+        let compacted = swept.and(self.compact_checkpoint_if_bloated(row_bytes));
+        self.progress
+            .send_modify(|progress| progress.has_failed_compaction = compacted.is_err());
+        if let Err(error) = compacted {
+            tracing::warn!(%error, "cannot reclaim disk space; will retry");
         }
         Ok(snapshot)
     }

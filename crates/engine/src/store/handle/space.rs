@@ -25,11 +25,14 @@ pub struct SpaceEstimate {
     pub drain: u64,
     /// What the next snapshot may free in segments, and by being smaller than the last one.
     pub garbage: u64,
+    /// Whether the last snapshot failed to free what it should have.
+    pub has_failed_compaction: bool,
 }
 
 impl StoreInner {
     pub fn estimate_space(&self) -> SpaceEstimate {
         let frozen = self.job.lock().as_ref().map_or(0, |job| job.bytes);
+        let has_failed_compaction = self.progress.borrow().has_failed_compaction;
         let state = self.state.lock();
         let changes = state.active_bytes() as u64 + frozen;
         let snapshot = state.snapshot_bytes();
@@ -38,6 +41,7 @@ impl StoreInner {
             checkpoint: (changes * (WRITE_AMPLIFICATION + 1) + RESERVED_LOG_BYTES)
                 .max(2 * self.options.memtable_bytes as u64),
             snapshot,
+            has_failed_compaction,
             drain: state.sizes.live_inline,
             garbage: released.min(self.blobs.bytes())
                 + state.last_snapshot_bytes.saturating_sub(snapshot),
@@ -65,6 +69,8 @@ impl StoreInner {
         {
             return Ok(());
         }
+        // Deleting a large file is slow. This handle postpones that until the locks are released.
+        let _old_file = fs::File::open(self.paths.checkpoint.join("db"));
         let mut writer = self.writer.lock();
         if writer.published {
             return Ok(());

@@ -185,6 +185,7 @@ impl CheckpointCopy {
             rows: Table::ALL.iter().map(count).collect::<Result<_>>()?,
             position: state.header().position.clone(),
             sizes: state.sizes,
+            version: state.header().version,
             live: state.counts().total(),
             state_hash: state.header().state_hash,
         })

@@ -31,8 +31,6 @@ use load::{load, migrate};
 const BLOATED_BYTES: u64 = 256 * 1024 * 1024;
 /// … and more than this many times as large as its rows.
 const BLOAT_FACTOR: u64 = 4;
-/// A new checkpoint takes at most about this many times the size of its rows, without their blobs.
-const BUILD_FACTOR: u64 = 2;
 /// How much of an imported snapshot is read before its space is freed.
 const DISCARD_BYTES: u64 = 4 << 20;
 
@@ -186,12 +184,8 @@ fn prepare_migration(paths: &Paths, earlier: &Checkpoint) -> Result<()> {
     if let Err(error) = sweep_for_snapshots(paths, &earlier.blobs) {
         tracing::warn!(%error, "cannot remove unused payload segments");
     }
-    if check_space(
-        &paths.directory,
-        BUILD_FACTOR * earlier.header()?.held_bytes,
-    )
-    .is_ok()
-    {
+    let at_most = RowSizes::without_blobs(earlier.header()?.held_bytes);
+    if check_space(&paths.directory, at_most.checkpoint_bytes()).is_ok() {
         return Ok(());
     }
     let mut sizes = RowSizes::default();
@@ -201,11 +195,7 @@ fn prepare_migration(paths: &Paths, earlier: &Checkpoint) -> Result<()> {
             Ok(())
         })?;
     }
-    check_space(&paths.directory, build_bytes(sizes))
-}
-
-fn build_bytes(sizes: RowSizes) -> u64 {
-    BUILD_FACTOR * sizes.inline + sizes.blobs
+    check_space(&paths.directory, sizes.checkpoint_bytes())
 }
 
 /// Checks that deleting the checkpoint would free the bytes that are missing for a new one.
@@ -230,7 +220,11 @@ fn sweep_for_snapshots(paths: &Paths, blobs: &BlobDirectory) -> Result<()> {
     for snapshot in list_snapshots(&paths.snapshots)? {
         mark_blobs(&snapshot.path, &mut marks)?;
     }
-    blobs.sweep(&marks)
+    match blobs.sweep(&marks) {
+        // Only compaction needs space, and it can wait.
+        Err(StoreError::NoSpace { .. }) => Ok(()),
+        swept => swept,
+    }
 }
 
 /// If two checkpoints don't fit on the disk, deletes the old one, once it is certain that the snapshot can replace it.
@@ -243,7 +237,9 @@ fn make_space(paths: &Paths, blobs: &BlobDirectory, snapshot: &SnapshotFile) -> 
     {
         return Ok(());
     }
-    let needed = build_bytes(check_snapshot(&snapshot.path, snapshot.index)?.sizes);
+    let needed = check_snapshot(&snapshot.path, snapshot.index)?
+        .sizes
+        .checkpoint_bytes();
     if let Err(StoreError::NoSpace { missing, .. }) = check_space(&paths.directory, needed) {
         check_space_without_checkpoint(paths, missing.saturating_sub(blobs.bytes()))?;
     }
@@ -344,7 +340,10 @@ pub fn import(
 
 /// Fills `checkpoint.new` with a compact copy of a checkpoint, which must not change meanwhile.
 pub fn copy_checkpoint(paths: &Paths, source: &Checkpoint, row_bytes: u64) -> Result<()> {
-    check_space(&paths.directory, BUILD_FACTOR * row_bytes)?;
+    check_space(
+        &paths.directory,
+        RowSizes::without_blobs(row_bytes).checkpoint_bytes(),
+    )?;
     create_new_checkpoint(paths, &source.blobs, |disk| load::copy(disk, source))
 }
 

@@ -114,6 +114,11 @@ impl RowSizes {
         self.inline + self.blobs
     }
 
+    /// The space for a new checkpoint of these rows, with sled's overhead.
+    pub fn checkpoint_bytes(self) -> u64 {
+        2 * self.inline + self.blobs
+    }
+
     /// Counts more rows.
     pub fn insert(&mut self, rows: Self) {
         self.inline += rows.inline;

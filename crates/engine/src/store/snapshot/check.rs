@@ -6,6 +6,7 @@ use super::file::{SnapshotReader, read_local_snapshot, read_snapshot};
 use crate::store::blobs::stub::Stub;
 use crate::store::error::{Result, StoreError};
 use crate::store::rows::{Position, Record, RowSizes, Table};
+use crate::version;
 
 /// Sums the hashes of rows as they are read.
 #[derive(Debug, Default)]
@@ -73,6 +74,18 @@ pub struct VerifiedSummary {
     pub rows: Vec<(&'static str, u64)>,
     /// The size of its rows, without the blobs that a snapshot only refers to.
     pub sizes: RowSizes,
+    /// The cluster version.
+    pub version: u32,
+}
+
+impl VerifiedSummary {
+    /// The free space needed to install a received snapshot. One that shares its blobs frees their space in the file.
+    pub fn install_bytes(&self) -> u64 {
+        match version::SHARED_PAYLOADS.is_in(self.version) {
+            true => self.sizes.checkpoint_bytes() - self.sizes.blobs,
+            false => self.sizes.checkpoint_bytes(),
+        }
+    }
 }
 
 /// Reads a whole snapshot, and compares its rows with its hash, and its position with the expected `index`.
@@ -127,5 +140,6 @@ fn check_rows(mut reader: SnapshotReader) -> Result<VerifiedSummary> {
         state_hash: header.state_hash,
         rows,
         sizes,
+        version: header.version,
     })
 }

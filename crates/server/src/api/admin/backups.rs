@@ -1,8 +1,10 @@
 //! Backups: streams them to clients, and records their outcomes.
 
+use std::time::Duration;
+
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
@@ -24,6 +26,8 @@ use crate::store::SnapshotExport;
 
 /// How many chunks of a backup are buffered for a slow client.
 const BUFFERED_CHUNKS: usize = 4;
+/// A backup keeps the payloads of finished tasks on disk, so a client that reads nothing for this long loses it.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const NS_PER_MS: i64 = 1_000_000;
 
 type BackupStream = BoxStream<'static, Result<BackupChunk, Status>>;
@@ -78,6 +82,7 @@ fn stream_file(file: SnapshotExport) -> impl Stream<Item = Result<BackupChunk, S
 
 async fn send_chunks(file: SnapshotExport, chunks: mpsc::Sender<Result<BackupChunk, Status>>) {
     let mut pieces = file.chunks(0);
+    drop(file);
     loop {
         let piece = match blocking::run(move || (pieces.next(), pieces)).await {
             Ok((None, _)) => return,
@@ -90,10 +95,17 @@ async fn send_chunks(file: SnapshotExport, chunks: mpsc::Sender<Result<BackupChu
         };
         let chunk =
             piece.map_err(|error| Status::internal(format!("cannot read the snapshot: {error}")));
-        if chunks.send(chunk).await.is_err() {
-            return;
+        match chunks.send_timeout(chunk, STALL_TIMEOUT).await {
+            Ok(()) => {}
+            Err(SendTimeoutError::Closed(_)) => return,
+            Err(SendTimeoutError::Timeout(_)) => break,
         }
     }
+    drop(pieces);
+    let stalled = Status::aborted(
+        "the backup was canceled because its client stopped reading; start it again",
+    );
+    drop(chunks.send(Err(stalled)).await);
 }
 
 /// Parses the backup attempt that the node records.

@@ -311,10 +311,10 @@ mod tests {
         open(dir.path())?;
         let identity = dir.path().join(IDENTITY_FILE);
         let good = fs::read_to_string(&identity)?;
-        fs::write(&identity, good.replace("format = 1", "format = 2"))?;
+        fs::write(&identity, good.replace("format = 1", "format = 3"))?;
         assert!(matches!(
             open(dir.path()),
-            Err(DataDirError::TooNew { format: 2, .. })
+            Err(DataDirError::TooNew { format: 3, .. })
         ));
         fs::write(&identity, good.replace("node-id = 1", "node-id = 2"))?;
         assert!(matches!(

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::node::remedy::os_error_hint;
 
-/// The format that this version writes, and the newest that it reads.
-pub const FORMAT_VERSION: u32 = 1;
+/// The newest format that this version reads. In format 2, snapshots may refer to payload segments.
+pub const FORMAT_VERSION: u32 = 2;
 
 /// The reason why a data directory can't be used.
 #[derive(Debug, thiserror::Error)]

@@ -9,6 +9,8 @@ use uuid::Uuid;
 use super::error::{DataDirError, FORMAT_VERSION};
 use super::permissions;
 
+/// The format of a new directory, which every release reads.
+const FIRST_FORMAT: u32 = 1;
 const MAGIC: &str = "corndogs data directory";
 /// The name of the identity file.
 pub const IDENTITY_FILE: &str = "identity";
@@ -54,9 +56,9 @@ pub fn read_identity(path: &Path) -> Result<Identity, DataDirError> {
     parse(path, &String::from_utf8_lossy(&text))
 }
 
-fn render(identity: &Identity) -> String {
+fn render(identity: &Identity, format: u32) -> String {
     let body = format!(
-        "{MAGIC}\nformat = {FORMAT_VERSION}\ncluster-id = {}\nnode-id = {}\nincarnation = {}\n",
+        "{MAGIC}\nformat = {format}\ncluster-id = {}\nnode-id = {}\nincarnation = {}\n",
         identity.cluster_id, identity.node_id, identity.incarnation
     );
     let checksum = crc32fast::hash(body.as_bytes());
@@ -68,9 +70,28 @@ fn render(identity: &Identity) -> String {
 /// # Errors
 /// If it can't be written.
 pub fn write_identity(path: &Path, name: &str, identity: &Identity) -> io::Result<()> {
+    write_file(path, name, &render(identity, FIRST_FORMAT))
+}
+
+/// Records that the directory has the newest format.
+///
+/// # Errors
+/// If the identity can't be read or written.
+pub fn raise_format(path: &Path) -> io::Result<()> {
+    let raised = render(
+        &read_identity(path).map_err(io::Error::other)?,
+        FORMAT_VERSION,
+    );
+    match fs::read_to_string(path.join(IDENTITY_FILE))? == raised {
+        true => Ok(()),
+        false => write_file(path, IDENTITY_FILE, &raised),
+    }
+}
+
+fn write_file(path: &Path, name: &str, text: &str) -> io::Result<()> {
     let tmp = path.join(IDENTITY_TMP_FILE);
     let mut file = File::create(&tmp)?;
-    file.write_all(render(identity).as_bytes())?;
+    file.write_all(text.as_bytes())?;
     file.sync_all()?;
     if name == IDENTITY_FILE {
         // Create the group directory before the rename, because an identity without one is rejected. A restore skips
@@ -114,7 +135,7 @@ pub fn parse(path: &Path, text: &str) -> Result<Identity, DataDirError> {
         node_id: node_id.ok_or_else(|| damaged("missing node id"))?,
         incarnation: incarnation.ok_or_else(|| damaged("missing incarnation"))?,
     };
-    if render(&identity) != text {
+    if render(&identity, format) != text {
         return Err(damaged("checksum mismatch"));
     }
     Ok(identity)

@@ -35,7 +35,7 @@ mod restore_files;
 
 pub use directory::{DataDir, is_data_dir_entry};
 pub use error::DataDirError;
-pub use identity::{Identity, has_unfinished_restore, is_initialized, read_identity};
+pub use identity::{Identity, has_unfinished_restore, is_initialized, raise_format, read_identity};
 pub use lock::lock_existing;
 pub use misplaced_data::check_no_misplaced_data;
 pub use restore_dir::{RestoreDir, check_restore_target};
