@@ -54,5 +54,9 @@ fn run(bytes: &[u8]) {
     };
     let identity = opened.identity().unwrap();
     assert_eq!(identity.node_id, IDENTITY.node_id);
-    assert_eq!(encode_identity(identity), file);
+    if encode_identity(identity) != file {
+        fs::write(dir.join("identity"), encode_identity(identity)).unwrap();
+        super::identity::raise_format(&dir).unwrap();
+        assert_eq!(fs::read(dir.join("identity")).unwrap(), file);
+    }
 }

@@ -135,7 +135,7 @@ pub fn parse(path: &Path, text: &str) -> Result<Identity, DataDirError> {
         node_id: node_id.ok_or_else(|| damaged("missing node id"))?,
         incarnation: incarnation.ok_or_else(|| damaged("missing incarnation"))?,
     };
-    if render(&identity, format) != text {
+    if format < FIRST_FORMAT || render(&identity, format) != text {
         return Err(damaged("checksum mismatch"));
     }
     Ok(identity)
