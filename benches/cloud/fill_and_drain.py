@@ -144,7 +144,8 @@ class _Trial:
                 self.receive(task.payload)
             leases = [{"uuid": task.uuid, "attempt": task.attempt} for task in tasks]
             if self.options.drain == "dead":
-                await asyncio.gather(*(self.call(pb.FailTaskRequest(**lease, retry_after=-1)) for lease in leases))
+                failure: dict[str, Any] = {"retry_after": -1, "error_details": {"stack_trace": "frame\n" * 500}}
+                await asyncio.gather(*(self.call(pb.FailTaskRequest(**lease, **failure)) for lease in leases))
             else:
                 await self.call(pb.CompleteTasksRequest(tasks=leases))
 

@@ -288,7 +288,6 @@ async fn node_with_a_wrong_cluster_secret_cannot_join() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
 async fn removed_node_rejoins_only_when_it_is_readmitted() {
     let mut cluster = Cluster::start_with(3, automatic).await;
     let rejection = ["was removed from the cluster; to add it again"];

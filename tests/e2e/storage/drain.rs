@@ -91,3 +91,38 @@ async fn volume_full_of_segments_is_drained() {
 async fn volume_full_of_small_rows_is_drained() {
     fill_and_drain(900).await;
 }
+
+#[tokio::test]
+async fn failure_on_an_almost_full_disk_is_accepted_with_a_short_error() {
+    let Some(disk) = SmallDisk::mount() else {
+        return;
+    };
+    let server = ServerSetup::new(&disk.data_dir()).start().await;
+    let mut api = server.api().await;
+    api.submit(SubmitTaskRequest::default()).await.unwrap();
+    disk.fill_leaving(10 << 20);
+    wait_until("the node to notice", async || {
+        server
+            .readyz()
+            .await
+            .1
+            .contains("almost full")
+            .then_some(())
+    })
+    .await;
+    let task = api
+        .claim(GetNextTaskRequest::default())
+        .await
+        .unwrap()
+        .unwrap();
+    let failure = FailTaskRequest {
+        uuid: task.uuid,
+        attempt: task.attempt,
+        message: "€".repeat(300),
+        ..Default::default()
+    };
+    assert_eq!(
+        api.fail(failure).await.unwrap().unwrap().last_error,
+        "€".repeat(42)
+    );
+}

@@ -16,6 +16,9 @@ use crate::store::View;
 pub const DELAYED_MESSAGE: &str =
     "the disk is almost full, so this call must wait until space is reclaimed; retry later";
 
+/// On an almost full disk, error messages are cut to this length.
+const SHORT_ERROR_BYTES: usize = 128;
+
 /// The limits that the last check of the disk has set, in addition to the node's health.
 #[derive(Debug)]
 pub struct Admission {
@@ -51,6 +54,7 @@ impl Node {
             }
             self.admission.delays_claims.load(Ordering::Relaxed)
                 && kinds().any(|kind| matches!(kind, Kind::Claim(_) | Kind::ClaimTasks(_)))
+                || kinds().any(has_long_error)
         };
         match is_delayed {
             true => Err(NodeError::Unavailable(DELAYED_MESSAGE.to_owned())),
@@ -62,6 +66,30 @@ impl Node {
         let limit = self.admission.max_log_bytes.load(Ordering::Relaxed);
         limit < u64::MAX
             && self.raft.log().stats().written_bytes + self.proposer.proposed_bytes() >= limit
+    }
+}
+
+fn has_long_error(kind: &Kind) -> bool {
+    let Kind::Fail(fail) = kind else {
+        return false;
+    };
+    fail.message.len() > SHORT_ERROR_BYTES
+        || fail
+            .error_details
+            .iter()
+            .any(|details| !details.stack_trace.is_empty())
+}
+
+/// Removes what would make a failing backlog outgrow the disk. The failures themselves must be accepted.
+pub fn shorten_errors(commands: &mut [Command]) {
+    for command in commands {
+        if let Some(Kind::Fail(fail)) = &mut command.kind {
+            fail.message
+                .truncate(fail.message.floor_char_boundary(SHORT_ERROR_BYTES));
+            if let Some(details) = &mut fail.error_details {
+                details.stack_trace.clear();
+            }
+        }
     }
 }
 

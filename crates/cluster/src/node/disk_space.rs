@@ -3,7 +3,7 @@
 //!
 //! There are two thresholds, each for bytes and for inodes. Below the first, a node rejects commands that need more
 //! space, but accepts those that finish tasks. It then still has space for the snapshot that frees the log. Below the
-//! second, it rejects all writes. If another voter has space, a node transfers leadership and rejects all writes as
+//! second, it rejects all writes. If another voter has a larger disk, a node transfers leadership and rejects all writes as
 //! soon as it is below the first threshold, so that clients move to another node. A follower that has used half of its
 //! reserve accepts no more entries from its leader, because a failed log write would stop it.
 //!
@@ -248,7 +248,10 @@ fn evaluate_space(
         );
         return (SpaceLevel::Nothing, why);
     }
-    let (free, needed) = (space.free_bytes >> 20, bytes.for_growth >> 20);
+    let (free, needed) = (
+        space.free_bytes >> 20,
+        (bytes.for_growth + bytes.for_all).div_ceil(1 << 20),
+    );
     let why = format!("the disk is almost full: {free} MiB free in {dir}, {needed} needed");
     (by_bytes, why)
 }
@@ -327,8 +330,25 @@ async fn transfer_leadership_when_full(node: Node, has_other: Arc<AtomicBool>) {
         tokio::time::sleep(LEADER_TRANSFER_INTERVAL).await;
         let health = node.health.get();
         let has_little = matches!(health, Health::Tight(_) | Health::ReadOnly(_));
-        let found = has_little && node.transfer_leadership_to_writable().await;
+        let found = has_little
+            && node
+                .transfer_leadership_to_writable(larger_disk_bytes(&node))
+                .await;
         has_other.store(found, Ordering::Relaxed);
+    }
+}
+
+/// The usable space from which another node's disk counts as larger. Equal disks reach the first threshold at slightly
+/// different times, and must not take turns rejecting the calls that drain them.
+fn larger_disk_bytes(node: &Node) -> u64 {
+    let space = node.space();
+    let least = Thresholds::bytes(node, space);
+    let by_files = Thresholds::files(space.total_files).level(space.free_files, SpaceLevel::Little);
+    let cannot_drain =
+        space.free_bytes < 2 * least.for_all || node.raft.log().is_full() || is_apply_stalled(node);
+    match cannot_drain || by_files != SpaceLevel::Enough {
+        true => 0,
+        false => space.free_bytes + node.disk_bytes() + least.for_growth,
     }
 }
 

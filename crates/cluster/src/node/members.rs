@@ -170,9 +170,9 @@ impl Node {
     }
 
     /// Transfers leadership to another voter that accepts all writes, if this node is the leader. Returns whether such
-    /// a voter exists.
-    pub async fn transfer_leadership_to_writable(&self) -> bool {
-        let writer = self.find_writable_voter().await;
+    /// a voter exists. Its free space and its data must add up to at least `min_usable_bytes`.
+    pub async fn transfer_leadership_to_writable(&self, min_usable_bytes: u64) -> bool {
+        let writer = self.find_writable_voter(min_usable_bytes).await;
         if writer.is_some() && self.raft.is_leader() {
             self.transfer_leadership_to(writer).await;
         }
@@ -187,13 +187,14 @@ impl Node {
     }
 
     /// The most up-to-date of the other voters that accept all writes.
-    async fn find_writable_voter(&self) -> Option<u64> {
+    async fn find_writable_voter(&self, min_usable_bytes: u64) -> Option<u64> {
         let status = self.raft.status();
         let voters = status.members.iter().filter(|member| member.is_voter);
         let others = voters.filter(|member| member.id != status.id);
         let answers = join_all(others.map(async |member| {
             let answer = self.peers.describe(member.id).await.ok()?;
-            let writes = answer.refuses_writes.is_empty();
+            let writes = answer.refuses_writes.is_empty()
+                && answer.disk_free_bytes + answer.disk_bytes >= min_usable_bytes;
             writes.then_some((member.matched_index, member.id.id()))
         }));
         let writers = answers.await.into_iter().flatten();

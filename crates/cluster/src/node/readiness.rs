@@ -133,7 +133,7 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
     node.clock.observe(replicated);
     // Raise the version before serving, so that the first callers of a new server or cluster see the final version.
     let leads_new = is_new_cluster(node) && node.raft.is_leader();
-    if (status.is_only_voter() || leads_new) && health == Health::Ready {
+    if (status.is_only_voter() || leads_new) && health.write_rejection().is_none() {
         raise_initial_version(node).await;
     }
     if is_new_cluster(node) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::disk_growth::DELAYED_MESSAGE;
+use super::disk_growth::{DELAYED_MESSAGE, shorten_errors};
 use super::health::Health;
 use super::{Node, NodeError};
 use crate::clock;
@@ -36,7 +36,7 @@ impl Node {
     /// Proposes commands that were just rejected with `refusal`, if its cause clears soon.
     pub(super) fn propose_when_accepted(
         &self,
-        commands: Vec<Command>,
+        mut commands: Vec<Command>,
         mut refusal: NodeError,
     ) -> BoxFuture<'static, Result<Vec<Outcome>, NodeError>> {
         let node = self.clone();
@@ -51,6 +51,9 @@ impl Node {
             let began = clock::monotonic();
             while clock::monotonic().saturating_sub(began) < node.retry_timeout(&refusal) {
                 tokio::time::sleep(RETRY_INTERVAL).await;
+                if !node.health.accepts_all_writes() {
+                    shorten_errors(&mut commands);
+                }
                 match node.check_writes(&commands) {
                     Ok(()) => {
                         drop(held);

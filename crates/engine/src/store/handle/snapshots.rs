@@ -12,6 +12,7 @@ use crate::store::blobs::directory::Marks;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::scan::ScannedRows;
 use crate::store::checkpoint::sled_trees::corruption_marker;
+use crate::store::disk_space::DiskSpace;
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError, check_version};
 use crate::store::memtable::state::{StateSizes, StoreState};
@@ -109,7 +110,8 @@ impl StoreInner {
         self.check_space(held_bytes)?;
         // The log grows until the snapshot is done. So throttle only if the disk has space for that growth, and only
         // while the snapshot writes more than the concurrent checkpoints do.
-        let has_room = self.check_space(held_bytes.saturating_mul(4)).is_ok();
+        let has_room = self.check_space(held_bytes.saturating_mul(4)).is_ok()
+            && !DiskSpace::is_low(&self.paths.directory);
         let checkpoints = || self.progress.borrow().checkpoints;
         let (mut pace, before) = (IoThrottle::start(THROTTLE_FACTOR), checkpoints());
         let began = clock::monotonic();

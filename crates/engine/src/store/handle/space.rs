@@ -42,7 +42,7 @@ impl StoreInner {
                 .max(2 * self.options.memtable_bytes as u64),
             snapshot,
             has_failed_compaction,
-            drain: state.sizes.live_inline,
+            drain: state.sizes.live_inline / 2,
             garbage: released.min(self.blobs.bytes())
                 + state.last_snapshot_bytes.saturating_sub(snapshot),
         }

@@ -21,7 +21,7 @@ use crate::simulation;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenMemtable;
 use crate::store::checkpoint::redo;
-use crate::store::disk_space::check_space;
+use crate::store::disk_space::{DiskSpace, check_space};
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
 use crate::store::memtable::state::StoreState;
@@ -210,6 +210,7 @@ impl StoreInner {
         let disk = writer.disk()?;
         let pace = RefCell::new(IoThrottle::start(THROTTLE_FACTOR));
         let (timetable, written_index) = (writer.timetable, writer.header.position.index);
+        let is_space_low = DiskSpace::is_low(&self.paths.directory);
         let give_way = |latest| {
             let mut pace = pace.borrow_mut();
             let Some(rest) = pace.pause_due() else {
@@ -217,7 +218,11 @@ impl StoreInner {
             };
             let lead = timetable.lead(frozen.bytes, pace.work_time(), self.fill_ratio(), latest);
             let is_awaited = self.awaited_index.load(Ordering::Relaxed) > written_index;
-            let share = throttle_fraction(lead, is_awaited);
+            // Calls may be waiting for the space that the snapshot will free.
+            let share = match is_awaited && is_space_low {
+                true => 0.0,
+                false => throttle_fraction(lead, is_awaited),
+            };
             // Flush this step's writes now rather than together with many others, unless the disk is too slow for that.
             if share > 0.0 {
                 disk.flush()?;

@@ -140,7 +140,7 @@ impl Fencing {
         self.publish();
         let has_rival = self.obstacles.lock().contains_key(&id);
         if has_rival && node.raft().is_leader() {
-            node.transfer_leadership_to_writable().await;
+            node.transfer_leadership_to_writable(0).await;
         }
     }
 
