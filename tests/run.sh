@@ -117,13 +117,13 @@ trap 'kill "${jobs[@]}" 2>/dev/null || true' EXIT
 
 # By tier: the seeds of the simulation, and the budgets that differ.
 if $full; then
-    seeds=100 build_budget=1500 rust_budget=900 python_budget=900 simulation_budget=120
+    seeds=100 rust_budget=480 python_budget=600 simulation_budget=60
 else
-    seeds=10 build_budget=900 rust_budget=420 python_budget=330 simulation_budget=60
+    seeds=10 rust_budget=240 python_budget=150 simulation_budget=10
 fi
 
 start packages install "$@"
-part "Build" "$build_budget" build
+part "Build" 780 build
 part "Packages" 30 finish packages
 start simulation simulation
 part "Rust tests" "$rust_budget" rust_tests
