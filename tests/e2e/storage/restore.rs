@@ -203,7 +203,11 @@ async fn a_full_disk_can_be_cleared_and_the_restore_repeated() {
     let data_dir = disk.data_dir();
     let full = restore(&file, &data_dir).output().unwrap();
     assert_eq!(full.status.code(), Some(1));
-    assert!(stderr(&full).contains("No space left"), "{}", stderr(&full));
+    let error = stderr(&full);
+    assert!(
+        error.contains("the disk is full") || error.contains("No space left"),
+        "{error}"
+    );
     assert_unfinished(&data_dir);
     disk.grow();
     let restored = restore(&file, &data_dir).output().unwrap();

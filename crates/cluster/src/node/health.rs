@@ -211,7 +211,7 @@ mod tests {
         assert!(!board.set_disk_health(Health::Tight("11 MiB free".into())));
         assert!(board.is_ready() && !board.accepts_all_writes());
         assert_eq!(board.get().write_rejection(), None);
-        assert_eq!(board.get().growth_rejection(), Some("12 MiB free".into()));
+        assert_eq!(board.get().growth_rejection(), Some("11 MiB free".into()));
         assert!(board.set_disk_health(Health::ReadOnly("2 MiB free".into())));
         assert!(!board.is_ready());
         board.set(Health::Cut("no leader".into()));
