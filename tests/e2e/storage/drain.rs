@@ -93,7 +93,7 @@ async fn volume_full_of_small_rows_is_drained() {
 }
 
 #[tokio::test]
-async fn failure_on_an_almost_full_disk_is_accepted_with_a_short_error() {
+async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
     let Some(disk) = SmallDisk::mount() else {
         return;
     };
@@ -115,6 +115,13 @@ async fn failure_on_an_almost_full_disk_is_accepted_with_a_short_error() {
         .await
         .unwrap()
         .unwrap();
+    let step = SaveStepRequest {
+        uuid: task.uuid.clone(),
+        attempt: task.attempt,
+        name: "step".into(),
+        value: vec![7; 100_000].into(),
+    };
+    api.client.save_step(step).await.unwrap();
     let failure = FailTaskRequest {
         uuid: task.uuid,
         attempt: task.attempt,

@@ -27,6 +27,9 @@ pub struct Admission {
     pub max_log_bytes: AtomicU64,
     /// Whether claims wait, because workers use space faster than it is reclaimed.
     pub delays_claims: AtomicBool,
+    /// Whether any of the space that is reserved for draining is left. Steps may use it, since their tasks cannot
+    /// finish otherwise.
+    pub has_drain_space: AtomicBool,
 }
 
 impl Default for Admission {
@@ -34,6 +37,7 @@ impl Default for Admission {
         Self {
             max_log_bytes: AtomicU64::new(u64::MAX),
             delays_claims: AtomicBool::default(),
+            has_drain_space: AtomicBool::default(),
         }
     }
 }
@@ -42,7 +46,12 @@ impl Node {
     /// Rejects commands that the node's health or free space doesn't allow.
     pub(super) fn check_admission(&self, commands: &[Command]) -> Result<(), NodeError> {
         let kinds = || commands.iter().filter_map(|command| command.kind.as_ref());
-        let grows = || self.read_local(|view| Ok(kinds().any(|kind| needs_more_space(view, kind))));
+        let grows = || {
+            let admits_steps = self.admission.has_drain_space.load(Ordering::Relaxed)
+                && !self.has_outrun_disk_check();
+            let mut restricted = kinds().filter(|kind| !(admits_steps && is_step(kind)));
+            self.read_local(|view| Ok(restricted.any(|kind| needs_more_space(view, kind))))
+        };
         let is_delayed = if self.health.accepts_all_writes() {
             self.has_outrun_disk_check() && grows()?
         } else {
@@ -67,6 +76,10 @@ impl Node {
         limit < u64::MAX
             && self.raft.log().stats().written_bytes + self.proposer.proposed_bytes() >= limit
     }
+}
+
+fn is_step(kind: &Kind) -> bool {
+    matches!(kind, Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_))
 }
 
 fn has_long_error(kind: &Kind) -> bool {

@@ -273,17 +273,31 @@ fn update_admission(node: &Node, space: DiskSpace, log_bytes: u64) -> bool {
     admission
         .delays_claims
         .store(must_delay_claims(node, space), Ordering::Relaxed);
+    admission
+        .has_drain_space
+        .store(has_drain_space(node, space), Ordering::Relaxed);
     headroom < AMPLE_BYTES / 4
+}
+
+/// The free space beyond what is kept for purges and clean-up; `None` if even that is in use.
+fn spare_bytes(space: DiskSpace) -> Option<u64> {
+    let free = space.free_bytes + space.unfinished_bytes;
+    free.checked_sub(reserve_bytes(space.total_bytes) * 3 / 2)
+}
+
+fn has_drain_space(node: &Node, space: DiskSpace) -> bool {
+    let needs = estimate(node, space);
+    space.total_bytes == 0
+        || spare_bytes(space).is_some_and(|spare| spare >= needs.checkpoint / 2 + needs.snapshot)
 }
 
 /// Claims wait only for space that will return. The exception is the last bit, which is kept for purges and clean-up.
 fn must_delay_claims(node: &Node, space: DiskSpace) -> bool {
     let needs = estimate(node, space);
-    let free = space.free_bytes + space.unfinished_bytes;
-    let Some(spare) = free.checked_sub(reserve_bytes(space.total_bytes) * 3 / 2) else {
+    let Some(spare) = spare_bytes(space) else {
         return true;
     };
-    if space.total_bytes == 0 || spare >= needs.checkpoint / 2 + needs.snapshot {
+    if has_drain_space(node, space) {
         return false;
     }
     let responses = node

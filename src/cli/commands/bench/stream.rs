@@ -246,6 +246,8 @@ impl StreamDriver {
         };
         (self.requests, self.responses) = handshake(&self.service, hello).await?;
         (self.credit, self.came, self.is_leaving) = (0, 0, false);
+        // Unsent credit counts the tasks of the previous stream.
+        self.next.credit = 0;
         self.dispatch_tasks();
         Ok(())
     }
