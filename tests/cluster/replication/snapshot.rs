@@ -199,10 +199,7 @@ async fn a_damaged_snapshot_is_written_anew_before_it_is_needed() {
     cluster.run_command_ok(follower, &words).await;
     assert_caught_up(&mut cluster, 4, &tasks).await;
     let said = cluster.node(leader).stderr();
-    assert!(
-        said.contains("reported this node's snapshot as corrupt"),
-        "{said}"
-    );
+    assert!(said.contains("this node's snapshot was corrupt"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

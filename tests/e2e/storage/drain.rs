@@ -33,7 +33,6 @@ async fn work(api: &mut Api, key: &str, bytes: usize) -> usize {
     let claim = GetNextTasksRequest {
         next: Some(GetNextTaskRequest::default()),
         max_tasks: 200,
-        ..Default::default()
     };
     let claimed = wait_until("a claim to be accepted", async || {
         api.client

@@ -101,11 +101,7 @@ impl Log {
                 after.priority = i64::from(c % 5) - 2;
                 after.timeout_s = i64::from(b % 2) * 30;
                 after.current_state = state.into();
-                let large = if c.is_multiple_of(2) {
-                    usize::from(b % 8) * MIN_BLOB_BYTES
-                } else {
-                    0
-                };
+                let large = usize::from(c % 2 * (b % 8)) * MIN_BLOB_BYTES;
                 after.payload = Bytes::from(vec![c; usize::from(c) + large]).into();
                 if after.extras != SharedExtras::default() && c.is_multiple_of(3) {
                     let group = GROUPS[usize::from(a) % 4].into();
