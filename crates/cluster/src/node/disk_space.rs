@@ -353,7 +353,7 @@ async fn transfer_leadership_when_full(node: Node, has_other: Arc<AtomicBool>) {
 }
 
 /// The usable space from which another node's disk counts as larger. Equal disks reach the first threshold at slightly
-/// different times, and must not take turns rejecting the calls that drain them.
+/// different times, which must not make a node reject the calls that drain its disk.
 fn larger_disk_bytes(node: &Node) -> u64 {
     let space = node.space();
     let least = Thresholds::bytes(node, space);
