@@ -25,6 +25,7 @@ from servers import free_ports, node_command, running, wait_until_succeeds
 BACKLOG, KEPT = "backlog", "kept"
 BATCH_BYTES = 1_000_000
 RETRY_SECONDS = 0.2
+RETURNED_SHARE = 0.5
 
 
 @dataclass
@@ -186,6 +187,11 @@ class _Trial:
             await self.purge("dead", "purge", "-q", BACKLOG)
         assert await self.count() == 0, "tasks remain after the drain"
 
+    async def wait_for_space(self) -> None:
+        """Stored claims keep their payloads for a minute, and a fill that began before then would add few tasks."""
+        while min(node.free_mib() for node in self.nodes) < self.options.volume_mib * RETURNED_SHARE:  # noqa: ASYNC110
+            await asyncio.sleep(RETRY_SECONDS)
+
     async def phase(self, name: str, *work: Any) -> float:
         """Returns the duration of the coroutines, and fails if they stop making progress."""
         start = self.progress_at = time.monotonic()
@@ -217,6 +223,7 @@ class _Trial:
         drained = await self.phase("the drain", self.drain())
         probe = pb.SubmitTaskRequest(queue="probe")
         resumed = await self.phase("the next submit", *(self.call(probe, next(self.channels)) for _ in self.nodes))
+        await self.phase("the return of the space", self.wait_for_space())
         print("  afterwards, MiB:", " | ".join(node.usage() for node in self.nodes))
         await self.phase("listing the kept tasks", self.read(KEPT))
         assert not self.missing, f"{len(self.missing)} acknowledged tasks are lost or have a wrong payload"

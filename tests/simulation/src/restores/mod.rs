@@ -7,7 +7,9 @@ mod deployment;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use corndogs_clock::blocking::run_and_join;
 use corndogs_protocol::proto::durable::restore_state::Phase;
+use corndogs_server::server::back_up_offline;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use uuid::Uuid;
@@ -100,7 +102,10 @@ impl Operator {
         self.nodes.stop(1);
         let scratch = Path::new(&self.backup).with_file_name("scratch");
         std::fs::create_dir_all(&scratch).map_err(|error| error.to_string())?;
-        let taken = corndogs_server::server::back_up_offline(&dir(1), &scratch, Default::default());
+        // How sled recovers depends on its threads, and must not draw the seeded thread's random numbers.
+        let data_dir = dir(1);
+        let taken = run_and_join(|| back_up_offline(&data_dir, &scratch, Default::default()));
+        let taken = taken.map_err(|error| error.to_string())?;
         let taken = taken.map_err(|error| error.to_string())?;
         std::fs::copy(&taken.file, &self.backup).map_err(|error| error.to_string())?;
         self.nodes.crash(1);
