@@ -36,7 +36,11 @@ pub(super) fn record_within(
     budget: &mut PayloadBudget,
 ) -> Result<(), StoreError> {
     let mut then = Cascade::default();
-    for change in changes {
+    for mut change in changes {
+        if let Change::Amend { before, after } = &mut change {
+            *before = before.restore_payload(|| store.live(before.uuid))?;
+            *after = after.restore_payload(|| Ok(Some(before.clone())))?;
+        }
         #[cfg(debug_assertions)]
         let change = super::admin::test_version::apply_rules(&*store, change);
         then.record(store, change)?;

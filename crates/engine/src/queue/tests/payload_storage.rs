@@ -10,8 +10,8 @@ use super::{bytes_of, command, request_key, submit, uuid_of};
 use crate::now::Now;
 use crate::proto::durable::{self, Command, LogEntry, Submit, Target, command::Kind};
 use crate::queue::{Outcome, apply};
-use crate::store::rows::Position;
 use crate::store::rows::encoding::encode;
+use crate::store::rows::{Direction, Position};
 use crate::store::verify::{check_backup, check_snapshot};
 use crate::store::{SnapshotExport, Store, StoreError, StoreOptions, View};
 
@@ -211,4 +211,97 @@ fn corrupt_payload_stops_the_store_only_if_a_row_needs_it() {
         assert!(earlier.chunks(0).any(|chunk| chunk.is_err()));
         assert_eq!(store.corruption().is_some(), is_live);
     }
+}
+
+fn join(name: &str, parts: u8) -> Submit {
+    let uuid = |number: u8| bytes_of(uuid_of(&number.to_string()));
+    Submit {
+        after: (0..parts).map(uuid).collect(),
+        ..submit(name)
+    }
+}
+
+fn assert_same_tasks(stores: &TwoStores) {
+    let list = |view: &dyn View, direction| {
+        let (mut tasks, mut after) = (Vec::new(), None);
+        loop {
+            let page = view.live_after(after, direction, 1000).unwrap();
+            tasks.extend(page.tasks);
+            after = page.resume;
+            if after.is_none() {
+                return tasks;
+            }
+        }
+    };
+    for direction in [Direction::Forward, Direction::Backward] {
+        assert!(list(&*stores.store().lock(), direction) == list(&stores.memory, direction));
+    }
+}
+
+#[test]
+fn join_keeps_no_payloads_of_its_parts_in_memory() {
+    let mut stores = with_tasks(6, 0);
+    stores.submit_all((0..10).map(|number| Submit {
+        payload: vec![number; 1 << 20].into(),
+        ..task(number)
+    }));
+    stores.restart();
+    for name in ["first", "second"] {
+        stores.apply(Kind::Submit(join(name, 10)));
+    }
+    assert!(stores.store().lock().active_bytes() < 1 << 20);
+    assert_same_tasks(&stores);
+    assert!(stores.claim("default").is_some());
+    cancel(&mut stores, [5]);
+    stores.restart();
+    assert_same_tasks(&stores);
+}
+
+#[test]
+fn batch_returns_the_payloads_of_parts_that_it_has_changed() {
+    let unique = |number: u8| Submit {
+        unique_key: number.to_string(),
+        ..task(number)
+    };
+    let duplicate = |number: u8| Submit {
+        unique_key: number.to_string(),
+        ..task(10 + number)
+    };
+    let mut stores = with_tasks(6, 0);
+    stores.submit_all([unique(0)]);
+    stores.restart();
+    let tasks = vec![
+        unique(1),
+        join("first", 2),
+        join("second", 2),
+        duplicate(0),
+        duplicate(1),
+    ];
+    let Outcome::Tasks(rows) = stores.apply(Kind::SubmitTasks(durable::SubmitTasks { tasks }))
+    else {
+        panic!("the batch was rejected");
+    };
+    assert!(*rows[3].payload == task(0).payload && *rows[4].payload == task(1).payload);
+    stores.restart();
+    assert_same_tasks(&stores);
+}
+
+#[test]
+fn part_keeps_a_payload_that_is_newer_than_the_checkpoint() {
+    let mut stores = with_tasks(6, 1);
+    stores.apply(Kind::Submit(join("first", 1)));
+    stores.apply(Kind::Update(durable::Update {
+        target: Some(Target {
+            uuid: task(0).uuid,
+            ..Target::default()
+        }),
+        new_state: "next".into(),
+        auto_target_state: "next-working".into(),
+        payload: task(9).payload,
+        ..Default::default()
+    }));
+    stores.apply(Kind::Submit(join("second", 1)));
+    stores.restart();
+    let part = stores.store().lock().live(uuid_of("0")).unwrap().unwrap();
+    assert!(*part.payload == task(9).payload && part.extras.joins == 2);
 }

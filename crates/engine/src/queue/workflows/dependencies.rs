@@ -145,7 +145,7 @@ impl Dependencies {
                 }
                 Some(live) => {
                     inherit_run(task, &live);
-                    changes.push(increment_join_count(live));
+                    changes.push(increment_join_count(&live));
                 }
                 None if is_ending => {}
                 None => match view.archived(*part)?.filter(is_found) {
@@ -252,7 +252,8 @@ fn too_many_links(uuid: Uuid, limit: u64) -> Rejection {
     Rejection::TooManyLinks { uuid, limit }
 }
 
-/// Returns the change that increments the number of joins that a live task is a part of.
-fn increment_join_count(before: Arc<Task>) -> Change {
-    amend(before, |extras| extras.joins += 1)
+/// Returns the change that increments the number of joins that a live task is a part of. Its payload is restored
+/// when the change is recorded.
+fn increment_join_count(before: &Arc<Task>) -> Change {
+    amend(before.omit_payload(), |extras| extras.joins += 1)
 }

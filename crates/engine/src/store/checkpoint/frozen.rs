@@ -124,8 +124,8 @@ pub fn put_row<R: TableSchema>(sink: &mut dyn Sink, key: &R::Key, value: &R::Val
 pub struct FrozenRows<R: TableSchema>(pub Arc<Overlay<R::Key, R::Value>>);
 
 impl<R: TableSchema> FrozenTable for FrozenRows<R> {
-    fn write(&self, sink: &mut dyn Sink, _: &Checkpoint) -> Result<()> {
-        write_changes::<R>(self.0.changes(), sink)
+    fn write(&self, sink: &mut dyn Sink, disk: &Checkpoint) -> Result<()> {
+        write_changes::<R>(self.0.changes(), sink, disk)
     }
 
     fn free(self: Box<Self>, give_way: &dyn Fn()) {
@@ -140,18 +140,20 @@ impl<R: TableSchema> FrozenTable for FrozenRows<R> {
 pub struct FrozenList<R: TableSchema>(pub Vec<(R::Key, Option<R::Value>)>);
 
 impl<R: TableSchema> FrozenTable for FrozenList<R> {
-    fn write(&self, sink: &mut dyn Sink, _: &Checkpoint) -> Result<()> {
+    fn write(&self, sink: &mut dyn Sink, disk: &Checkpoint) -> Result<()> {
         let changes = self.0.iter().map(|(key, value)| (key, value.as_ref()));
-        write_changes::<R>(changes, sink)
+        write_changes::<R>(changes, sink, disk)
     }
 }
 
 fn write_changes<'a, R: TableSchema>(
     changes: impl Iterator<Item = (&'a R::Key, Option<&'a R::Value>)>,
     sink: &mut dyn Sink,
+    disk: &Checkpoint,
 ) -> Result<()> {
     for (key, value) in changes {
-        let value = value.map(R::encode).transpose()?;
+        let encode = |value| R::encode_replacement(value, || disk.get::<R>(key));
+        let value = value.map(encode).transpose()?;
         sink.push(R::TABLE, &key.to_bytes(), value.as_deref())?;
     }
     Ok(())

@@ -111,6 +111,7 @@ impl StoreState {
     fn check_row(&self, before: &Arc<Task>) -> Result<()> {
         let is_same = |row: &Arc<Task>| Arc::ptr_eq(row, before) || row == before;
         let is_row = match self.tables.live.get_in_overlays(&before.uuid) {
+            Some(Some(row)) if row.payload.is_omitted() => *row == before.omit_payload(),
             Some(row) => row.is_some_and(is_same),
             None => {
                 let last_read = self.last_read.borrow();
@@ -155,10 +156,14 @@ impl StoreState {
 
     fn replace(&mut self, before: &Arc<Task>, after: &Arc<Task>) -> Result<()> {
         self.check_row(before)?;
-        let recent = self.tables.live.replace(after.uuid, after.clone());
+        let row = match self.may_omit_payload(before, after) {
+            true => after.omit_payload(),
+            false => after.clone(),
+        };
+        self.loose_bytes += row.memory_bytes();
+        let recent = self.tables.live.replace(after.uuid, row);
         self.mark_lists_stale(before, recent.as_ref());
         self.release_row_memory(recent);
-        self.loose_bytes += after.memory_bytes();
         self.sizes.insert(RowSizes::of_task(after));
         match before.payload.hash() == after.payload.hash() {
             true => self.sizes.remove(RowSizes::of_task(before)),
@@ -166,6 +171,14 @@ impl StoreState {
         }
         self.update_indexes(Some(before), Some(after));
         Ok(())
+    }
+
+    /// Whether the checkpoint has a new row's payload. A task in flight keeps it, because it will be read again soon.
+    fn may_omit_payload(&self, before: &Task, after: &Task) -> bool {
+        let recent = || self.tables.live.get_in_overlays(&after.uuid).flatten();
+        !after.is_in_flight()
+            && recent().is_none_or(|row| row.payload.is_omitted())
+            && before.payload == after.payload
     }
 
     fn archive(&mut self, before: &Arc<Task>, after: &Arc<Task>) -> Result<()> {

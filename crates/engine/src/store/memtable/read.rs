@@ -27,6 +27,35 @@ use crate::store::view::{
 const MANY_GROUPS: usize = 1000;
 
 impl StoreState {
+    /// A task's row in the checkpoint, whatever has changed since.
+    fn checkpointed(&self, uuid: Uuid) -> Result<Option<Arc<Task>>> {
+        if let Some(row) = self.last_read.borrow().as_ref()
+            && row.uuid == uuid
+        {
+            return Ok(Some(row.clone()));
+        }
+        let row = self.disk()?.get::<Live>(&uuid)?;
+        if row.is_some() {
+            self.last_read.replace(row.clone());
+        }
+        Ok(row)
+    }
+
+    /// Restores a page's omitted payloads, and ends the page early if they are large.
+    fn restore_payloads(&self, mut page: TaskPage) -> Result<TaskPage> {
+        let mut bytes = 0;
+        for row in std::mem::take(&mut page.tasks) {
+            if bytes >= PAGE_BYTES {
+                page.resume = page.tasks.last().map(|last| last.uuid);
+                break;
+            }
+            bytes += row.payload.omitted_len();
+            page.tasks
+                .push(row.restore_payload(|| self.checkpointed(row.uuid))?);
+        }
+        Ok(page)
+    }
+
     /// Loads the row of a task that the ready index refers to.
     fn load_ready(&self, queue: &str, state: &str, uuid: Uuid) -> Result<Arc<Task>> {
         self.live(uuid)?.ok_or_else(|| corrupt_lane(queue, state))
@@ -110,19 +139,12 @@ fn corrupt_lane(queue: &str, state: &str) -> StoreError {
 
 impl View for StoreState {
     fn live(&self, uuid: Uuid) -> Result<Option<Arc<Task>>> {
-        if let Some(row) = self.tables.live.get_in_overlays(&uuid) {
-            return Ok(row.cloned());
+        match self.tables.live.get_in_overlays(&uuid) {
+            Some(row) => row
+                .map(|row| row.restore_payload(|| self.checkpointed(uuid)))
+                .transpose(),
+            None => self.checkpointed(uuid),
         }
-        if let Some(row) = self.last_read.borrow().as_ref()
-            && row.uuid == uuid
-        {
-            return Ok(Some(row.clone()));
-        }
-        let row = self.disk()?.get::<Live>(&uuid)?;
-        if row.is_some() {
-            self.last_read.replace(row.clone());
-        }
-        Ok(row)
     }
 
     fn archived(&self, uuid: Uuid) -> Result<Option<Arc<Task>>> {
@@ -135,7 +157,8 @@ impl View for StoreState {
         direction: Direction,
         limit: usize,
     ) -> Result<TaskPage> {
-        page(&self.tables.live, after, direction, limit, self.disk()?)
+        let page = page(&self.tables.live, after, direction, limit, self.disk()?)?;
+        self.restore_payloads(page)
     }
 
     fn archived_after(

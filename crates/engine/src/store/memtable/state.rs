@@ -26,7 +26,9 @@ use crate::store::ledger::Ledger;
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::history_size::HistorySize;
-use crate::store::rows::{Header, Name, Record, RowSizes, StoredHeader, Task, Timer, schema};
+use crate::store::rows::{
+    HashedBytes, Header, Name, Record, RowSizes, StoredHeader, Task, Timer, schema,
+};
 use crate::store::stats::Stats;
 use crate::store::view::{TimerRange, View};
 use crate::traces::EndedSpans;
@@ -161,7 +163,7 @@ impl StoreState {
         self.watched.watch(session, stream)
     }
 
-    /// The tasks that a session holds.
+    /// The tasks that a session holds, without their payloads.
     ///
     /// # Errors
     /// If a row can't be read.
@@ -174,7 +176,9 @@ impl StoreState {
             {
                 let row =
                     || StoreError::corrupt("leases", format!("task {uuid} is not a live task"));
-                held.push(self.live(uuid)?.ok_or_else(row)?);
+                let mut task = self.live(uuid)?.ok_or_else(row)?;
+                Arc::make_mut(&mut task).payload = HashedBytes::default();
+                held.push(task);
                 after = key;
             }
         }

@@ -90,12 +90,41 @@ pub fn hash_with(key_hash: u64, value: &impl Serialize, room: &mut Vec<u8>) -> u
 pub struct HashedBytes {
     bytes: Bytes,
     hash: u64,
+    /// The length of the bytes if they are omitted, otherwise 0.
+    omitted_len: usize,
 }
 
 impl HashedBytes {
     /// The hash of the bytes; 0 if there are none.
     pub fn hash(&self) -> u64 {
         self.hash
+    }
+
+    /// The number of bytes, even if they are omitted.
+    pub fn len(&self) -> usize {
+        self.bytes.len() + self.omitted_len
+    }
+
+    /// Whether the length is 0.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(crate) fn is_omitted(&self) -> bool {
+        self.omitted_len > 0
+    }
+
+    pub(crate) fn omitted_len(&self) -> usize {
+        self.omitted_len
+    }
+
+    /// Only the hash and the length.
+    pub(super) fn omitted(&self) -> Self {
+        Self {
+            bytes: Bytes::new(),
+            hash: self.hash,
+            omitted_len: self.len(),
+        }
     }
 }
 
@@ -105,7 +134,11 @@ impl From<Bytes> for HashedBytes {
             true => 0,
             false => xxh3_64(&bytes),
         };
-        Self { bytes, hash }
+        Self {
+            bytes,
+            hash,
+            omitted_len: 0,
+        }
     }
 }
 
@@ -113,13 +146,14 @@ impl Deref for HashedBytes {
     type Target = Bytes;
 
     fn deref(&self) -> &Bytes {
+        assert!(!self.is_omitted(), "an omitted payload was not restored");
         &self.bytes
     }
 }
 
 impl Serialize for HashedBytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.bytes)
+        serializer.serialize_bytes(self)
     }
 }
 

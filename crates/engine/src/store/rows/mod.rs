@@ -23,6 +23,7 @@ pub mod key;
 mod lane_count;
 mod link;
 mod name;
+mod omitted_payload;
 pub mod record;
 pub mod schema;
 mod sizes;

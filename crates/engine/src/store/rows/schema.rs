@@ -31,6 +31,17 @@ pub trait TableSchema: Debug + Send + Sync + 'static {
     /// If serialization fails.
     fn encode(value: &Self::Value) -> Result<Vec<u8>>;
 
+    /// Encodes a value that may omit parts of the one that it replaces.
+    ///
+    /// # Errors
+    /// If those can't be read, or serialization fails.
+    fn encode_replacement(
+        value: &Self::Value,
+        _replaced: impl FnOnce() -> Result<Option<Self::Value>>,
+    ) -> Result<Vec<u8>> {
+        Self::encode(value)
+    }
+
     /// Decodes the value of a key.
     ///
     /// # Errors
@@ -128,6 +139,13 @@ macro_rules! task_rows {
 
                 fn encode(task: &Arc<Task>) -> Result<Vec<u8>> {
                     task.encode()
+                }
+
+                fn encode_replacement(
+                    task: &Arc<Task>,
+                    replaced: impl FnOnce() -> Result<Option<Arc<Task>>>,
+                ) -> Result<Vec<u8>> {
+                    task.restore_payload(replaced)?.encode()
                 }
 
                 fn decode(uuid: &Uuid, bytes: &[u8]) -> Result<Arc<Task>> {

@@ -312,7 +312,7 @@ impl Task {
 
     /// The memory used in addition to the fixed fields, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.variable_bytes() + self.history.memory_bytes()
+        self.variable_bytes() - self.payload.omitted_len() + self.history.memory_bytes()
     }
 
     /// The approximate size on disk while the task is live, including its index entries.

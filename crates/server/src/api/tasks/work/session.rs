@@ -56,23 +56,28 @@ pub async fn resume(
         if number % LOOKUPS_PER_YIELD == LOOKUPS_PER_YIELD - 1 {
             tokio::task::yield_now().await;
         }
-        let is_held = backend
-            .node
-            .read_local(|view| {
-                let task = view.live(*uuid)?;
-                Ok(task.is_some_and(|task| task.is_in_flight() && task.attempt == *attempt))
-            })
-            .map_err(to_status)?;
-        match is_held {
-            true => leases.resume(*uuid, *attempt),
-            false => leases.mark_lost(*uuid, *attempt),
+        match leased_task(backend, *uuid, *attempt)? {
+            Some(_) => leases.resume(*uuid, *attempt),
+            None => leases.mark_lost(*uuid, *attempt),
         }
     }
     for task in held {
         let is_allowed = caller.has_role(WORK, RoleScope::Queue(&task.queue));
-        if is_allowed && !named.contains(&(task.uuid, task.attempt)) {
+        if is_allowed
+            && !named.contains(&(task.uuid, task.attempt))
+            && let Some(task) = leased_task(backend, task.uuid, task.attempt)?
+        {
             leases.redeliver(task);
         }
     }
     Ok((leases, news))
+}
+
+/// Reads a task, unless this attempt's lease has ended.
+fn leased_task(backend: &Backend, uuid: Uuid, attempt: i64) -> Result<Option<Arc<Task>>, Status> {
+    let task = backend
+        .node
+        .read_local(|view| view.live(uuid))
+        .map_err(to_status)?;
+    Ok(task.filter(|task| task.is_in_flight() && task.attempt == attempt))
 }
