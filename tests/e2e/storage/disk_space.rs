@@ -163,7 +163,7 @@ async fn an_almost_full_disk_takes_what_ends_tasks() {
     for _ in 0..7 {
         api.submit(submit(1000)).await.unwrap();
     }
-    // The first threshold is above 50 MiB, the second one at 25.
+    // The first threshold is above 50 MiB, the second one at 25. The reserve for draining is used up.
     disk.fill_leaving(40 * MIB);
     let why = wait_until("a word about the disk", async || {
         let (ready, text) = server.readyz().await;

@@ -1,11 +1,13 @@
 //! A backlog that filled the volume can be drained, and submits then resume.
 
+use corndogs::proto::v1alpha1::work_act::Act;
 use corndogs::proto::v1alpha1::*;
 use futures::future::join_all;
 use tonic::Code;
 
 use crate::common::small_disk::SmallDisk;
-use crate::common::{Api, ServerSetup, wait_until, with_idempotency_key};
+use crate::common::worker_stream::{Worker, complete_by_attempt, hello};
+use crate::common::{Api, Server, ServerSetup, wait_until, with_idempotency_key};
 
 const VOLUME_BYTES: usize = 96 << 20;
 
@@ -91,6 +93,54 @@ async fn volume_full_of_small_rows_is_drained() {
     fill_and_drain(900).await;
 }
 
+async fn fill_to_drain_reserve(disk: &SmallDisk, server: &Server) {
+    disk.fill_leaving(10 << 20);
+    wait_until("the node to notice", async || {
+        let (_, text) = server.readyz().await;
+        text.contains("almost full").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn almost_full_disk_accepts_larger_next_tasks_beside_a_rejected_submit() {
+    let Some(disk) = SmallDisk::mount() else {
+        return;
+    };
+    let server = ServerSetup::new(&disk.data_dir()).start().await;
+    let mut api = server.api().await;
+    let task = |bytes| SubmitTaskRequest {
+        queue: "q".into(),
+        payload: vec![7; bytes].into(),
+        ..Default::default()
+    };
+    api.submit(task(1)).await.unwrap();
+    fill_to_drain_reserve(&disk, &server).await;
+    let mut worker = Worker::open(
+        &api,
+        WorkRequest {
+            credit: 1,
+            ..hello("s", &[])
+        },
+    )
+    .await;
+    worker
+        .receive_until("a task", |worker| worker.tasks.len() == 1)
+        .await;
+    let complete = CompleteTaskRequest {
+        next_task: Some(task(10_000)),
+        ..complete_by_attempt(&worker.tasks[0])
+    };
+    let answers = worker
+        .send_operations(vec![
+            Some(Act::Submit(task(1))),
+            Some(Act::Complete(complete)),
+        ])
+        .await;
+    let codes: Vec<Code> = answers.iter().map(|answer| answer.code.into()).collect();
+    assert_eq!(codes, [Code::Unavailable, Code::Ok], "{answers:?}");
+}
+
 #[tokio::test]
 async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
     let Some(disk) = SmallDisk::mount() else {
@@ -99,16 +149,7 @@ async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;
     api.submit(SubmitTaskRequest::default()).await.unwrap();
-    disk.fill_leaving(10 << 20);
-    wait_until("the node to notice", async || {
-        server
-            .readyz()
-            .await
-            .1
-            .contains("almost full")
-            .then_some(())
-    })
-    .await;
+    fill_to_drain_reserve(&disk, &server).await;
     let task = api
         .claim(GetNextTaskRequest::default())
         .await

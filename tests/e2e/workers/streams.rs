@@ -209,6 +209,77 @@ async fn the_next_stream_takes_over_and_gets_what_never_arrived() {
 }
 
 #[tokio::test]
+async fn undelivered_task_is_released_if_the_next_stream_has_no_credit() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    put(&mut api, 2).await;
+    let mut request = WorkRequest {
+        credit: 2,
+        ..hello("s", &[])
+    };
+    request
+        .hello
+        .as_mut()
+        .unwrap()
+        .claim
+        .as_mut()
+        .unwrap()
+        .override_timeout = 3600;
+    let mut first = Worker::open(&api, request).await;
+    first
+        .receive_until("tasks", |worker| worker.tasks.len() == 2)
+        .await;
+    let mut second = Worker::open(&api, hello("s", &[&first.tasks[0]])).await;
+    let mut other = Worker::open(&api, hello("other", &[])).await;
+    other.send(credit(2)).await;
+    other
+        .receive_until("the released task", |worker| worker.tasks.len() == 1)
+        .await;
+    assert_eq!(
+        (&other.tasks[0].uuid, &*other.tasks[0].last_error),
+        (&first.tasks[1].uuid, "")
+    );
+    assert_eq!(second.complete(&first.tasks[0]).await.code, 0);
+}
+
+#[tokio::test]
+async fn worker_that_does_not_read_leaves_tasks_to_others() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let mut stalled = Worker::open(
+        &server.api().await,
+        WorkRequest {
+            credit: 1000,
+            ..hello("s", &[])
+        },
+    )
+    .await;
+    let task = SubmitTaskRequest {
+        queue: "q".into(),
+        payload: vec![7; 1_000_000].into(),
+        ..Default::default()
+    };
+    for _ in 0..30 {
+        api.submit(task.clone()).await.unwrap();
+    }
+    let mut other = Worker::open(
+        &api,
+        WorkRequest {
+            credit: 5,
+            ..hello("other", &[])
+        },
+    )
+    .await;
+    other
+        .receive_until("tasks", |worker| worker.tasks.len() == 5)
+        .await;
+    stalled
+        .receive_until("the rest", |worker| worker.tasks.len() == 25)
+        .await;
+    assert_eq!(stalled.lost, []);
+}
+
+#[tokio::test]
 async fn a_newer_stream_of_a_session_replaces_the_older() {
     let server = Server::start().await;
     let mut api = server.api().await;

@@ -47,6 +47,7 @@ class _PendingOperation:
     def __init__(self, act: pb.WorkAct, until: float) -> None:
         self.act = act
         self.until = until
+        self.rejections = 0
         self.answer: asyncio.Future[pb.WorkAnswer | None] = asyncio.get_running_loop().create_future()
 
 
@@ -202,6 +203,7 @@ class Stream:
         for answer in response.answers:
             if answer.code in _MOVED:
                 stays = False
+                self._report_rejection(answer)
             elif (pending := self._pending.pop(answer.id, None)) and not pending.answer.done():
                 pending.answer.set_result(answer)
         for lease in response.lost:
@@ -212,6 +214,13 @@ class Stream:
         if response.is_drained:
             self.drained.set()
         return stays
+
+    def _report_rejection(self, answer: pb.WorkAnswer) -> None:
+        """Logs the reason if reconnecting has not helped, as on a full disk."""
+        if pending := self._pending.get(answer.id):
+            pending.rejections += 1
+            if pending.rejections > 1 and self._notice.is_due():
+                log.warning("the server keeps rejecting an operation; retrying: %s", answer.message)
 
     def freed(self) -> None:
         """Signals that the holder may have free slots."""

@@ -344,6 +344,9 @@ impl StreamSession {
         for answer in response.answers {
             self.nodes.warn_once(&answer.warnings);
             if let Code::Unavailable | Code::Unknown = Code::from(answer.code) {
+                if is_served {
+                    tracing::warn!(reason = ?answer.message, "an operation failed; retrying");
+                }
                 is_served = false;
             } else if let Some((_, waiter)) = self.unanswered.remove(&answer.id) {
                 let _ = waiter.send(answer);

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::health::Health;
 use super::{Node, NodeError};
 use crate::proto::durable::{Command, Complete, Submit, Target, Update, bulk, command::Kind};
 use crate::store::View;
@@ -27,8 +28,8 @@ pub struct Admission {
     pub max_log_bytes: AtomicU64,
     /// Whether claims wait, because workers use space faster than it is reclaimed.
     pub delays_claims: AtomicBool,
-    /// Whether any of the space that is reserved for draining is left. Steps may use it, since their tasks cannot
-    /// finish otherwise.
+    /// Whether any of the space that is reserved for draining is left. Steps and next tasks may use it, since
+    /// accepted tasks cannot finish otherwise.
     pub has_drain_space: AtomicBool,
 }
 
@@ -47,9 +48,9 @@ impl Node {
     pub(super) fn check_admission(&self, commands: &[Command]) -> Result<(), NodeError> {
         let kinds = || commands.iter().filter_map(|command| command.kind.as_ref());
         let grows = || {
-            let admits_steps = self.admission.has_drain_space.load(Ordering::Relaxed)
+            let has_drain_space = self.admission.has_drain_space.load(Ordering::Relaxed)
                 && !self.has_outrun_disk_check();
-            let mut restricted = kinds().filter(|kind| !(admits_steps && is_step(kind)));
+            let mut restricted = kinds().filter(|kind| !(has_drain_space && advances_task(kind)));
             self.read_local(|view| Ok(restricted.any(|kind| needs_more_space(view, kind))))
         };
         let is_delayed = if self.health.accepts_all_writes() {
@@ -71,6 +72,13 @@ impl Node {
         }
     }
 
+    /// Whether only the almost full disk keeps this command from being proposed immediately.
+    pub fn lacks_space_for(&self, command: &Command) -> bool {
+        !self.health.accepts_all_writes()
+            && matches!(self.health.get(), Health::Tight(_))
+            && self.check_admission(std::slice::from_ref(command)).is_err()
+    }
+
     fn has_outrun_disk_check(&self) -> bool {
         let limit = self.admission.max_log_bytes.load(Ordering::Relaxed);
         limit < u64::MAX
@@ -78,8 +86,16 @@ impl Node {
     }
 }
 
-fn is_step(kind: &Kind) -> bool {
-    matches!(kind, Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_))
+fn advances_task(kind: &Kind) -> bool {
+    matches!(
+        kind,
+        Kind::SaveStep(_)
+            | Kind::Signal(_)
+            | Kind::Suspend(_)
+            | Kind::Update(_)
+            | Kind::Complete(_)
+            | Kind::CompleteTasks(_)
+    )
 }
 
 fn has_long_error(kind: &Kind) -> bool {

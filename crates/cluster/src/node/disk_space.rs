@@ -20,6 +20,7 @@ use super::health::Health;
 use crate::background;
 use crate::blocking;
 use crate::clock;
+use crate::proto::cluster;
 use crate::raft::pending_batches::BatchFailure;
 use crate::store::rows::ExpiringKind;
 use crate::store::{DiskSpace, SpaceEstimate, View};
@@ -49,6 +50,14 @@ const GROWTH_FILES_FACTOR: u64 = 4;
 const AMPLE_BYTES: u64 = 2 << 30;
 /// Even on a full disk, a snapshot is not taken to free less than this.
 const MIN_RECLAIMED_BYTES: u64 = 1 << 20;
+
+/// How every version begins the reason for rejecting writes on a disk that is short of space.
+const ALMOST_FULL: &str = "the disk is almost full";
+
+/// Whether a node's status says that it rejects writes for lack of space.
+pub fn is_disk_almost_full(status: &cluster::Node) -> bool {
+    status.refuses_writes.starts_with(ALMOST_FULL)
+}
 
 /// The required free space, in bytes or inodes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -239,20 +248,19 @@ fn evaluate_space(
     let by_files = files.level(space.free_files, before);
     if by_files > by_bytes {
         let (free, needed) = (space.free_files, files.for_growth);
-        let why = format!("the disk is almost full: {free} inodes free in {dir}, {needed} needed");
+        let why = format!("{ALMOST_FULL}: {free} inodes free in {dir}, {needed} needed");
         return (by_files, why);
     }
     if let (Some(refusal), true) = (refusal, by_bytes < SpaceLevel::Nothing) {
-        let why = format!(
-            "the disk is almost full or its quota is exceeded: a write in {dir} failed: {refusal}"
-        );
+        let why =
+            format!("{ALMOST_FULL} or its quota is exceeded: a write in {dir} failed: {refusal}");
         return (SpaceLevel::Nothing, why);
     }
     let (free, needed) = (
         space.free_bytes >> 20,
         (bytes.for_growth + bytes.for_all).div_ceil(1 << 20),
     );
-    let why = format!("the disk is almost full: {free} MiB free in {dir}, {needed} needed");
+    let why = format!("{ALMOST_FULL}: {free} MiB free in {dir}, {needed} needed");
     (by_bytes, why)
 }
 

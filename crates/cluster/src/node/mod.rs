@@ -58,7 +58,7 @@ use crate::store::rows::{Name, Task};
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
 pub use clock_skew::describe_skew;
-pub use disk_space::reserve_bytes;
+pub use disk_space::{is_disk_almost_full, reserve_bytes};
 use disk_stall::DiskMonitor;
 pub use error::NodeError;
 use health::{Health, HealthState};
@@ -230,8 +230,8 @@ impl Node {
         held.map_err(|error| self.fail_on_store_error(&error))
     }
 
-    /// Ends a session's earlier worker streams on all nodes. Returns the tasks that the session holds, and a feed of
-    /// later changes.
+    /// Ends a session's earlier worker streams on all nodes. Returns the tasks that the session holds, without
+    /// their payloads, and a feed of later changes.
     ///
     /// # Errors
     /// As [`Node::execute`].

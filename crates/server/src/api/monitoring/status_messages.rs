@@ -1,5 +1,6 @@
 //! Status messages that explain whether a node can be restarted, and why a run is stuck.
 
+use crate::node::is_disk_almost_full;
 use crate::proto::cluster::{Node, StatusResponse};
 use crate::store::rows::Task;
 
@@ -44,6 +45,8 @@ fn impairment(node: &Node, leader: Option<&Node>) -> Option<&'static str> {
         Some("is not receiving log entries (replication is stalled)")
     } else if is_behind || leader_lists(|leader| &leader.lagging_members) {
         Some("is still catching up")
+    } else if is_disk_almost_full(node) {
+        Some("has an almost full disk")
     } else if !node.refuses_writes.is_empty() {
         Some("is not ready")
     } else {
@@ -86,6 +89,7 @@ pub fn describe_availability(status: &StatusResponse) -> String {
         (Some(0), 1.., _) => format!("{who} The cluster is available, but cannot tolerate another node failure."),
         (Some(spare), 1.., _) => format!("{who} The cluster is available and can tolerate the failure of {spare} more."),
         (Some(0), ..) if impaired.iter().any(|(node, _)| node.is_disk_stalled) => format!("Writes cannot complete: {reasons}."),
+        (Some(0), ..) if impaired.iter().any(|(node, _)| is_disk_almost_full(node)) => format!("Submits are rejected: {reasons}. Finish or purge tasks, or expand the volume."),
         (_, _, 1) => "The only node is reachable. Restarting it would interrupt the service.".to_owned(),
         (Some(0), ..) => "Both nodes are reachable, and both are required for a quorum: reads and writes are unavailable while either restarts.".to_owned(),
         (_, _, nodes) if impaired.is_empty() => format!("All {nodes} nodes are reachable; any one may be restarted."),
@@ -176,7 +180,12 @@ mod tests {
             } else {
                 0
             }),
-            refuses_writes: if letter == 'r' { "starting" } else { "" }.to_owned(),
+            refuses_writes: match letter {
+                'r' => "starting",
+                'd' => "the disk is almost full",
+                _ => "",
+            }
+            .to_owned(),
             lagging_members: ids_of('g').collect(),
             stalled_members: ids_of('s').collect(),
             ..Node::default()
@@ -189,6 +198,17 @@ mod tests {
         let outlook = describe_availability(&status);
         assert_eq!(is_restart_safe(&status), outlook.contains("any one may"));
         outlook
+    }
+
+    #[test]
+    fn almost_full_disk_is_named() {
+        for nodes in ["d", "ddd"] {
+            let outlook = describe_test_cluster(nodes, 1);
+            assert!(
+                outlook.contains("node 1 has an almost full disk"),
+                "{outlook}"
+            );
+        }
     }
 
     #[test]

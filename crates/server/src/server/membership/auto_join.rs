@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::discovery::Discovery;
 use super::reason_logger::ReasonLogger;
 use crate::config::Config;
+use crate::node::is_disk_almost_full;
 use crate::proto::cluster::change_request::Change;
 use crate::proto::cluster::{Member, Replace};
 use crate::raft::member_id::MemberId;
@@ -178,7 +179,10 @@ fn check_replacement(survey: &ClusterSurvey, id: u64, policy: JoinPolicy) -> Res
     for (other, member) in others {
         let problem = match &member.status {
             None => "is unreachable or empty",
-            Some(status) if !status.refuses_writes.is_empty() => "is not ready",
+            // A backlog fills all disks alike, and is no sign of a common failure.
+            Some(status) if !status.refuses_writes.is_empty() && !is_disk_almost_full(status) => {
+                "is not ready"
+            }
             Some(_) if !member.is_voting() || leader.lagging_members.contains(other) => {
                 "is still catching up"
             }
@@ -202,8 +206,8 @@ mod tests {
         may_replace: true,
     };
 
-    /// Each letter is a node: the leader, a follower, one that is behind (b), rejects writes (r), is being replaced (n), or is
-    /// unresponsive (x), or an unresponsive learner (-).
+    /// Each letter is a node: the leader, a follower, one that is behind (b), rejects writes (r), has a full disk (d), is being
+    /// replaced (n), or is unresponsive (x), or an unresponsive learner (-).
     fn survey(nodes: &str) -> ClusterSurvey {
         let nodes = || (1..).zip(nodes.chars());
         let members = nodes().map(|(id, letter)| {
@@ -213,7 +217,12 @@ mod tests {
                     'n' => "learner".into(),
                     _ => "follower".into(),
                 },
-                refuses_writes: if letter == 'r' { "full" } else { "" }.into(),
+                refuses_writes: match letter {
+                    'r' => "starting",
+                    'd' => "the disk is almost full",
+                    _ => "",
+                }
+                .into(),
                 lagging_members: nodes()
                     .filter(|node| node.1 == 'b')
                     .map(|node| node.0)
@@ -259,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_voter_is_replaced_only_while_all_other_voters_are_healthy() {
-        for nodes in ["xlf", "xlfff", "xlf-"] {
+        for nodes in ["xlf", "xlfff", "xlf-", "xld"] {
             assert_eq!(
                 check_replacement(&survey(nodes), 1, BOTH),
                 Ok(()),

@@ -76,6 +76,10 @@ pub(super) struct WorkerStream {
     pub(super) leases: Leases,
     pub(super) acting: FuturesUnordered<StreamFuture<FinishedBatch>>,
     pub(super) answers: Vec<WorkAnswer>,
+    /// The delayed results of operations that lacked disk space.
+    pub(super) rejections: FuturesUnordered<StreamFuture<Vec<WorkAnswer>>>,
+    /// Ends when the tasks for which the worker has no credit must be released.
+    pub(super) credit_wait: Option<StreamFuture<()>>,
     /// Whether the last response contained only tasks, because the first of them left no space for operation results.
     pub(super) is_tasks_turn: bool,
     pub(super) claiming: Option<StreamFuture<()>>,
@@ -147,6 +151,8 @@ impl WorkerStream {
             leases,
             acting: FuturesUnordered::new(),
             answers: Vec::new(),
+            rejections: FuturesUnordered::new(),
+            credit_wait: None,
             is_tasks_turn: false,
             claiming: None,
             stop: None,
@@ -190,6 +196,8 @@ impl WorkerStream {
                     self.handle_lease_event(news.ok_or_else(|| Status::aborted(why))?);
                 }
                 Some(acted) = self.acting.next() => self.finish_operations(acted),
+                Some(answers) = self.rejections.next() => self.answers.extend(answers),
+                Some(()) = OptionFuture::from(self.credit_wait.as_mut()) => self.release_unwanted(),
                 Some(()) = OptionFuture::from(self.claiming.as_mut()) => self.claiming = None,
                 room = responses.reserve(), if is_full => self.send_response(room.ok()),
                 request = requests.next(), if !self.is_closed && self.acting.len() < MAX_PENDING_BATCHES => {
@@ -229,14 +237,18 @@ impl WorkerStream {
                     self.begin_shutdown();
                     ends.set(sleep(CLOSE_TIMEOUT));
                 }
-                () = &mut silence => {
-                    let quiet = clock::monotonic().saturating_sub(self.spoke_at);
-                    self.is_silent = quiet >= KEEPALIVE_INTERVAL;
-                    let next = KEEPALIVE_INTERVAL.saturating_sub(quiet).max(CLAIM_RETRY_DELAY);
-                    silence.set(sleep(next));
-                }
+                () = &mut silence => silence.set(sleep(self.check_keepalive())),
             }
         }
+    }
+
+    /// Determines whether a keepalive response is due. Returns the time until the next check.
+    fn check_keepalive(&mut self) -> Duration {
+        let quiet = clock::monotonic().saturating_sub(self.spoke_at);
+        self.is_silent = quiet >= KEEPALIVE_INTERVAL;
+        KEEPALIVE_INTERVAL
+            .saturating_sub(quiet)
+            .max(CLAIM_RETRY_DELAY)
     }
 
     /// Checks the worker after the access rules change, and ends the stream if the worker may no longer claim.
@@ -313,7 +325,7 @@ impl WorkerStream {
 
     /// Whether no operation or claim is in progress.
     fn is_idle(&self) -> bool {
-        self.acting.is_empty() && self.claiming.is_none()
+        self.acting.is_empty() && self.rejections.is_empty() && self.claiming.is_none()
     }
 
     /// Whether no claim is in progress and no task is ready for delivery.
