@@ -209,37 +209,39 @@ async fn the_next_stream_takes_over_and_gets_what_never_arrived() {
 }
 
 #[tokio::test]
-async fn undelivered_task_is_released_if_the_next_stream_has_no_credit() {
+async fn undelivered_task_keeps_its_lease_until_the_next_stream_has_credit() {
     let server = Server::start().await;
     let mut api = server.api().await;
-    put(&mut api, 2).await;
-    let mut request = WorkRequest {
-        credit: 2,
-        ..hello("s", &[])
-    };
-    request
-        .hello
-        .as_mut()
-        .unwrap()
-        .claim
-        .as_mut()
-        .unwrap()
-        .override_timeout = 3600;
-    let mut first = Worker::open(&api, request).await;
+    put(&mut api, 1).await;
+    let mut first = Worker::open(&api, hello("s", &[])).await;
+    first.send(credit(1)).await;
     first
-        .receive_until("tasks", |worker| worker.tasks.len() == 2)
+        .receive_until("a task", |worker| worker.tasks.len() == 1)
         .await;
-    let mut second = Worker::open(&api, hello("s", &[&first.tasks[0]])).await;
-    let mut other = Worker::open(&api, hello("other", &[])).await;
-    other.send(credit(2)).await;
-    other
-        .receive_until("the released task", |worker| worker.tasks.len() == 1)
+    let uuid = &first.tasks[0].uuid;
+    let shorten = ExtendTaskRequest {
+        uuid: uuid.clone(),
+        attempt: 1,
+        timeout: 10,
+        ..Default::default()
+    };
+    let mut task = api.extend(shorten).await.unwrap().unwrap();
+    let mut second = Worker::open(&api, hello("s", &[])).await;
+    for _ in 0..2 {
+        task = crate::common::wait_until("an extension", async || {
+            api.get(uuid)
+                .await
+                .unwrap()
+                .filter(|now| now.update_time > task.update_time)
+        })
         .await;
-    assert_eq!(
-        (&other.tasks[0].uuid, &*other.tasks[0].last_error),
-        (&first.tasks[1].uuid, "")
-    );
-    assert_eq!(second.complete(&first.tasks[0]).await.code, 0);
+        assert_eq!(task.current_state, first.tasks[0].current_state);
+    }
+    second.send(credit(1)).await;
+    second
+        .receive_until("the task", |worker| worker.tasks.len() == 1)
+        .await;
+    assert_eq!((&second.tasks[0].uuid, second.tasks[0].attempt), (uuid, 1));
 }
 
 #[tokio::test]

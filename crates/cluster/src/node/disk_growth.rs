@@ -47,36 +47,48 @@ impl Node {
     /// Rejects commands that the node's health or free space doesn't allow.
     pub(super) fn check_admission(&self, commands: &[Command]) -> Result<(), NodeError> {
         let kinds = || commands.iter().filter_map(|command| command.kind.as_ref());
-        let grows = || {
-            let has_drain_space = self.admission.has_drain_space.load(Ordering::Relaxed)
-                && !self.has_outrun_disk_check();
-            let mut restricted = kinds().filter(|kind| !(has_drain_space && advances_task(kind)));
-            self.read_local(|view| Ok(restricted.any(|kind| needs_more_space(view, kind))))
-        };
-        let is_delayed = if self.health.accepts_all_writes() {
-            self.has_outrun_disk_check() && grows()?
-        } else {
+        let mut is_delayed = false;
+        if !self.health.accepts_all_writes() {
             let health = self.health.get();
             if let Some(why) = health.growth_rejection()
-                && (health.write_rejection().is_some() || grows()?)
+                && (health.write_rejection().is_some() || self.exceeds_reserve(kinds())?)
             {
                 return Err(NodeError::Unavailable(why));
             }
-            self.admission.delays_claims.load(Ordering::Relaxed)
+            is_delayed = self.admission.delays_claims.load(Ordering::Relaxed)
                 && kinds().any(|kind| matches!(kind, Kind::Claim(_) | Kind::ClaimTasks(_)))
-                || kinds().any(has_long_error)
-        };
-        match is_delayed {
+                || kinds().any(has_long_error);
+        }
+        match is_delayed || self.has_outrun_disk_check() && self.any_grows(kinds())? {
             true => Err(NodeError::Unavailable(DELAYED_MESSAGE.to_owned())),
             false => Ok(()),
         }
     }
 
-    /// Whether only the almost full disk keeps this command from being proposed immediately.
-    pub fn lacks_space_for(&self, command: &Command) -> bool {
-        !self.health.accepts_all_writes()
-            && matches!(self.health.get(), Health::Tight(_))
-            && self.check_admission(std::slice::from_ref(command)).is_err()
+    /// The error for a command that must wait until tasks have finished, on a node that accepts other writes.
+    pub fn space_rejection(&self, command: &Command) -> Option<NodeError> {
+        if self.health.accepts_all_writes() || self.makes_room.load(Ordering::Relaxed) {
+            return None;
+        }
+        let Health::Tight(why) = self.health.get() else {
+            return None;
+        };
+        self.exceeds_reserve(command.kind.iter())
+            .ok()?
+            .then_some(NodeError::Unavailable(why))
+    }
+
+    /// Whether any command needs space that the reserve for draining doesn't cover.
+    fn exceeds_reserve<'a>(
+        &self,
+        kinds: impl Iterator<Item = &'a Kind>,
+    ) -> Result<bool, NodeError> {
+        let has_drain_space = self.admission.has_drain_space.load(Ordering::Relaxed);
+        self.any_grows(kinds.filter(|kind| !(has_drain_space && advances_task(kind))))
+    }
+
+    fn any_grows<'a>(&self, mut kinds: impl Iterator<Item = &'a Kind>) -> Result<bool, NodeError> {
+        self.read_local(|view| Ok(kinds.any(|kind| needs_more_space(view, kind))))
     }
 
     fn has_outrun_disk_check(&self) -> bool {

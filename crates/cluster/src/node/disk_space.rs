@@ -53,6 +53,13 @@ const MIN_RECLAIMED_BYTES: u64 = 1 << 20;
 
 /// How every version begins the reason for rejecting writes on a disk that is short of space.
 const ALMOST_FULL: &str = "the disk is almost full";
+/// How that reason ends if the node can still write its log.
+const DRAINABLE: &str = "writes that finish tasks are accepted";
+
+/// Whether a node's status says that it accepts at least the writes that finish tasks.
+pub fn can_finish_tasks(status: &cluster::Node) -> bool {
+    status.refuses_writes.is_empty() || status.refuses_writes.ends_with(DRAINABLE)
+}
 
 /// Whether a node's status says that it rejects writes for lack of space.
 pub fn is_disk_almost_full(status: &cluster::Node) -> bool {
@@ -166,7 +173,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
         let health = match now {
             SpaceLevel::Enough => Health::Ready,
             SpaceLevel::Little if !has_other.load(Ordering::Relaxed) => Health::Tight(format!(
-                "{why}; until space is freed, writes that need more space (such as submits) are rejected, and writes that finish tasks are accepted"
+                "{why}; until space is freed, writes that need more space (such as submits) are rejected, and {DRAINABLE}"
             )),
             _ => Health::ReadOnly(format!("{why}; writes are rejected until space is freed")),
         };
@@ -283,7 +290,7 @@ fn update_admission(node: &Node, space: DiskSpace, log_bytes: u64) -> bool {
         .store(must_delay_claims(node, space), Ordering::Relaxed);
     admission
         .has_drain_space
-        .store(has_drain_space(node, space), Ordering::Relaxed);
+        .store(may_tasks_grow(node, space), Ordering::Relaxed);
     headroom < AMPLE_BYTES / 4
 }
 
@@ -293,10 +300,17 @@ fn spare_bytes(space: DiskSpace) -> Option<u64> {
     free.checked_sub(reserve_bytes(space.total_bytes) * 3 / 2)
 }
 
-fn has_drain_space(node: &Node, space: DiskSpace) -> bool {
+/// Whether accepted tasks may use more space. They leave enough for the tasks that only finish.
+fn may_tasks_grow(node: &Node, space: DiskSpace) -> bool {
     let needs = estimate(node, space);
+    space.free_files >= 2 * Thresholds::files(space.total_files).for_all
+        && has_drain_space(space, needs, needs.drain / 2)
+}
+
+fn has_drain_space(space: DiskSpace, needs: SpaceEstimate, margin: u64) -> bool {
     space.total_bytes == 0
-        || spare_bytes(space).is_some_and(|spare| spare >= needs.checkpoint / 2 + needs.snapshot)
+        || spare_bytes(space)
+            .is_some_and(|spare| spare >= needs.checkpoint / 2 + needs.snapshot + margin)
 }
 
 /// Claims wait only for space that will return. The exception is the last bit, which is kept for purges and clean-up.
@@ -305,7 +319,7 @@ fn must_delay_claims(node: &Node, space: DiskSpace) -> bool {
     let Some(spare) = spare_bytes(space) else {
         return true;
     };
-    if has_drain_space(node, space) {
+    if has_drain_space(space, needs, 0) {
         return false;
     }
     let responses = node

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::discovery::Discovery;
 use super::reason_logger::ReasonLogger;
 use crate::config::Config;
-use crate::node::is_disk_almost_full;
+use crate::node::can_finish_tasks;
 use crate::proto::cluster::change_request::Change;
 use crate::proto::cluster::{Member, Replace};
 use crate::raft::member_id::MemberId;
@@ -180,9 +180,7 @@ fn check_replacement(survey: &ClusterSurvey, id: u64, policy: JoinPolicy) -> Res
         let problem = match &member.status {
             None => "is unreachable or empty",
             // A backlog fills all disks alike, and is no sign of a common failure.
-            Some(status) if !status.refuses_writes.is_empty() && !is_disk_almost_full(status) => {
-                "is not ready"
-            }
+            Some(status) if !can_finish_tasks(status) => "is not ready",
             Some(_) if !member.is_voting() || leader.lagging_members.contains(other) => {
                 "is still catching up"
             }
@@ -218,8 +216,8 @@ mod tests {
                     _ => "follower".into(),
                 },
                 refuses_writes: match letter {
-                    'r' => "starting",
-                    'd' => "the disk is almost full",
+                    'r' => "full",
+                    'd' => "full; writes that finish tasks are accepted",
                     _ => "",
                 }
                 .into(),

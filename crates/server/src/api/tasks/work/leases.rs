@@ -155,15 +155,17 @@ impl Leases {
         next.is_some_and(|task| response_bytes(task) > MAX_RESPONSE_BYTES - MAX_NON_TASK_BYTES)
     }
 
-    /// The first claimed task for which the worker has no credit. Only a takeover leaves such tasks.
-    pub fn first_unwanted(&self) -> Option<&Arc<Task>> {
-        self.ready.get((self.credit - self.given) as usize)
+    /// The claimed tasks for which the worker has no credit. Only a takeover leaves such tasks.
+    pub fn unwanted(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.ready.iter().skip((self.credit - self.given) as usize)
     }
 
-    /// Takes all claimed tasks for which the worker has no credit.
-    pub fn take_unwanted(&mut self) -> VecDeque<Arc<Task>> {
-        let wanted = (self.credit - self.given) as usize;
-        self.ready.split_off(wanted.min(self.ready.len()))
+    /// Takes the claimed tasks that will never be delivered, because the worker has no credit left.
+    pub fn take_unwanted(&mut self) -> Vec<Arc<Task>> {
+        match self.has_next_task() {
+            true => Vec::new(),
+            false => self.ready.drain(..).collect(),
+        }
     }
 
     /// Whether the worker reads so slowly that more claims would only fill the node's memory.

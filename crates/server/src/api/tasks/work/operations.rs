@@ -15,7 +15,7 @@ use crate::api::request::command_context::CommandContext;
 use crate::api::request::idempotency::{self, IdempotentRequest};
 use crate::api::wire::status::{InvalidField, to_status, unexpected_outcome};
 use crate::node::NodeError;
-use crate::proto::durable::{Command, RequestKey, Target, Update, command::Kind};
+use crate::proto::durable::{Command, Extend, RequestKey, Target, Update, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer, work_act::Act};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::Task;
@@ -151,15 +151,32 @@ pub fn bind(command: &mut Command, caller: &Caller, seen: CheckedTasks) {
     }
 }
 
-/// Builds the command that returns a task, unchanged, to the state it was claimed from.
-pub fn release_command(task: &Task) -> Command {
-    let target = Target {
+/// Matches a task only during this lease. The attempt alone would still match after a timeout.
+fn lease_target(task: &Task) -> Target {
+    Target {
         uuid: Bytes::copy_from_slice(task.uuid.as_bytes()),
         attempt: task.attempt,
+        current_state: task.current_state.to_string(),
+        ..Default::default()
+    }
+}
+
+/// Builds the command that restarts a task's lease.
+pub fn extend_command(task: &Task) -> Command {
+    let extend = Extend {
+        target: Some(lease_target(task)),
         ..Default::default()
     };
+    Command {
+        kind: Some(Kind::Extend(extend)),
+        ..Default::default()
+    }
+}
+
+/// Builds the command that returns a task, unchanged, to the state it was claimed from.
+pub fn release_command(task: &Task) -> Command {
     let update = Update {
-        target: Some(target),
+        target: Some(lease_target(task)),
         new_state: task.auto_target_state.to_string(),
         auto_target_state: task.current_state.to_string(),
         priority: task.priority,

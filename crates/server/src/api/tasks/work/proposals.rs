@@ -10,39 +10,29 @@ use super::operations::{self, OperationTranslator, PendingOperation};
 use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, StopNotice, WorkerStream};
 use crate::access::ResolvedCaller;
 use crate::api::convert::limit_warnings::limit_warnings;
-use crate::node::NodeError;
-use crate::node::health::Health;
 use crate::proto::durable::{ClaimTasks, Command, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
 
 /// The maximum number of tasks per claim, so that other waiting claims are served in between.
 const MAX_CLAIM_BATCH: u64 = 100;
-/// The longest time that a task from an earlier stream waits for credit before it is released.
-const MAX_CREDIT_WAIT: Duration = Duration::from_secs(5);
-/// A task waits for credit for at most its lease divided by this.
-const CREDIT_WAIT_DIVISOR: u32 = 10;
+/// How often the lease of a task that waits for credit is extended within its duration.
+const EXTENSIONS_PER_LEASE: u32 = 4;
 /// Workers reconnect after an `UNAVAILABLE` result, which doesn't help on an almost full disk. Delaying that result
 /// lets their other tasks continue in between.
 const REJECTION_DELAY: Duration = Duration::from_secs(3);
-const MAX_DELAYED_BATCHES: usize = 64;
-
-/// Operations that are accepted or rejected together.
-#[derive(Default)]
-struct Batch {
-    operations: Vec<PendingOperation>,
-    commands: Vec<Command>,
-}
+const MAX_DELAYED_REJECTIONS: usize = 1000;
 
 impl WorkerStream {
-    /// Proposes operations as one batch, except for those that lack disk space. Invalid operations get an error
-    /// response immediately.
+    /// Proposes operations as one batch. Invalid operations get an error response immediately.
     pub(super) async fn propose_operations(&mut self, acts: impl Iterator<Item = WorkAct>) {
         let translate = OperationTranslator {
             translator: &self.backend.translator,
             idempotency_window: self.backend.idempotency_window,
         };
         let clock = self.backend.node.clock();
-        let (mut admitted, mut restricted) = (Batch::default(), Batch::default());
+        let mut begun = Vec::with_capacity(acts.size_hint().0);
+        let mut commands: Vec<Command> = Vec::with_capacity(acts.size_hint().0);
+        let mut rejected = Vec::new();
         for act in acts {
             let permits = &self.backend.permits;
             let caller = &self.known.caller;
@@ -71,32 +61,36 @@ impl WorkerStream {
                         self.answers.push(act.to_error_response(&error));
                         continue;
                     }
+                    if let Some(error) = self.backend.node.space_rejection(&command) {
+                        rejected.push(act.to_error_response(&error));
+                        continue;
+                    }
                     if let Some(uuid) = act.ends {
                         self.leases.add_pending_end(uuid);
                     }
-                    let batch = match self.backend.node.lacks_space_for(&command) {
-                        true => &mut restricted,
-                        false => &mut admitted,
-                    };
-                    batch.operations.push(act);
-                    batch.commands.push(command);
+                    begun.push(act);
+                    commands.push(command);
                 }
                 Err(answer) => self.answers.push(answer),
             }
         }
-        self.propose(admitted);
-        self.propose(restricted);
-    }
-
-    fn propose(&mut self, batch: Batch) {
-        let Batch {
-            operations,
-            commands,
-        } = batch;
+        for answer in rejected {
+            self.reject_later(answer);
+        }
         if !commands.is_empty() {
             let outcomes = self.backend.node.execute_all(&commands);
-            self.acting
-                .push(Box::pin(async { (operations, outcomes.await) }));
+            let act = async { (begun, outcomes.await) };
+            self.acting.push(Box::pin(act));
+        }
+    }
+
+    fn reject_later(&mut self, answer: WorkAnswer) {
+        match self.rejections.len() < MAX_DELAYED_REJECTIONS {
+            true => self.rejections.push(Box::pin(async {
+                sleep(REJECTION_DELAY).await;
+                answer
+            })),
+            false => self.answers.push(answer),
         }
     }
 
@@ -148,27 +142,17 @@ impl WorkerStream {
             }
             Err(error) => {
                 let answers = begun.iter().map(|act| act.to_error_response(&error));
-                self.reject(answers.collect(), &error);
+                self.answers.extend(answers);
             }
-        }
-    }
-
-    fn reject(&mut self, answers: Vec<WorkAnswer>, error: &NodeError) {
-        let is_delayed = matches!(error, NodeError::Unavailable(_))
-            && matches!(self.backend.node.health().get(), Health::Tight(_))
-            && self.rejections.len() < MAX_DELAYED_BATCHES;
-        match is_delayed {
-            true => self.rejections.push(Box::pin(async {
-                sleep(REJECTION_DELAY).await;
-                answers
-            })),
-            false => self.answers.extend(answers),
         }
     }
 
     /// Claims tasks up to the worker's remaining credit, one claim at a time.
     pub(super) fn claim_more(&mut self) {
-        self.schedule_release();
+        if self.drained == StopNotice::Due && self.claiming.is_none() {
+            self.release_unwanted();
+        }
+        self.extend_unwanted();
         let wanted = self.leases.available_credit().min(MAX_CLAIM_BATCH);
         let is_ending =
             self.is_closed || self.drained != StopNotice::No || self.leaving != StopNotice::No;
@@ -203,32 +187,39 @@ impl WorkerStream {
         }));
     }
 
-    /// Nobody extends the lease of an undelivered task, so it is released before it expires and counts as a failure.
-    fn schedule_release(&mut self) {
-        let Some(task) = self.leases.first_unwanted() else {
+    /// Keeps the leases of tasks that wait for credit, whose expiry would count as a failure. Releasing them would be
+    /// unsafe, because a newer stream on another node may already have delivered them.
+    fn extend_unwanted(&mut self) {
+        if self.extending.is_some() {
+            return;
+        }
+        let expiring = || self.leases.unwanted().filter(|task| task.timeout_s > 0);
+        let Some(shortest_s) = expiring().map(|task| task.timeout_s.unsigned_abs()).min() else {
             return;
         };
-        if self.drained != StopNotice::No {
-            self.release_unwanted();
-        } else if self.credit_wait.is_none() {
-            let lease = match task.timeout_s {
-                ..=0 => Duration::MAX,
-                seconds => Duration::from_secs(seconds.unsigned_abs()),
+        let commands: Vec<_> = expiring()
+            .map(|task| operations::extend_command(task))
+            .collect();
+        let outcomes = self.backend.node.execute_all(&commands);
+        self.extending = Some(Box::pin(async move {
+            let pause = match outcomes.await {
+                Ok(_) => Duration::from_secs(shortest_s) / EXTENSIONS_PER_LEASE,
+                Err(_) => CLAIM_RETRY_DELAY,
             };
-            let wait = MAX_CREDIT_WAIT.min(lease / CREDIT_WAIT_DIVISOR);
-            self.credit_wait = Some(Box::pin(sleep(wait)));
-        }
+            sleep(pause).await;
+        }));
     }
 
     /// Releases tasks that the session has claimed but the worker no longer wants.
-    pub(super) fn release_unwanted(&mut self) {
-        self.credit_wait = None;
-        let unwanted = self.leases.take_unwanted().into_iter();
-        self.propose(Batch {
-            commands: unwanted
-                .map(|task| operations::release_command(&task))
-                .collect(),
-            ..Batch::default()
-        });
+    fn release_unwanted(&mut self) {
+        let unwanted = self.leases.take_unwanted();
+        if !unwanted.is_empty() {
+            let returned = unwanted
+                .iter()
+                .map(|task| operations::release_command(task));
+            let outcomes = self.backend.node.execute_all(&returned.collect::<Vec<_>>());
+            let act = async { (Vec::new(), outcomes.await) };
+            self.acting.push(Box::pin(act));
+        }
     }
 }

@@ -77,9 +77,9 @@ pub(super) struct WorkerStream {
     pub(super) acting: FuturesUnordered<StreamFuture<FinishedBatch>>,
     pub(super) answers: Vec<WorkAnswer>,
     /// The delayed results of operations that lacked disk space.
-    pub(super) rejections: FuturesUnordered<StreamFuture<Vec<WorkAnswer>>>,
-    /// Ends when the tasks for which the worker has no credit must be released.
-    pub(super) credit_wait: Option<StreamFuture<()>>,
+    pub(super) rejections: FuturesUnordered<StreamFuture<WorkAnswer>>,
+    /// Ends when the leases of tasks that wait for credit must be extended again.
+    pub(super) extending: Option<StreamFuture<()>>,
     /// Whether the last response contained only tasks, because the first of them left no space for operation results.
     pub(super) is_tasks_turn: bool,
     pub(super) claiming: Option<StreamFuture<()>>,
@@ -152,7 +152,7 @@ impl WorkerStream {
             acting: FuturesUnordered::new(),
             answers: Vec::new(),
             rejections: FuturesUnordered::new(),
-            credit_wait: None,
+            extending: None,
             is_tasks_turn: false,
             claiming: None,
             stop: None,
@@ -196,8 +196,8 @@ impl WorkerStream {
                     self.handle_lease_event(news.ok_or_else(|| Status::aborted(why))?);
                 }
                 Some(acted) = self.acting.next() => self.finish_operations(acted),
-                Some(answers) = self.rejections.next() => self.answers.extend(answers),
-                Some(()) = OptionFuture::from(self.credit_wait.as_mut()) => self.release_unwanted(),
+                Some(answer) = self.rejections.next() => self.answers.push(answer),
+                Some(()) = OptionFuture::from(self.extending.as_mut()) => self.extending = None,
                 Some(()) = OptionFuture::from(self.claiming.as_mut()) => self.claiming = None,
                 room = responses.reserve(), if is_full => self.send_response(room.ok()),
                 request = requests.next(), if !self.is_closed && self.acting.len() < MAX_PENDING_BATCHES => {
