@@ -115,6 +115,23 @@ def row_11_work_goes_where_somebody_is_free(trial):
         assert len(blocked.of("begun", each) + free.of("begun", each)) == 1
 
 
+def row_11_blocked_worker_releases_tasks_in_transit(trial):
+    between = trial.proxy()
+    blocked = trial.worker(between.address, concurrency=100)
+    blocked.wait("begun", trial.submit(BLOCK))
+    between.delay_s = 0.3
+    # Some task is in transit whenever the worker notices that it is blocked.
+    tasks = []
+    for _ in range(40):
+        tasks.append(trial.submit(maxAttempts=1))
+        time.sleep(0.1)
+    between.delay_s = 0
+    trial.worker()
+    for uuid in tasks:
+        trial.ends(uuid)
+    blocked.do("go")
+
+
 def row_18_a_handler_that_blocks_keeps_its_lease(trial):
     worker = trial.worker(lease_s=3)
     uuid = trial.submit({"do": "spin", "s": 7})

@@ -43,6 +43,7 @@ SLOW_ROWS = {
     rows_streams.row_14_a_silent_node_is_left,
     rows_streams.row_15_without_streams_it_goes_on_with_calls,
     rows_streams.row_16_a_later_refusal_is_said_and_passes,
+    rows_tasks.row_11_blocked_worker_releases_tasks_in_transit,
     rows_tasks.row_18_a_handler_that_blocks_keeps_its_lease,
     rows_tasks.row_18_a_lease_counts_from_before_the_request,
     rows_tasks.row_24_what_comes_next_waits_for_room,

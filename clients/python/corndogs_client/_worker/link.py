@@ -158,7 +158,7 @@ class Link:
         self._held[task.uuid, task.attempt] = held
         held.is_buffered = self._prefetch > 0
         is_late = is_late or held.arrived < self._doubt_leases_until
-        if held.is_buffered and self.is_stopping:
+        if (held.is_buffered and self.is_stopping) or (is_coroutine and self._is_blocked):
             held.withdraw()
         elif is_late or task.step_count:
             if self._buffer is not None:

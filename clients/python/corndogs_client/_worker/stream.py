@@ -90,6 +90,7 @@ class Stream:
         self._credit = 0
         self._received = 0
         self._draining = False
+        self._revoking = False
         self.takes_further_tasks = False
         """Whether the cluster supports completions with several next tasks."""
         self._connection: Connection | None = None
@@ -150,7 +151,7 @@ class Stream:
 
     async def _serve(self, connection: Connection) -> bool:
         """Serves one stream until it ends. Returns whether the server sent any message."""
-        has_spoken = False
+        has_spoken = self._revoking = False
         self._last_received_at = time.monotonic()
         self._unsent = [pending.act for pending in self._pending.values()]
         self._credit, self._received = self._holder.free(), 0
@@ -181,7 +182,7 @@ class Stream:
         while True:
             await self._wake_writer.wait()
             self._wake_writer.clear()
-            request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining)
+            request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining or self._revoking)
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
             if request.ByteSize():
@@ -211,6 +212,9 @@ class Stream:
         for task in response.tasks:
             self._received += 1
             self._holder.take(task)
+        if response.is_drained and not self._draining:
+            self._connection = None
+            return False
         if response.is_drained:
             self.drained.set()
         return stays
@@ -228,11 +232,11 @@ class Stream:
 
     def revoke_credit(self) -> None:
         """Reopens the stream if the holder has fewer free slots than it announced: only a new stream can reduce
-        credit.
+        credit. Drains it first, so that the holder receives and releases the tasks that are already claimed.
         """
         if self._connection is not None and self._credit > self._received + self._holder.free():
-            connection, self._connection = self._connection, None
-            connection.cancel()
+            self._revoking = True
+            self._wake_writer.set()
 
     def check_timeouts(self, now: float) -> None:
         """Disconnects from an unresponsive node, and fails overdue operations. Must be called periodically."""
