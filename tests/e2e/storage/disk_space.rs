@@ -167,7 +167,9 @@ async fn an_almost_full_disk_takes_what_ends_tasks() {
     disk.fill_leaving(40 * MIB);
     let why = wait_until("a word about the disk", async || {
         let (ready, text) = server.readyz().await;
-        (ready == 200 && text != "ok\n").then_some(text)
+        // The node may have last looked while the disk was still being filled.
+        let free_mib = text.split_once(" MiB free")?.0.rsplit(' ').next()?;
+        (ready == 200 && free_mib.parse::<u64>().ok()? <= 45).then_some(text)
     })
     .await;
     assert!(why.contains("the disk is almost full"), "{why}");
