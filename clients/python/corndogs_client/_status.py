@@ -32,8 +32,10 @@ class Code(IntEnum):
 class TryFailed(Exception):
     """One try of a call failed on one node. `retry_after` is the response's Retry-After header."""
 
-    def __init__(self, code: Code, details: str, retry_after: str | None = None) -> None:
+    def __init__(self, code: Code, details: str, retry_after: str | None = None, reason: str = "") -> None:
         super().__init__(details or code.name)
         self.code = code
         self.details = details
         self.retry_after = retry_after
+        self.reason = reason
+        """Empty if the failure comes from the network, or from a released server."""

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from . import _legacy
 from ._status import Code
 
 if TYPE_CHECKING:
@@ -13,11 +14,12 @@ NOT_ASKED_FOR = (
 
 
 class CorndogsError(Exception):
-    """A call failed; `code` is the server's gRPC code."""
+    """A call failed; `code` is the server's gRPC code, and `reason` identifies the cause, such as `queue_full`."""
 
-    def __init__(self, message: str, code: "grpc.StatusCode | Code" = Code.UNKNOWN) -> None:
+    def __init__(self, message: str, code: "grpc.StatusCode | Code" = Code.UNKNOWN, reason: str = "") -> None:
         super().__init__(message)
         self._code = code
+        self.reason = reason or code.name.lower()
 
     @property
     def code(self) -> "grpc.StatusCode":
@@ -108,8 +110,9 @@ _BY_CODE: dict[Code, type[CorndogsError]] = {
 }
 
 
-def of(code: Code, message: str, fenced: bool) -> CorndogsError:
+def of(code: Code, message: str, fenced: bool, reason: str = "") -> CorndogsError:
     """The error for a gRPC code. `fenced`: the request named an attempt."""
-    if fenced and code is Code.FAILED_PRECONDITION:
-        return LeaseLost(message, code)
-    return _BY_CODE.get(code, CorndogsError)(message, code)
+    reason = reason or _legacy.reason(code, message)
+    if fenced and code is Code.FAILED_PRECONDITION and reason != "cluster_version":
+        return LeaseLost(message, code, reason)
+    return _BY_CODE.get(code, CorndogsError)(message, code, reason)

@@ -24,12 +24,21 @@ class UniqueMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     UNIQUE_MODE_KEEP: _ClassVar[UniqueMode]
     UNIQUE_MODE_REPLACE: _ClassVar[UniqueMode]
     UNIQUE_MODE_DEBOUNCE: _ClassVar[UniqueMode]
+
+class ReleaseCause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    RELEASE_CAUSE_UNFINISHED: _ClassVar[ReleaseCause]
+    RELEASE_CAUSE_UNKNOWN_FUNCTION: _ClassVar[ReleaseCause]
+    RELEASE_CAUSE_INVALID_ARGUMENTS: _ClassVar[ReleaseCause]
 IF_PART_FAILS_RUN: IfPartFails
 IF_PART_FAILS_WAIT: IfPartFails
 IF_PART_FAILS_CANCEL: IfPartFails
 UNIQUE_MODE_KEEP: UniqueMode
 UNIQUE_MODE_REPLACE: UniqueMode
 UNIQUE_MODE_DEBOUNCE: UniqueMode
+RELEASE_CAUSE_UNFINISHED: ReleaseCause
+RELEASE_CAUSE_UNKNOWN_FUNCTION: ReleaseCause
+RELEASE_CAUSE_INVALID_ARGUMENTS: ReleaseCause
 
 class Task(_message.Message):
     __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count")
@@ -221,7 +230,14 @@ class GetTaskStateByIDResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class GetNextTaskRequest(_message.Message):
-    __slots__ = ("queue", "current_state", "override_timeout", "override_current_state", "override_auto_target_state", "worker", "wait_ms", "queues")
+    __slots__ = ("queue", "current_state", "override_timeout", "override_current_state", "override_auto_target_state", "worker", "wait_ms", "queues", "queue_weights")
+    class QueueWeightsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CURRENT_STATE_FIELD_NUMBER: _ClassVar[int]
     OVERRIDE_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
@@ -230,6 +246,7 @@ class GetNextTaskRequest(_message.Message):
     WORKER_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_WEIGHTS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     current_state: str
     override_timeout: int
@@ -238,13 +255,16 @@ class GetNextTaskRequest(_message.Message):
     worker: str
     wait_ms: int
     queues: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., override_timeout: _Optional[int] = ..., override_current_state: _Optional[str] = ..., override_auto_target_state: _Optional[str] = ..., worker: _Optional[str] = ..., wait_ms: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ...) -> None: ...
+    queue_weights: _containers.ScalarMap[str, int]
+    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., override_timeout: _Optional[int] = ..., override_current_state: _Optional[str] = ..., override_auto_target_state: _Optional[str] = ..., worker: _Optional[str] = ..., wait_ms: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., queue_weights: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class GetNextTaskResponse(_message.Message):
-    __slots__ = ("task",)
+    __slots__ = ("task", "capabilities")
     TASK_FIELD_NUMBER: _ClassVar[int]
+    CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
     task: Task
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
+    capabilities: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateTaskRequest(_message.Message):
     __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "timeout", "new_state", "payload", "priority", "attempt")
@@ -304,18 +324,20 @@ class CompleteTaskRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class CompleteTaskResponse(_message.Message):
-    __slots__ = ("task", "next_task", "code", "message", "warnings")
+    __slots__ = ("task", "next_task", "code", "message", "warnings", "reason")
     TASK_FIELD_NUMBER: _ClassVar[int]
     NEXT_TASK_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     task: Task
     next_task: Task
     code: int
     message: str
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    reason: str
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("uuid", "queue", "current_state", "attempt")
@@ -494,16 +516,18 @@ class SubmitEachResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[SubmitResult, _Mapping]]] = ...) -> None: ...
 
 class SubmitResult(_message.Message):
-    __slots__ = ("task", "existing", "code", "message")
+    __slots__ = ("task", "existing", "code", "message", "reason")
     TASK_FIELD_NUMBER: _ClassVar[int]
     EXISTING_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     task: Task
     existing: bool
     code: int
     message: str
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ..., code: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+    reason: str
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class GetNextTasksRequest(_message.Message):
     __slots__ = ("next", "max_tasks")
@@ -514,10 +538,12 @@ class GetNextTasksRequest(_message.Message):
     def __init__(self, next: _Optional[_Union[GetNextTaskRequest, _Mapping]] = ..., max_tasks: _Optional[int] = ...) -> None: ...
 
 class GetNextTasksResponse(_message.Message):
-    __slots__ = ("tasks",)
+    __slots__ = ("tasks", "capabilities")
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[Task]
-    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ...) -> None: ...
+    capabilities: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CompleteTasksRequest(_message.Message):
     __slots__ = ("tasks",)
@@ -532,7 +558,7 @@ class CompleteTasksResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CompleteTaskResponse, _Mapping]]] = ...) -> None: ...
 
 class FailTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -550,6 +576,8 @@ class FailTaskRequest(_message.Message):
     USED_FIELD_NUMBER: _ClassVar[int]
     PAUSE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     ERROR_DETAILS_FIELD_NUMBER: _ClassVar[int]
+    FALLBACK_BACKOFF_FIELD_NUMBER: _ClassVar[int]
+    FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -560,7 +588,40 @@ class FailTaskRequest(_message.Message):
     used: _containers.ScalarMap[str, int]
     pause_limits: _containers.RepeatedScalarFieldContainer[str]
     error_details: ErrorDetails
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ...) -> None: ...
+    fallback_backoff: _queues_pb2.RetryBackoff
+    fallback_max_attempts: int
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ...) -> None: ...
+
+class ReleaseTaskRequest(_message.Message):
+    __slots__ = ("uuid", "attempt", "has_begun", "used", "cause", "message")
+    class UsedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    HAS_BEGUN_FIELD_NUMBER: _ClassVar[int]
+    USED_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    uuid: str
+    attempt: int
+    has_begun: bool
+    used: _containers.ScalarMap[str, int]
+    cause: ReleaseCause
+    message: str
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., has_begun: bool = ..., used: _Optional[_Mapping[str, int]] = ..., cause: _Optional[_Union[ReleaseCause, str]] = ..., message: _Optional[str] = ...) -> None: ...
+
+class ReleaseTaskResponse(_message.Message):
+    __slots__ = ("task", "warnings")
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    task: Task
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ErrorDetails(_message.Message):
     __slots__ = ("error_type", "location", "stack_trace")
@@ -704,7 +765,7 @@ class WorkLease(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class WorkAct(_message.Message):
-    __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "save_step", "suspend", "key")
+    __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "save_step", "suspend", "release", "key")
     ID_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     COMPLETE_FIELD_NUMBER: _ClassVar[int]
@@ -714,6 +775,7 @@ class WorkAct(_message.Message):
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     SAVE_STEP_FIELD_NUMBER: _ClassVar[int]
     SUSPEND_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     id: int
     submit: SubmitTaskRequest
@@ -724,27 +786,30 @@ class WorkAct(_message.Message):
     cancel: CancelTaskRequest
     save_step: _steps_pb2.SaveStepRequest
     suspend: SuspendTaskRequest
+    release: ReleaseTaskRequest
     key: str
-    def __init__(self, id: _Optional[int] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., complete: _Optional[_Union[CompleteTaskRequest, _Mapping]] = ..., fail: _Optional[_Union[FailTaskRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendTaskRequest, _Mapping]] = ..., update: _Optional[_Union[UpdateTaskRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., save_step: _Optional[_Union[_steps_pb2.SaveStepRequest, _Mapping]] = ..., suspend: _Optional[_Union[SuspendTaskRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., complete: _Optional[_Union[CompleteTaskRequest, _Mapping]] = ..., fail: _Optional[_Union[FailTaskRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendTaskRequest, _Mapping]] = ..., update: _Optional[_Union[UpdateTaskRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., save_step: _Optional[_Union[_steps_pb2.SaveStepRequest, _Mapping]] = ..., suspend: _Optional[_Union[SuspendTaskRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseTaskRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
 
 class WorkResponse(_message.Message):
-    __slots__ = ("tasks", "answers", "lost", "is_drained", "is_leaving", "takes_further_tasks")
+    __slots__ = ("tasks", "answers", "lost", "is_drained", "is_leaving", "takes_further_tasks", "capabilities")
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     LOST_FIELD_NUMBER: _ClassVar[int]
     IS_DRAINED_FIELD_NUMBER: _ClassVar[int]
     IS_LEAVING_FIELD_NUMBER: _ClassVar[int]
     TAKES_FURTHER_TASKS_FIELD_NUMBER: _ClassVar[int]
+    CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[Task]
     answers: _containers.RepeatedCompositeFieldContainer[WorkAnswer]
     lost: _containers.RepeatedCompositeFieldContainer[WorkLease]
     is_drained: bool
     is_leaving: bool
     takes_further_tasks: bool
-    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[WorkLease, _Mapping]]] = ..., is_drained: bool = ..., is_leaving: bool = ..., takes_further_tasks: bool = ...) -> None: ...
+    capabilities: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[WorkLease, _Mapping]]] = ..., is_drained: bool = ..., is_leaving: bool = ..., takes_further_tasks: bool = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
-    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended")
+    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended", "reason", "state")
     ID_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -752,6 +817,8 @@ class WorkAnswer(_message.Message):
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
     id: int
     code: int
     message: str
@@ -759,4 +826,6 @@ class WorkAnswer(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     steps: _containers.RepeatedCompositeFieldContainer[_steps_pb2.Step]
     suspended: bool
-    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ...) -> None: ...
+    reason: str
+    state: str
+    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ..., reason: _Optional[str] = ..., state: _Optional[str] = ...) -> None: ...

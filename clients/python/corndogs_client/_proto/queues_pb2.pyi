@@ -17,8 +17,16 @@ class RetryBackoff(_message.Message):
     jitter_percent: int
     def __init__(self, initial: _Optional[int] = ..., cap: _Optional[int] = ..., factor_percent: _Optional[int] = ..., jitter_percent: _Optional[int] = ...) -> None: ...
 
+class RateLimit(_message.Message):
+    __slots__ = ("amount", "per")
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
+    PER_FIELD_NUMBER: _ClassVar[int]
+    amount: int
+    per: int
+    def __init__(self, amount: _Optional[int] = ..., per: _Optional[int] = ...) -> None: ...
+
 class QueueSettings(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -45,6 +53,7 @@ class QueueSettings(_message.Message):
     PAUSED_UNTIL_FIELD_NUMBER: _ClassVar[int]
     PAUSE_REASON_FIELD_NUMBER: _ClassVar[int]
     MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
+    RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -64,10 +73,11 @@ class QueueSettings(_message.Message):
     paused_until: int
     pause_reason: str
     max_waiting_per_group: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ...) -> None: ...
+    rate_limit: RateLimit
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +104,7 @@ class SetQueueRequest(_message.Message):
     PAUSE_FOR_FIELD_NUMBER: _ClassVar[int]
     PAUSE_REASON_FIELD_NUMBER: _ClassVar[int]
     MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
+    RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -113,7 +124,8 @@ class SetQueueRequest(_message.Message):
     pause_for: int
     pause_reason: str
     max_waiting_per_group: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ...) -> None: ...
+    rate_limit: RateLimit
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("settings",)
