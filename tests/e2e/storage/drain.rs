@@ -139,6 +139,13 @@ async fn almost_full_disk_accepts_larger_next_tasks_beside_a_rejected_submit() {
         .await;
     let codes: Vec<Code> = answers.iter().map(|answer| answer.code.into()).collect();
     assert_eq!(codes, [Code::Unavailable, Code::Ok], "{answers:?}");
+
+    let request = GetOverviewRequest {
+        with_incidents: true,
+        ..Default::default()
+    };
+    let overview = api.client.get_overview(request).await.unwrap().into_inner();
+    assert_eq!(overview.incidents[0].kind, "disk");
 }
 
 #[tokio::test]

@@ -158,7 +158,7 @@ impl Node {
                 Ok(outcome) if outcome.is_empty() => self.waits.empty_turns.increment(1),
                 // Nothing was done, and the wait has not expired. The claim keeps its wakeup during the delay, since
                 // other claims would be rejected too.
-                Err(NodeError::Unavailable(why)) => {
+                Err(NodeError::Unavailable(why) | NodeError::AwaitsSpace(why)) => {
                     tracing::debug!("claim continues to wait: {why}");
                     let _waits = waited.begin();
                     tokio::time::sleep(RETRY_DELAY).await;

@@ -13,8 +13,7 @@ use super::{Node, NodeError};
 use crate::proto::durable::{Command, Complete, Submit, Target, Update, bulk, command::Kind};
 use crate::store::View;
 
-/// The rejection of a write that is likely to be accepted soon.
-pub const DELAYED_MESSAGE: &str =
+const DELAYED_MESSAGE: &str =
     "the disk is almost full, so this call must wait until space is reclaimed; retry later";
 
 /// On an almost full disk, error messages are cut to this length.
@@ -30,7 +29,7 @@ pub struct Admission {
     pub delays_claims: AtomicBool,
     /// Whether any of the space that is reserved for draining is left. Steps and next tasks may use it, since
     /// accepted tasks cannot finish otherwise.
-    pub has_drain_space: AtomicBool,
+    pub may_tasks_grow: AtomicBool,
 }
 
 impl Default for Admission {
@@ -38,7 +37,7 @@ impl Default for Admission {
         Self {
             max_log_bytes: AtomicU64::new(u64::MAX),
             delays_claims: AtomicBool::default(),
-            has_drain_space: AtomicBool::default(),
+            may_tasks_grow: AtomicBool::default(),
         }
     }
 }
@@ -50,17 +49,20 @@ impl Node {
         let mut is_delayed = false;
         if !self.health.accepts_all_writes() {
             let health = self.health.get();
-            if let Some(why) = health.growth_rejection()
-                && (health.write_rejection().is_some() || self.exceeds_reserve(kinds())?)
-            {
+            if let Some(why) = health.write_rejection() {
                 return Err(NodeError::Unavailable(why));
+            }
+            if let Health::Tight(why) = health
+                && self.exceeds_reserve(kinds())?
+            {
+                return Err(NodeError::DiskFull(why));
             }
             is_delayed = self.admission.delays_claims.load(Ordering::Relaxed)
                 && kinds().any(|kind| matches!(kind, Kind::Claim(_) | Kind::ClaimTasks(_)))
                 || kinds().any(has_long_error);
         }
         match is_delayed || self.has_outrun_disk_check() && self.any_grows(kinds())? {
-            true => Err(NodeError::Unavailable(DELAYED_MESSAGE.to_owned())),
+            true => Err(NodeError::AwaitsSpace(DELAYED_MESSAGE.to_owned())),
             false => Ok(()),
         }
     }
@@ -75,7 +77,7 @@ impl Node {
         };
         self.exceeds_reserve(command.kind.iter())
             .ok()?
-            .then_some(NodeError::Unavailable(why))
+            .then_some(NodeError::DiskFull(why))
     }
 
     /// Whether any command needs space that the reserve for draining doesn't cover.
@@ -83,8 +85,8 @@ impl Node {
         &self,
         kinds: impl Iterator<Item = &'a Kind>,
     ) -> Result<bool, NodeError> {
-        let has_drain_space = self.admission.has_drain_space.load(Ordering::Relaxed);
-        self.any_grows(kinds.filter(|kind| !(has_drain_space && advances_task(kind))))
+        let may_tasks_grow = self.admission.may_tasks_grow.load(Ordering::Relaxed);
+        self.any_grows(kinds.filter(|kind| !(may_tasks_grow && advances_task(kind))))
     }
 
     fn any_grows<'a>(&self, mut kinds: impl Iterator<Item = &'a Kind>) -> Result<bool, NodeError> {

@@ -33,6 +33,8 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that calls wait for log entries that can't be applied.
 const APPLY_STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long calls wait for disk space that compacting the log will free.
+pub const SPACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Free space that is reserved for writes in flight.
 const RESERVE_BYTES: u64 = 64 << 20;
 /// On a small disk, the reserve is the disk size divided by this.
@@ -122,6 +124,23 @@ impl Thresholds {
             SpaceLevel::Enough
         }
     }
+
+    /// Whether to compact eagerly. This covers the hysteresis, in which rejected calls wait for compaction.
+    fn is_low(self, free: u64) -> bool {
+        free < self.for_growth + self.for_all.max(self.for_growth / 4)
+    }
+}
+
+/// Measures how long a condition has held without interruption.
+#[derive(Default)]
+struct Streak(Option<Duration>);
+
+impl Streak {
+    fn update(&mut self, holds: bool) -> Duration {
+        let now = clock::monotonic();
+        self.0 = holds.then(|| self.0.unwrap_or(now));
+        self.0.map_or(Duration::ZERO, |since| now - since)
+    }
 }
 
 fn estimate(node: &Node, space: DiskSpace) -> SpaceEstimate {
@@ -146,7 +165,7 @@ pub fn start(node: &Node, data_dir: &Path) {
 /// Rejects writes while space is low or checkpoints can't be written, and accepts them again afterwards.
 async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
     let (mut room, mut written) = (SpaceLevel::Enough, 0);
-    let mut held_up_since = None;
+    let (mut stalled, mut waiting) = (Streak::default(), Streak::default());
     loop {
         let broken = node.store().fatal_error();
         let broken = broken.map(|why| format!("cannot write checkpoints any longer: {why}"));
@@ -167,7 +186,10 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
         }
         *node.space.lock() = space;
         let (now, why) = evaluate_space(&node, space, refusal, &data_dir, room);
-        let waits = !has_other.load(Ordering::Relaxed) && can_reclaim_space(&node, space);
+        let can_reclaim = !has_other.load(Ordering::Relaxed) && can_reclaim_space(&node, space);
+        // Space may fail to return, as when the log is kept for a peer that is down. Callers must then see the cause.
+        let waited = waiting.update(can_reclaim && now != SpaceLevel::Enough);
+        let waits = can_reclaim && waited < SPACE_TIMEOUT;
         node.makes_room.store(waits, Ordering::Relaxed);
         let is_near = update_admission(&node, space, log_bytes);
         let health = match now {
@@ -188,9 +210,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
             }
         }
         room = now;
-        held_up_since =
-            is_apply_stalled(&node).then(|| held_up_since.unwrap_or_else(clock::monotonic));
-        if held_up_since.is_some_and(|since| clock::monotonic() - since >= APPLY_STALL_TIMEOUT) {
+        if stalled.update(is_apply_stalled(&node)) >= APPLY_STALL_TIMEOUT {
             node.raft.batches().fail_all(BatchFailure::HeldUp);
         }
         let before = std::mem::replace(&mut written, node.raft.status().last_log_index);
@@ -289,7 +309,7 @@ fn update_admission(node: &Node, space: DiskSpace, log_bytes: u64) -> bool {
         .delays_claims
         .store(must_delay_claims(node, space), Ordering::Relaxed);
     admission
-        .has_drain_space
+        .may_tasks_grow
         .store(may_tasks_grow(node, space), Ordering::Relaxed);
     headroom < AMPLE_BYTES / 4
 }
@@ -355,8 +375,7 @@ fn can_reclaim_space(node: &Node, space: DiskSpace) -> bool {
 /// Whether the log should be compacted immediately, because space will soon be insufficient.
 pub fn is_space_low(node: &Node) -> bool {
     let space = node.space();
-    let needed = Thresholds::bytes(node, space).for_growth;
-    space.free_bytes < needed + needed / 4
+    Thresholds::bytes(node, space).is_low(space.free_bytes)
 }
 
 /// Transfers leadership to a voter with free space while this node is low on space. As leader, this node would keep
@@ -391,6 +410,22 @@ fn larger_disk_bytes(node: &Node) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn compaction_continues_until_submits_are_accepted_again() {
+        for for_growth in 128..400 {
+            let least = Thresholds {
+                for_all: 64,
+                for_growth,
+            };
+            let stops_at = (0..1000).find(|free| !least.is_low(*free)).unwrap();
+            assert_eq!(
+                least.level(stops_at, SpaceLevel::Little),
+                SpaceLevel::Enough,
+                "{least:?}"
+            );
+        }
+    }
 
     #[test]
     fn room_comes_back_only_with_some_more() {

@@ -7,6 +7,12 @@ pub enum NodeError {
     /// Nothing was done; safe to retry.
     #[error("{0}; nothing was done")]
     Unavailable(String),
+    /// Nothing was done: the command needs more disk space. The node still accepts commands that finish tasks.
+    #[error("{0}; nothing was done")]
+    DiskFull(String),
+    /// Like [`Self::DiskFull`], but the command is likely to be accepted soon.
+    #[error("{0}; nothing was done")]
+    AwaitsSpace(String),
     /// Nothing was done, and a retry can't succeed: the command exceeds the node's size limit.
     #[error("{0}; nothing was done")]
     TooLarge(String),
@@ -23,9 +29,16 @@ impl NodeError {
     /// done.
     pub(super) fn after_partial_change(self, changed: u64) -> Self {
         match self {
-            Self::Unavailable(why) | Self::TooLarge(why) if changed > 0 => Self::Unknown(format!(
-                "the operation stopped after changing {changed} tasks: {why}"
-            )),
+            Self::Unavailable(why)
+            | Self::DiskFull(why)
+            | Self::AwaitsSpace(why)
+            | Self::TooLarge(why)
+                if changed > 0 =>
+            {
+                Self::Unknown(format!(
+                    "the operation stopped after changing {changed} tasks: {why}"
+                ))
+            }
             other => other,
         }
     }

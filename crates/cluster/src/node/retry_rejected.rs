@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::disk_growth::{DELAYED_MESSAGE, shorten_errors};
+use super::disk_growth::shorten_errors;
+use super::disk_space::SPACE_TIMEOUT;
 use super::health::Health;
 use super::{Node, NodeError};
 use crate::clock;
 use crate::proto::durable::Command;
 use crate::queue::Outcome;
 
-/// How long a call waits for disk space that compacting the log will free.
-const SPACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a call waits for a higher cluster version. A new cluster reaches its version shortly after its nodes are
 /// ready.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,8 +24,10 @@ impl Node {
         let is_short = matches!(self.health.get(), Health::Tight(_) | Health::ReadOnly(_));
         match refusal {
             NodeError::TooEarly(_) => VERSION_TIMEOUT,
-            NodeError::Unavailable(why) if why == DELAYED_MESSAGE => SPACE_TIMEOUT,
-            NodeError::Unavailable(_) if is_short && self.makes_room.load(Ordering::Relaxed) => {
+            NodeError::AwaitsSpace(_) => SPACE_TIMEOUT,
+            NodeError::Unavailable(_) | NodeError::DiskFull(_)
+                if is_short && self.makes_room.load(Ordering::Relaxed) =>
+            {
                 SPACE_TIMEOUT
             }
             _ => Duration::ZERO,

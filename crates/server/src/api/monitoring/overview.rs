@@ -16,6 +16,7 @@ use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::blocking::SerialWorker;
 use crate::node::NodeError;
+use crate::node::health::Health;
 use crate::now::Now;
 use crate::proto::v1alpha1::*;
 use crate::queue::read::blocking_limits;
@@ -91,16 +92,26 @@ pub async fn get(
         .then(|| node.archive_stats());
     let survey = survey.transpose().map_err(to_status)?;
     if request.with_incidents {
-        incidents.splice(
-            ..0,
-            survey.as_ref().and_then(archive_status::retention_incident),
-        );
+        let retention = survey.as_ref().and_then(archive_status::retention_incident);
+        incidents.splice(..0, disk_incident(backend).into_iter().chain(retention));
     }
     Ok(GetOverviewResponse {
         incidents,
         counted_percent,
         archive: survey.as_ref().map(archive_status::to_proto),
         ..queues_to_proto(&seen, limit, &roster, now)
+    })
+}
+
+/// The incident for this node's disk, if it is almost full.
+fn disk_incident(backend: &Backend) -> Option<Incident> {
+    let (Health::Tight(why) | Health::ReadOnly(why)) = backend.node.health().get() else {
+        return None;
+    };
+    Some(Incident {
+        kind: "disk".to_owned(),
+        text: format!("on the responding node, {why}"),
+        ..Incident::default()
     })
 }
 

@@ -141,7 +141,9 @@ impl GrpcError for NodeError {
         match self {
             NodeError::TooLarge(_) => Code::ResourceExhausted,
             NodeError::TooEarly(_) => Code::FailedPrecondition,
-            NodeError::Unavailable(_) => Code::Unavailable,
+            NodeError::Unavailable(_) | NodeError::DiskFull(_) | NodeError::AwaitsSpace(_) => {
+                Code::Unavailable
+            }
             // Clients retry UNAVAILABLE automatically, which could apply this change twice.
             NodeError::Unknown(_) => Code::Unknown,
         }
