@@ -21,15 +21,16 @@ AT_ONCE = 8
 @pytest.fixture(scope="module")
 def outcomes(request, tmp_path_factory):
     """All rows that were asked for, each as a future. They share one server, in queues of their own."""
-    wanted = [item.callspec.params for item in request.session.items if item.path == request.path]
+    items = [item for item in request.session.items if item.path == request.path]
+    wanted = [item.callspec.params for item in items if not item.get_closest_marker("skip")]
     server = Server(tmp_path_factory.mktemp("server"))
 
-    def run(row, client):
+    def run(row, client, polls):
         home = tmp_path_factory.mktemp(f"{row.__name__}-{client}")
-        with Trial(client, server, home) as trial:
+        with Trial(client, server, home, polls) as trial:
             row(trial)
 
     with ThreadPoolExecutor(AT_ONCE, "row") as pool:
-        yield {(one["row"], one["client"]): pool.submit(run, **one) for one in wanted}
+        yield {(one["row"], one["client"], one["polls"]): pool.submit(run, **one) for one in wanted}
         pool.shutdown(cancel_futures=True)
     assert server.stop() == 0

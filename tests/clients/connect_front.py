@@ -5,6 +5,7 @@ It is as strict as the server about names of fields, and keeps no deadline: a cl
 
 import json
 import queue
+import select
 import socket
 import struct
 import threading
@@ -23,15 +24,24 @@ from corndogs_client._proto import corndogs_pb2
 _METHODS = corndogs_pb2.DESCRIPTOR.services_by_name["CorndogsService"].methods_by_name
 _PREFIX = struct.Struct(">BI")
 _END = 2
+_JSON = "application/json"
+_PROTO = "application/proto"
 _STREAM = "application/connect+json"
-_METADATA = ("authorization", "idempotency-key", "traceparent", "tracestate")
-_METADATA += ("corndogs-client", "corndogs-slots", "corndogs-instance", "corndogs-payload-placeholder")
+_METADATA = ("authorization", "idempotency-key", "traceparent", "tracestate", "corndogs-")
 _HTTP = [200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401]
 _BROKEN = (OSError, h2.exceptions.ProtocolError)
 
 
 def _thread(function, *arguments):
     threading.Thread(target=function, args=arguments, daemon=True).start()
+
+
+def _copy(source, target):
+    with suppress(OSError):
+        while data := source.recv(1 << 16):
+            target.sendall(data)
+    with suppress(OSError):
+        target.shutdown(socket.SHUT_WR)
 
 
 def _framed(flags, message):
@@ -55,33 +65,42 @@ class _Call:
         method = _METHODS[path.rpartition("/")[2]]
         self._request, self._response = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
         self._wrong = None
-        metadata = [(name, headers[name]) for name in _METADATA if name in headers]
+        self._is_binary = headers.get("content-type") == _PROTO
+        metadata = [(name.lower(), value) for name, value in headers.items() if name.lower().startswith(_METADATA)]
         self.passed = channel.stream_stream(path)(self._requests(texts), metadata=metadata)
 
     def _requests(self, texts):
         for text in texts:
             try:
-                yield json_format.Parse(text or "{}", self._request()).SerializeToString()
+                yield text if self._is_binary else json_format.Parse(text or "{}", self._request()).SerializeToString()
             except json_format.ParseError as error:
                 self._wrong = str(error)
                 raise
 
     def responses(self):
         for data in self.passed:
-            yield json_format.MessageToJson(self._response.FromString(data), indent=None).encode()
+            if self._is_binary:
+                yield data
+            else:
+                yield json_format.MessageToJson(self._response.FromString(data), indent=None).encode()
 
     def refusal(self, error):
         """The HTTP status and the JSON for an error."""
         code = grpc.StatusCode.INVALID_ARGUMENT if self._wrong else error.code()
         name = code.name.lower().replace("cancelled", "canceled")
-        return _HTTP[code.value[0]], {"code": name, "message": self._wrong or error.details()}
+        body = {"code": name, "message": self._wrong or error.details()}
+        if reason := dict(error.trailing_metadata() or ()).get("corndogs-reason"):
+            body["reason"] = reason
+        return _HTTP[code.value[0]], body
 
     def only_response(self):
+        """The status, headers and body of a unary response."""
         try:
-            return 200, b"".join(self.responses())
+            return 200, [("content-type", _PROTO if self._is_binary else _JSON)], b"".join(self.responses())
         except grpc.RpcError as error:
-            status, said = self.refusal(error)
-            return status, json.dumps(said).encode()
+            status, body = self.refusal(error)
+            reason = [("corndogs-reason", body["reason"])] if "reason" in body else []
+            return status, [("content-type", _JSON), *reason], json.dumps(body).encode()
 
 
 class _Http1(BaseHTTPRequestHandler):
@@ -91,12 +110,24 @@ class _Http1(BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["content-length"]))
-        status, answer = _Call(self.server.channel, self.path, self.headers, [body]).only_response()
+        call = _Call(self.server.channel, self.path, self.headers, [body])
+        _thread(self._cancel_on_disconnect, call.passed)
+        status, headers, answer = call.only_response()
         self.send_response(status)
-        self.send_header("content-type", "application/json")
+        for name, value in headers:
+            self.send_header(name, value)
         self.send_header("content-length", str(len(answer)))
         self.end_headers()
         self.wfile.write(answer)
+
+    def _cancel_on_disconnect(self, passed):
+        """An abandoned long poll must not claim a task. During a call, only a disconnect makes the socket readable."""
+        poll = select.poll()
+        with suppress(ValueError):
+            poll.register(self.connection, select.POLLIN)
+            while not passed.done() and not poll.poll(200):
+                pass
+        passed.cancel()
 
     def log_message(self, *_):
         pass
@@ -159,9 +190,9 @@ class _Http2:
 
     def _answer(self, stream, call, is_stream):
         with suppress(*_BROKEN):
-            status, parts = (200, self._frames(call)) if is_stream else call.only_response()
-            headers = [(":status", str(status)), ("content-type", _STREAM if is_stream else "application/json")]
-            self._send(self._h2.send_headers, stream, headers)
+            streamed = (200, [("content-type", _STREAM)], self._frames(call))
+            status, headers, parts = streamed if is_stream else call.only_response()
+            self._send(self._h2.send_headers, stream, [(":status", str(status)), *headers])
             for part in parts if is_stream else [parts]:
                 self._write(stream, part)
             self._send(self._h2.end_stream, stream)
@@ -188,9 +219,10 @@ class _Http2:
 
 
 class ConnectFront:
-    """Listens at a port of its own, and makes calls over a channel of gRPC."""
+    """Listens at a port of its own, and makes calls over a channel of gRPC. HTTP/2 goes to `grpc_port`, if it is set."""
 
-    def __init__(self, channel):
+    def __init__(self, channel, grpc_port):
+        self._grpc_port = grpc_port
         self.channel = channel
         self._listening = socket.create_server(("127.0.0.1", 0), backlog=512)
         self._links = []
@@ -208,10 +240,15 @@ class ConnectFront:
         # A closed channel raises ValueError.
         with link, suppress(ValueError, *_BROKEN):
             link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if link.recv(3, socket.MSG_PEEK | socket.MSG_WAITALL) == b"PRI":
+            if link.recv(3, socket.MSG_PEEK | socket.MSG_WAITALL) != b"PRI":
+                _Http1(link, client, self)
+            elif self._grpc_port is None:
                 _Http2(link, self.channel).serve()
             else:
-                _Http1(link, client, self)
+                with socket.create_connection(("127.0.0.1", self._grpc_port)) as server:
+                    server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    _thread(_copy, link, server)
+                    _copy(server, link)
 
     def close(self):
         for each in (self._listening, *self._links):

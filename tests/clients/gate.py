@@ -59,12 +59,13 @@ class Gate(grpc.GenericRpcHandler):
         """Changes the response to a SubmitEach in place."""
         self._channel = grpc.insecure_channel(f"127.0.0.1:{port}", options=_OPTIONS)
         self._server = grpc.server(ThreadPoolExecutor(_THREADS, "gate"), handlers=[self], options=_OPTIONS)
-        self.port = self._server.add_insecure_port("127.0.0.1:0")
+        grpc_port = self._server.add_insecure_port("127.0.0.1:0")
         self._server.start()
-        self._front = None
-        if by_connect:
-            self._front = ConnectFront(grpc.insecure_channel(f"127.0.0.1:{self.port}", options=_OPTIONS))
-            self.port = self._front.port
+        self.grpc_address = f"127.0.0.1:{grpc_port}"
+        """Serves only gRPC, whereas `address` also serves HTTP/1.1."""
+        channel = grpc.insecure_channel(self.grpc_address, options=_OPTIONS)
+        self._front = ConnectFront(channel, None if by_connect else grpc_port)
+        self.port = self._front.port
         self.address = f"127.0.0.1:{self.port}"
 
     def of(self, *methods):
@@ -74,6 +75,14 @@ class Gate(grpc.GenericRpcHandler):
     def streams(self):
         """The workers' streams that have said hello."""
         return [call for call in self.of("Work") if call.requests]
+
+    def acts(self):
+        """The operations on all streams."""
+        return [act for stream in self.streams() for request in stream.requests for act in request.acts]
+
+    def reject_streams(self):
+        """Makes workers poll."""
+        self.refuse = lambda call: grpc.StatusCode.UNIMPLEMENTED if call.method == "Work" else None
 
     def service(self, details):
         """All calls go the same way: to the wire, one with a single message is a stream as well."""
@@ -112,6 +121,7 @@ class Gate(grpc.GenericRpcHandler):
                 if data is not None:
                     yield data
         except grpc.RpcError as error:
+            context.set_trailing_metadata(error.trailing_metadata() or ())
             context.abort(error.code(), error.details())
 
     def _asked(self, call, requests):
@@ -132,7 +142,6 @@ class Gate(grpc.GenericRpcHandler):
         return self
 
     def __exit__(self, *_):
-        if self._front:
-            self._front.close()
+        self._front.close()
         self._server.stop(None)
         self._channel.close()

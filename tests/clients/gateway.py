@@ -1,4 +1,4 @@
-"""An overloaded gateway: it rejects every request, over HTTP/1.1 and HTTP/2, with a Retry-After header."""
+"""A gateway that rejects every request, over HTTP/1.1 and HTTP/2, with an error page of its own."""
 
 import socket
 import socketserver
@@ -12,6 +12,7 @@ import h2.connection
 import h2.events
 import h2.exceptions
 
+LOCATION = "/moved-elsewhere"
 _PAGE = b"<html>slow down</html>"
 
 
@@ -28,8 +29,7 @@ class _Connection(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["content-length"]))
-        self.server.times.append(time.monotonic())
-        self.send_response_only(self.server.status)
+        self.send_response_only(self.server.next_status())
         for name, value in self.server.headers:
             self.send_header(name, value)
         self.end_headers()
@@ -41,24 +41,30 @@ class _Connection(BaseHTTPRequestHandler):
         while data := self.request.recv(1 << 16):
             for event in connection.receive_data(data):
                 if isinstance(event, h2.events.RequestReceived):
-                    self.server.times.append(time.monotonic())
-                    connection.send_headers(event.stream_id, [(":status", str(self.server.status)), *self.server.headers])
+                    status = str(self.server.next_status())
+                    connection.send_headers(event.stream_id, [(":status", status), *self.server.headers])
                     connection.send_data(event.stream_id, _PAGE, end_stream=True)
             self.request.sendall(connection.data_to_send())
 
 
 class Gateway(socketserver.ThreadingTCPServer):
-    """Responds with `status`, and records in `times` when each request arrived."""
+    """Responds with each of `first_statuses` and then with `status`. Records in `times` when each request arrived."""
 
     daemon_threads = True
 
-    def __init__(self, status: int, retry_after: str) -> None:
+    def __init__(self, status: int, retry_after: str = "") -> None:
         super().__init__(("127.0.0.1", 0), _Connection)
         self.status = status
-        self.headers = [("retry-after", retry_after), ("content-type", "text/html"), ("content-length", str(len(_PAGE)))]
+        self.first_statuses: list[int] = []
+        self.headers = [("location", LOCATION), ("content-type", "text/html"), ("content-length", str(len(_PAGE)))]
+        self.headers += [("retry-after", retry_after)] if retry_after else []
         self.times: list[float] = []
         self.address = f"127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
+
+    def next_status(self) -> int:
+        self.times.append(time.monotonic())
+        return self.first_statuses.pop(0) if self.first_statuses else self.status
 
     def __exit__(self, *_: object) -> None:
         self.shutdown()

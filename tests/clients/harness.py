@@ -6,6 +6,7 @@ import json
 import os
 import queue
 import re
+import shlex
 import subprocess
 import sys
 import threading
@@ -31,7 +32,11 @@ ADAPTERS = {
     "typescript": ["node", str(ROOT / "clients" / "typescript" / "build" / "contract.js")],
 }
 """The program for each client, which speaks as the README says."""
-BY_CONNECT = {"go", "typescript"}
+WORKERS = {**ADAPTERS, "cli": [sys.executable, str(HERE / "adapters" / "cli.py"), BINARY]}
+"""The same, and the adapters that are only workers."""
+if EXTERNAL := os.environ.get("CORNDOGS_CONTRACT_ADAPTER"):
+    WORKERS["external"] = shlex.split(EXTERNAL)
+BY_CONNECT = {"go", "typescript"} | (set() if os.environ.get("CORNDOGS_CONTRACT_GRPC") else {"external"})
 """The clients that speak JSON, and no gRPC."""
 
 # Generous, since the machine may be busy; a test that waits for a span says so itself.
@@ -44,6 +49,7 @@ class Refused(Exception):
     def __init__(self, error):
         super().__init__(f"{error['kind']}: {error['message']}")
         self.kind = error["kind"]
+        self.reason = error.get("reason")
 
 
 def until(condition, what, patience_s=PATIENCE_S):
@@ -133,12 +139,13 @@ class Adapter:
 class Trial(ExitStack):
     """One row with one client. Whatever it starts ends with it."""
 
-    def __init__(self, client, server, home):
+    def __init__(self, client, server, home, polls=False):
         super().__init__()
         self.client = client
         self.server = server
         self.queue = home.name
         self.home = home
+        self._polls = polls
         self._count = itertools.count()
 
     @property
@@ -156,13 +163,18 @@ class Trial(ExitStack):
     def adapter(self, address=None, client=None, **variables):
         """A process of the client under test, or of another one. CORNDOGS_ADDRESS names the server there."""
         log = self.home / f"log{next(self._count)}"
-        command = ADAPTERS[client or self.client]
+        command = WORKERS[client or self.client]
         started = Adapter(command, self.address if address is None else address, log, variables)
         self.callback(started.kill)
         return started
 
     def worker(self, address=None, client=None, **options):
         """A process that works on the row's queue."""
+        if self._polls:
+            assert address is None, "a row with its own proxy cannot be one of the polling rows"
+            gate = self.gate()
+            gate.reject_streams()
+            address = gate.address
         started = self.adapter(address, client)
         started.do("work", **{"queue": self.queue, "concurrency": 1, "lease_s": 30, "grace_s": 1, **options})
         # That may take long on a busy machine, and is nobody's fault.
@@ -218,13 +230,12 @@ class Trial(ExitStack):
         """What happened to a task."""
         return [each["kind"] for each in self.call("GetTaskHistory", uuid=uuid)["transitions"]]
 
-    def take_away(self, uuid):
+    def take_away(self, uuid, worker=""):
         """Gives a held task to another worker, as after a long pause of its holder. Returns the task as that one has it."""
         held = self.task(uuid)["task"]
         known = {name: held[name] for name in ("uuid", "queue", "currentState", "attempt")}
         # The holder looks for tasks in the old state, so it can't claim this one first.
         self.call("UpdateTask", **known, newState="taken")
         states = {"overrideCurrentState": held["currentState"], "overrideAutoTargetState": held["autoTargetState"]}
-        return self.call("GetNextTask", queue=held["queue"], currentState="taken", overrideTimeout="600", **states)[
-            "task"
-        ]
+        claim = {"queue": held["queue"], "currentState": "taken", "overrideTimeout": "600", "worker": worker}
+        return self.call("GetNextTask", **claim, **states)["task"]

@@ -2,6 +2,7 @@
 
 import time
 
+from features import needs
 from harness import until
 
 
@@ -31,6 +32,14 @@ def row_50_a_partial_batch_keeps_its_leases_and_starts_after_linger(trial):
     assert [trial.result(uuid) for uuid in tasks] == [0, 2]
     assert batches(worker, 1) == [[0, 1]]
     assert trial.history(tasks[0]) == ["submitted", "claimed", "completed"]
+
+
+@needs("library", "ordered_queues")
+def row_50_a_batch_does_not_linger_on_an_ordered_queue(trial):
+    trial.call("SetQueue", queue=trial.queue, orderBy=["account"])
+    tasks = [submit(trial, number, metadata={"account": "a"}) for number in range(3)]
+    trial.worker(batch_size=5, linger_s=600)
+    assert [trial.result(uuid) for uuid in tasks] == [0, 2, 4]
 
 
 def row_51_each_task_has_its_own_outcome(trial):

@@ -2,6 +2,7 @@
 
 import threading
 import time
+from contextlib import suppress
 
 import pytest
 from grpc import StatusCode
@@ -42,6 +43,24 @@ def row_02_the_next_node_is_asked(trial):
     over.set()
     assert time.monotonic() - began > 4
     assert len(hung.calls) == before + 1
+
+
+def row_02_a_frozen_node_is_left_despite_short_deadlines(trial):
+    gates = [trial.gate(), trial.gate()]
+    proxies = {gate: trial.proxy(gate.port) for gate in gates}
+    adapter = trial.adapter(",".join(proxy.address for proxy in proxies.values()))
+    task = {"function": "act", "arguments": {"steps": []}, "queue": trial.queue}
+    uuid = adapter.do("submit", **task)
+    healthy, frozen = sorted(gates, key=lambda gate: [call.time for call in gate.calls[-1:]])
+    proxies[frozen].deaf = True
+    for _ in range(3):
+        with suppress(Refused):
+            adapter.do("submit", **task, timeout_s=0.5)
+    # A client that is still on the frozen node would fail over only after the 5 s of a try.
+    adapter.do("submit", **task, timeout_s=4)
+    adapter.do("signal", uuid=uuid, name="one", value=1)
+    assert healthy.of("SignalTask")
+    assert not frozen.of("SignalTask")
 
 
 def row_03_no_proxy_of_the_environment(trial):

@@ -5,6 +5,7 @@ import signal
 import time
 
 import pytest
+from features import needs
 from gateway import Gateway
 from grpc import StatusCode
 from harness import Refused, until
@@ -44,11 +45,13 @@ def row_35_a_hung_handler_fails_at_its_time_limit_and_frees_its_slot(trial):
     worker.logs("still running")
 
 
+@needs("time_limit")
 def row_35_a_blocking_handler_fails_at_its_time_limit(trial):
     trial.worker(time_limit_s=1)
     assert "time limit" in trial.ends(trial.submit(BLOCK, maxAttempts=1), "dead")["task"]["lastError"]
 
 
+@needs("lifecycle")
 def row_36_a_duplicate_signal_keeps_the_grace_period(trial):
     worker = trial.worker(grace_s=600)
     uuid = trial.submit(WAIT, RETURN)
@@ -73,6 +76,7 @@ def row_37_a_gateways_retry_after_is_honoured(trial):
         assert gateway.times[1] - gateway.times[0] > 1.9
 
 
+@needs("throttle")
 def row_38_only_failures_count_towards_the_last_attempt(trial):
     worker = trial.worker()
     # A Retry-After date in the past gives a negative delay.
@@ -120,6 +124,7 @@ def row_40_a_result_after_an_unconfirmed_lease_is_sent(trial):
     assert len(worker.of("begun")) == 1
 
 
+@needs("stream")
 def row_41_each_server_warning_is_logged_once(trial):
     gate = trial.gate()
     warnings = ["second warning", "first warning", "first warning"]
@@ -149,9 +154,10 @@ def row_42_a_failure_has_its_type_and_stack_trace(trial):
         assert details["location"].partition(" in ")[0] in details["stackTrace"]
 
 
+@needs("lifecycle", "stream", "polling")
 def row_43_a_worker_describes_itself(trial):
     gate = trial.gate()
-    gate.refuse = lambda call: StatusCode.UNIMPLEMENTED if call.method == "Work" else None
+    gate.reject_streams()
     trial.worker(gate.address, concurrency=3)
     trial.ends(trial.submit())
     stream, claim = gate.of("Work")[0].metadata, gate.of("GetNextTask", "GetNextTasks")[0].metadata

@@ -2,6 +2,7 @@
 
 import time
 
+from features import needs
 from harness import until
 
 S = 10**9
@@ -33,6 +34,7 @@ def claims(trial, tasks):
     return sorted(int(each["time"]) for one in found for each in one if each["kind"] == "claimed")
 
 
+@needs()
 def row_28_each_customer_has_30_a_minute(trial):
     calls = limit(trial, "calls", by=["customer"], amount=30, per=60)
     for customer in ("acme", "zoo"):
@@ -58,6 +60,7 @@ def row_28_no_time_of_that_length_has_more(trial):
     assert all(later - earlier >= 2 * S for earlier, later in zip(times, times[4:], strict=False))
 
 
+@needs("usage")
 def row_29_what_was_used_counts_in_place_of_the_costs(trial):
     tokens = limit(trial, "tokens", by=["customer"], unit="tokens", amount=10_000, per=3600)
     spends = [{"do": "use", "tokens": 400}, {"do": "use", "tokens": 600}]
@@ -70,6 +73,7 @@ def row_29_what_was_used_counts_in_place_of_the_costs(trial):
     )
 
 
+@needs("usage")
 def row_29_what_a_failure_used_counts_too(trial):
     tokens = limit(trial, "tokens", unit="tokens", amount=10_000, per=3600)
     fail = {"do": "fail", "text": "no", "cause": "reason"}
@@ -79,6 +83,7 @@ def row_29_what_a_failure_used_counts_too(trial):
     until(lambda: use(trial, tokens)["spent"] == 4700, "what both have cost")
 
 
+@needs("lifecycle", "usage")
 def row_29_a_stopped_worker_says_what_was_used(trial):
     tokens = limit(trial, "tokens", unit="tokens", amount=100_000, per=3600)
     worker = trial.worker(concurrency=2)
@@ -92,6 +97,7 @@ def row_29_a_stopped_worker_says_what_was_used(trial):
     until(lambda: use(trial, tokens)["spent"] == 4700 + 4700, "the same again")
 
 
+@needs("throttle")
 def row_30_a_refusal_pauses_one_key_and_no_other(trial):
     provider = limit(trial, "provider", by=["customer"])
     refuse = {"do": "refuse", "limit": provider, "s": 600, "times": 1}
@@ -107,6 +113,7 @@ def row_30_a_refusal_pauses_one_key_and_no_other(trial):
     assert use(trial, provider, "acme")["pausedUntil"] == int(task["notBefore"]) == int(task["updateTime"]) + 600 * S
 
 
+@needs()
 def row_31_a_killed_worker_holds_no_units(trial):
     at_once = limit(trial, "at-once", by=["customer"], amount=2)
     tokens = limit(trial, "tokens", by=["customer"], unit="tokens", amount=100_000, per=3600)
@@ -124,6 +131,7 @@ def row_31_a_killed_worker_holds_no_units(trial):
     assert use(trial, tokens, "acme")["spent"] == 6000
 
 
+@needs()
 def row_32_an_account_has_one_at_a_time_in_order(trial):
     trial.call("SetQueue", queue=trial.queue, orderBy=["account"])
     fails = {"do": "fail_first", "times": 1}

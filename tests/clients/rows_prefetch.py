@@ -3,8 +3,9 @@
 import signal
 import time
 
-from grpc import StatusCode
+from features import needs
 from harness import until
+from rows_limits import limit
 from rows_tasks import STAY, WAIT, are_back
 
 
@@ -34,7 +35,8 @@ def await_heartbeat(trial, uuid):
     until(lambda: not first or trial.task(uuid)["task"].get("expiresAt") != first, "a heartbeat")
 
 
-def holds_tasks_in_order(trial, gate):
+def row_57_prefetched_tasks_keep_their_leases_and_start_in_order(trial):
+    gate = trial.gate()
     worker, running = busy_worker(trial, gate.address, prefetch=3, lease_s=9)
     tasks = [*prefetched(trial, 3), trial.submit()]
     await_heartbeat(trial, tasks[2])
@@ -49,14 +51,32 @@ def holds_tasks_in_order(trial, gate):
     assert {call.metadata["corndogs-slots"] for call in gate.of("Work", "GetNextTasks")} == {"1"}
 
 
-def row_57_prefetched_tasks_keep_their_leases_and_start_in_order(trial):
-    holds_tasks_in_order(trial, trial.gate())
+def holds_only_the_running_task(trial, address=None):
+    tasks = [trial.submit(WAIT) for _ in range(3)]
+    worker = trial.worker(address, prefetch=5)
+    worker.wait("begun")
+    assert [trial.state(uuid) for uuid in tasks] == ["submitted-working", "submitted", "submitted"]
+    worker.do("go")
+    trial.ends(tasks[-1])
 
 
-def row_57_prefetch_works_with_polling(trial):
+def row_57_a_polling_worker_does_not_prefetch(trial):
     gate = trial.gate()
-    gate.refuse = lambda call: StatusCode.UNIMPLEMENTED if call.method == "Work" else None
-    holds_tasks_in_order(trial, gate)
+    gate.reject_streams()
+    holds_only_the_running_task(trial, gate.address)
+
+
+@needs("library", "release")
+def row_57_rate_limited_tasks_are_not_prefetched(trial):
+    limit(trial, "calls", amount=100, per=60)
+    holds_only_the_running_task(trial)
+
+
+def row_57_a_prefetch_above_10000_is_an_error(trial):
+    adapter = trial.adapter()
+    adapter.begin("work", queue=trial.queue, concurrency=1, lease_s=30, grace_s=1, prefetch=10_001)
+    assert adapter.ended() > 0
+    adapter.logs("10[,_]?000")
 
 
 def row_57_prefetch_works_with_batches(trial):
@@ -144,3 +164,15 @@ def row_59_a_prefetched_task_never_starts_after_a_pause_longer_than_its_lease(tr
     worker.begin("go")
     worker.process.send_signal(signal.SIGCONT)
     never_starts(trial, worker, expired)
+
+
+@needs("library", "release")
+def row_59_a_prefetched_task_never_starts_after_its_expiry(trial):
+    worker, _ = busy_worker(trial, prefetch=1, lease_s=9)
+    uuid = trial.submit(expiresIn=2)
+    await_claim(trial, uuid)
+    # By then, the worker has held the task for about 3 s on its own clock.
+    await_heartbeat(trial, uuid)
+    worker.do("go")
+    trial.ends(uuid, "expired")
+    assert not worker.of("begun", uuid)

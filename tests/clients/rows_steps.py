@@ -4,7 +4,6 @@ import base64
 import json
 
 import pytest
-from grpc import StatusCode
 from harness import Refused, until
 from rows_limits import limit, use
 
@@ -44,7 +43,7 @@ def ran(worker, uuid):
 
 def row_44_a_saved_step_does_not_run_again(trial):
     gate = trial.gate()
-    gate.refuse = lambda call: StatusCode.UNIMPLEMENTED if call.method == "Work" else None
+    gate.reject_streams()
     for transport, address in (("stream", trial.address), ("calls", gate.address)):
         queue = f"{trial.queue}-{transport}"
         worker = trial.worker(address, queue=queue)

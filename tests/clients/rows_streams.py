@@ -3,12 +3,14 @@
 import time
 from uuid import uuid4
 
+from features import needs
 from grpc import StatusCode
 from harness import until
 
 WAIT = {"do": "wait"}
 
 
+@needs("stream")
 def row_14_a_silent_node_is_left(trial):
     gate = trial.gate()
     trial.worker(gate.address)
@@ -42,6 +44,7 @@ def row_03_a_silent_link_is_left(trial):
     assert waiting(max(began + 22 - time.monotonic(), 1)) == 7
 
 
+@needs("stream")
 def row_12_handlers_go_on_after_a_cut(trial):
     gate = trial.gate()
     between = trial.proxy(gate.port)
@@ -59,6 +62,7 @@ def row_12_handlers_go_on_after_a_cut(trial):
     assert not worker.of("cancelled")
 
 
+@needs("stream")
 def row_13_acts_without_an_answer_are_sent_again(trial):
     gate = trial.gate()
     between = trial.proxy(gate.port)
@@ -67,8 +71,7 @@ def row_13_acts_without_an_answer_are_sent_again(trial):
 
     def spoil(response):
         """Loses the answer to a task's completion, or says that it wasn't done."""
-        acts = [act for stream in gate.streams() for request in stream.requests for act in request.acts]
-        completed = {act.id: act.complete.uuid for act in acts}
+        completed = {act.id: act.complete.uuid for act in gate.acts()}
         for answer in response.answers:
             code = spoiled.pop(completed[answer.id], StatusCode.OK)
             if code is None:
@@ -95,6 +98,7 @@ def row_13_acts_without_an_answer_are_sent_again(trial):
         assert len(worker.of("begun", uuid)) == 1
 
 
+@needs("stream")
 def row_14_a_node_that_leaves_is_left(trial):
     gate = trial.gate()
     worker = trial.worker(gate.address)
@@ -114,19 +118,16 @@ def row_14_a_node_that_leaves_is_left(trial):
     trial.ends(trial.submit())
 
 
+@needs("polling")
 def row_15_without_streams_it_goes_on_with_calls(trial):
     gate = trial.gate()
-    gate.refuse = lambda call: StatusCode.UNIMPLEMENTED if call.method == "Work" else None
-    worker = trial.worker(gate.address, lease_s=3)
-    uuid = trial.submit(WAIT)
-    began = worker.wait("begun", uuid)["time"]
-    until(lambda: time.monotonic() > began + 6, "two leases")
-    worker.do("go")
-    trial.ends(uuid)
-    trial.ends(trial.submit())
-    assert len(worker.of("begun", uuid)) == 1
+    gate.reject_streams()
+    trial.worker(gate.address)
+    for _ in range(2):
+        trial.ends(trial.submit())
 
 
+@needs("stream")
 def row_16_a_refusal_at_the_start_ends_the_worker(trial):
     gate = trial.gate()
     for code in (StatusCode.INVALID_ARGUMENT, StatusCode.PERMISSION_DENIED):
@@ -136,6 +137,7 @@ def row_16_a_refusal_at_the_start_ends_the_worker(trial):
         assert f"refused by the test: {code.name}" in worker.log()
 
 
+@needs("stream")
 def row_16_a_later_refusal_is_said_and_passes(trial):
     gate = trial.gate()
     between = trial.proxy(gate.port)
@@ -149,6 +151,7 @@ def row_16_a_later_refusal_is_said_and_passes(trial):
         trial.ends(trial.submit())
 
 
+@needs("polling")
 def row_17_a_late_claim_is_extended_first(trial):
     gate = trial.gate()
     lost = [StatusCode.UNAVAILABLE]

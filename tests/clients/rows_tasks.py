@@ -5,6 +5,7 @@ import signal
 import time
 from contextlib import suppress
 
+from features import needs
 from harness import until
 
 S = 10**9
@@ -15,6 +16,7 @@ BLOCK = {"do": "block"}
 LONG_LEASE_S = 600
 
 
+@needs("lifecycle")
 def row_25_what_runs_on_is_given_back(trial):
     worker = trial.worker(concurrency=3)
     tasks = [trial.submit(step, maxAttempts=1) for step in (WAIT, STAY, STAY)]
@@ -39,6 +41,7 @@ def are_back(trial, tasks):
     assert sorted(task["uuid"] for task in claimed) == sorted(tasks)
 
 
+@needs("lifecycle")
 def row_25_a_handler_that_blocks_is_left_behind(trial):
     worker = trial.worker(concurrency=2)
     tasks = [trial.submit(step, maxAttempts=1) for step in (WAIT, BLOCK)]
@@ -49,6 +52,7 @@ def row_25_a_handler_that_blocks_is_left_behind(trial):
     are_back(trial, tasks)
 
 
+@needs("lifecycle")
 def row_25_a_second_signal_ends_the_wait(trial):
     worker = trial.worker(grace_s=600)
     uuid = trial.submit(WAIT, maxAttempts=1)
@@ -62,16 +66,17 @@ def row_25_a_second_signal_ends_the_wait(trial):
     are_back(trial, [uuid])
 
 
-def row_10_a_task_of_another_version_comes_back_soon(trial):
+def row_10_a_task_of_another_version_uses_no_attempt(trial):
     old = trial.worker(functions=["values"])
-    unknown, misfit = trial.submit(maxAttempts=1), trial.submit(arguments={"stepz": []}, maxAttempts=1)
+    unknown = trial.submit(maxAttempts=1)
+    misfit = trial.submit(function="values", arguments={"integer": "seven"}, maxAttempts=1)
     for uuid in (unknown, misfit):
-        # The third time it waits no longer than the first.
-        task = until(lambda uuid=uuid: tried(trial, uuid, 3), "three tries")
-        assert int(task["notBefore"]) - int(task["updateTime"]) == S
-        assert task["currentState"] == "submitted"
+        until(lambda uuid=uuid: int(trial.task(uuid)["task"].get("attempt", 0)) > 1, "a second claim")
+        task = trial.task(uuid)["task"]
+        assert task["lastError"]
+        assert "failedAttempts" not in task
     trial.call("CancelTask", uuid=misfit)
-    # The old worker could win every further claim. The pause ensures that it holds no task when it is killed.
+    # The pause ensures that the old worker holds no task when it is killed.
     trial.call("SetQueue", queue=trial.queue, paused=True)
     until(lambda: trial.state(unknown) == "submitted", "the last release")
     old.kill()
@@ -88,6 +93,7 @@ def tried(trial, uuid, times):
     return task if is_back and task["currentState"] != "submitted-working" else None
 
 
+@needs()
 def row_11_no_more_tasks_than_free_slots(trial):
     worker = trial.worker(concurrency=2)
     tasks = [trial.submit(WAIT) for _ in range(5)]
@@ -132,6 +138,18 @@ def row_11_blocked_worker_releases_tasks_in_transit(trial):
     blocked.do("go")
 
 
+@needs()
+def row_18_heartbeats_keep_a_lease(trial):
+    worker = trial.worker(lease_s=3)
+    uuid = trial.submit(WAIT, maxAttempts=1)
+    began = worker.wait("begun", uuid)["time"]
+    until(lambda: time.monotonic() > began + 6, "two leases")
+    worker.do("go")
+    trial.ends(uuid)
+    trial.ends(trial.submit())
+
+
+@needs("lifecycle")
 def row_18_a_handler_that_blocks_keeps_its_lease(trial):
     worker = trial.worker(lease_s=3)
     uuid = trial.submit({"do": "spin", "s": 7})
@@ -140,6 +158,7 @@ def row_18_a_handler_that_blocks_keeps_its_lease(trial):
     assert len(worker.of("begun")) == 1
 
 
+@needs("lifecycle")
 def row_18_a_lease_counts_from_before_the_request(trial):
     """So a handler without a server is cancelled before another worker can have its task."""
     between = trial.proxy()
@@ -155,6 +174,7 @@ def row_18_a_lease_counts_from_before_the_request(trial):
     assert cut_off.wait("cancelled", uuid)["time"] < again["time"]
 
 
+@needs("lifecycle", "stream")
 def row_19_what_is_lost_is_cancelled_and_dropped(trial):
     worker = trial.worker(grace_s=60, lease_s=LONG_LEASE_S)
     uuid = trial.submit(STAY, {"do": "return", "value": "first"}, retryBackoff=None)
@@ -171,6 +191,7 @@ def row_19_what_is_lost_is_cancelled_and_dropped(trial):
     assert trial.result(uuid) == "second"
 
 
+@needs("stream")
 def row_19_a_canceled_task_cancels_its_handler(trial):
     worker = trial.worker(lease_s=LONG_LEASE_S)
     uuid = trial.submit(WAIT)
@@ -180,6 +201,7 @@ def row_19_a_canceled_task_cancels_its_handler(trial):
     trial.ends(trial.submit())
 
 
+@needs("lifecycle")
 def row_20_a_killed_worker_gets_nothing_more(trial):
     killed = trial.worker(concurrency=8)
     killed.wait("begun", trial.submit({"do": "child", "s": 60}, WAIT))
@@ -202,21 +224,27 @@ def row_21_the_latest_progress_is_told(trial):
     began = time.monotonic()
     wanted = {"done": "100", "total": "100", "text": "rows"}
     until(lambda: trial.task(uuid)["task"].get("progress") == wanted, "the last of its reports")
-    acts = [act for stream in gate.streams() for request in stream.requests for act in request.acts]
-    told = [act for act in acts if act.extend.only_progress]
+    told = [act for act in gate.acts() if act.extend.only_progress]
     assert len(told) <= time.monotonic() - began + 2
     worker.do("go")
     trial.ends(uuid)
 
 
+@needs()
 def row_22_what_is_returned_is_the_result(trial):
     trial.worker()
     assert trial.result(trial.submit({"do": "return", "value": {"a": [1, None]}})) == {"a": [1, None]}
+
+
+@needs("lifecycle")
+def row_22_a_task_completes_although_its_result_is_too_large(trial):
+    trial.worker()
     found = trial.ends(trial.submit({"do": "return_long", "bytes": 70_000}))
     assert "65536" in found["resultMissing"].replace(",", "")
     assert "result" not in found
 
 
+@needs()
 def row_23_a_failure_says_why(trial):
     worker = trial.worker(concurrency=2)
     step = {"do": "fail", "text": "no mail", "cause": "no route"}

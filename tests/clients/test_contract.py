@@ -7,12 +7,15 @@ import rows_batches
 import rows_calls
 import rows_faults
 import rows_limits
+import rows_policy
 import rows_prefetch
+import rows_rejections
 import rows_shared_submits
 import rows_steps
 import rows_streams
 import rows_tasks
-from harness import ADAPTERS
+from features import CAPABILITIES, IS_RELEASED_SERVER, applies, needs_of
+from harness import WORKERS
 
 MODULES = [
     rows_streams,
@@ -24,6 +27,8 @@ MODULES = [
     rows_batches,
     rows_prefetch,
     rows_shared_submits,
+    rows_rejections,
+    rows_policy,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.
@@ -39,17 +44,36 @@ SLOW_ROWS = {
     rows_calls.row_02_the_next_node_is_asked,
     rows_calls.row_27_an_unreachable_server_is_logged,
     rows_limits.row_28_no_time_of_that_length_has_more,
+    rows_rejections.row_68_a_running_worker_survives_any_status,
     rows_streams.row_03_a_silent_link_is_left,
     rows_streams.row_14_a_silent_node_is_left,
-    rows_streams.row_15_without_streams_it_goes_on_with_calls,
     rows_streams.row_16_a_later_refusal_is_said_and_passes,
     rows_tasks.row_11_blocked_worker_releases_tasks_in_transit,
     rows_tasks.row_18_a_handler_that_blocks_keeps_its_lease,
     rows_tasks.row_18_a_lease_counts_from_before_the_request,
+    rows_tasks.row_18_heartbeats_keep_a_lease,
     rows_tasks.row_24_what_comes_next_waits_for_room,
     rows_tasks.row_25_a_handler_that_blocks_is_left_behind,
     rows_tasks.row_25_what_runs_on_is_given_back,
 }
+# These run a second time without a stream: one for each operation and capability.
+POLLING_ROWS = [
+    rows_tasks.row_11_no_more_tasks_than_free_slots,
+    rows_tasks.row_18_heartbeats_keep_a_lease,
+    rows_tasks.row_24_what_comes_next_waits_for_room,
+    rows_limits.row_29_a_stopped_worker_says_what_was_used,
+    rows_limits.row_30_a_refusal_pauses_one_key_and_no_other,
+    rows_faults.row_39_a_permanently_rejected_completion_is_not_retried,
+    rows_faults.row_42_a_failure_has_its_type_and_stack_trace,
+    rows_steps.row_46_children_return_their_results_or_errors,
+    rows_batches.row_50_a_batch_does_not_linger_on_an_ordered_queue,
+    rows_batches.row_51_each_task_has_its_own_outcome,
+    rows_policy.row_61_the_default_backoff_counts_only_failures,
+    rows_policy.row_62_declared_max_attempts_apply_to_a_task_without_any,
+    rows_policy.row_63_a_release_keeps_an_operators_priority_and_uses_no_attempt,
+    rows_policy.row_64_a_task_that_one_worker_cannot_run_goes_to_another,
+    rows_policy.row_65_queues_are_served_in_proportion_to_their_weights,
+]
 
 
 def known_failures():
@@ -62,22 +86,29 @@ def known_failures():
 KNOWN = known_failures()
 
 
-def marks(client, row):
-    """A known failure that passes fails the suite: its line has to go."""
-    reason = KNOWN.pop((client, row.__name__), None)
-    is_slow = client not in QUICK_CLIENTS or row in SLOW_ROWS
-    tier = [pytest.mark.slow] if is_slow else []
-    return tier if reason is None else [*tier, pytest.mark.xfail(reason=reason, strict=True)]
+def parameter(row, client, polls):
+    name = f"{row.__name__}-polling" if polls else row.__name__
+    marks = []
+    if polls or client not in QUICK_CLIENTS or row in SLOW_ROWS:
+        marks.append(pytest.mark.slow)
+    if IS_RELEASED_SERVER and (missing := needs_of(row) & CAPABILITIES):
+        marks.append(pytest.mark.skip(f"optional: a released server lacks {sorted(missing)}"))
+    # A known failure that passes fails the suite: its line has to go.
+    if reason := KNOWN.pop((client, name), None):
+        marks.append(pytest.mark.xfail(reason=reason, strict=True))
+    return pytest.param(row, client, polls, id=f"{name}-{client}", marks=marks)
 
 
 PARAMETERS = [
-    pytest.param(row, client, id=f"{row.__name__}-{client}", marks=marks(client, row))
-    for row in ROWS
-    for client in ADAPTERS
+    parameter(row, client, polls)
+    for polls, rows in ((False, ROWS), (True, POLLING_ROWS))
+    for row in rows
+    for client in WORKERS
+    if applies(row, client, polls)
 ]
 assert not KNOWN, f"known_failures.txt names rows or clients that there aren't: {list(KNOWN)}"
 
 
-@pytest.mark.parametrize(("row", "client"), PARAMETERS)
-def test_contract(outcomes, row, client):
-    outcomes[row, client].result()
+@pytest.mark.parametrize(("row", "client", "polls"), PARAMETERS)
+def test_contract(outcomes, row, client, polls):
+    outcomes[row, client, polls].result()

@@ -1,0 +1,36 @@
+"""Which rows apply to which adapter. README.md describes the features."""
+
+import os
+from collections.abc import Callable
+
+FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
+CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues"}
+"""What a row may need of the server. Released servers announce none of them."""
+
+IS_RELEASED_SERVER = os.environ.get("CORNDOGS_CONTRACT_SERVER") == "released"
+# The client libraries have all features.
+_WORKER_FEATURES = {
+    "cli": FEATURES - {"library"},
+    "external": set(os.environ.get("CORNDOGS_CONTRACT_FEATURES", "stream").split()),
+}
+assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_CONTRACT_FEATURES may contain only {sorted(FEATURES)}"
+
+
+def needs(*names: str) -> Callable:
+    """Declares the features and capabilities that a row needs beyond a basic worker. Other rows need `library`."""
+    assert set(names) <= FEATURES | CAPABILITIES, names
+
+    def declare(row: Callable) -> Callable:
+        row.needs = set(names)
+        return row
+
+    return declare
+
+
+def needs_of(row: Callable) -> set[str]:
+    return getattr(row, "needs", {"library"})
+
+
+def applies(row: Callable, client: str, polls: bool) -> bool:
+    wanted = needs_of(row) - CAPABILITIES | ({"polling"} if polls else set())
+    return wanted <= _WORKER_FEATURES.get(client, FEATURES)

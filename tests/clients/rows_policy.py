@@ -1,0 +1,94 @@
+"""Rows of the contract about what the server decides for all workers: delays, releases, and the choice of tasks."""
+
+from features import needs
+from harness import until
+from rows_faults import FAIL
+from rows_tasks import WAIT, S, are_back, tried
+
+
+def with_earlier_attempts(trial, count, *steps, not_tried):
+    """Submits a task without a backoff, and fails this many attempts without a delay. No worker may be running."""
+    # The priority puts it ahead of tasks that have had fewer attempts.
+    uuid = trial.submit(*steps, maxAttempts=100, priority=count)
+    for _ in range(count):
+        task = until(lambda: trial.call("GetNextTask", queue=trial.queue).get("task"), "a claim")
+        assert task["uuid"] == uuid
+        trial.call("FailTask", uuid=uuid, attempt=task["attempt"], message="earlier", notTried=not_tried)
+    return uuid
+
+
+@needs()
+def row_61_the_default_backoff_counts_only_failures(trial):
+    delays = {
+        with_earlier_attempts(trial, count, WAIT, FAIL, not_tried=not_tried): delay_s
+        for count, not_tried, delay_s in ((3, False, 8), (9, True, 1), (13, False, 300))
+    }
+    worker = trial.worker(concurrency=3)
+    until(lambda: len(worker.of("begun")) == 3, "three handlers")
+    # Another attempt would replace the delay.
+    trial.call("SetQueue", queue=trial.queue, paused=True)
+    worker.do("go")
+    for uuid, delay_s in delays.items():
+        task = until(lambda uuid=uuid: tried(trial, uuid, 1), "the failure")
+        assert int(task["notBefore"]) - int(task["updateTime"]) == delay_s * S
+
+
+def row_62_declared_max_attempts_apply_to_a_task_without_any(trial):
+    worker = trial.worker(max_attempts=1)
+    for uuid, last in {trial.submit(FAIL): [True], trial.submit(FAIL, maxAttempts=2): [False, True]}.items():
+        assert int(trial.ends(uuid, "dead")["task"]["attempt"]) == len(last)
+        assert [event["last"] for event in worker.of("begun", uuid)] == last
+
+
+@needs("release")
+def row_63_a_release_keeps_an_operators_priority_and_uses_no_attempt(trial):
+    worker = trial.worker()
+    uuid = trial.submit(WAIT, maxAttempts=1)
+    worker.wait("begun", uuid)
+    trial.call("UpdateTask", uuid=uuid, newState="submitted-working", autoTargetState="submitted", priority=99)
+    worker.process.terminate()
+    assert worker.ended() == 0
+    task = trial.task(uuid)["task"]
+    assert (task.get("priority"), task.get("failedAttempts")) == ("99", None)
+    are_back(trial, [uuid])
+
+
+@needs("library", "release")
+def row_64_a_task_that_one_worker_cannot_run_goes_to_another(trial):
+    # A delay that grows with the attempts and applies to all workers would outlast this row.
+    uuid = with_earlier_attempts(trial, 12, not_tried=True)
+    trial.worker(functions=["values"], concurrency=8)
+    until(lambda: trial.task(uuid)["task"]["lastError"] != "earlier", "the release")
+    trial.worker()
+    assert "failedAttempts" not in trial.ends(uuid)["task"]
+
+
+@needs("weights", "queue_weights")
+def row_65_queues_are_served_in_proportion_to_their_weights(trial):
+    queue = f"{trial.queue}-heavy"
+    for _ in range(12):
+        trial.submit(priority=9)
+    heavy = [trial.submit(queue=queue) for _ in range(12)]
+    worker = trial.worker(queue_weights={queue: 3})
+    until(lambda: len(worker.of("begun")) >= 12, "twelve tasks")
+    assert 8 <= sum(event["task"] in heavy for event in worker.of("begun")[:12]) <= 10
+
+
+@needs("stream", "weights")
+def row_66_without_capabilities_a_worker_uses_the_earlier_operations(trial):
+    """A worker can fail over to a node that has not been upgraded yet."""
+    gate = trial.gate()
+    between = trial.proxy(gate.port)
+    worker = trial.worker(between.address, queue_weights={trial.queue: 2})
+    trial.ends(trial.submit())
+    gate.answer = lambda response: response.ClearField("capabilities") or response
+    between.cut()
+    until(lambda: len(gate.streams()) > 1, "the next stream")
+    trial.ends(trial.submit(FAIL, maxAttempts=1), "dead")
+    uuid = trial.submit(WAIT, maxAttempts=1)
+    worker.wait("begun", uuid)
+    worker.logs("(?i)weight")
+    worker.process.terminate()
+    assert worker.ended() == 0
+    are_back(trial, [uuid])
+    assert not any(act.HasField("release") or act.fail.HasField("fallback_backoff") for act in gate.acts())
