@@ -12,12 +12,13 @@ use uuid::Uuid;
 
 use crate::placeholder::Placeholder;
 use crate::proto::{
-    CancelTaskRequest, CompleteTaskRequest, ExtendTaskRequest, GetNextTasksRequest,
-    GetQueueAndStateCountsRequest, GetQueuesRequest, GetTaskStateByIdRequest,
-    GetTaskStateCountsRequest, SubmitTaskRequest, SubmitTasksRequest,
+    CancelTaskRequest, CompleteTaskRequest, ExtendTaskRequest, FailTaskRequest,
+    GetNextTasksRequest, GetNextTasksResponse, GetQueueAndStateCountsRequest, GetQueuesRequest,
+    GetTaskStateByIdRequest, GetTaskStateCountsRequest, SubmitTaskRequest, SubmitTasksRequest,
 };
-use crate::retry::{CallPolicy, NodeClient, Nodes, TriedResponse};
+use crate::retry::{CallPolicy, NodeClient, Nodes, PublicClient, TriedResponse};
 use crate::shared_submits::SharedSubmits;
+use crate::task::Origin;
 use crate::task_requests::{extend_request, progress_request};
 use crate::{Claim, Completion, Error, Failure, Options, Progress, Submit, Task, Update, proto};
 
@@ -50,14 +51,15 @@ impl fmt::Debug for Client {
 }
 
 impl Options {
-    /// Creates a client that connects on first use. Must be called within a tokio runtime.
+    /// Creates a client that connects on first use. Must be called within a tokio runtime, which drives the connections
+    /// and must keep running while other runtimes use the client.
     ///
     /// # Errors
     /// [`Error::Options`] if there is no address, an address is invalid, a duration is out of range, or the token file
     /// can't be read.
     pub fn build(self) -> Result<Client, Error> {
-        let (channels, token) = self.connections()?;
-        let nodes = Arc::new(Nodes::new(channels, &token, self));
+        let (endpoints, token) = self.connections()?;
+        let nodes = Arc::new(Nodes::new(endpoints, &token, self));
         let submits = Arc::new(SharedSubmits::new(nodes.clone()));
         Ok(Client { nodes, submits })
     }
@@ -99,8 +101,8 @@ impl Client {
     /// Returns the generated gRPC client for the node that responded last, for calls that have no method here. It does
     /// not retry calls or send idempotency keys.
     #[must_use]
-    pub fn service(&self) -> NodeClient {
-        self.nodes.service()
+    pub fn service(&self) -> PublicClient {
+        self.nodes.public_client()
     }
 
     /// Builds a task with a JSON payload. Call [`Submit::send`] to submit it.
@@ -144,7 +146,7 @@ impl Client {
     pub(crate) async fn send_submit(&self, request: SubmitTaskRequest) -> Result<Task, Error> {
         let answer = self.submits.submit(request).await?;
         let existing = answer.existing;
-        let task = required_task(answer.task)?;
+        let task = submitted_task(answer.task.ok_or(Error::NotFound)?)?;
         Ok(Task { existing, ..task })
     }
 
@@ -170,7 +172,7 @@ impl Client {
         let rpc = NodeClient::submit_tasks;
         let mut answer = self.nodes.call(&policy, request, rpc).await?.message;
         placeholder.restore_payloads(&mut answer.tasks);
-        convert_tasks(answer.tasks)
+        answer.tasks.into_iter().map(submitted_task).collect()
     }
 
     /// Returns a task, live or archived; `None` if there is none with this uuid.
@@ -200,29 +202,24 @@ impl Client {
     /// # Errors
     /// The errors of any [`Client`] call.
     pub async fn claim_many(&self, claim: Claim, max: u32) -> Result<Vec<Task>, Error> {
-        Ok(self.claim_with_try_count(claim, max).await?.message)
+        let tasks = self.send_claim(claim, max).await?.message.tasks;
+        tasks.into_iter().map(Task::try_from).collect()
     }
 
-    /// Like [`Self::claim_many`], but also returns the number of tries.
-    pub(crate) async fn claim_with_try_count(
+    pub(crate) async fn send_claim(
         &self,
         claim: Claim,
         max: u32,
-    ) -> Result<TriedResponse<Vec<Task>>, Error> {
+    ) -> Result<TriedResponse<GetNextTasksResponse>, Error> {
         let call = CallPolicy::write().with_wait(claim.wait);
         let request = GetNextTasksRequest {
             next: Some(claim.request),
             max_tasks: i32::try_from(max).unwrap_or(i32::MAX),
             ..Default::default()
         };
-        let answer = self
-            .nodes
+        self.nodes
             .call(&call, request, NodeClient::get_next_tasks)
-            .await?;
-        Ok(TriedResponse {
-            message: convert_tasks(answer.message.tasks)?,
-            tries: answer.tries,
-        })
+            .await
     }
 
     /// Completes a task.
@@ -278,7 +275,7 @@ impl Client {
     ) -> Result<(Task, Option<Task>), Error> {
         let answer = self.write(request, NodeClient::complete_task).await?;
         self.nodes.warn_once(&answer.warnings);
-        let next = answer.next_task.map(Task::try_from).transpose()?;
+        let next = answer.next_task.map(submitted_task).transpose()?;
         Ok((required_task(answer.task)?, next))
     }
 
@@ -298,19 +295,25 @@ impl Client {
     /// # Errors
     /// [`Error::LeaseLost`] or [`Error::NotFound`] if the task's attempt or state no longer matches `held`.
     pub async fn fail(&self, held: &Task, failure: Failure) -> Result<Task, Error> {
-        let request = failure.into_request(held);
+        self.send_failure(failure.into_request(held)).await
+    }
+
+    pub(crate) async fn send_failure(&self, request: FailTaskRequest) -> Result<Task, Error> {
         let answer = self.write(request, NodeClient::fail_task).await?;
         self.nodes.warn_once(&answer.warnings);
         required_task(answer.task)
     }
 
-    /// Cancels a task.
+    /// Cancels a task. If a submit returned `known`, the task is canceled even if it is running or dead by now.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] or [`Error::NotFound`] if the task's attempt or state no longer matches `known`. In that
-    /// case, fetch the task again.
+    /// [`Error::NotFound`] if the task has finished. If another call returned `known`, also [`Error::LeaseLost`] or
+    /// [`Error::NotFound`] if the task's attempt or state has changed. In that case, fetch the task again.
     pub async fn cancel(&self, known: &Task) -> Result<Task, Error> {
-        let request = CancelTaskRequest::from(known);
+        let mut request = CancelTaskRequest::from(known);
+        if let Origin::Submit = known.origin {
+            (request.current_state, request.attempt) = Default::default();
+        }
         let answer = self.write(request, NodeClient::cancel_task).await?;
         required_task(answer.task)
     }
@@ -401,6 +404,7 @@ fn required_task(answered: Option<proto::Task>) -> Result<Task, Error> {
     answered.ok_or(Error::NotFound)?.try_into()
 }
 
-fn convert_tasks(tasks: Vec<proto::Task>) -> Result<Vec<Task>, Error> {
-    tasks.into_iter().map(Task::try_from).collect()
+fn submitted_task(task: proto::Task) -> Result<Task, Error> {
+    let origin = Origin::Submit;
+    Task::try_from(task).map(|task| Task { origin, ..task })
 }

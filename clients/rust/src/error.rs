@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 
 /// The longest `Retry-After` that is honored, so that a wrong header can't stop a worker for days.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
+const REASON_HEADER: &str = "corndogs-reason";
 
 /// The reason why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -96,33 +97,25 @@ impl Error {
     pub fn is_lost(&self) -> bool {
         matches!(self, Self::LeaseLost(_) | Self::NotFound)
     }
-
-    /// Whether every attempt that makes the same request would be rejected.
-    pub(crate) fn is_permanent(&self) -> bool {
-        match self {
-            Self::Invalid(_) | Self::AlreadyExists(_) | Self::Payload(_) => true,
-            // Other failed preconditions have the same code as a lost lease.
-            Self::LeaseLost(why) => !why.contains("lease is no longer valid"),
-            Self::Refused(status) => {
-                matches!(status.code(), Code::PermissionDenied | Code::Unimplemented)
-            }
-            _ => false,
-        }
-    }
 }
 
-impl From<Status> for Error {
-    fn from(status: Status) -> Self {
-        let message = status.message().to_owned();
-        match status.code() {
-            Code::FailedPrecondition => Self::LeaseLost(message),
-            Code::AlreadyExists => Self::AlreadyExists(message),
-            // `OutOfRange` means that a message is too large.
-            Code::InvalidArgument | Code::OutOfRange => Self::Invalid(message),
-            Code::ResourceExhausted => Self::Exhausted(message),
-            _ => Self::Refused(Box::new(status)),
-        }
+/// Builds the status that a call would return for a rejection.
+pub(crate) fn rejection(code: Code, message: impl Into<String>, reason: &str) -> Status {
+    let mut status = Status::new(code, message);
+    if let Ok(reason) = reason.parse() {
+        status.metadata_mut().insert(REASON_HEADER, reason);
     }
+    status
+}
+
+/// The reason that came with a rejection.
+pub(crate) fn reason_header(status: &Status) -> Option<&str> {
+    let reason = status.metadata().get(REASON_HEADER)?.to_str().ok();
+    reason.filter(|reason| !reason.is_empty())
+}
+
+pub(crate) fn no_response() -> Status {
+    Status::deadline_exceeded("the node did not respond in time")
 }
 
 /// Whether a retry on another node may succeed.
@@ -130,9 +123,8 @@ pub(crate) fn is_retryable(status: &Status) -> bool {
     match status.code() {
         // The write may have taken effect. Retrying is safe, because all tries carry the same idempotency key.
         Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled => true,
-        // A status with a source comes from a broken connection, not from the server. A gateway's error page can't be
-        // decoded as gRPC.
-        Code::Internal => status.source().is_some() || retry_after(status.metadata()).is_some(),
+        // A status with a source comes from a broken connection, not from the server.
+        Code::Internal => status.source().is_some(),
         _ => false,
     }
 }

@@ -8,16 +8,16 @@ use crate::convert::{to_s, truncate_utf8};
 use crate::proto::{ErrorDetails, FailTaskRequest};
 
 /// The longest message that the server accepts.
-const MAX_MESSAGE_BYTES: usize = 1024;
+pub const MAX_MESSAGE_BYTES: usize = 1024;
 const MAX_TYPE_BYTES: usize = 255;
 const MAX_STACK_BYTES: usize = 8 << 10;
 /// The maximum retry delay that the server accepts: 365 days.
-const MAX_RETRY_S: i64 = 365 * 24 * 3600;
+pub const MAX_RETRY_S: i64 = 365 * 24 * 3600;
 /// The value of `retry_after` that means no more attempts.
-const NO_RETRY: i64 = -1;
+pub const NO_RETRY: i64 = -1;
 
-/// Why an attempt failed, and when to retry the task. By default, the task is retried after its own backoff, or
-/// immediately if it has none.
+/// Why an attempt failed, and when to retry the task. By default, the task is retried after its own backoff. If it
+/// has none, a worker applies its [retry delay](crate::Worker::retry_delay), and `Client::fail` applies no delay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "pass it to `Client::fail`, or return it as `Outcome::Failed`"]
 pub struct Failure {
@@ -25,8 +25,8 @@ pub struct Failure {
     /// As in the request, where 0 means the task's own backoff.
     retry_after_s: i64,
     not_tried: bool,
-    pub(crate) used: BTreeMap<String, i64>,
-    pub(crate) pause_limits: Vec<String>,
+    used: BTreeMap<String, i64>,
+    pause_limits: Vec<String>,
     details: Option<Box<ErrorDetails>>,
 }
 

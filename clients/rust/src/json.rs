@@ -36,6 +36,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn doubles_are_decoded_exactly() {
+        let number = -97.645_600_342_637_05_f64;
+        let decoded: f64 = serde_json::from_slice(&encode(&number).unwrap()).unwrap();
+        assert_eq!(decoded.to_bits(), number.to_bits());
+    }
+
+    #[test]
     fn numbers_that_would_become_null_are_rejected() {
         assert!(encode(&BTreeMap::from([("rate", f64::INFINITY)])).is_err());
         assert!(encode(&[Some(f32::NAN)]).is_err());

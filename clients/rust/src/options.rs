@@ -4,7 +4,7 @@ use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use crate::Error;
 use crate::token::Token;
@@ -87,8 +87,8 @@ impl Options {
         self
     }
 
-    /// The timeout of one try, after which the next node is tried. The default is 5 s. A claim's wait time is added to
-    /// it.
+    /// The timeout of one try, after which the next node is tried. The default is 5 s. A try uses at most a third of
+    /// [`Self::retry_for`]. A claim's wait time is added to it.
     #[must_use]
     pub fn call_timeout(mut self, timeout: Duration) -> Self {
         self.call_timeout = timeout;
@@ -128,11 +128,16 @@ impl Options {
         self
     }
 
-    /// Returns a connection to each node, and the token to send with calls.
+    /// The timeout of one try, which leaves time for tries on other nodes.
+    pub(crate) fn try_timeout(&self) -> Duration {
+        self.call_timeout.min(self.retry_for / 3)
+    }
+
+    /// Returns the endpoint of each node, and the token to send with calls.
     ///
     /// # Errors
     /// As [`Self::build`].
-    pub(crate) fn connections(&self) -> Result<(Vec<Channel>, Token), Error> {
+    pub(crate) fn connections(&self) -> Result<(Vec<Endpoint>, Token), Error> {
         let wrong = |what: &str| Err(Error::Options(what.to_owned()));
         if !(1..=MAX_ADDRESSES).contains(&self.addresses.len()) {
             return wrong("addresses: 1 to 100 are required");
@@ -147,14 +152,13 @@ impl Options {
         }
         let endpoints = self.addresses.iter().map(|address| self.endpoint(address));
         let endpoints = endpoints.collect::<Result<Vec<Endpoint>, Error>>()?;
-        let channels = endpoints.iter().map(Endpoint::connect_lazy).collect();
         let variable = || std::env::var_os(TOKEN_ENV_VAR).filter(|path| !path.is_empty());
         let token_file = self.token_file.clone();
         let token = match token_file.or_else(|| variable().map(PathBuf::from)) {
             Some(path) => Token::from_file(&path)?,
             None => Token::default(),
         };
-        Ok((channels, token))
+        Ok((endpoints, token))
     }
 
     /// The address of a node, for messages.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tonic::{Code, Status};
 
-use crate::error::retry_after;
+use crate::error::{reason_header, retry_after};
 use crate::log_throttle::LogThrottle;
 
 /// How long all nodes must be unresponsive before an outage is logged. This is longer than an election takes.
@@ -42,6 +42,9 @@ impl OutageLog {
         match why.code() {
             _ if retry_after(why.metadata()).is_some() => {
                 tracing::warn!("the gateway at {addresses} is throttling this client; retrying");
+            }
+            _ if reason_header(why) == Some("disk_full") => {
+                tracing::warn!("the server at {addresses} lacks disk space; retrying: {said}");
             }
             Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument => {
                 tracing::warn!("the server at {addresses} rejected this client; retrying: {said}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::convert::to_s;
-use crate::proto::{QueueSettings, SetQueueRequest};
+use crate::proto::{QueueSettings, RateLimit, SetQueueRequest};
 use crate::retry::NodeClient;
 use crate::{Client, Error};
 
@@ -65,7 +65,16 @@ impl QueueChange {
         self
     }
 
-    /// The maximum number of claims per second (a rate limit); 0 means unlimited.
+    /// Allows at most `amount` claims in any period of `per`, rounded up to whole seconds. This replaces the queue's
+    /// rate limit, including [`Self::max_claims_per_s`]; an amount of 0 removes it. Requires cluster version 6.
+    pub fn rate_limit(mut self, amount: i64, per: Duration) -> Self {
+        let per = to_s(per);
+        self.request.rate_limit = Some(RateLimit { amount, per });
+        self
+    }
+
+    /// The average number of claims per second; 0 means unlimited. Unlike [`Self::rate_limit`], this allows bursts of
+    /// up to twice as many claims in one second.
     pub fn max_claims_per_s(mut self, claims: i64) -> Self {
         self.request.max_claims_per_s = Some(claims);
         self
@@ -123,7 +132,12 @@ impl QueueChange {
 /// never end.
 fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<&'static str> {
     let has_order = asked.order_by.iter().any(|key| !key.is_empty());
+    let is_ignored = |limit: RateLimit| match limit.amount {
+        0 => settings.max_claims_per_s > asked.max_claims_per_s(),
+        _ => settings.rate_limit.is_none(),
+    };
     [
+        ("rate_limit", asked.rate_limit.is_some_and(is_ignored)),
         ("fair", asked.fair == Some(true) && !settings.fair),
         (
             "max_waiting_per_group",
@@ -176,5 +190,9 @@ mod tests {
         assert_eq!(ignored_setting(&asked, &settings), Some("fair"));
         settings.fair = true;
         assert_eq!(ignored_setting(&asked, &settings), Some("order_by"));
+        let asked = QueueChange::of("mail")
+            .rate_limit(5, Duration::from_secs(2))
+            .request;
+        assert_eq!(ignored_setting(&asked, &settings), Some("rate_limit"));
     }
 }

@@ -2,17 +2,19 @@
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
-use crate::error::{is_retryable, retry_after};
+use crate::error::{is_retryable, no_response, retry_after};
+use crate::gateway::GatewayChannel;
 use crate::outage_log::OutageLog;
 use crate::proto::GetTaskStateCountsRequest;
 use crate::proto::corndogs_service_client::CorndogsServiceClient;
@@ -20,12 +22,16 @@ use crate::token::Token;
 use crate::{Error, Options};
 
 /// The generated client of one node.
-pub type NodeClient = CorndogsServiceClient<InterceptedService<Channel, Token>>;
+pub type NodeClient = CorndogsServiceClient<InterceptedService<GatewayChannel, Token>>;
+/// The generated client as applications use it.
+pub type PublicClient = CorndogsServiceClient<InterceptedService<Channel, Token>>;
 
 /// The metadata by which the server recognizes a retry.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
 /// How many distinct warnings a client logs.
 const MAX_WARNINGS: usize = 1000;
+/// After callers have dropped this many tries on a silent node, it is considered hung.
+const MAX_DROPPED_TRIES: u32 = 2;
 
 /// How a call is made: its idempotency key and its timeouts.
 #[derive(Clone)]
@@ -91,9 +97,33 @@ pub struct TriedResponse<R> {
     pub tries: u32,
 }
 
+/// The connection to one node.
+struct Node {
+    endpoint: Endpoint,
+    channel: Channel,
+    /// When the node last responded on this channel.
+    last_response: Option<Instant>,
+    dropped_tries: u32,
+}
+
+/// Notices a try that its caller drops. A caller with a short deadline would otherwise never leave a hung node.
+struct TryGuard<'a> {
+    nodes: &'a Nodes,
+    number: usize,
+    begin: Instant,
+}
+
+impl Drop for TryGuard<'_> {
+    fn drop(&mut self) {
+        self.nodes.record_silence(self.number, self.begin, 1);
+    }
+}
+
 /// The nodes of a cluster.
 pub struct Nodes {
-    services: Vec<NodeClient>,
+    nodes: Vec<Mutex<Node>>,
+    /// The runtime that drives the connections.
+    pub runtime: Handle,
     /// The index of the node to try first, which is the last one that responded.
     preferred: AtomicUsize,
     outage: OutageLog,
@@ -105,16 +135,18 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn new(channels: Vec<Channel>, token: &Token, options: Options) -> Self {
-        let services = channels.into_iter().map(|channel| {
-            let service = NodeClient::new(InterceptedService::new(channel, token.clone()));
-            service.max_decoding_message_size(options.max_message)
-        });
-        let services: Vec<NodeClient> = services.collect();
+    pub fn new(endpoints: Vec<Endpoint>, token: &Token, options: Options) -> Self {
         // Start at a random node, to spread clients across the cluster.
-        let first = random_below(services.len() as u64) as usize;
+        let first = random_below(endpoints.len() as u64) as usize;
+        let nodes = endpoints.into_iter().map(|endpoint| Node {
+            channel: endpoint.connect_lazy(),
+            endpoint,
+            last_response: None,
+            dropped_tries: 0,
+        });
         Self {
-            services,
+            nodes: nodes.map(Mutex::new).collect(),
+            runtime: Handle::current(),
             preferred: AtomicUsize::new(first),
             outage: OutageLog::new(),
             token: token.clone(),
@@ -155,16 +187,27 @@ impl Nodes {
         }
     }
 
-    /// Returns the client of the preferred node.
-    pub fn service(&self) -> NodeClient {
-        self.services[self.preferred.load(Ordering::Relaxed) % self.services.len()].clone()
+    fn node(&self, number: usize) -> MutexGuard<'_, Node> {
+        self.nodes[number]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the client of the preferred node, with its index for [`Self::record_failure`] and
-    /// [`Self::record_success`].
-    pub fn preferred_node(&self) -> (usize, NodeClient) {
-        let number = self.preferred.load(Ordering::Relaxed) % self.services.len();
-        (number, self.services[number].clone())
+    /// The index of the node to try first.
+    pub fn preferred(&self) -> usize {
+        self.preferred.load(Ordering::Relaxed)
+    }
+
+    pub fn client(&self, number: usize) -> NodeClient {
+        let channel = GatewayChannel(self.node(number).channel.clone());
+        NodeClient::new(InterceptedService::new(channel, self.token.clone()))
+            .max_decoding_message_size(self.options.max_message)
+    }
+
+    pub fn public_client(&self) -> PublicClient {
+        let channel = self.node(self.preferred()).channel.clone();
+        PublicClient::new(InterceptedService::new(channel, self.token.clone()))
+            .max_decoding_message_size(self.options.max_message)
     }
 
     pub fn options(&self) -> &Options {
@@ -174,6 +217,51 @@ impl Nodes {
     /// Records that a node served a call.
     pub fn record_success(&self, number: usize) {
         self.outage.record_success(self.options.address(number));
+        let mut node = self.node(number);
+        (node.last_response, node.dropped_tries) = (Some(Instant::now()), 0);
+    }
+
+    /// Counts tries that ended without a response, unless the node has responded to another call since `begin`.
+    fn record_silence(&self, number: usize, begin: Instant, tries: u32) {
+        let mut node = self.node(number);
+        if node.last_response < Some(begin) {
+            node.dropped_tries += tries;
+        }
+        if node.dropped_tries < MAX_DROPPED_TRIES {
+            return;
+        }
+
+        node.dropped_tries = 0;
+        self.prefer_next(number);
+        // A proxy may have dropped the connection silently. One that has never worked may still be connecting.
+        if node.last_response.take().is_some() {
+            let _runtime = self.runtime.enter();
+            node.channel = node.endpoint.connect_lazy();
+        }
+    }
+
+    /// Waits for the response to one try.
+    pub async fn try_once<R>(
+        &self,
+        number: usize,
+        limit: Duration,
+        response: impl Future<Output = Result<R, Status>>,
+    ) -> Result<R, Status> {
+        let (nodes, begin) = (self, Instant::now());
+        let guard = TryGuard {
+            nodes,
+            number,
+            begin,
+        };
+        let response = tokio::time::timeout(limit, response).await;
+        std::mem::forget(guard);
+
+        let response = response.unwrap_or_else(|_| Err(no_response()));
+        // tonic's own timer may have ended the try.
+        if response.is_err() && begin.elapsed() >= limit {
+            self.record_silence(number, begin, MAX_DROPPED_TRIES);
+        }
+        response
     }
 
     /// Records that a node failed to serve a call, and prefers the next node. Returns the delay before the next try.
@@ -205,19 +293,18 @@ impl Nodes {
         let mut tries = 0;
         loop {
             tries += 1;
-            let number = self.preferred.load(Ordering::Relaxed) % self.services.len();
+            let number = self.preferred();
             let left = total.saturating_sub(begin.elapsed());
-            let limit =
-                (self.options.call_timeout + call.wait).min(left.max(Duration::from_millis(1)));
-            let address = self.options.address(number);
-            let mut service = self.services[number].clone();
+            let limit = left.min(self.options.try_timeout() + call.wait);
+            let limit = limit.max(Duration::from_millis(1));
+            let mut service = self.client(number);
             let asked = async {
                 if self.outage.is_logged() && !call.wait.is_zero() {
                     // A waiting claim doesn't reveal whether the server has recovered, but a call for counts returns
                     // immediately.
                     let counts = GetTaskStateCountsRequest::default();
                     service.get_task_state_counts(counts).await?;
-                    self.outage.record_success(address);
+                    self.record_success(number);
                 }
                 rpc(
                     &mut service,
@@ -225,15 +312,9 @@ impl Nodes {
                 )
                 .await
             };
-            let answer = tokio::time::timeout(limit, asked).await;
-            let late = |_| {
-                Err(Status::deadline_exceeded(
-                    "the node did not respond in time",
-                ))
-            };
-            let status = match answer.unwrap_or_else(late) {
+            let status = match self.try_once(number, limit, asked).await {
                 Ok(response) => {
-                    self.outage.record_success(address);
+                    self.record_success(number);
                     let message = response.into_inner();
                     return Ok(TriedResponse { message, tries });
                 }
@@ -243,7 +324,7 @@ impl Nodes {
                     status
                 }
                 Err(status) => {
-                    self.outage.record_success(address);
+                    self.record_success(number);
                     return Err(status.into());
                 }
             };
@@ -261,7 +342,7 @@ impl Nodes {
 
     /// Prefers the next node from now on, unless another call has already switched nodes.
     fn prefer_next(&self, number: usize) {
-        let next = (number + 1) % self.services.len();
+        let next = (number + 1) % self.nodes.len();
         let _ = self
             .preferred
             .compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -303,15 +384,13 @@ fn random_below(end: u64) -> u64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use tonic::transport::Endpoint;
-
     use super::*;
 
     #[tokio::test]
     async fn an_unknown_outcome_is_asked_for_again_by_the_same_key() {
-        let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+        let endpoint = Endpoint::from_static("http://127.0.0.1:1");
         let nodes = Nodes::new(
-            vec![channel],
+            vec![endpoint],
             &Token::default(),
             Options::new(["127.0.0.1:1"]),
         );
@@ -331,5 +410,16 @@ mod tests {
         let keys = keys.into_inner().unwrap();
         assert!(keys[0].is_some());
         assert_eq!(keys[0], keys[1]);
+    }
+
+    #[tokio::test]
+    async fn a_silent_node_leaves_time_for_another_try() {
+        let options = Options::new(["127.0.0.1:1"]).retry_for(Duration::from_secs(3));
+        let (nodes, tries) = (options.build().unwrap().nodes, AtomicUsize::new(0));
+        let rpc = async |_: &mut NodeClient, _| match tries.fetch_add(1, Ordering::Relaxed) {
+            0 => std::future::pending().await,
+            _ => Ok(Response::new(())),
+        };
+        nodes.call(&CallPolicy::read(), (), rpc).await.unwrap();
     }
 }

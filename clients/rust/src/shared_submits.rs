@@ -4,13 +4,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prost::Message;
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::Error;
-use crate::error::is_retryable;
+use crate::error::{is_retryable, rejection};
 use crate::placeholder::Placeholder;
 use crate::proto::{
     KeyedSubmit, SubmitEachRequest, SubmitResult, SubmitTaskRequest, SubmitTaskResponse,
@@ -134,15 +133,16 @@ impl SharedSubmits {
             Ok(waiting) => waiting,
             Err(in_flight) => return FirstTry::Alone(Some(in_flight)),
         };
-        let replied = match timeout(MAX_WAIT, &mut reply).await {
-            Ok(replied) => replied,
-            Err(_) => {
-                self.flush_if_unsent(message);
-                reply.await
-            }
-        };
-        // There is no reply if the runtime that sent the message has shut down.
-        replied.unwrap_or(FirstTry::Alone(None))
+        let mut replied = timeout(MAX_WAIT, &mut reply).await;
+        if replied.is_err() {
+            self.flush_if_unsent(message);
+            replied = timeout(self.nodes.options().try_timeout() + MAX_WAIT, reply).await;
+        }
+        match replied {
+            Ok(Ok(first_try)) => first_try,
+            // The runtime that sends the message is blocked, or has shut down.
+            _ => FirstTry::Alone(None),
+        }
     }
 
     /// Adds a submit to the next message, unless it can be sent immediately.
@@ -201,9 +201,9 @@ impl SharedSubmits {
         let in_flight = self.begin_message(&mut queue);
         // Dropping `in_flight` takes the lock.
         drop(queue);
-        if let Ok(runtime) = Handle::try_current() {
-            runtime.spawn(self.clone().send(waiting, in_flight));
-        }
+        // The caller's runtime may stop running as soon as its own submit has returned.
+        let message = self.clone().send(waiting, in_flight);
+        self.nodes.runtime.spawn(message);
     }
 
     /// Makes the first try of the submits that have not been canceled.
@@ -217,8 +217,8 @@ impl SharedSubmits {
         }
         let parts = waiting.into_iter().map(|each| (each.submit, each.reply));
         let (submits, replies): (Vec<_>, Vec<_>) = parts.unzip();
-        let (node, service) = self.nodes.preferred_node();
-        let response = self.try_message(service, submits).await;
+        let node = self.nodes.preferred();
+        let response = self.try_message(node, submits).await;
         match &response {
             Ok(_) => self.nodes.record_success(node),
             Err(status) if status.code() == Code::Unimplemented => {
@@ -244,16 +244,15 @@ impl SharedSubmits {
 
     async fn try_message(
         &self,
-        mut service: NodeClient,
+        node: usize,
         submits: Vec<KeyedSubmit>,
     ) -> Result<Vec<SubmitResult>, Status> {
-        let options = self.nodes.options();
-        let limit = options.call_timeout.min(options.retry_for);
+        let (mut service, limit) = (self.nodes.client(node), self.nodes.options().try_timeout());
         let mut request = self.nodes.request(SubmitEachRequest { submits });
         request.set_timeout(limit);
-        let late = |_| Status::deadline_exceeded("the node did not respond in time");
-        let response = timeout(limit, service.submit_each(request)).await;
-        Ok(response.map_err(late)??.into_inner().results)
+        let response = service.submit_each(request);
+        let response = self.nodes.try_once(node, limit, response).await?;
+        Ok(response.into_inner().results)
     }
 
     fn record_failure(&self, node: usize, status: Status) -> FirstTry {
@@ -264,7 +263,7 @@ impl SharedSubmits {
 
 fn status_of(result: &SubmitResult) -> Option<Status> {
     let code = Code::from(result.code);
-    (code != Code::Ok).then(|| Status::new(code, result.message.clone()))
+    (code != Code::Ok).then(|| rejection(code, &result.message, &result.reason))
 }
 
 fn into_response(

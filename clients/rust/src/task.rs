@@ -70,6 +70,20 @@ pub struct Task {
     pub costs: BTreeMap<String, i64>,
     /// The actual cost of the most recent attempt, if its worker reported one.
     pub used: BTreeMap<String, i64>,
+    pub(crate) origin: Origin,
+}
+
+/// The call that returned a snapshot. Comparisons of tasks ignore it.
+#[derive(Debug, Clone, Eq)]
+pub enum Origin {
+    Submit,
+    Other,
+}
+
+impl PartialEq for Origin {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// The maximum length of a progress text that the server accepts.
@@ -220,6 +234,7 @@ impl TryFrom<proto::Task> for Task {
             existing: false,
             costs: task.costs,
             used: task.used,
+            origin: Origin::Other,
         })
     }
 }

@@ -170,7 +170,7 @@ pub async fn handle(
 ) -> Result<Outcome, AnyError> {
     let misfit = |error: Error| {
         let why = error.to_string();
-        Ok(Outcome::NotTried { why })
+        Ok(Outcome::InvalidArguments { why })
     };
     match function.as_deref() {
         Some("values") => match job.json::<Values>() {

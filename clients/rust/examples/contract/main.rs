@@ -1,5 +1,6 @@
 //! This client's adapter for the suite of the contract. `tests/clients/README.md` says what it is asked for.
 
+use std::collections::BTreeMap;
 use std::io::BufRead;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -52,6 +53,7 @@ struct Wanted {
     priority: Option<i64>,
     expires_in_s: Option<f64>,
     backoff_s: Option<f64>,
+    timeout_s: Option<f64>,
 }
 
 #[derive(Deserialize)]
@@ -60,6 +62,10 @@ struct Work {
     concurrency: u32,
     #[serde(default)]
     prefetch: u32,
+    #[serde(default)]
+    queue_weights: BTreeMap<String, u32>,
+    #[serde(default)]
+    max_attempts: u32,
     lease_s: f64,
     grace_s: f64,
     time_limit_s: Option<f64>,
@@ -159,7 +165,10 @@ fn respond(id: u64, answer: Result<Value, Error>) {
 fn outcome(answer: Result<Value, Error>) -> Value {
     match answer {
         Ok(value) => json!({ "ok": value }),
-        Err(error) => json!({ "error": { "kind": kind(&error), "message": error.to_string() } }),
+        Err(error) => {
+            let (kind, reason) = (kind(&error), error.reason());
+            json!({ "error": { "kind": kind, "reason": reason, "message": error.to_string() } })
+        }
     }
 }
 
@@ -201,7 +210,16 @@ async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
         let backoff = RetryBackoff::starting_at(Duration::from_secs_f64(backoff_s));
         task = task.retry_backoff(backoff);
     }
-    Ok(json!(task.send().await?.uuid))
+    let limit = wanted
+        .timeout_s
+        .map_or(Duration::MAX, Duration::from_secs_f64);
+    let late = |_| Error::Unavailable {
+        tries: 1,
+        elapsed: limit,
+        last: Box::new(tonic::Status::deadline_exceeded("the caller's deadline")),
+    };
+    let task = tokio::time::timeout(limit, task.send()).await;
+    Ok(json!(task.map_err(late)??.uuid))
 }
 
 /// Works until a signal comes, and returns the exit code.
@@ -209,6 +227,8 @@ async fn work(client: Client, wanted: Work) -> i32 {
     let mut worker = Worker::new(client.clone(), wanted.queue)
         .concurrency(wanted.concurrency)
         .prefetch(wanted.prefetch)
+        .queue_weights(wanted.queue_weights)
+        .max_attempts(wanted.max_attempts)
         .lease(Duration::from_secs_f64(wanted.lease_s))
         .grace(Duration::from_secs_f64(wanted.grace_s));
     let functions = wanted.functions;

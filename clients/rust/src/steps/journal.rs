@@ -8,8 +8,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+use tonic::Code;
 
 use super::store::Store;
+use crate::error::rejection;
 use crate::proto::{Step, Wait};
 use crate::{Error, json};
 
@@ -29,7 +31,12 @@ impl From<Halt> for Error {
     fn from(halt: Halt) -> Self {
         match halt {
             Halt::Suspended => Self::Suspended,
-            Halt::Lost => Self::LeaseLost("the attempt has ended".into()),
+            Halt::Lost => rejection(
+                Code::FailedPrecondition,
+                "the attempt has ended",
+                "lease_lost",
+            )
+            .into(),
             Halt::Fatal(message) => Self::Invalid(message),
         }
     }

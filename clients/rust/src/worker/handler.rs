@@ -1,61 +1,97 @@
-//! Runs a handler in the application's runtime, and formats its errors and panics.
+//! Adapts the application's handlers to one type, and formats their errors and panics.
 
 use std::any::Any;
+use std::collections::HashMap;
 use std::error::Error as StdError;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot};
+use serde::de::DeserializeOwned;
 use tokio::task::{JoinError, JoinHandle};
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::time::sleep;
 
 use super::job::{Job, Outcome};
-use super::lease::Lease;
-use crate::task_context;
+use crate::{Error, Uuid, task_context};
 
-/// How long a handler may take to start. If other handlers block all threads, another worker may be able to take the
-/// task.
-const START_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a handler may take to end after it is cancelled or aborted.
 pub const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(5);
+const TIME_LIMIT: &str = "time limit";
 
 pub type HandlerResult = Result<Outcome, Fault>;
-type TaskHandler =
-    Arc<dyn Fn(Job) -> Pin<Box<dyn Future<Output = HandlerResult> + Send>> + Send + Sync>;
+/// A type-erased handler, which returns one result for each job.
+pub type Handler =
+    Arc<dyn Fn(Vec<Job>) -> Pin<Box<dyn Future<Output = Vec<HandlerResult>> + Send>> + Send + Sync>;
 
-/// Where a worker passes its jobs.
-#[derive(Clone)]
-pub enum Handler {
-    Single(TaskHandler),
-    Batch(mpsc::UnboundedSender<BatchMember>),
+pub fn single<H, F, E>(handler: H) -> Handler
+where
+    H: Fn(Job) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<Outcome, E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
+    let handler = Arc::new(handler);
+    Arc::new(move |mut jobs| {
+        let handler = handler.clone();
+        Box::pin(async move {
+            let Some(job) = jobs.pop() else {
+                return Vec::new();
+            };
+            let result = task_context::scope(&job.task.clone(), async { handler(job).await }).await;
+            vec![result.map_err(|error| Fault::of(&error))]
+        })
+    })
 }
 
-impl Handler {
-    pub fn single<H, F, E>(handler: H) -> Self
-    where
-        H: Fn(Job) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<Outcome, E>> + Send + 'static,
-        E: fmt::Display + Send + 'static,
-    {
-        Self::Single(Arc::new(move |job| {
-            let handling = handler(job);
-            Box::pin(async { handling.await.map_err(|error| Fault::of(&error)) })
-        }))
+/// A task whose payload can't be decoded is left out of the batch, and released.
+pub fn batch<T, H, F, E>(handler: H) -> Handler
+where
+    T: DeserializeOwned,
+    H: Fn(Vec<(T, Job)>) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<Vec<Outcome>, E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
+    Arc::new(move |jobs| {
+        let mut items = Vec::new();
+        let decode = |job: Job| job.json().map(|value| items.push((value, job)));
+        let decoded: Vec<Result<(), Error>> = jobs.into_iter().map(decode).collect();
+        let tasks: Vec<Uuid> = items.iter().map(|(_, job)| job.task.uuid).collect();
+        let handling = (!items.is_empty()).then(|| handler(items));
+
+        Box::pin(async move {
+            let outcomes = match handling {
+                Some(handling) => handling.await.map_err(|error| Fault::of(&error)),
+                None => Ok(Vec::new()),
+            };
+            let outcomes = outcomes.and_then(|outcomes| in_order(&tasks, outcomes));
+            let mut outcomes = outcomes.map(Vec::into_iter);
+            let result = |decoded| match (decoded, &mut outcomes) {
+                (Err(error), _) => Some(Ok(Outcome::InvalidArguments {
+                    why: format!("{error}"),
+                })),
+                (Ok(()), Ok(outcomes)) => outcomes.next().map(Ok),
+                (Ok(()), Err(fault)) => Some(Err(fault.clone())),
+            };
+            decoded.into_iter().filter_map(result).collect()
+        })
+    })
+}
+
+/// Puts outcomes in the order of their tasks. One that names no task belongs to the task at its position.
+fn in_order(tasks: &[Uuid], outcomes: Vec<Outcome>) -> Result<Vec<Outcome>, Fault> {
+    let fault = |what: String| Fault::of(&Error::Invalid(format!("the handler returned {what}")));
+    let (count, expected) = (outcomes.len(), tasks.len());
+    if count != expected {
+        return Err(fault(format!("{count} outcomes for {expected} tasks")));
     }
-}
 
-/// A job that waits for the result of its batch.
-pub struct BatchMember {
-    pub job: Job,
-    pub lease: Lease,
-    /// The batch's handler is aborted once this is cancelled for all members.
-    pub aborted: CancellationToken,
-    pub reply: oneshot::Sender<HandlerResult>,
+    let named = tasks.iter().zip(outcomes).map(|pair| match pair {
+        (_, Outcome::For { task, outcome }) => (task, *outcome),
+        (task, outcome) => (*task, outcome),
+    });
+    let mut named: HashMap<_, _> = named.collect();
+    let outcomes: Option<_> = tasks.iter().map(|task| named.remove(task)).collect();
+    outcomes.ok_or_else(|| fault("no outcome for one of its tasks".into()))
 }
 
 /// Why a handler failed.
@@ -83,8 +119,12 @@ impl Fault {
     pub fn time_limit(limit: Duration) -> Self {
         Self {
             message: format!("the attempt exceeded its time limit of {limit:?}"),
-            error_type: "time limit",
+            error_type: TIME_LIMIT,
         }
+    }
+
+    pub fn is_time_limit(&self) -> bool {
+        self.error_type == TIME_LIMIT
     }
 }
 
@@ -97,111 +137,11 @@ pub async fn sleep_if_set(duration: Option<Duration>) -> Duration {
     duration
 }
 
-/// Decides the race between a handler's start and its start timeout: only one side acquires the gate.
-#[derive(Default)]
-struct StartGate {
-    is_taken: AtomicBool,
-    begun: Notify,
-}
-
-impl StartGate {
-    fn try_acquire(&self) -> bool {
-        !self.is_taken.swap(true, Ordering::SeqCst)
-    }
-}
-
 pub struct AbortOnDrop<T>(pub JoinHandle<T>);
 
 impl<T> Drop for AbortOnDrop<T> {
     fn drop(&mut self) {
         self.0.abort();
-    }
-}
-
-impl<T> AbortOnDrop<T> {
-    /// Gives a handler that has exceeded its time limit a moment to end, and then aborts it.
-    pub async fn abandon(mut self) {
-        if !self.0.is_finished() && timeout(CLEAN_UP_TIMEOUT, &mut self.0).await.is_err() {
-            tracing::warn!(
-                "a handler is still running after its time limit; aborting it and reusing its slot"
-            );
-        }
-    }
-}
-
-/// A running handler, which is aborted when this is dropped.
-pub struct RunningHandler {
-    /// Yields `None` if the handler never started.
-    pub task: AbortOnDrop<Option<HandlerResult>>,
-    /// Keeps the job's batch from being aborted.
-    membership: Option<DropGuard>,
-}
-
-impl RunningHandler {
-    /// Passes a job to its handler. Returns false if the handler could not start; it then never will.
-    pub async fn start(
-        handlers: &Handle,
-        handler: Handler,
-        job: Job,
-        lease: &Lease,
-    ) -> (Self, bool) {
-        let batcher = match handler {
-            Handler::Single(handler) => return Self::spawn(handlers, handler, job).await,
-            Handler::Batch(batcher) => batcher,
-        };
-        let (aborted, (reply, result)) = (CancellationToken::new(), oneshot::channel());
-        let membership = Some(aborted.clone().drop_guard());
-        let is_accepted = batcher
-            .send(BatchMember {
-                job,
-                lease: lease.clone(),
-                aborted,
-                reply,
-            })
-            .is_ok();
-        let task = AbortOnDrop(tokio::spawn(async { result.await.ok() }));
-        (Self { task, membership }, is_accepted)
-    }
-
-    async fn spawn(handlers: &Handle, handler: TaskHandler, job: Job) -> (Self, bool) {
-        let task = job.task.clone();
-        let start = Arc::new(StartGate::default());
-        let ours = start.clone();
-        // The call to the handler is inside the spawned task too, so that a panic ends only that task.
-        let task = AbortOnDrop(handlers.spawn(async move {
-            if !ours.try_acquire() {
-                return None;
-            }
-            ours.begun.notify_one();
-            Some(task_context::scope(&task, async { handler(job).await }).await)
-        }));
-        let is_in_time = timeout(START_TIMEOUT, start.begun.notified()).await.is_ok();
-        (
-            Self {
-                task,
-                membership: None,
-            },
-            is_in_time || !start.try_acquire(),
-        )
-    }
-
-    /// Waits for the handler's result, which is `None` if it never started.
-    pub async fn result(&mut self) -> Option<HandlerResult> {
-        (&mut self.task.0)
-            .await
-            .unwrap_or_else(|error| Some(Err(Fault::panic(error))))
-    }
-
-    /// Aborts the handler, and waits for it until `other` completes. A handler that blocks may still finish its work.
-    pub async fn abort(mut self, other: impl Future<Output = ()>) -> Option<HandlerResult> {
-        if self.membership.take().is_none() {
-            self.task.0.abort();
-        }
-        tokio::select! {
-            biased;
-            result = self.result() => result,
-            () = other => None,
-        }
     }
 }
 

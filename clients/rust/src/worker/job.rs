@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::steps::Journal;
-use crate::{Error, Failure, Progress, Submit, Task, Update};
+use crate::{Error, Failure, Progress, Submit, Task, Update, Uuid};
 
 /// The cost of the work on a task so far, by unit.
 #[derive(Debug, Clone, Default)]
@@ -41,6 +41,7 @@ pub struct Job {
     pub(super) stopping: CancellationToken,
     pub(super) progress: Arc<watch::Sender<Option<Progress>>>,
     pub(super) used: Usage,
+    pub(super) fallback_max_attempts: i64,
     pub(crate) journal: Arc<Journal>,
     /// Whether the handler has accessed `cancelled`, and may therefore return before its work is done.
     pub(super) is_watching: Arc<AtomicBool>,
@@ -59,6 +60,7 @@ impl Job {
             stopping,
             progress: Arc::default(),
             used: Usage::default(),
+            fallback_max_attempts: 0,
             journal: Arc::new(journal),
             is_watching: Arc::default(),
         }
@@ -67,12 +69,19 @@ impl Job {
     /// Whether a failure now would make the task dead. Unlike [`Task::attempt`], this counts only failures.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
-        let failures = if self.journal.has_saved() {
-            0
-        } else {
-            self.task.failed_attempts
+        let max_attempts = match self.task.max_attempts {
+            0 => self.fallback_max_attempts,
+            own => own,
         };
-        (1..=failures + 1).contains(&self.task.max_attempts)
+        (1..=self.failures() + 1).contains(&max_attempts)
+    }
+
+    /// The server's count of failures, which a saved step resets.
+    pub(super) fn failures(&self) -> i64 {
+        match self.journal.has_saved() {
+            true => 0,
+            false => self.task.failed_attempts,
+        }
     }
 
     /// The task as it was claimed.
@@ -155,8 +164,14 @@ pub enum Outcome {
         after: Option<Duration>,
     },
     /// This worker can't start the task, for example because it needs a function that only a newer version has. The
-    /// task is released without using up an attempt, and another worker can claim it after one second.
+    /// task is released without using up an attempt, and the server offers it to other workers.
     NotTried {
+        /// The reason, which becomes the task's `last_error`.
+        why: String,
+    },
+    /// This worker can't decode the task's payload. Like [`Outcome::NotTried`], but the task becomes dead if no worker
+    /// accepts it for about a day.
+    InvalidArguments {
         /// The reason, which becomes the task's `last_error`.
         why: String,
     },
@@ -166,4 +181,15 @@ pub enum Outcome {
     /// The task has failed permanently. It moves to the state `dead` (the dead-letter queue) for an operator to
     /// inspect.
     Dead,
+    #[doc(hidden)]
+    For { task: Uuid, outcome: Box<Self> },
+}
+
+impl Outcome {
+    /// Binds the outcome to its job, so that a batch handler can reorder its items and return outcomes in any order.
+    #[must_use]
+    pub fn for_job(self, job: &Job) -> Self {
+        let (task, outcome) = (job.task.uuid, Box::new(self));
+        Self::For { task, outcome }
+    }
 }

@@ -1,35 +1,23 @@
 //! The worker, which processes the tasks of a queue.
 
 use std::fmt;
-use std::sync::Arc;
+use std::pin::pin;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Claim, Client, Error};
-use batch::{BatchHandler, Batcher};
 use handler::Handler;
-use held_task::TaskSettings;
-use pool::MAX_CLAIMED;
-use thread::WorkerThread;
 
-mod batch;
-mod fan_out;
 mod handler;
-mod held_task;
 mod job;
-mod job_steps;
-mod lease;
-mod next_task;
-mod outcomes;
-mod pool;
-mod release;
+mod leases;
+mod session;
 mod signal;
+mod slots;
 mod step_store;
-mod stream;
+mod steps;
 mod summary;
 mod thread;
 
@@ -44,8 +32,48 @@ const MAX_HELD: u32 = 10_000;
 const MAX_LINGER: Duration = Duration::from_secs(86_400);
 /// A terminal signals the whole process group, and wrappers forward that signal, so one Ctrl-C can arrive twice.
 const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
-/// How long a claim waits at the server before it is sent again.
-const CLAIM_WAIT: Duration = Duration::from_secs(20);
+/// The maximum number of tasks that one claim may request.
+const MAX_CLAIMED: u32 = 1000;
+
+#[derive(Debug, Clone, Default)]
+struct Settings {
+    claim: Claim,
+    concurrency: u32,
+    prefetch: u32,
+    batch_size: u32,
+    linger: Duration,
+    lease: Duration,
+    grace: Duration,
+    retry_delay: Option<Duration>,
+    max_attempts: u32,
+    time_limit: Option<Duration>,
+}
+
+impl Settings {
+    /// The number of tasks that fill all slots.
+    fn capacity(&self) -> u32 {
+        MAX_HELD.min(self.concurrency * self.batch_size)
+    }
+
+    /// Validates the settings, and completes the claim.
+    fn resolve(mut self) -> Result<Self, Error> {
+        if self.prefetch > MAX_HELD {
+            let why = format!(
+                "prefetch: must be at most {MAX_HELD}, got {}",
+                self.prefetch
+            );
+            return Err(Error::Options(why));
+        }
+        self.claim = self.claim.lease(self.lease);
+        let claim = &mut self.claim.request;
+        for queue in claim.queue_weights.keys() {
+            if *queue != claim.queue && !claim.queues.contains(queue) {
+                claim.queues.push(queue.clone());
+            }
+        }
+        Ok(self)
+    }
+}
 
 /// Claims tasks, runs a handler on each, and applies the handler's outcome.
 ///
@@ -62,42 +90,44 @@ const CLAIM_WAIT: Duration = Duration::from_secs(20);
 #[must_use = "a worker does nothing until it runs"]
 pub struct Worker {
     client: Client,
-    claim: Claim,
-    settings: TaskSettings,
+    settings: Settings,
 }
 
 impl Worker {
     /// Creates a worker for a queue's tasks in the state `submitted`. By default, it processes one task at a time, uses
     /// a lease of 30 seconds, and is named after the process.
     pub fn new(client: Client, queue: impl Into<String>) -> Self {
-        let settings = TaskSettings {
+        let settings = Settings {
+            claim: Claim::of(queue).worker(format!("rust-{}", std::process::id())),
             concurrency: 1,
-            prefetch: 0,
+            batch_size: 1,
             lease: Duration::from_secs(30),
             grace: Duration::from_secs(10),
-            retry_delay: Duration::from_secs(1),
-            time_limit: None,
+            ..Settings::default()
         };
-        let claim = Claim::of(queue)
-            .wait(CLAIM_WAIT)
-            .lease(settings.lease)
-            .worker(format!("rust-{}", std::process::id()));
-        Self {
-            client,
-            claim,
-            settings,
-        }
+        Self { client, settings }
     }
 
     /// Claims tasks from this state.
     pub fn state(mut self, state: impl Into<String>) -> Self {
-        self.claim = self.claim.state(state);
+        self.settings.claim = self.settings.claim.state(state);
         self
     }
 
-    /// Also claims from these queues. The worker always receives the task that comes first across all of the queues.
+    /// Also claims from these queues. Without weights, the worker receives the task that comes first across all queues.
     pub fn queues<Q: Into<String>>(mut self, queues: impl IntoIterator<Item = Q>) -> Self {
-        self.claim = self.claim.queues(queues);
+        self.settings.claim = self.settings.claim.queues(queues);
+        self
+    }
+
+    /// Also claims from these queues, and serves all queues in proportion to their weights, from 1 (the default) to
+    /// 1,000. Priorities then apply only within a queue. Before cluster version 6, weights are ignored with a warning.
+    pub fn queue_weights<Q: Into<String>>(
+        mut self,
+        weights: impl IntoIterator<Item = (Q, u32)>,
+    ) -> Self {
+        let entry = |(queue, weight): (Q, u32)| (queue.into(), weight.into());
+        self.settings.claim.request.queue_weights = weights.into_iter().map(entry).collect();
         self
     }
 
@@ -109,15 +139,16 @@ impl Worker {
 
     /// Holds up to this many tasks (at most 10,000) beyond the free slots, which speeds up short tasks. The default is
     /// 0. Prefetched tasks count as running: they hold concurrency limits, wait behind slow handlers, and lose an
-    /// attempt if the worker crashes. A shutdown releases them immediately, without using an attempt.
+    /// attempt if the worker crashes. A shutdown releases them immediately, without using an attempt. A worker that
+    /// uses long polling does not prefetch.
     pub fn prefetch(mut self, tasks: u32) -> Self {
-        self.settings.prefetch = tasks.min(MAX_HELD);
+        self.settings.prefetch = tasks;
         self
     }
 
     /// The worker's name in its claims.
     pub fn name(mut self, name: impl Into<String>) -> Self {
-        self.claim = self.claim.worker(name);
+        self.settings.claim = self.settings.claim.worker(name);
         self
     }
 
@@ -125,7 +156,6 @@ impl Worker {
     /// time. A handler may run longer than the lease.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.settings.lease = lease.max(MIN_LEASE);
-        self.claim = self.claim.lease(self.settings.lease);
         self
     }
 
@@ -136,10 +166,19 @@ impl Worker {
     }
 
     /// The retry delay after a handler fails, panics, or requests a retry without specifying a delay. It applies only
-    /// to tasks that have no backoff of their own. The default is 1 s; zero means that the task can be claimed again
-    /// immediately.
+    /// to tasks that have no backoff of their own. Zero means that the task can be claimed again immediately. By
+    /// default, the server applies an exponential backoff.
     pub fn retry_delay(mut self, delay: Duration) -> Self {
-        self.settings.retry_delay = delay;
+        self.settings.retry_delay = Some(delay);
+        self
+    }
+
+    /// How many attempts may fail before a task is dead, if neither its submit nor its queue specified a maximum.
+    ///
+    /// A worker can't distinguish such tasks from those submitted with unlimited attempts. For those too,
+    /// [`Job::is_last_attempt`] uses this maximum, and it is enforced before cluster version 6.
+    pub fn max_attempts(mut self, attempts: u32) -> Self {
+        self.settings.max_attempts = attempts;
         self
     }
 
@@ -151,13 +190,12 @@ impl Worker {
     }
 
     /// Passes up to `size` tasks (1 to 1,000) to each call of the handler. A batch starts when it is full, or `linger`
-    /// (at most a day) after its first task arrived. The concurrency and the time limit then apply to batches.
-    pub fn batches(self, size: u32, linger: Duration) -> BatchWorker {
-        BatchWorker {
-            worker: self,
-            size: size.clamp(1, MAX_CLAIMED),
-            linger: linger.min(MAX_LINGER),
-        }
+    /// (at most a day, or 50 ms with an ordered queue) after its first task arrived. The concurrency and the time limit
+    /// then apply to batches.
+    pub fn batches(mut self, size: u32, linger: Duration) -> BatchWorker {
+        self.settings.batch_size = size.clamp(1, MAX_CLAIMED);
+        self.settings.linger = linger.min(MAX_LINGER);
+        BatchWorker(self)
     }
 
     /// Runs until the process receives SIGTERM or Ctrl-C; see [`Self::run_until`]. A second signal ends the grace
@@ -171,20 +209,16 @@ impl Worker {
         F: Future<Output = Result<Outcome, E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        self.serve(|_: &Client| Handler::single(handler)).await
+        self.serve(handler::single(handler)).await
     }
 
-    async fn serve(
-        self,
-        handler: impl FnOnce(&Client) -> Handler + Send + 'static,
-    ) -> Result<Summary, Error> {
+    async fn serve(self, handler: Handler) -> Result<Summary, Error> {
         let hurry = async {
             tokio::time::sleep(DUPLICATE_SIGNAL_WINDOW).await;
             tracing::info!("press Ctrl-C to release running tasks immediately");
             stop_signal().await;
         };
-        let mut thread = WorkerThread::start(self, stop_signal(), hurry, handler)?;
-        thread.join().await
+        thread::run(self, handler, stop_signal(), hurry).await
     }
 
     /// Runs until `stop` completes, and then shuts down gracefully: the worker stops claiming, lets handlers continue
@@ -194,8 +228,8 @@ impl Worker {
     /// their tasks are released when their leases expire.
     ///
     /// # Errors
-    /// If the server rejects a claim, for example with [`Error::Invalid`] for a malformed name. The worker then shuts
-    /// down in the same way.
+    /// If the server rejects a claim, for example with [`Error::Invalid`] for a malformed name.
+    /// [`Error::Options`] if the prefetch exceeds its maximum.
     pub async fn run_until<H, F, E>(
         self,
         stop: impl Future<Output = ()>,
@@ -206,50 +240,46 @@ impl Worker {
         F: Future<Output = Result<Outcome, E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        self.serve_until(stop, |_: &Client| Handler::single(handler))
-            .await
+        self.serve_until(stop, handler::single(handler)).await
     }
 
     async fn serve_until(
         self,
         stop: impl Future<Output = ()>,
-        handler: impl FnOnce(&Client) -> Handler + Send + 'static,
+        handler: Handler,
     ) -> Result<Summary, Error> {
         let stopped = CancellationToken::new();
         let told = stopped.clone().cancelled_owned();
-        let mut thread = WorkerThread::start(self, told, std::future::pending(), handler)?;
+        let mut thread = pin!(thread::run(self, handler, told, std::future::pending()));
         tokio::select! {
-            ended = thread.join() => return ended,
+            ended = &mut thread => return ended,
             () = stop => stopped.cancel(),
         }
-        thread.join().await
+        thread.await
     }
 }
 
 /// A worker whose handler receives a list of decoded payloads with their jobs, and returns an [`Outcome`] for each, in
-/// the same order. An error or a panic fails all of them. A task that has failed before runs alone.
+/// the order in which it received them. A handler that reorders the list must use [`Outcome::for_job`].
+///
+/// An error or a panic fails all tasks of the batch. A task that has failed before runs alone.
 #[derive(Debug, Clone)]
 #[must_use = "a worker does nothing until it runs"]
-pub struct BatchWorker {
-    worker: Worker,
-    size: u32,
-    linger: Duration,
-}
+pub struct BatchWorker(Worker);
 
 impl BatchWorker {
     /// Like [`Worker::run`].
     ///
     /// # Errors
     /// As [`Worker::run_until`].
-    pub async fn run<T, H, F, E>(mut self, handler: H) -> Result<Summary, Error>
+    pub async fn run<T, H, F, E>(self, handler: H) -> Result<Summary, Error>
     where
         T: DeserializeOwned,
         H: Fn(Vec<(T, Job)>) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Vec<Outcome>, E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        let handler = self.prepare(batch::erase(handler));
-        self.worker.serve(handler).await
+        self.0.serve(handler::batch(handler)).await
     }
 
     /// Like [`Worker::run_until`].
@@ -257,7 +287,7 @@ impl BatchWorker {
     /// # Errors
     /// As [`Worker::run_until`].
     pub async fn run_until<T, H, F, E>(
-        mut self,
+        self,
         stop: impl Future<Output = ()>,
         handler: H,
     ) -> Result<Summary, Error>
@@ -267,26 +297,6 @@ impl BatchWorker {
         F: Future<Output = Result<Vec<Outcome>, E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        let handler = self.prepare(batch::erase(handler));
-        self.worker.serve_until(stop, handler).await
-    }
-
-    /// Moves the concurrency and the time limit to a batcher, and lets the worker hold enough tasks to fill it.
-    fn prepare(&mut self, handler: BatchHandler) -> impl FnOnce(&Client) -> Handler + Send + use<> {
-        let settings = &mut self.worker.settings;
-        let batcher = Arc::new(Batcher {
-            size: self.size as usize,
-            linger: self.linger,
-            time_limit: settings.time_limit.take(),
-            slots: Semaphore::new(settings.concurrency as usize),
-            handler,
-            handlers: Handle::current(),
-        });
-        settings.concurrency = MAX_HELD.min(settings.concurrency * self.size);
-        |client| {
-            let (members, received) = mpsc::unbounded_channel();
-            tokio::spawn(batcher.collect(client.clone(), received));
-            Handler::Batch(members)
-        }
+        self.0.serve_until(stop, handler::batch(handler)).await
     }
 }

@@ -31,7 +31,7 @@ pub struct Summary {
     pub dead: u64,
     /// Tasks whose lease was lost.
     pub lost: u64,
-    /// Tasks that were released unfinished when the worker shut down.
+    /// Tasks that were released unfinished, because the worker shut down or could not start them in time.
     pub released: u64,
     /// Tasks whose outcome is unknown, because no node served the call in time. Any that did not finish are released
     /// when their leases expire.

@@ -1,66 +1,95 @@
 //! A worker's dedicated thread. It isolates the stream and the heartbeats from handlers, which may block the
 //! application's threads.
 
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::handler::Handler;
-use super::pool::Pool;
+use super::session::Session;
+use super::slots::Slots;
 use super::{Summary, Worker};
-use crate::{Client, Error};
+use crate::Error;
 
-/// A worker that runs in its own thread. Dropping this stops the worker.
-pub struct WorkerThread {
-    ended: oneshot::Receiver<Result<Summary, Error>>,
-    _dropped: DropGuard,
+/// Runs the worker until `stop` completes; `hurry` then ends the grace period early. Dropping the future ends the thread.
+pub async fn run(
+    worker: Worker,
+    handler: Handler,
+    stop: impl Future<Output = ()> + Send + 'static,
+    hurry: impl Future<Output = ()> + Send + 'static,
+) -> Result<Summary, Error> {
+    let no_thread = |error| Error::Options(format!("cannot start the worker thread: {error}"));
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(no_thread)?;
+    let (handlers, (mut reply, ended)) = (Handle::current(), oneshot::channel());
+    let work = Box::pin(async move {
+        tokio::select! {
+            result = work(worker, handler, handlers, stop, hurry) => drop(reply.send(result)),
+            () = reply.closed() => {}
+        }
+    });
+
+    let thread = std::thread::Builder::new().name("corndogs-worker".into());
+    thread
+        .spawn(move || runtime.block_on(work))
+        .map_err(no_thread)?;
+    ended.await.map_err(panicked)?
 }
 
-impl WorkerThread {
-    /// Starts the worker, which runs until `stop` completes; `hurry` then ends the grace period early. Handlers run in
-    /// the caller's runtime; `handler` is called in the worker's, with the worker's own client.
-    pub fn start(
-        worker: Worker,
-        stop: impl Future<Output = ()> + Send + 'static,
-        hurry: impl Future<Output = ()> + Send + 'static,
-        handler: impl FnOnce(&Client) -> Handler + Send + 'static,
-    ) -> Result<Self, Error> {
-        let no_thread = |error| Error::Options(format!("cannot start the worker thread: {error}"));
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(no_thread)?;
-        let handlers = Handle::current();
-        let dropped = CancellationToken::new();
-        let (tell, ended) = oneshot::channel();
-        let work = async move {
-            // Connections are bound to the runtime that creates them.
-            let client = worker.client.nodes.options().clone().build()?;
-            let handler = handler(&client);
-            let mut pool = Pool::new(client, worker.claim, worker.settings, handlers, handler);
-            let ended = tokio::select! {
-                () = stop => Ok(()),
-                refused = pool.work() => Err(refused),
-            };
-            let summary = pool.stop(hurry).await;
-            ended.map(|()| summary)
-        };
-        let until = dropped.clone();
-        let run = move || {
-            if let Some(ended) = runtime.block_on(until.run_until_cancelled(work)) {
-                // The receiver may have been dropped.
-                let _ = tell.send(ended);
-            }
-        };
-        let thread = std::thread::Builder::new().name("corndogs-worker".into());
-        thread.spawn(run).map_err(no_thread)?;
-        Ok(Self {
-            ended,
-            _dropped: dropped.drop_guard(),
-        })
-    }
+fn panicked<E>(_: E) -> Error {
+    Error::Options("the worker thread panicked".into())
+}
 
-    /// Waits for the worker to exit.
-    pub async fn join(&mut self) -> Result<Summary, Error> {
-        let ended = (&mut self.ended).await;
-        ended.unwrap_or_else(|_| Err(Error::Options("the worker thread panicked".into())))
+async fn work(
+    worker: Worker,
+    handler: Handler,
+    handlers: Handle,
+    stop: impl Future<Output = ()>,
+    hurry: impl Future<Output = ()>,
+) -> Result<Summary, Error> {
+    let settings = worker.settings.resolve()?;
+    // Connections are bound to the runtime that creates them.
+    let client = worker.client.nodes.options().clone().build()?;
+    let (queues, addresses) = (settings.claim.queue_names(), client.addresses().join(", "));
+    tracing::info!("started: claiming tasks of {queues} from {addresses}");
+
+    let (grace, (sender, mut arrivals)) = (settings.grace, mpsc::unbounded_channel());
+    let session = Arc::new(Session::new(client, settings, sender));
+    let slots = Arc::new(Slots::new(session.clone(), handler, handlers));
+    tokio::spawn(slots.clone().schedule());
+    let mut rejected = tokio::spawn(session.clone().run());
+
+    let mut stop = pin!(stop);
+    let mut shut_down = pin!(async {
+        let _ = tokio::join!(session.drain(), timeout(grace, hurry));
+        session.halted.cancel();
+        pending().await
+    });
+    let (mut held, mut summary) = (JoinSet::new(), Summary::default());
+    let (mut number, mut is_stopping) = (0, false);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut stop, if !is_stopping => {
+                is_stopping = true;
+                match held.len() {
+                    0 => tracing::info!("stopping: no tasks are running"),
+                    tasks => tracing::info!("stopping: waiting up to {grace:?} for running tasks: {tasks}"),
+                }
+            }
+            () = &mut shut_down, if is_stopping => {}
+            Some(arrival) = arrivals.recv() => {
+                number += 1;
+                held.spawn(slots.clone().process(number, arrival));
+            }
+            Some(end) = held.join_next() => summary.add(end),
+            error = &mut rejected => return Err(error.unwrap_or_else(panicked)),
+            () = session.drained.cancelled(), if held.is_empty() && arrivals.is_empty() => return Ok(summary),
+        }
     }
 }

@@ -7,7 +7,7 @@ use corndogs_client::{Error, Job, Outcome, Submit, Worker};
 use crate::common::{Cluster, PATIENCE};
 
 #[tokio::test]
-async fn bad_payloads_fail_alone_and_bad_handlers_fail_their_batch() {
+async fn bad_handlers_fail_their_batch() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     let handler = |items: Vec<(u32, Job)>| async move {
@@ -26,18 +26,47 @@ async fn bad_payloads_fail_alone_and_bad_handlers_fail_their_batch() {
             ("3", "time limit"),
             ("4", "0 outcomes for 1"),
         ] {
-            let pair = ["garbage", payload].map(|each| Submit::bytes("work", each).max_attempts(1));
-            let tasks = client.submit_many(pair).await.unwrap();
-            assert!(client.result(tasks[0].uuid, PATIENCE).await.is_err());
-            let result = format!("{:?}", client.result(tasks[1].uuid, PATIENCE).await);
+            let tasks = [Submit::bytes("work", payload).max_attempts(1)];
+            let tasks = client.submit_many(tasks).await.unwrap();
+            let result = format!("{:?}", client.result(tasks[0].uuid, PATIENCE).await);
             assert!(result.contains(expected), "{result}");
         }
     };
     let worker = Worker::new(client.clone(), "work").time_limit(Duration::from_secs(3));
     let summary = worker
-        .batches(2, PATIENCE)
+        .batches(2, Duration::ZERO)
         .run_until(check, handler)
         .await
         .unwrap();
-    assert_eq!((summary.completed, summary.dead), (1, 7));
+    assert_eq!((summary.completed, summary.dead), (1, 3));
+}
+
+#[tokio::test]
+async fn outcomes_reach_their_tasks_despite_sorting_and_a_bad_payload() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let submit = |payload| Submit::bytes("work", payload).max_attempts(1).keep_result();
+    let submits = ["garbage", "3", "1", "2"].map(submit);
+    let tasks = client.submit_many(submits).await.unwrap();
+    let handler = |mut items: Vec<(u32, Job)>| async move {
+        items.sort_by_key(|(number, _)| *number);
+        let echo =
+            |(number, job): (u32, Job)| Outcome::Result(number.to_string().into()).for_job(&job);
+        Ok::<_, Error>(items.into_iter().map(echo).collect())
+    };
+    let check = async {
+        for task in &tasks[1..] {
+            let result = client.result(task.uuid, PATIENCE).await.unwrap();
+            assert_eq!(result.unwrap(), task.payload);
+        }
+    };
+    let worker = Worker::new(client.clone(), "work").batches(4, PATIENCE);
+    worker.run_until(check, handler).await.unwrap();
+
+    let released = client.get(tasks[0].uuid).await.unwrap().unwrap();
+    assert_eq!(
+        (&*released.state, released.failed_attempts),
+        ("submitted", 0)
+    );
+    assert!(released.last_error.contains("payload: "), "{released:?}");
 }

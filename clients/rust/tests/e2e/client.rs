@@ -292,3 +292,14 @@ async fn a_row_of_an_outbox_is_the_same_request_as_a_submit() {
     let nul = Submit::json("mail", &1).metadata("a", "\0").row();
     assert!(matches!(nul, Err(Error::Payload(_))));
 }
+
+#[tokio::test]
+async fn a_submitters_handle_cancels_a_running_task_but_a_stale_snapshot_does_not() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let handle = client.submit("work", &1).send().await.unwrap();
+    let snapshot = client.get(handle.uuid).await.unwrap().unwrap();
+    claim(&client, "work").await;
+    assert!(client.cancel(&snapshot).await.unwrap_err().is_lost());
+    assert_eq!(client.cancel(&handle).await.unwrap().state, "canceled");
+}

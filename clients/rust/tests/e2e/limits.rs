@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use corndogs_client::{
-    Claim, Completion, Error, Failure, Job, Limit, Outcome, QueueChange, Worker,
+    Claim, Completion, Error, Failure, Job, Limit, Outcome, QueueChange, Submit, Worker,
 };
 
 use crate::common::{Cluster, until};
@@ -123,4 +123,18 @@ async fn tiers_apply_and_a_key_stays_paused_until_all_keys_resume() {
             .paused_until,
         0
     );
+}
+
+#[tokio::test]
+async fn a_queues_rate_limit_can_be_set_and_removed() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let tasks = (0..5).map(|number| Submit::json("work", &number));
+    client.submit_many(tasks).await.unwrap();
+    for (amount, expected) in [(2, 2), (0, 3)] {
+        let change = QueueChange::of("work").rate_limit(amount, Duration::from_secs(3600));
+        client.set_queue(change).await.unwrap();
+        let claimed = client.claim_many(Claim::of("work"), 5).await.unwrap();
+        assert_eq!(claimed.len(), expected);
+    }
 }

@@ -4,7 +4,7 @@ use corndogs_client::{Client, Submit};
 use futures::future::join_all;
 use futures::{FutureExt, poll};
 
-use crate::common::Cluster;
+use crate::common::{Cluster, PATIENCE};
 
 async fn submit(client: &Client, queue: &str, payload: Vec<u8>) {
     let task = client.submit_bytes(queue, payload.clone()).send().await;
@@ -53,4 +53,25 @@ async fn large_submits_return_their_own_or_the_existing_payload() {
         let again = client.submit_bytes("work", b.clone()).unique_key(key);
         assert_eq!(again.send().await.unwrap().payload, payload);
     }
+}
+
+#[tokio::test]
+async fn a_waiting_submit_does_not_depend_on_another_callers_runtime() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let mut submits = Vec::from_iter((0..6).map(|n| Box::pin(submit(&client, "work", vec![n]))));
+    for each in &mut submits {
+        assert!(poll!(each).is_pending());
+    }
+
+    // The first submit ends in a runtime that never runs again, and flushes the two that wait.
+    let idle = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    let entered = idle.enter();
+    drop(submits.remove(0));
+    drop(entered);
+    let ended = tokio::time::timeout(PATIENCE, join_all(submits)).await;
+    idle.shutdown_background();
+    ended.unwrap();
 }

@@ -1,0 +1,99 @@
+//! The machine-readable reasons of errors.
+
+use tonic::{Code, Status};
+
+use crate::error::reason_header;
+use crate::{Error, legacy};
+
+/// Some variants of [`Error`] hold only a string. It ends with the reason, unless the message implies it.
+const REASON_SEPARATOR: &str = "; reason: ";
+
+impl Error {
+    /// The machine-readable reason of a rejection, such as `queue_full` or `lease_lost`; `None` for other errors.
+    /// Servers may add reasons, so handle an unknown one by the error's variant.
+    #[must_use]
+    pub fn reason(&self) -> Option<&str> {
+        let (code, text) = match self {
+            Self::NotFound => return Some("task_not_found"),
+            Self::Unavailable { last: status, .. } | Self::Refused(status) => {
+                return Some(reason_of(status));
+            }
+            Self::LeaseLost(text) => (Code::FailedPrecondition, text),
+            Self::AlreadyExists(text) => (Code::AlreadyExists, text),
+            Self::Invalid(text) => (Code::InvalidArgument, text),
+            Self::Exhausted(text) => (Code::ResourceExhausted, text),
+            _ => return None,
+        };
+        let appended = text.rsplit_once(REASON_SEPARATOR);
+        Some(appended.map_or_else(|| legacy::reason(code, text), |(_, reason)| reason))
+    }
+
+    /// Whether a worker should keep its lease, and send the same operation again later.
+    pub(crate) fn is_temporary(&self) -> bool {
+        match self.reason() {
+            Some("disk_full" | "gateway") => true,
+            Some("message_too_large") => false,
+            _ => matches!(self, Self::Exhausted(_)),
+        }
+    }
+
+    /// Whether every attempt that makes the same request would be rejected.
+    pub(crate) fn is_permanent(&self) -> bool {
+        match self {
+            _ if self.is_temporary() => false,
+            Self::Invalid(_) | Self::AlreadyExists(_) | Self::Payload(_) | Self::Exhausted(_) => {
+                true
+            }
+            // Other failed preconditions have the same code as a lost lease.
+            Self::LeaseLost(_) => self.reason() != Some("lease_lost"),
+            Self::Refused(status) => {
+                matches!(status.code(), Code::PermissionDenied | Code::Unimplemented)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn reason_of(status: &Status) -> &str {
+    reason_header(status).unwrap_or_else(|| legacy::reason(status.code(), status.message()))
+}
+
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        let variant = match status.code() {
+            Code::FailedPrecondition => Self::LeaseLost,
+            Code::AlreadyExists => Self::AlreadyExists,
+            // `OutOfRange` means that a message is too large.
+            Code::InvalidArgument | Code::OutOfRange => Self::Invalid,
+            Code::ResourceExhausted => Self::Exhausted,
+            _ => return Self::Refused(Box::new(status)),
+        };
+        let (message, reason) = (status.message(), reason_of(&status));
+        match variant(message.to_owned()) {
+            error if error.reason() == Some(reason) => error,
+            _ => variant(format!("{message}{REASON_SEPARATOR}{reason}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::rejection;
+
+    #[test]
+    fn the_servers_reason_takes_precedence_over_its_message() {
+        let full = "queue \"a\" is full: max_waiting is 1";
+        for (message, sent, expected) in [
+            (full, "", "queue_full"),
+            (full, "new_reason", "new_reason"),
+            ("reworded", "queue_full", "queue_full"),
+            ("a name; reason: queue_full", "", "resource_exhausted"),
+        ] {
+            let error = Error::from(rejection(Code::ResourceExhausted, message, sent));
+            assert_eq!(error.reason(), Some(expected));
+        }
+        let error = Error::from(rejection(Code::ResourceExhausted, full, "queue_full"));
+        assert!(matches!(error, Error::Exhausted(text) if text == full));
+    }
+}

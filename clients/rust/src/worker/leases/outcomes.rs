@@ -1,0 +1,202 @@
+//! Reports what happened to a task. The server decides what follows.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::{HeldTask, State};
+use crate::convert::{to_s, truncate_utf8};
+use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
+use crate::proto::work_act::Act;
+use crate::proto::{ReleaseCause, ReleaseTaskRequest, RetryBackoff};
+use crate::task_requests::complete_request;
+use crate::worker::handler::Fault;
+use crate::worker::job::Outcome;
+use crate::worker::session::MAX_REQUEST_BYTES;
+use crate::worker::summary::TaskEnd;
+use crate::{Error, Failure, Submit, Task, task_context};
+
+/// The maximum number of tasks that one completion submits.
+const MAX_NEXT_TASKS: usize = 1000;
+
+impl HeldTask {
+    pub(super) async fn report(&self, outcome: Outcome) -> TaskEnd {
+        match task_context::scope(&self.task, self.apply(outcome)).await {
+            Ok(end) => end,
+            Err(error) if error.is_temporary() => {
+                tracing::warn!(uuid = %self.task.uuid, %error, "task finished, but its outcome was not accepted in time");
+                self.release().await
+            }
+            Err(error) if error.is_permanent() => {
+                let message = format!("the handler's outcome was rejected: {error}");
+                self.fail_permanently(message).await
+            }
+            Err(error @ Error::Unavailable { .. }) => self.unconfirmed(&error),
+            Err(error) if error.is_lost() => self.unconfirmed(&error),
+            Err(error) => self.report_fault(Fault::of(&error)).await,
+        }
+    }
+
+    async fn apply(&self, outcome: Outcome) -> Result<TaskEnd, Error> {
+        Ok(match outcome {
+            Outcome::Done => self.complete(None, Vec::new()).await?,
+            Outcome::Result(result) => self.complete(Some(result), Vec::new()).await?,
+            Outcome::Next(next) => self.complete(None, vec![next]).await?,
+            Outcome::Gather { mut parts, then } => {
+                if let Some(then) = then {
+                    let uuids: Vec<_>;
+                    (parts, uuids) = parts.into_iter().map(Submit::into_part).unzip();
+                    parts.push(then.after(uuids));
+                }
+                self.complete(None, parts).await?
+            }
+            Outcome::Move(update) => {
+                let (act, end) = (
+                    Act::Update(update.into_request(&self.task)),
+                    self.interrupted(),
+                );
+                self.session.send_until(&self.task, act, end).await?;
+                TaskEnd::Moved
+            }
+            Outcome::Retry { after } => {
+                let mut failure = Failure::because("the handler requested a retry");
+                // An explicit delay is at least a second, but nothing else overrides the task's own backoff.
+                let is_explicit =
+                    |after: &Duration| !after.is_zero() || self.task.retry_backoff.is_some();
+                if let Some(after) = after.filter(is_explicit) {
+                    failure = failure.retry_after(after);
+                }
+                self.fail(failure, after).await
+            }
+            Outcome::Failed(failure) => self.fail(failure, None).await,
+            Outcome::Dead => {
+                let failure = Failure::because("the handler marked the task as dead");
+                self.fail(failure.dead(), None).await
+            }
+            Outcome::NotTried { why } => self.decline(ReleaseCause::UnknownFunction, why).await,
+            Outcome::InvalidArguments { why } => {
+                self.decline(ReleaseCause::InvalidArguments, why).await
+            }
+            Outcome::For { .. } => {
+                let why = "use Outcome::for_job only once, and only in a batch handler";
+                return Err(Error::Invalid(why.into()));
+            }
+        })
+    }
+
+    /// Completes the task and submits the next ones, as soon as their queues have capacity for all of them.
+    async fn complete(&self, result: Option<Bytes>, next: Vec<Submit>) -> Result<TaskEnd, Error> {
+        let (session, count) = (&self.session, next.len());
+        let next = next.into_iter().map(Submit::into_request);
+        let mut next = next.collect::<Result<Vec<_>, _>>()?;
+        let mut request = complete_request(&self.task, next.pop(), result);
+        (request.further_tasks, request.used) = (next, self.job.used.totals());
+
+        let bytes = request.encoded_len();
+        let problem = if count > MAX_NEXT_TASKS {
+            format!("at most {MAX_NEXT_TASKS} next tasks are allowed, got {count}")
+        } else if count > 1 && bytes > MAX_REQUEST_BYTES {
+            format!("the next tasks must total at most {MAX_REQUEST_BYTES} bytes, got {bytes}")
+        } else if count > 1 && !session.takes_further_tasks(&self.task).await? {
+            "submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old".into()
+        } else {
+            let sent = session.send_until(&self.task, Act::Complete(request), self.interrupted());
+            return sent.await.map(|_| TaskEnd::Completed);
+        };
+        Err(Error::Invalid(problem))
+    }
+
+    pub(super) async fn report_fault(&self, fault: Fault) -> TaskEnd {
+        if self.job.journal.is_permanent(&fault.message) {
+            return self.fail_permanently(fault.message).await;
+        }
+        let Task { uuid, attempt, .. } = *self.task;
+        tracing::warn!(%uuid, attempt, error = %fault.message, "a handler failed");
+        let failure = Failure::because(fault.message).details(fault.error_type, "");
+        self.fail(failure, None).await
+    }
+
+    /// Makes the task dead, because a retry would repeat the work and fail in the same way.
+    pub(super) async fn fail_permanently(&self, error: String) -> TaskEnd {
+        tracing::warn!(uuid = %self.task.uuid, %error, "a task failed permanently");
+        self.fail(Failure::because(error).dead(), None).await
+    }
+
+    /// `fallback_delay` replaces the worker's retry delay.
+    async fn fail(&self, failure: Failure, fallback_delay: Option<Duration>) -> TaskEnd {
+        let mut request = failure.into_request(&self.task);
+        let reported = self.job.used.totals().into_iter();
+        request.used = reported.chain(request.used).collect();
+        request.fallback_max_attempts = self.job.fallback_max_attempts;
+        request.fallback_backoff = match fallback_delay.or(self.session.settings.retry_delay) {
+            _ if request.retry_after != 0 => None,
+            None => Some(RetryBackoff::default()),
+            Some(Duration::ZERO) => None,
+            Some(delay) => Some(RetryBackoff {
+                initial: to_s(delay).min(MAX_RETRY_S),
+                factor_percent: 100,
+                ..Default::default()
+            }),
+        };
+        self.end_lease(Act::Fail(request), TaskEnd::GivenBack).await
+    }
+
+    /// Releases an unfinished task, unless its lease is lost.
+    pub(super) async fn release(&self) -> TaskEnd {
+        if self.lost.is_cancelled() {
+            tracing::warn!(uuid = %self.task.uuid, attempt = self.task.attempt, "lease lost");
+            return TaskEnd::Lost;
+        }
+        if self.session.stopping.is_cancelled() {
+            // A pending claim of this worker would otherwise take the task again.
+            self.session.drained.cancelled().await;
+        }
+        let mut request = self.release_request();
+        request.has_begun = !matches!(*self.state.borrow(), State::Withdrawn);
+        self.end_lease(Act::Release(request), TaskEnd::Released)
+            .await
+    }
+
+    /// Releases a task that this worker cannot run.
+    async fn decline(&self, cause: ReleaseCause, why: String) -> TaskEnd {
+        tracing::warn!(uuid = %self.task.uuid, why, "task released for another worker");
+        let mut request = self.release_request();
+        (request.cause, request.message) = (cause.into(), truncate_utf8(why, MAX_MESSAGE_BYTES));
+        request.has_begun = !request.used.is_empty();
+        self.end_lease(Act::Release(request), TaskEnd::GivenBack)
+            .await
+    }
+
+    fn release_request(&self) -> ReleaseTaskRequest {
+        ReleaseTaskRequest {
+            uuid: self.task.uuid.to_string(),
+            attempt: self.task.attempt,
+            used: self.job.used.totals(),
+            ..Default::default()
+        }
+    }
+
+    /// Sends a failure or a release, and returns `end` if the task is waiting again.
+    async fn end_lease(&self, act: Act, end: TaskEnd) -> TaskEnd {
+        let mut task = Task::clone(&self.task);
+        task.failed_attempts = self.job.failures();
+        match Box::pin(self.session.send_until(&task, act, self.interrupted())).await {
+            Ok(answer) if answer.state == "dead" && task.auto_target_state != "dead" => {
+                TaskEnd::Dead
+            }
+            Ok(_) => end,
+            Err(error) => self.unconfirmed(&error),
+        }
+    }
+
+    /// If the task is still held, its lease will expire.
+    fn unconfirmed(&self, error: &Error) -> TaskEnd {
+        let Task { uuid, attempt, .. } = *self.task;
+        tracing::warn!(%uuid, attempt, %error, "the task's outcome was rejected or not confirmed");
+        match error.is_lost() {
+            true => TaskEnd::Lost,
+            false => TaskEnd::Unknown,
+        }
+    }
+}

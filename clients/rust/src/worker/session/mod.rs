@@ -1,0 +1,240 @@
+//! A worker's connection to the cluster, which delivers tasks and carries operations: a stream, or else polling.
+
+use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+use uuid::Uuid;
+
+use super::Settings;
+use crate::log_throttle::LogThrottle;
+use crate::proto::WorkAnswer;
+use crate::proto::work_act::Act;
+use crate::retry::jittered;
+use crate::{Client, Error, Task, legacy, proto};
+
+mod polling;
+mod stream;
+
+/// The maximum request size. A larger request could terminate the stream.
+pub const MAX_REQUEST_BYTES: usize = 4 << 20;
+/// How long a worker that is shutting down waits for tasks in transit, in order to release them.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A claimed task. It uses the worker's capacity until [`Session::forget`].
+pub struct Arrival {
+    pub task: Task,
+    /// Cancelled when the lease is lost.
+    pub lost: CancellationToken,
+    /// Whether the claim may have taken effect well before its response arrived.
+    pub is_late: bool,
+}
+
+pub struct Session {
+    pub client: Client,
+    pub settings: Settings,
+    /// Cancelled when the shutdown starts.
+    pub stopping: CancellationToken,
+    /// Cancelled once the shutdown has stopped all claims.
+    pub drained: CancellationToken,
+    /// Cancelled when the grace period ends.
+    pub halted: CancellationToken,
+    name: String,
+    arrivals: mpsc::UnboundedSender<Arrival>,
+    state: Mutex<State>,
+    /// Notified when there may be something to send.
+    changed: Notify,
+    rejection_log: LogThrottle,
+    probe: legacy::Probe,
+}
+
+#[derive(Default, PartialEq)]
+enum Transport {
+    #[default]
+    Connecting,
+    Streaming,
+    Polling,
+}
+
+#[derive(Default)]
+struct State {
+    transport: Transport,
+    /// Whether a server has accepted the claim. If so, a rejection may be temporary.
+    was_accepted: bool,
+    capabilities: Vec<String>,
+    takes_further_tasks: bool,
+    /// By uuid and attempt, because a task's next attempt can arrive before the previous one has ended.
+    held: HashMap<(Uuid, i64), CancellationToken>,
+    /// The stream's operations, by id. One that is removed without a response continues as a unary call.
+    pending: BTreeMap<i64, (Act, oneshot::Sender<WorkAnswer>)>,
+    last_id: i64,
+}
+
+impl Session {
+    pub fn new(
+        client: Client,
+        settings: Settings,
+        arrivals: mpsc::UnboundedSender<Arrival>,
+    ) -> Self {
+        client.nodes.describe_worker(settings.capacity());
+        Self {
+            client,
+            settings,
+            stopping: CancellationToken::new(),
+            drained: CancellationToken::new(),
+            halted: CancellationToken::new(),
+            name: Uuid::new_v4().to_string(),
+            arrivals,
+            state: Mutex::default(),
+            changed: Notify::new(),
+            rejection_log: LogThrottle::every(REJECTION_LOG_INTERVAL),
+            probe: legacy::Probe::default(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Claims tasks, and reconnects. Returns only if the server rejects the worker from the start.
+    pub async fn run(self: Arc<Self>) -> Error {
+        let (nodes, mut tries) = (&self.client.nodes, 0);
+        loop {
+            let node = nodes.preferred();
+            let status = self.stream(node, &mut tries).await;
+            match status.code() {
+                Code::Unimplemented => match self.poll().await {
+                    Ok(()) => continue,
+                    Err(error) => return error,
+                },
+                Code::InvalidArgument | Code::PermissionDenied if !self.state().was_accepted => {
+                    return status.into();
+                }
+                // Either the token or the server's access file may change, so the worker keeps trying.
+                Code::Unauthenticated => _ = nodes.reload_token(),
+                _ => {}
+            }
+            tries += 1;
+            sleep(nodes.record_failure(node, &status, tries)).await;
+        }
+    }
+
+    /// Starts the shutdown, and returns once no more tasks are expected.
+    pub async fn drain(&self) {
+        self.stopping.cancel();
+        self.changed.notify_one();
+        let _ = timeout(DRAIN_TIMEOUT, self.drained.cancelled()).await;
+        self.drained.cancel();
+    }
+
+    fn receive(&self, tasks: Vec<proto::Task>, is_late: bool) {
+        for task in tasks {
+            let Ok(task) = Task::try_from(task) else {
+                tracing::warn!("the server sent a task without a valid uuid");
+                continue;
+            };
+            let (key, lost) = ((task.uuid, task.attempt), CancellationToken::new());
+            self.state().held.insert(key, lost.clone());
+            let _ = self.arrivals.send(Arrival {
+                task,
+                lost,
+                is_late,
+            });
+        }
+    }
+
+    /// Frees the capacity that a task has used.
+    pub fn forget(&self, task: &Task) {
+        self.state().held.remove(&(task.uuid, task.attempt));
+        self.changed.notify_one();
+    }
+
+    fn set_capabilities(&self, capabilities: Vec<String>) {
+        self.state().capabilities = capabilities;
+        if !self.settings.claim.request.queue_weights.is_empty() && !self.has("queue_weights") {
+            let warning = "ignoring queue_weights: queue weights require cluster version 6";
+            self.client.nodes.warn_once(&[warning.into()]);
+        }
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.state().capabilities.iter().any(|each| each == name)
+    }
+
+    /// Whether an earlier attempt has failed.
+    pub async fn has_failed(&self, task: &Task) -> bool {
+        task.failed_attempts > 0
+            || !self.has("reasons") && self.probe.may_have_failed(&self.client, task).await
+    }
+
+    /// Whether a completion may have several next tasks.
+    pub async fn takes_further_tasks(&self, task: &Task) -> Result<bool, Error> {
+        let is_announced = self.has("further_tasks") || self.state().takes_further_tasks;
+        Ok(
+            is_announced
+                || !self.has("reasons") && self.probe.has_steps(&self.client, task).await?,
+        )
+    }
+
+    /// Sends an operation, and retries it for at most `within` or the client's own limit.
+    pub async fn send(
+        &self,
+        task: &Task,
+        act: &Act,
+        within: Duration,
+    ) -> Result<WorkAnswer, Error> {
+        let capability = legacy::required_capability(act);
+        let is_supported = || capability.is_none_or(|name| self.has(name));
+        let mut response = None;
+        if is_supported() {
+            response = self.send_on_stream(act, within).await;
+        }
+        // The capabilities may have changed with the stream.
+        if response.is_none() && is_supported() {
+            response = Some(Box::pin(self.send_as_call(act.clone(), within)).await);
+        }
+        match response {
+            Some(Err(error)) if capability.is_some() && legacy::is_unsupported(&error) => {}
+            Some(response) => return response,
+            None => {}
+        }
+
+        let task = Box::pin(legacy::emulate(&self.client, task, act.clone())).await?;
+        Ok(WorkAnswer {
+            state: task.state,
+            ..Default::default()
+        })
+    }
+
+    /// Like [`Self::send`], but also resends after a temporary rejection, such as a full queue, until `end` completes.
+    pub async fn send_until(
+        &self,
+        task: &Task,
+        act: Act,
+        end: impl Future,
+    ) -> Result<WorkAnswer, Error> {
+        let (mut end, mut pause) = (pin!(end), INITIAL_BACKOFF);
+        loop {
+            let error = match self.send(task, &act, Duration::MAX).await {
+                Err(error) if error.is_temporary() => error,
+                response => return response,
+            };
+            if self.rejection_log.should_log() {
+                tracing::warn!(uuid = %task.uuid, %error, "holding a task until the server accepts its operation");
+            }
+            let delay = pause / 2 + jittered(pause / 2);
+            if timeout(delay, &mut end).await.is_ok() {
+                return Err(error);
+            }
+            pause = MAX_BACKOFF.min(pause * 2);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Long polling and unary calls, for servers and proxies that don't support the stream.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use super::{MAX_BACKOFF, Session, Transport};
+use crate::Error;
+use crate::error::retry_after;
+use crate::proto::WorkAnswer;
+use crate::proto::work_act::Act;
+use crate::retry::{NodeClient, jittered};
+use crate::worker::MAX_CLAIMED;
+
+/// How long a claim waits at the server before it is sent again.
+const CLAIM_WAIT: Duration = Duration::from_secs(20);
+/// How long a worker polls before it tries the stream again, which a gateway may have rejected only briefly.
+const POLLING_PERIOD: Duration = Duration::from_secs(300);
+
+impl Session {
+    /// Polls until the stream is worth another try. Fails if the server rejects the worker from the start.
+    pub(super) async fn poll(&self) -> Result<(), Error> {
+        let warning = "the worker stream is not available; using long polling";
+        self.client.nodes.warn_once(&[warning.into()]);
+        self.state().transport = Transport::Polling;
+        self.state().pending.clear();
+
+        let error = match self.drained.run_until_cancelled(self.claim_tasks()).await {
+            None => return std::future::pending().await,
+            Some(Ok(())) => return Ok(()),
+            Some(Err(error)) => error,
+        };
+        let may_pass = matches!(&error, Error::Refused(status) if status.code() == Code::Unauthenticated)
+            || matches!(error, Error::Exhausted(_))
+            || self.state().was_accepted;
+        match error {
+            // The client itself logs that no node responds.
+            Error::Unavailable { last, .. } => {
+                sleep(retry_after(last.metadata()).unwrap_or_default()).await
+            }
+            _ if may_pass => tracing::warn!(%error, "claim failed"),
+            _ => return Err(error),
+        }
+        sleep(jittered(MAX_BACKOFF)).await;
+        Ok(())
+    }
+
+    async fn claim_tasks(&self) -> Result<(), Error> {
+        // The first claim doesn't wait, so it shows immediately whether the server accepts the worker.
+        let (end, mut wait) = (Instant::now() + POLLING_PERIOD, Duration::ZERO);
+        while Instant::now() < end {
+            let held = self.state().held.len() as u32;
+            let free = self.settings.capacity().saturating_sub(held);
+            if free == 0 || self.stopping.is_cancelled() {
+                self.changed.notified().await;
+                continue;
+            }
+
+            let claim = self.settings.claim.clone().wait(wait);
+            let response = self.client.send_claim(claim, free.min(MAX_CLAIMED)).await?;
+            (self.state().was_accepted, wait) = (true, CLAIM_WAIT);
+            if !response.message.tasks.is_empty() {
+                self.set_capabilities(response.message.capabilities);
+                self.receive(response.message.tasks, response.tries > 1);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn send_as_call(
+        &self,
+        act: Act,
+        within: Duration,
+    ) -> Result<WorkAnswer, Error> {
+        let (client, mut answer) = (&self.client, WorkAnswer::default());
+        match act {
+            Act::Complete(request) => _ = client.send_completion(request).await?,
+            Act::Extend(request) => _ = client.extend_with_timeout(request, within).await?,
+            Act::Fail(request) => answer.state = client.send_failure(request).await?.state,
+            Act::Update(request) => {
+                let response = client.write(request, NodeClient::update_task).await?;
+                response.task.ok_or(Error::NotFound)?;
+            }
+            Act::Release(request) => {
+                let response = client.write(request, NodeClient::release_task).await?;
+                client.nodes.warn_once(&response.warnings);
+                answer.state = response.task.ok_or(Error::NotFound)?.current_state;
+            }
+            Act::SaveStep(request) => {
+                let response = client.write(request, NodeClient::save_step).await?;
+                answer.steps.extend(response.step);
+            }
+            Act::Suspend(request) => {
+                let response = client.write(request, NodeClient::suspend_task).await?;
+                response.task.ok_or(Error::NotFound)?;
+                answer.suspended = response.suspended;
+            }
+            Act::Submit(_) | Act::Cancel(_) => unreachable!("not an operation on a held task"),
+        }
+        Ok(answer)
+    }
+}

@@ -1,0 +1,175 @@
+//! The scheduler for concurrency, prefetch and batches. A slot runs one batch, and a single task is a batch of one.
+//!
+//! It runs in the worker's own thread. A batch therefore wakes all of its tasks before the stream runs again, and their
+//! completions share a message.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::time::{Instant, timeout};
+
+use super::handler::{AbortOnDrop, CLEAN_UP_TIMEOUT, Fault, Handler, sleep_if_set};
+use super::leases::HeldTask;
+use super::session::{Arrival, Session};
+use super::summary::TaskEnd;
+
+/// How long a handler may take to start. If other handlers block all threads, another worker may take the task.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
+/// In an ordered queue, a lingering task blocks the next tasks with its key.
+const MAX_ORDERED_LINGER: Duration = Duration::from_millis(50);
+
+pub struct Slots {
+    session: Arc<Session>,
+    handler: Handler,
+    /// The application's runtime, in which handlers run.
+    runtime: Handle,
+    /// By the number of their arrival.
+    waiting: Mutex<BTreeMap<u64, Waiting>>,
+    arrived: Notify,
+}
+
+struct Waiting {
+    task: Arc<HeldTask>,
+    is_alone: bool,
+    /// When the task stops waiting for a full batch.
+    due: Instant,
+}
+
+impl Slots {
+    pub fn new(session: Arc<Session>, handler: Handler, runtime: Handle) -> Self {
+        Self {
+            session,
+            handler,
+            runtime,
+            waiting: Mutex::default(),
+            arrived: Notify::new(),
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, Waiting>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues a task for a slot, and holds it until its outcome is reported.
+    pub async fn process(self: Arc<Self>, number: u64, arrival: Arrival) -> TaskEnd {
+        let (session, settings) = (&self.session, &self.session.settings);
+        let held = Arc::new(HeldTask::new(session.clone(), arrival.task, arrival.lost));
+        if arrival.is_late {
+            held.confirm_lease().await;
+        }
+
+        let linger = match session.has("ordered_queues") {
+            true => settings.linger.min(MAX_ORDERED_LINGER),
+            false => settings.linger,
+        };
+        let waiting = Waiting {
+            task: held.clone(),
+            is_alone: settings.batch_size == 1 || session.has_failed(held.job.task()).await,
+            due: Instant::now() + linger,
+        };
+        self.waiting().insert(number, waiting);
+        self.arrived.notify_one();
+
+        let end = held.hold().await;
+        self.waiting().remove(&number);
+        end
+    }
+
+    /// Starts a batch whenever one is ready and a slot is free.
+    pub async fn schedule(self: Arc<Self>) {
+        let free = Arc::new(Semaphore::new(self.session.settings.concurrency as usize));
+        while let Ok(slot) = free.clone().acquire_owned().await {
+            let (slots, batch) = (self.clone(), self.next_batch().await);
+            tokio::spawn(async move {
+                slots.run(batch).await;
+                drop(slot);
+            });
+        }
+    }
+
+    async fn next_batch(&self) -> Vec<Arc<HeldTask>> {
+        loop {
+            match self.take_batch() {
+                Ok(batch) => return batch,
+                Err(Some(linger)) => _ = timeout(linger, self.arrived.notified()).await,
+                Err(None) => self.arrived.notified().await,
+            }
+        }
+    }
+
+    /// Fails if no batch is ready, with the remaining linger of the oldest task.
+    fn take_batch(&self) -> Result<Vec<Arc<HeldTask>>, Option<Duration>> {
+        let (mut waiting, size) = (self.waiting(), self.session.settings.batch_size as usize);
+        let oldest = waiting.values().next().ok_or(None)?;
+        let linger = oldest.due.saturating_duration_since(Instant::now());
+        let numbers = |is_alone: bool| {
+            let matching = waiting
+                .iter()
+                .filter(move |(_, each)| each.is_alone == is_alone);
+            matching.map(|(number, _)| *number)
+        };
+
+        let is_ready = || linger.is_zero() || numbers(false).nth(size - 1).is_some();
+        let chosen = match !oldest.is_alone && is_ready() {
+            true => numbers(false).take(size).collect(),
+            false => vec![numbers(true).next().ok_or(Some(linger))?],
+        };
+        let batch = chosen.iter().filter_map(|number| waiting.remove(number));
+        Ok(batch.map(|each| each.task).collect())
+    }
+
+    /// Runs the handler on those tasks that may still start. Returns when the slot is free again.
+    async fn run(&self, batch: Vec<Arc<HeldTask>>) {
+        let (handler, tasks) = (self.handler.clone(), batch.clone());
+        let (starting, mut started) = oneshot::channel::<()>();
+        let mut running = AbortOnDrop(self.runtime.spawn(async move {
+            let begun = tasks.into_iter().filter(|task| task.begin());
+            let jobs = begun.map(|task| task.job.clone()).collect();
+            drop(starting);
+            handler(jobs).await
+        }));
+
+        let time_limit = async {
+            if timeout(START_TIMEOUT, &mut started).await.is_err() {
+                for task in batch.iter().filter(|task| task.withdraw()) {
+                    tracing::warn!(uuid = %task.job.task.uuid, "task released: other handlers block all threads");
+                }
+                let _ = started.await;
+            }
+            sleep_if_set(self.session.settings.time_limit).await
+        };
+        let handle = running.0.abort_handle();
+        let abort_when_abandoned = async {
+            for task in &batch {
+                task.abandoned.cancelled().await;
+            }
+            handle.abort();
+            pending().await
+        };
+        let results = tokio::select! {
+            biased;
+            results = &mut running.0 => results.map_err(Fault::panic),
+            limit = time_limit => {
+                batch.iter().for_each(|task| task.job.cancelled.cancel());
+                Err(Fault::time_limit(limit))
+            }
+            never = abort_when_abandoned => never,
+        };
+
+        let results = results.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);
+        for (task, result) in batch.iter().filter(|task| task.is_running()).zip(results) {
+            task.end(result);
+        }
+        // A runtime that is shutting down drops the handler without starting it.
+        batch.iter().for_each(|task| _ = task.withdraw());
+        if !handle.is_finished() && timeout(CLEAN_UP_TIMEOUT, &mut running.0).await.is_err() {
+            tracing::warn!(
+                "a handler is still running after its time limit; aborting it and reusing its slot"
+            );
+        }
+    }
+}
