@@ -15,10 +15,13 @@ from datetime import timedelta
 from . import errors
 from ._app.loader import AppNotFound, load
 from ._app.schedule_sync import put
-from ._runtime import logs
+from ._processes.pool import PoolOptions, ProcessPool
+from ._processes.supervisor import CHANGED, REFUSED, FileWatcher, ParentWatcher, own_command, supervise
+from ._processes.task_process import TaskProcess
+from ._runtime import event_loops, logs
 from ._runtime.job_context import running
-from ._worker.supervisor import CHANGED, REFUSED, FileWatcher, ParentWatcher, supervise
 from .app import App
+from .worker import Worker
 
 log = logging.getLogger("corndogs_client.worker")
 
@@ -28,8 +31,7 @@ _LONGEST_S = 86_400
 _LAST_S = 10.0
 
 
-def worker() -> None:
-    """Processes an app's tasks."""
+def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="corndogs-worker",
         description="Run a worker for the tasks of an app until Ctrl-C or SIGTERM. Set CORNDOGS_ADDRESS=HOST:PORT to select the server.",
@@ -39,14 +41,6 @@ def worker() -> None:
         "-c", "--concurrency", type=_count, default=8, metavar="N", help="concurrent tasks per process (default: 8)"
     )
     parser.add_argument(
-        "-p",
-        "--processes",
-        type=_count,
-        default=1,
-        metavar="N",
-        help="number of worker processes, for CPU-bound tasks (default: 1)",
-    )
-    parser.add_argument(
         "-q",
         "--queue",
         action="append",
@@ -54,6 +48,14 @@ def worker() -> None:
         default=[],
         metavar="QUEUE",
         help="claim tasks only from this queue; may be repeated (default: all queues of the app)",
+    )
+    parser.add_argument(
+        "--queue-weight",
+        action="append",
+        type=_weight,
+        default=[],
+        metavar="NAME=N",
+        help="claim from this queue in proportion to N, from 1 to 1000; may be repeated (other queues have the weight 1)",
     )
     parser.add_argument(
         "--prefetch",
@@ -72,15 +74,57 @@ def worker() -> None:
     parser.add_argument(
         "--reload", action="store_true", help="restart the worker when the code changes (for development)"
     )
-    parser.add_argument("--parent", type=int, help=argparse.SUPPRESS)
+    _add_process_options(parser)
+    return parser
+
+
+def _add_process_options(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group(
+        "processes",
+        "With --processes N --concurrency 1, a task that overruns its time limit or ignores a cancellation is killed, "
+        "and processes can be recycled.",
+    )
+    group.add_argument(
+        "-p", "--processes", type=_count, metavar="N", help="number of processes, for CPU-bound tasks (default: 1)"
+    )
+    large = functools.partial(_count, most=10**9)
+    group.add_argument(
+        "--max-tasks-per-process", type=large, metavar="N", help="replace a process after this many tasks"
+    )
+    group.add_argument(
+        "--max-memory-per-process",
+        type=large,
+        metavar="MIB",
+        help="replace a process whose resident memory exceeds this many MiB after a task",
+    )
+    group.add_argument("--parent", type=int, help=argparse.SUPPRESS)
+    group.add_argument("--channel", type=int, help=argparse.SUPPRESS)
+
+
+def _pool_options(options: argparse.Namespace) -> PoolOptions | None:
+    if options.processes is None or options.concurrency > 1 or os.name != "posix":
+        return None
+    max_bytes = (options.max_memory_per_process or math.inf) * 2**20
+    return PoolOptions(
+        own_command(), os.getcwd(), options.processes, options.max_tasks_per_process or math.inf, max_bytes
+    )
+
+
+def worker() -> None:
+    """Processes an app's tasks."""
+    parser = _parser()
     options = parser.parse_args()
+    pool = _pool_options(options)
+    if pool is None and (options.max_tasks_per_process or options.max_memory_per_process):
+        parser.error("recycling requires --processes N --concurrency 1, and is not available on Windows")
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Show the output of tasks immediately, even in a file or a pipe.
         sys.stdout.reconfigure(line_buffering=True)
-    if options.parent is None and (options.processes > 1 or options.reload):
+    workers = 1 if pool else options.processes or 1
+    if options.parent is None and (workers > 1 or options.reload):
         logs.log_to_stderr(with_others=True)
-        sys.exit(supervise(sys.argv[1:], options.processes, options.reload))
-    code = _work(options)
+        sys.exit(supervise(workers, options.reload))
+    code = _work(options, pool)
     if running:
         _exit_now(code)
     sys.exit(code)
@@ -94,8 +138,8 @@ def _exit_now(code: int) -> None:
     os._exit(code)
 
 
-def _work(options: argparse.Namespace) -> int:
-    changes = FileWatcher() if options.reload else None
+def _work(options: argparse.Namespace, pool: PoolOptions | None) -> int:
+    changes = FileWatcher() if options.reload and options.channel is None else None
     logs.add_task_fields()
     try:
         app = load(options.app)
@@ -111,28 +155,45 @@ def _work(options: argparse.Namespace) -> int:
     # The application's own logging configuration takes precedence, and is applied when its modules are imported.
     logs.log_to_stderr(with_others=True)
     try:
-        grace = timedelta(seconds=options.grace)
-        worker = app.worker(*options.queue, concurrency=options.concurrency, prefetch=options.prefetch, grace=grace)
+        worker = app.worker(
+            *options.queue,
+            concurrency=pool.size if pool else options.concurrency,
+            prefetch=min(options.prefetch * (pool.size if pool else 1), _MAX_COUNT),
+            grace=timedelta(seconds=options.grace),
+            queue_weights=dict(options.queue_weight),
+        )
     except (ValueError, OSError) as error:
         return _report_rejection(error)
-
-    async def run() -> None:
-        if options.parent is not None:
-            ParentWatcher(options.parent).watch()
-        if changes is not None:
-            changes.watch(worker.stop)
-        await worker.run()
-        # The event loop and the interpreter wait, possibly indefinitely, for threads that coroutines left running.
-        code = CHANGED if changes is not None and changes.found else 0
-        patience = threading.Timer(_LAST_S, _exit_now, [code])
-        patience.daemon = True
-        patience.start()
-
+    if options.channel is not None:
+        TaskProcess(worker, options.channel).run()
+        return 0
     try:
-        asyncio.run(run())
+        return asyncio.run(_run(worker, options.parent, changes, ProcessPool(worker._link, pool) if pool else None))
     except errors.CorndogsError as error:
         return _report_rejection(error)
-    return CHANGED if changes is not None and changes.found else 0
+
+
+async def _run(worker: Worker[bytes], parent: int | None, changes: FileWatcher | None, pool: ProcessPool | None) -> int:
+    if parent is not None:
+        ParentWatcher(parent).watch()
+    if changes is not None:
+        changes.watch(worker.stop)
+    if pool is not None:
+        await event_loops.run(pool.open())
+    try:
+        await worker.run()
+    finally:
+        if pool is not None:
+            await event_loops.run(pool.wait_closed())
+
+    code = REFUSED if pool is not None and pool.has_failed else 0
+    if changes is not None and changes.found:
+        code = CHANGED
+    # The event loop and the interpreter wait, possibly indefinitely, for threads that coroutines left running.
+    patience = threading.Timer(_LAST_S, _exit_now, [code])
+    patience.daemon = True
+    patience.start()
+    return code
 
 
 def _report_rejection(why: Exception) -> int:
@@ -175,9 +236,9 @@ def schedules() -> None:
         sys.exit(f"corndogs-schedules: {error}")
 
 
-def _count(text: str, least: int = 1) -> int:
-    if not text.isdecimal() or not least <= int(text) <= _MAX_COUNT:
-        raise argparse.ArgumentTypeError(f"must be a number from {least} to {_MAX_COUNT}, got {text!r}")
+def _count(text: str, least: int = 1, most: int = _MAX_COUNT) -> int:
+    if not text.isdecimal() or not least <= int(text) <= most:
+        raise argparse.ArgumentTypeError(f"must be a number from {least} to {most}, got {text!r}")
     return int(text)
 
 
@@ -189,6 +250,13 @@ def _seconds(text: str) -> float:
     if not 0 <= number <= _LONGEST_S:
         raise argparse.ArgumentTypeError(f"must be a number of seconds, up to {_LONGEST_S}, got {text!r}")
     return number
+
+
+def _weight(text: str) -> tuple[str, int]:
+    name, _, weight = text.rpartition("=")
+    if not name:
+        raise argparse.ArgumentTypeError(f"must be NAME=N, such as urgent=3, got {text!r}")
+    return name, _count(weight, most=1000)
 
 
 def _queue(text: str) -> str:

@@ -1,5 +1,6 @@
 """Makes it safe for handlers to fork processes. Must be imported before grpc."""
 
+import _socket
 import gc
 import os
 import signal
@@ -7,7 +8,7 @@ import socket
 import stat
 import threading
 import weakref
-from contextlib import suppress
+from contextlib import closing, suppress
 
 # grpc's own fork handlers abort some child processes. Our child processes never use their parent's channels.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
@@ -49,10 +50,9 @@ _used_grpc = False
 _lost_grpc = False
 
 
-def track_socket(connected: socket.socket | None) -> None:
+def track_socket(connected: socket.socket) -> None:
     """Registers a non-gRPC socket that is connected to a server."""
-    if connected is not None:
-        _others.add(connected)
+    _others.add(connected)
 
 
 def note_grpc() -> None:
@@ -90,7 +90,9 @@ def _sockets_of_grpc() -> list[int]:
     for number in map(int, os.listdir("/proc/self/fd") if option else ()):
         with suppress(OSError):
             if stat.S_ISSOCK(os.fstat(number).st_mode):
-                with socket.socket(fileno=os.dup(number)) as copy:
+                # Without SOCK_NONBLOCK, a default timeout makes Python set O_NONBLOCK, which the parent shares.
+                kind = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)
+                with closing(_socket.socket(type=kind, fileno=os.dup(number))) as copy:
                     if copy.getsockopt(socket.IPPROTO_TCP, option) == SILENCE_MS:
                         found.append(number)
     return found

@@ -39,3 +39,7 @@ class TryFailed(Exception):
         self.retry_after = retry_after
         self.reason = reason
         """Empty if the failure comes from the network, or from a released server."""
+
+
+class TransportFailed(TryFailed):
+    """The failure comes from the network or from a gateway, not from the server. Only a gateway's has a reason."""

@@ -3,7 +3,6 @@
 import dataclasses
 import logging
 import math
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -14,11 +13,13 @@ from uuid import UUID, uuid4
 from ._proto import corndogs_pb2 as pb
 from ._proto import looking_pb2, steps_pb2
 from ._protocol import cost_units, responses, scalars, wire
+from ._runtime.event_loops import now
 from ._serialization.values import VALUES
 from ._submits import placeholder
 from ._submits.coroutines import AsyncSubmitter
 from ._submits.group import Submitter
-from ._transport import async_nodes, node_addresses
+from ._transport import node_addresses
+from ._transport.async_nodes import AsyncNode, GrpcOptions
 from ._transport.nodes import Nodes
 from ._transport.token_file import Token
 from .codec import JSON, Codec
@@ -69,12 +70,14 @@ class Client:
         channel_options: Sequence[tuple[str, Any]] = (),
     ) -> None:
         given = node_addresses.resolve(addresses)
-        needs_tls = node_addresses.need_tls(addresses)
-        connect = async_nodes.connector(credentials, needs_tls, channel_options)
+        uses_tls = node_addresses.need_tls(addresses) or credentials is not None
+        options = GrpcOptions(uses_tls, credentials, tuple(channel_options))
+
+        def connect(address: str) -> AsyncNode:
+            return AsyncNode(address, options, try_timeout.total_seconds())
+
         nodes = Nodes(given, connect, retry_for=retry_for, try_timeout=try_timeout, token=Token(token_file))
-        # These settings apply only to gRPC, so no call may bypass it.
-        allows_http = credentials is None and not needs_tls and not channel_options
-        self._set_up(given, codec, nodes, AsyncSubmitter(nodes, allows_http))
+        self._set_up(given, codec, nodes, AsyncSubmitter(nodes))
 
     def _set_up(self, addresses: Sequence[str], codec: Codec[Any], nodes: Nodes, submitter: Submitter) -> None:
         self.addresses = tuple(addresses)
@@ -167,15 +170,15 @@ class Client:
     async def run(self, run: str, *, timeout: timedelta = timedelta(0)) -> Run | None:
         """Returns the status of a run (workflow) when it finishes or the timeout expires; None if it doesn't exist."""
         scalars.check_duration("timeout", timeout)
-        until = time.monotonic() + timeout.total_seconds()
+        until = now() + timeout.total_seconds()
         while True:
-            left_s = min(max(until - time.monotonic(), 0), self._nodes.longest_wait_s)
+            left_s = min(max(until - now(), 0), self._nodes.longest_wait_s)
             request = looking_pb2.GetRunRequest(run=run, wait_ms=math.ceil(1000 * left_s))
             patience_s = self._patience_s(until if timeout else None)
             answer = await self._nodes.call(
                 "GetRun", request, looking_pb2.GetRunResponse, changes=False, wait_s=left_s, retry_for_s=patience_s
             )
-            if answer.is_over or not answer.is_known or time.monotonic() >= until:
+            if answer.is_over or not answer.is_known or now() >= until:
                 return wire.run(answer) if answer.is_known else None
 
     async def cancel_run(self, run: str, *, undo: bool = False, idempotency_key: str | None = None) -> bool:
@@ -209,12 +212,10 @@ class Client:
         """
         scalars.check_duration("timeout", timeout)
         name = wire.uuid_of(task)
-        until = None if timeout is None else time.monotonic() + timeout.total_seconds()
+        until = None if timeout is None else now() + timeout.total_seconds()
         while True:
             left_s = (
-                self._nodes.longest_wait_s
-                if until is None
-                else min(max(until - time.monotonic(), 0), self._nodes.longest_wait_s)
+                self._nodes.longest_wait_s if until is None else min(max(until - now(), 0), self._nodes.longest_wait_s)
             )
             request = looking_pb2.GetTaskRequest(uuid=name, wait_ms=math.ceil(1000 * left_s))
             answer = await self._nodes.call(
@@ -227,7 +228,7 @@ class Client:
             )
             if answer.is_archived or not answer.HasField("task") or responses.is_dead(answer):
                 return responses.result(answer, codec or self._codec)
-            if until is not None and time.monotonic() >= until:
+            if until is not None and now() >= until:
                 error = f"; last error: {answer.task.last_error}" if answer.task.last_error else ""
                 raise TimeoutError(
                     f"task {name} has not finished after {timeout} (attempts: {answer.task.attempt}){error}"
@@ -250,7 +251,7 @@ class Client:
 
     def _patience_s(self, until: float | None) -> float:
         """Returns how long to retry for a caller whose deadline is `until`."""
-        return self._retry_for_s if until is None else min(self._retry_for_s, max(until - time.monotonic(), 1))
+        return self._retry_for_s if until is None else min(self._retry_for_s, max(until - now(), 1))
 
     async def claim(self, claim: Claim, *, idempotency_key: str | None = None) -> Task | None:
         """Claims the next task. Returns None if no task becomes available within the claim's `wait`."""
@@ -387,12 +388,14 @@ class Client:
         return [responses.completion(result) for result in answer.results]
 
     async def cancel(self, task: Task | str | UUID, *, idempotency_key: str | None = None) -> Task | None:
-        """Cancels a task. If only a uuid is given, the task is canceled regardless of its state.
+        """Cancels a task. Given a uuid, or the task that a submit returned, cancels it in any state.
 
-        Returns None if the task is no longer live in the state of `task`; raises LeaseLost if it was claimed again.
+        A `task` that has been claimed is canceled only in that attempt and state: the call returns None if the state
+        has changed, and raises LeaseLost if the task was claimed again. It also returns None for a finished task.
         """
-        held = wire.target(task) if isinstance(task, Task) else {"uuid": str(task)}
-        request = pb.CancelTaskRequest(**held)
+        request = pb.CancelTaskRequest(uuid=wire.uuid_of(task))
+        if isinstance(task, Task) and task.attempt > 0 and not task.existing:
+            request = pb.CancelTaskRequest(**wire.target(task))
         answer = await self._nodes.call(
             "CancelTask", request, pb.CancelTaskResponse, key=idempotency_key, fenced=request.attempt > 0
         )

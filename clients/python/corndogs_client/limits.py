@@ -23,7 +23,7 @@ Key = str | int | UUID | Sequence[str | int | UUID]
 format, such as "acme/ann", with %2F for a slash and %25 for a percent sign inside a value.
 """
 
-# Neither None nor an empty string, so that a missing customer id can't pause all customers.
+# Neither None nor an empty string, so that a missing customer id can't silently pause all customers.
 _WHOLE: Any = object()
 
 
@@ -176,7 +176,7 @@ class Limits:
     async def _pause(self, name: str, key: Key, **fields: Any) -> None:
         request = limits_pb2.PauseLimitRequest(name=name, key="" if key is _WHOLE else _key(key), **fields)
         if key is not _WHOLE and not request.key:
-            raise ValueError("key: must not be empty; omit it to select the whole limit")
+            warn_once(f"limit {name!r}: an empty key selects the whole limit; omit `key` if that is intended")
         if not (await self._change("PauseLimit", request)).limits:
             raise errors.CorndogsError(f"limit {name!r} not found", Code.NOT_FOUND)
 

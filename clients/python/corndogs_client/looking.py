@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from uuid import UUID
 
 from .limits import LimitUse
-from .model import RetryBackoff, Task
+from .model import RateLimit, RetryBackoff, Task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,6 +22,7 @@ class QueueSettings:
     """The metadata key whose value is a task's group."""
     max_in_flight_per_group: int
     max_claims_per_s: int
+    """An average rate. Unlike `rate_limit`, it allows bursts."""
     max_waiting: int
     """The maximum number of waiting tasks, as counted in QueueFigures; further submits raise ResourceExhausted."""
     default_timeout: timedelta | None
@@ -41,6 +42,7 @@ class QueueSettings:
     """When the pause ends automatically; None if it doesn't."""
     pause_reason: str = ""
     max_waiting_per_group: int = 0
+    rate_limit: RateLimit | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,7 +29,7 @@ from .looking import (
     Waiting,
     WorkerFigures,
 )
-from .model import NO_TIMEOUT, RetryBackoff, Submit, Task
+from .model import NO_TIMEOUT, RateLimit, RetryBackoff, Submit, Task
 
 __all__ = ["QueueOptions", "Queues", "Schedules", "Tasks"]
 
@@ -57,6 +57,7 @@ class Queues:
         max_in_flight: int | None = None,
         group_by: str | None = None,
         max_in_flight_per_group: int | None = None,
+        rate_limit: RateLimit | None = None,
         max_claims_per_s: int | None = None,
         max_waiting: int | None = None,
         max_waiting_per_group: int | None = None,
@@ -74,6 +75,8 @@ class Queues:
     ) -> QueueSettings:
         """Changes the given settings and returns all settings. 0, an empty string or list, or timedelta(0) clears one.
 
+        `rate_limit` is a sliding window, which RateLimit(0) removes. It replaces `max_claims_per_s`, which allows bursts.
+
         With `fair`, claims are scheduled fairly between the groups of `group_by`. `weights` gives some groups a larger
         share, as in {"acme": 3}; unlisted groups keep their weights. `order_by` lists metadata keys: tasks with the
         same values are processed one at a time, in submission order. With `dead_stops_order`, a dead task blocks those
@@ -85,6 +88,7 @@ class Queues:
             max_in_flight=max_in_flight,
             group_by=group_by,
             max_in_flight_per_group=max_in_flight_per_group,
+            rate_limit=rate_limit,
             max_claims_per_s=max_claims_per_s,
             max_waiting=max_waiting,
             max_waiting_per_group=max_waiting_per_group,

@@ -379,3 +379,11 @@ class QueueCounts:
     count: int
     states: Mapping[str, int]
     """The counts by current state."""
+
+
+@dataclass(frozen=True, slots=True)
+class RateLimit:
+    """At most `amount` tasks are claimed in any period of length `per`, which must be whole seconds."""
+
+    amount: int
+    per: timedelta = timedelta(seconds=1)

@@ -76,7 +76,7 @@ def until(condition, what):
 
 @pytest.mark.slow
 def test_processes_share_the_work_and_are_replaced(shop, app):
-    worker = shop("shop.tasks:app", "--processes", "2", "--concurrency", "1")
+    worker = shop("shop.tasks:app", "--processes", "2", "--concurrency", "2")
 
     def pids():
         tasks = [app.who.submit(0.2) for _ in range(4)]
@@ -121,6 +121,8 @@ def test_the_worker_starts_anew_when_the_code_changes(shop, app, tmp_path):
         (["shop.tasks", "--processes", "0"], "must be a number from 1 to 10000, got '0'"),
         (["shop.tasks", "--grace", "inf"], "must be a number of seconds"),
         (["shop.tasks", "--queue", ""], "must be a queue name"),
+        (["shop.tasks", "--queue-weight", "3"], "must be NAME=N"),
+        (["shop.tasks", "--max-tasks-per-process", "3"], "requires --processes N --concurrency 1"),
         (["."], "is not a module name"),
         (["/tasks.py"], "is outside the current directory"),
     ],

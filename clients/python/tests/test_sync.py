@@ -14,6 +14,7 @@ from corndogs_client import (
     Claim,
     Client,
     InvalidArgument,
+    RateLimit,
     RetryBackoff,
     Submit,
     SyncClient,
@@ -92,6 +93,24 @@ def test_queues(client):
     assert [worker.worker for worker in client.queues.workers("q")] == ["w"]
     assert sum(step.events.submitted for step in client.queues.history("q")) == 1
     assert [queue.queue for queue in client.queues.overview("q")] == ["q"]
+
+
+def test_rate_limit_is_set_and_removed(app):
+    limit = RateLimit(20, 2 * SECOND)
+    assert app.client.queues.set(app.name, rate_limit=limit).rate_limit == limit
+    assert app.client.queues.set(app.name, rate_limit=RateLimit(0)).rate_limit is None
+    with pytest.raises(ValueError, match="whole seconds"):
+        app.client.queues.set(app.name, rate_limit=RateLimit(1, SECOND / 10))
+
+
+@pytest.mark.parametrize("is_duplicate", [False, True])
+def test_a_submitters_task_cancels_in_any_state(app, is_duplicate):
+    task = app.client.submit(Submit(app.name, unique_key="key"))
+    claimed = app.client.claim(Claim(app.name))
+    if is_duplicate:
+        task = app.client.submit(Submit(app.name, unique_key="key"))
+        app.client.fail(claimed, dead=True)
+    assert app.client.cancel(task).current_state == "canceled"
 
 
 def test_schedules(client):
@@ -190,7 +209,7 @@ def test_forked_processes_go_on(server):
         async with waiting:
             await waiting.submit(Submit("q"))
 
-    waiting = Client(address(server))
+    waiting = Client(address(server), channel_options=[("grpc.primary_user_agent", "test")])
     asyncio.run(submit(waiting))
 
     async def work():

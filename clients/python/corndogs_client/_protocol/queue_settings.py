@@ -7,7 +7,7 @@ from typing import Any, TypedDict
 from .. import errors
 from .._proto import queues_pb2
 from .._status import Code
-from ..model import RetryBackoff
+from ..model import RateLimit, RetryBackoff
 from . import scalars
 
 _DURATIONS = ("default_timeout", "default_claim_timeout", "retention")
@@ -20,6 +20,7 @@ class QueueOptions(TypedDict, total=False):
     max_in_flight: int
     group_by: str
     max_in_flight_per_group: int
+    rate_limit: RateLimit
     max_claims_per_s: int
     max_waiting: int
     max_waiting_per_group: int
@@ -44,6 +45,7 @@ def request(
     order_by: str | Sequence[str] | None,
     pause_for: timedelta | None,
     default_retry_backoff: RetryBackoff | None,
+    rate_limit: RateLimit | None,
     **others: Any,
 ) -> queues_pb2.SetQueueRequest:
     """Builds a request that changes the settings that are not None."""
@@ -61,9 +63,19 @@ def request(
         order_by=[""] if order is not None and not order else order,
         default_retry_backoff=None if default_retry_backoff is None else default_retry_backoff._to_message(),
         pause_for=scalars.seconds(pause_for) if paused and pause_for else 0,
+        rate_limit=None if rate_limit is None else _rate_limit(rate_limit),
         **spans,
         **without_none(paused=paused, **others),
     )
+
+
+def _rate_limit(limit: RateLimit) -> queues_pb2.RateLimit:
+    if not isinstance(limit, RateLimit):
+        raise TypeError(f"rate_limit: must be a RateLimit, such as RateLimit(10, timedelta(seconds=1)), got {limit!r}")
+    scalars.check_duration("rate_limit.per", limit.per)
+    if limit.per.microseconds:
+        raise ValueError(f"rate_limit.per: must be whole seconds, got {limit.per}")
+    return queues_pb2.RateLimit(amount=limit.amount, per=int(limit.per.total_seconds()))
 
 
 def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueSettings) -> None:
@@ -75,6 +87,8 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
         "max_waiting_per_group": request.max_waiting_per_group and not settings.max_waiting_per_group,
         "order_by": any(request.order_by) and not settings.order_by,
         "pause_for": request.pause_for and not settings.paused_until,
+        "rate_limit": request.HasField("rate_limit")
+        and (not settings.rate_limit.amount if request.rate_limit.amount else settings.max_claims_per_s),
     }
     if names := ", ".join(name for name, is_dropped in dropped.items() if is_dropped):
         raise errors.FailedPrecondition(

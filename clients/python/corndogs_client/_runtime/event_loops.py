@@ -6,8 +6,10 @@ two use it concurrently. As a result, calls proceed even while the application's
 
 import asyncio
 import contextvars
+import functools
 import os
 import threading
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
@@ -19,6 +21,15 @@ _CALLS = "corndogs-calls"
 _lock = threading.Lock()
 _running: dict[tuple[int, str], asyncio.AbstractEventLoop] = {}
 """Keyed by process: a forked child neither uses nor closes its parent's loops, since they share wakeup descriptors."""
+
+now: Callable[[], float] = functools.partial(time.monotonic)
+"""The monotonic clock, wrapped so that freezegun doesn't replace it: a frozen timeout would never expire."""
+_WALL_CLOCK_OFFSET_S = time.time() - now()
+
+
+def has_wall_clock_jumped() -> bool:
+    """Whether time.time() has been set or replaced since this module was imported."""
+    return abs(time.time() - now() - _WALL_CLOCK_OFFSET_S) > 0.5
 
 
 def _renew_lock() -> None:
@@ -40,6 +51,8 @@ def loop(name: str = _CALLS) -> asyncio.AbstractEventLoop:
     with _lock:
         if key not in _running:
             made = asyncio.new_event_loop()
+            if isinstance(made, asyncio.BaseEventLoop):
+                made.time = now  # type: ignore[method-assign]
             threading.Thread(target=made.run_forever, name=name, daemon=True).start()
             _running[key] = made
         return _running[key]

@@ -1,11 +1,10 @@
 """Combines the submits that start in the same iteration of an event loop. No message waits for another."""
 
 import asyncio
-import time
 
 from .._proto import corndogs_pb2 as pb
-from .._transport.direct_http import DirectHttp
-from .._transport.nodes import Call, Failure, Nodes
+from .._runtime import event_loops
+from .._transport.nodes import Nodes
 from ..model import Task
 from .group import Group, Pending, Submitter
 
@@ -22,9 +21,8 @@ class _LoopGroup(Group["asyncio.Future[None]"]):
 class AsyncSubmitter(Submitter):
     """Serves any number of event loops. Each group belongs to one loop, so no lock is needed."""
 
-    def __init__(self, nodes: Nodes, allows_http: bool) -> None:
+    def __init__(self, nodes: Nodes) -> None:
         super().__init__(nodes)
-        self._direct = DirectHttp(nodes) if allows_http else None
         self._open: dict[asyncio.AbstractEventLoop, _LoopGroup] = {}
         self._unfinished: set[_LoopGroup] = set()
 
@@ -56,7 +54,7 @@ class AsyncSubmitter(Submitter):
 
     async def _send_group(self, loop: asyncio.AbstractEventLoop, group: _LoopGroup) -> None:
         self._seal(loop, group)
-        wanted, now = [submit for submit in group.submits if not submit.waiter.done()], time.monotonic()
+        wanted, now = [submit for submit in group.submits if not submit.waiter.done()], event_loops.now()
         for submit in wanted:
             # The loop may have been blocked since the call, which must not use up the retry period.
             submit.began = now
@@ -86,9 +84,6 @@ class AsyncSubmitter(Submitter):
             _wake(submits[: len(submits) // 2])
             loop.call_soon(_wake, submits)
 
-    async def _try(self, call: Call) -> bytes | Failure | None:
-        return await (self._direct or self._nodes).try_once(call)
-
     def _seal(self, loop: asyncio.AbstractEventLoop, group: _LoopGroup) -> None:
         if self._open.get(loop) is group:
             del self._open[loop]
@@ -101,8 +96,6 @@ class AsyncSubmitter(Submitter):
             submit.waiter.cancel()
 
     def close(self) -> None:
-        if self._direct is not None:
-            self._direct.close()
         loop = asyncio.get_running_loop()
         for group in self._unfinished.copy():
             if group.submits[0].waiter.get_loop() is loop:

@@ -1,6 +1,5 @@
 """Submits that share their first try. Any further try is a SubmitTask of its own, with the same idempotency key."""
 
-import time
 from contextlib import suppress
 from typing import Generic, TypeVar
 
@@ -8,6 +7,7 @@ from google.protobuf.message import DecodeError
 
 from .._proto import corndogs_pb2 as pb
 from .._protocol import wire
+from .._runtime.event_loops import now
 from .._status import Code, TryFailed
 from .._transport.nodes import KEY_HEADER, RETRIED, Call, Failure, Nodes, new_key
 from ..model import Task
@@ -33,7 +33,7 @@ class Pending(Generic[W]):
         self.data = request.SerializeToString()
         self.key = key or new_key()
         self.placeholder = placeholder.headers(len(self.data))
-        self.began = time.monotonic()
+        self.began = now()
         self.waiter = waiter
         self.outcome: pb.SubmitTaskResponse | pb.SubmitResult | Failure | None = None
         """The outcome of the first try; None if the submit must start over."""
@@ -68,7 +68,7 @@ class Submitter:
         raise NotImplementedError
 
     def close(self) -> None:
-        """Closes its own connection, and cancels the submits that the caller's event loop waits for."""
+        """Cancels the submits that the caller's event loop waits for."""
 
     def _can_share(self, submit: Pending[W]) -> bool:
         return (
@@ -86,20 +86,17 @@ class Submitter:
         headers = ((KEY_HEADER, submit.key), *submit.placeholder)
         return Call("SubmitTask", submit.data, headers, self._nodes.retry_for_s, submit.began)
 
-    async def _try(self, call: Call) -> bytes | Failure | None:
-        return await self._nodes.try_once(call)
-
     async def _send(self, submits: list[Pending[W]]) -> None:
         """Makes the first try of these submits, and records its outcome in each."""
         if len(submits) == 1:
-            answer = await self._try(self._call(submits[0]))
+            answer = await self._nodes.try_once(self._call(submits[0]))
             submits[0].outcome = pb.SubmitTaskResponse.FromString(answer) if isinstance(answer, bytes) else answer
             return
         request = pb.SubmitEachRequest()
         for submit in submits:
             request.submits.add(task=submit.request, key=submit.key)
         address = self._nodes.address
-        answer = await self._try(
+        answer = await self._nodes.try_once(
             Call("SubmitEach", request.SerializeToString(), (), self._nodes.retry_for_s, submits[0].began)
         )
         if isinstance(answer, bytes):
@@ -107,17 +104,19 @@ class Submitter:
             with suppress(DecodeError, ValueError):
                 for submit, result in list(zip(submits, pb.SubmitEachResponse.FromString(answer).results, strict=True)):
                     submit.outcome = self._outcome(result, address)
-        elif answer is not None and answer.error.code in RETRIED:
+        elif answer.error.code in RETRIED:
             self._nodes.fail_over(answer.address)
             for submit in submits:
                 submit.outcome = answer
-        elif answer is not None and answer.error.code is Code.UNIMPLEMENTED:
-            self._unsupported_until = time.monotonic() + _UNSUPPORTED_S
+        elif answer.error.code is Code.UNIMPLEMENTED:
+            self._unsupported_until = now() + _UNSUPPORTED_S
 
     def _outcome(self, result: pb.SubmitResult, address: str) -> pb.SubmitResult | Failure:
         if not result.code:
             return result
-        return Failure(TryFailed(Code(result.code), result.message), address, self._nodes.token.metadata())
+        return Failure(
+            TryFailed(Code(result.code), result.message, reason=result.reason), address, self._nodes.token.metadata()
+        )
 
     async def _finish(self, submit: Pending[W]) -> Task:
         """Returns the task, after further tries if the first one didn't succeed."""

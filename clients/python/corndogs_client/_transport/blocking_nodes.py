@@ -6,9 +6,9 @@ from collections.abc import Coroutine, Sequence
 from typing import Any, TypeVar
 
 from .http_node import HttpNode
-from .node import Node, path
-from .nodes import Nodes
-from .token_file import Metadata
+from .http_sockets import BlockingSocket
+from .node import Node
+from .nodes import Call, Failure, Nodes
 
 T = TypeVar("T")
 
@@ -16,12 +16,12 @@ T = TypeVar("T")
 class BlockingNodes(Nodes):
     """Sends calls over HTTP, and blocks until the response arrives."""
 
-    # An unresponsive connection is detected only when the wait ends.
-    longest_wait_s = 8.0
-
     def __init__(self, addresses: Sequence[str], tls: ssl.SSLContext | None, **options: Any) -> None:
-        nodes = self._http = {address: _BlockingNode(address, tls) for address in addresses}
-        super().__init__(addresses, lambda shuffled: [nodes[address] for address in shuffled], **options)
+        self._http = {address: HttpNode(address, tls, BlockingSocket) for address in addresses}
+        super().__init__(addresses, self._http.__getitem__, **options)
+
+    async def try_once(self, call: Call) -> bytes | Failure:
+        return await self._try(call, None)
 
     async def _run(self, work: Coroutine[Any, Any, T]) -> T:
         return await work
@@ -35,20 +35,3 @@ class BlockingNodes(Nodes):
     async def close(self) -> None:
         for node in self._http.values():
             await node.close(None)
-
-
-class _BlockingNode:
-    closed_by: object = None
-
-    def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
-        self.address = address
-        self._http = HttpNode(address, tls)
-
-    async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
-        return self._http.call(path(method), request, metadata, timeout_s, wait_s)
-
-    def open(self, method: str, metadata: Metadata) -> None:
-        return None
-
-    async def close(self, by: object) -> None:
-        self._http.close()

@@ -1,17 +1,19 @@
-"""Writes HTTP/1.1 requests, and recognizes the server's usual response, at a fraction of the cost of http.client."""
+"""Writes HTTP/1.1 requests and reads responses. benches/clients/python_calls.py compares its cost with http.client."""
 
-import http.client
+import functools
 import re
-import socket
-from typing import Any, NamedTuple, cast
+from collections.abc import Awaitable, Callable, Mapping
+from typing import NamedTuple
 
 from .token_file import Metadata
 
-RECEIVE_BYTES = 1 << 16
 # The maximum size of a protobuf message.
 _MAX_BYTES = 2 << 30
-_USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 [ -~]*\r\n(?:[\w-]+:[ -~]*\r\n)*\r\n")
-_LENGTH = re.compile(rb"\r\ncontent-length: (\d{1,12})\r\n")
+_MAX_HEAD_BYTES = 1 << 16
+_HEAD_END = re.compile(rb"\n\r?\n")
+_LINE_END = re.compile(rb"\n")
+_STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})\b")
+_CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(;.*)?\r?\n")
 
 
 def request(host: str, path: str, body: bytes, metadata: Metadata, timeout_s: float) -> bytes:
@@ -33,98 +35,108 @@ def host_header(address: str, default_port: int) -> str:
     return host if host.isascii() else host.encode("idna").decode()
 
 
-def usual_body(received: bytes) -> bytes | None:
-    """Returns the body if this is exactly one complete, successful response that leaves the connection open."""
-    found = _USUAL_HEAD.match(received)
-    if found is None:
-        return None
-    head = found[0].lower()
-    if b"\r\ncontent-type: application/proto\r\n" not in head or b"close" in head or b"transfer-encoding" in head:
-        return None
-    if head.count(b"\ncontent-length:") > 1 or head.count(b"\ncontent-type:") > 1:
-        return None
-    length = _LENGTH.search(head)
-    return received[len(head) :] if length and int(length[1]) == len(received) - len(head) else None
+class InvalidResponse(OSError):
+    """The peer's bytes are not an HTTP/1.1 response."""
 
 
-def is_partial(received: bytes) -> bool:
-    """Whether the headers are incomplete, or announce an acceptable number of bytes that have not all arrived."""
-    end = received.find(b"\r\n\r\n")
-    if end < 0:
-        return len(received) < RECEIVE_BYTES
-    length = _LENGTH.search(received[: end + 2].lower())
-    return length is not None and len(received) - end - 4 < int(length[1]) <= _MAX_BYTES
+class OnlyHttp2(InvalidResponse):
+    """The peer responded with an HTTP/2 frame."""
 
 
 class Response(NamedTuple):
-    """A complete response."""
+    """A complete response. Header names are in lower case."""
 
     status: int
-    headers: http.client.HTTPMessage
+    headers: Mapping[str, str]
     body: bytes
     is_reusable: bool
     """Whether the connection can carry another request."""
 
 
-def response(received: bytes, connected: socket.socket | None) -> Response:
-    """Reads any response, whose first bytes have already been received. Raises HTTPException or OSError."""
-    source = _Source(received, connected)
-    answer = http.client.HTTPResponse(cast(socket.socket, source), method="POST")
-    answer.begin()
-    while answer.status < http.client.OK:
-        # http.client skips only 100 Continue. After any other 1xx, the next call would receive this one's response.
-        cast(Any, answer).headers = None
-        answer.begin()
-    lengths = {length.strip() for length in answer.headers.get_all("content-length", [])}
-    if len(lengths) > 1 or not all(length.isdecimal() for length in lengths):
-        raise http.client.HTTPException("invalid Content-Length")
-    body = answer.read()
-    return Response(answer.status, answer.headers, body, not answer.will_close and not source.unread)
+class ResponseReader:
+    """Reads one response (RFC 9112). `receive` returns the next bytes, or none at the end of the connection."""
 
+    def __init__(self, receive: Callable[[], Awaitable[bytes]]) -> None:
+        self._receive = receive
+        self._unread = bytearray()
+        self._total = 0
 
-class _Source:
-    """The file from which http.client reads: the bytes that were already received, and then the socket, if any.
+    async def read(self) -> Response:
+        """Returns the final response, after any interim ones. Raises OSError."""
+        await self._fill()
+        # An HTTP/2 frame starts with its length.
+        if self._unread[0] == 0:
+            raise OnlyHttp2
+        status = 0
+        while status < 200:
+            status, headers, length, stays_open = _parse_head(await self._through(_HEAD_END))
 
-    A BufferedReader would allocate any announced length, hide surplus bytes, and let truncated headers pass as complete.
-    """
+        if status in (204, 304):
+            body = b""
+        elif "transfer-encoding" in headers:
+            body = await self._chunks()
+        elif length is not None:
+            body = await self._take(length)
+        else:
+            while await self._fill(may_end=True):
+                pass
+            body, stays_open = bytes(self._unread), False
+        # The next call would mistake surplus bytes for its response.
+        return Response(status, headers, body, stays_open and not self._unread)
 
-    def __init__(self, received: bytes, connected: socket.socket | None) -> None:
-        self.unread = bytearray(received)
-        self._total = len(received)
-        self._socket = connected
+    async def _chunks(self) -> bytes:
+        chunks: list[bytes] = []
+        while found := _CHUNK_SIZE.fullmatch(await self._through(_LINE_END)):
+            if (size := int(found[1], 16)) == 0:
+                while (await self._through(_LINE_END)).strip():
+                    pass
+                return b"".join(chunks)
+            chunks.append(await self._take(size))
+            if (await self._through(_LINE_END)).strip():
+                break
+        raise InvalidResponse("invalid chunk")
 
-    def makefile(self, mode: str) -> "_Source":
-        return self
+    async def _through(self, end: re.Pattern[bytes]) -> bytes:
+        while not (found := end.search(self._unread)):
+            if len(self._unread) > _MAX_HEAD_BYTES:
+                raise InvalidResponse("the headers are too large")
+            await self._fill()
+        return await self._take(found.end())
 
-    def readline(self, limit: int) -> bytes:
-        while (end := self.unread.find(b"\n", 0, limit)) < 0 and len(self.unread) < limit and self._receive():
-            pass
-        if self._total and not self.unread:
-            raise http.client.IncompleteRead(b"")
-        return self._take(limit if end < 0 else end + 1)
-
-    def read(self, size: int | None = None) -> bytes:
-        if size is not None and not 0 <= size <= _MAX_BYTES:
-            raise http.client.HTTPException(f"invalid length: {size}")
-        while (size is None or len(self.unread) < size) and self._receive():
-            pass
-        return self._take(size)
-
-    def _take(self, size: int | None) -> bytes:
-        taken = bytes(self.unread[:size])
-        del self.unread[:size]
+    async def _take(self, size: int) -> bytes:
+        while len(self._unread) < size:
+            await self._fill()
+        taken = bytes(self._unread[:size])
+        del self._unread[:size]
         return taken
 
-    def _receive(self) -> bool:
-        more = b"" if self._socket is None else self._socket.recv(RECEIVE_BYTES)
-        self._total += len(more)
+    async def _fill(self, may_end: bool = False) -> bool:
+        received = await self._receive()
+        if not received and not may_end:
+            raise ConnectionResetError("the server closed the connection")
+        self._total += len(received)
         if self._total > _MAX_BYTES:
-            raise http.client.HTTPException("the response is too large")
-        self.unread += more
-        return bool(more)
+            raise InvalidResponse("the response is too large")
+        self._unread += received
+        return bool(received)
 
-    def flush(self) -> None:
-        pass
 
-    def close(self) -> None:
-        pass
+# Consecutive responses usually have identical headers.
+@functools.lru_cache(32)
+def _parse_head(head: bytes) -> tuple[int, Mapping[str, str], int | None, bool]:
+    """Returns the status, the headers, the body's length, and whether the connection stays open."""
+    first, *lines = head.decode("latin-1").rstrip().split("\n")
+    if not (found := _STATUS_LINE.match(first)):
+        raise InvalidResponse(f"invalid status line: {first[:100]!r}")
+    headers: dict[str, str] = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        name, value = name.lower(), value.strip()
+        if headers.setdefault(name, value) != value:
+            headers[name] += f", {value}"
+
+    length = headers.get("content-length")
+    if length is not None and not (length.isdecimal() and len(length) < 20):
+        raise InvalidResponse("invalid Content-Length")
+    stays_open = found[1] == "1" and "close" not in headers.get("connection", "").lower()
+    return int(found[2]), headers, None if length is None else int(length), stays_open

@@ -1,220 +1,127 @@
-"""Blocking protobuf calls over HTTP/1.1, for programs without an event loop and for forked processes."""
+"""Protobuf calls over HTTP/1.1."""
 
-import contextlib
-import http.client
 import json
 import os
-import socket
 import ssl
-import threading
-import time
 import weakref
-from typing import Protocol
 
-from .. import _fork
-from .._status import Code, TryFailed
-from . import http_messages, node_addresses, retry_after
+from .._runtime.event_loops import now
+from .._status import Code, TransportFailed, TryFailed
+from . import gateway, http_messages, node_addresses, retry_after
+from .http_sockets import BlockingSocket
+from .node import REASON_HEADER, TIMED_OUT, StaleConnection, path
 from .token_file import Metadata
 
 _CODES = {code.name.lower(): code for code in Code} | {"canceled": Code.CANCELLED}
-_BY_STATUS = {
-    401: Code.UNAUTHENTICATED,
-    403: Code.PERMISSION_DENIED,
-    # The server is too old to support the call.
-    404: Code.UNIMPLEMENTED,
-}
-# The statuses returned by load balancers that accept only HTTP/2.
-_OTHER_PROTOCOL = (426, 464, 505)
-_CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
-# The maximum number of idle connections. Any more that remain after a burst of calls are closed.
+_ONLY_HTTP2_STATUSES = (426, 464, 505)
+_ONLY_HTTP2 = (
+    "the address accepts only HTTP/2, as gRPC load balancers do, but SyncClient uses HTTP/1.1; "
+    "configure the load balancer to forward both, or use Client"
+)
 _MAX_IDLE = 64
-FRESH_S = 5.0
-"""A connection that has been idle for longer may be dead, so it is probed before use."""
-TIMED_OUT = "the server did not respond in time"
+# A proxy may have silently dropped a connection that has been idle for longer.
+_MAX_IDLE_S = 5.0
 # How long a reused connection may be unresponsive before a new one is opened.
-_SIGN_S = 1.0
+_REUSED_TIMEOUT_S = 2.0
+# A socket with a timeout of zero would not block at all.
+_MIN_TIMEOUT_S = 0.001
 
-
-class _Pool(Protocol):
-    def close(self) -> None: ...
-
-
-pools: "weakref.WeakSet[_Pool]" = weakref.WeakSet()
-"""The objects that keep idle HTTP connections."""
+_nodes: "weakref.WeakSet[HttpNode]" = weakref.WeakSet()
 
 
 def close_idle() -> None:
     """Closes the idle connections to all nodes."""
-    for pool in list(pools):
-        pool.close()
+    for node in list(_nodes):
+        node._idle.clear()
 
 
 class HttpNode:
     """One node address. Thread-safe: each concurrent call uses its own connection."""
 
-    def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
+    closed_by: object = None
+
+    def __init__(self, address: str, tls: ssl.SSLContext | None, driver: type[BlockingSocket]) -> None:
+        self.address = address
+        self.busy: set[BlockingSocket] = set()
+        self._target = node_addresses.for_http(address)
+        self._host = http_messages.host_header(self._target, 80 if tls is None else 443)
         self._tls = tls
-        self._lock = threading.Lock()
-        self._idle: list[tuple[float, http.client.HTTPConnection]] = []
-        """The idle connections, with the time at which each became idle."""
+        self._driver = driver
+        self._idle: list[BlockingSocket] = []
         self._pid = os.getpid()
-        self.address = node_addresses.for_http(address)
-        self._host = http_messages.host_header(self.address, 80 if tls is None else 443)
-        pools.add(self)
+        _nodes.add(self)
 
-    def __del__(self) -> None:
-        self.close()
-
-    def call(
-        self,
-        path: str,
-        request: bytes,
-        metadata: Metadata,
-        timeout_s: float,
-        wait_s: float = 0,
-        used: list[http.client.HTTPConnection] | None = None,
-    ) -> bytes:
-        """Makes a call. Raises TryFailed. Appends its connections to `used`; see `abort_call`."""
-        message = http_messages.request(self._host, path, request, metadata, timeout_s)
-        kept = self._take_alive()
-        if kept is not None:
-            if used is not None:
-                used.append(kept)
-            try:
-                return self._exchange(kept, message, min(wait_s + _SIGN_S, timeout_s))
-            except (*_CLOSED, TimeoutError):
-                # The connection is dead, and the idle ones will be too. Writes carry an idempotency key, so resending
-                # is safe.
-                self.close()
-        fresh = self._connection(timeout_s)
-        if used is not None:
-            used.append(fresh)
-        try:
-            return self._exchange(fresh, message, timeout_s)
-        except _CLOSED as error:
-            raise TryFailed(Code.UNAVAILABLE, f"the server closed the connection: {error}") from None
-        except TimeoutError:
-            raise TryFailed(Code.DEADLINE_EXCEEDED, TIMED_OUT) from None
-
-    def _exchange(self, connection: http.client.HTTPConnection, message: bytes, timeout_s: float) -> bytes:
-        is_kept = False
-        try:
-            # The server enforces the timeout; this one covers an unresponsive server.
-            connected = _connected(connection, timeout_s + 1)
-            connected.sendall(message)
-            received = connected.recv(http_messages.RECEIVE_BYTES)
-            if (data := http_messages.usual_body(received)) is not None:
-                is_kept = True
-                return data
-            answer = http_messages.response(received, connected)
-            is_kept = answer.is_reusable
-        except (*_CLOSED, TimeoutError):
-            raise
-        except http.client.BadStatusLine as error:
-            # An HTTP/2 frame starts with its length.
-            if str(error).strip("'").startswith(("\\x00", "\0")):
-                raise self._other_protocol() from None
-            raise TryFailed(Code.UNAVAILABLE, f"invalid HTTP response: {error}") from None
-        except (OSError, http.client.HTTPException) as error:
-            raise TryFailed(Code.UNAVAILABLE, f"{type(error).__name__}: {error}") from None
-        finally:
-            if is_kept:
-                self._release(connection)
-            else:
-                connection.close()
-        if answer.status == http.client.OK and answer.headers.get_content_type() == "application/proto":
-            return answer.body
-        if answer.status in _OTHER_PROTOCOL:
-            raise self._other_protocol()
-        raise response_error(answer.status, answer.body, answer.headers.get(retry_after.HEADER, ""))
-
-    def _other_protocol(self) -> TryFailed:
-        return TryFailed(
-            Code.UNIMPLEMENTED,
-            f"{self.address} accepts only HTTP/2, as gRPC load balancers do, but SyncClient uses HTTP/1.1; "
-            "configure the load balancer to forward both, or use Client",
-        )
-
-    def _connection(self, timeout_s: float) -> http.client.HTTPConnection:
-        if self._tls is None:
-            return http.client.HTTPConnection(self.address, timeout=timeout_s)
-        return http.client.HTTPSConnection(self.address, timeout=timeout_s, context=self._tls)
-
-    def _take(self) -> tuple[float, http.client.HTTPConnection] | None:
-        if self._pid != os.getpid():
-            # A forked child must not use its parent's connections, or wait for a lock that was held during the fork.
-            self._lock, self._idle, self._pid = threading.Lock(), [], os.getpid()
-        with self._lock:
-            return self._idle.pop() if self._idle else None
-
-    def _take_alive(self) -> http.client.HTTPConnection | None:
-        """Returns a working idle connection. If the newest is dead, the older ones are closed as well."""
-        if (kept := self._take()) is None:
-            return None
-        since, connection = kept
-        if time.monotonic() - since < FRESH_S or _is_responsive(connection):
-            return connection
-        connection.close()
-        self.close()
-        return None
-
-    def _release(self, connection: http.client.HTTPConnection) -> None:
-        with self._lock:
-            if len(self._idle) < _MAX_IDLE:
-                self._idle.append((time.monotonic(), connection))
-                return
-        connection.close()
-
-    def close(self) -> None:
-        """Closes the idle connections."""
-        while (kept := self._take()) is not None:
-            kept[1].close()
-
-
-def _connected(connection: http.client.HTTPConnection, timeout_s: float) -> socket.socket:
-    if connection.sock is None:
-        connection.connect()
-        _fork.track_socket(connection.sock)
-    connected: socket.socket = connection.sock
-    if connected.gettimeout() != timeout_s:
-        connected.settimeout(timeout_s)
-    return connected
-
-
-def _is_responsive(connection: http.client.HTTPConnection) -> bool:
-    try:
-        connection.sock.settimeout(_SIGN_S)
-        connection.request("HEAD", "/")
-        answer = connection.getresponse()
-        answer.read()
-        return not answer.will_close
-    except (OSError, http.client.HTTPException, AttributeError):
+    def has_idle_connection(self) -> bool:
+        newest = self._idle[-1:]
+        if newest and self._pid == os.getpid() and now() - newest[0].idle_since < _MAX_IDLE_S:
+            return True
+        self._idle, self._pid = [], os.getpid()
         return False
 
+    def _take(self) -> BlockingSocket | None:
+        try:
+            return self._idle.pop() if self.has_idle_connection() else None
+        except IndexError:
+            return None
 
-def probed_socket(address: str) -> socket.socket | None:
-    """Returns a new connection without TLS, if the address responds to HTTP/1.1."""
-    connection = http.client.HTTPConnection(address, timeout=_SIGN_S)
-    with contextlib.suppress(OSError):
-        connected = _connected(connection, _SIGN_S)
-        if _is_responsive(connection):
-            return connected
-    connection.close()
-    return None
+    async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
+        message = http_messages.request(self._host, path(method), request, metadata, timeout_s)
+        reused = self._take()
+        limit_s = min(wait_s + _REUSED_TIMEOUT_S, timeout_s) if reused else timeout_s
+        try:
+            response = await self._exchange(reused, message, max(limit_s, _MIN_TIMEOUT_S))
+        except http_messages.OnlyHttp2 as error:
+            raise TransportFailed(Code.UNIMPLEMENTED, f"{self.address}: {_ONLY_HTTP2}") from error
+        except (OSError, UnicodeError) as error:
+            # The idle connections are probably dead too.
+            self._idle.clear()
+            if isinstance(error, TimeoutError) and limit_s == timeout_s:
+                raise TransportFailed(Code.DEADLINE_EXCEEDED, TIMED_OUT) from error
+            if reused:
+                raise StaleConnection from error
+            raise TransportFailed(Code.UNAVAILABLE, f"{type(error).__name__}: {error}") from error
+        if response.status == 200 and response.headers.get("content-type", "").startswith("application/proto"):
+            return response.body
+        raise _failure(response)
+
+    async def _exchange(
+        self, reused: BlockingSocket | None, message: bytes, timeout_s: float
+    ) -> http_messages.Response:
+        connection = reused or self._driver()
+        self.busy.add(connection)
+        try:
+            if not reused:
+                deadline = now() + timeout_s
+                await connection.connect(self._target, self._tls, timeout_s)
+                timeout_s = max(deadline - now(), _MIN_TIMEOUT_S)
+            response = await connection.exchange(message, timeout_s)
+        except BaseException:
+            # This also ends the claim of a caller that was cancelled.
+            connection.close()
+            raise
+        finally:
+            self.busy.discard(connection)
+        if response.is_reusable and not connection.is_aborted and len(self._idle) < _MAX_IDLE:
+            connection.idle_since = now()
+            self._idle.append(connection)
+        return response
+
+    def open(self, method: str, metadata: Metadata) -> None:
+        return None
+
+    async def close(self, by: object) -> None:
+        self._idle.clear()
 
 
-def abort_call(connection: http.client.HTTPConnection) -> None:
-    """Aborts the call that another thread is making on a connection."""
-    with contextlib.suppress(OSError, AttributeError):
-        connection.sock.shutdown(socket.SHUT_RDWR)
-
-
-def response_error(status: int, data: bytes, delay: str) -> TryFailed:
-    """Converts an error response. `delay` is its Retry-After header."""
+def _failure(response: http_messages.Response) -> TryFailed:
+    status, headers, body, _ = response
+    delay = headers.get(retry_after.HEADER, "")
     try:
-        said = json.loads(data)
-        return TryFailed(_CODES[said["code"]], said.get("message", ""), delay)
-    except (ValueError, KeyError, TypeError):
-        # The response comes from a proxy or another program.
-        code = _BY_STATUS.get(status, Code.UNAVAILABLE)
-        return TryFailed(code, f"HTTP status {status}: {data[:200].decode(errors='replace')}", delay)
+        error = json.loads(body)
+        reason = headers.get(REASON_HEADER) or error.get("reason", "")
+        return TryFailed(_CODES[error["code"]], str(error.get("message", "")), delay, reason)
+    except (ValueError, KeyError, TypeError, AttributeError):
+        details = _ONLY_HTTP2 if status in _ONLY_HTTP2_STATUSES else body[:200].decode(errors="replace")
+        if "location" in headers:
+            details = f"a redirect to {headers['location']}, which is not followed"
+        return gateway.failure(status, f"HTTP status {status}: {details}", delay)

@@ -8,6 +8,12 @@ Answer = TypeVar("Answer", covariant=True)
 
 # The path of a method is part of the protocol, whatever package the messages are generated into.
 _PACKAGE = "/corndogs.v1alpha1."
+REASON_HEADER = "corndogs-reason"
+TIMED_OUT = "the server did not respond in time"
+
+
+class StaleConnection(Exception):
+    """A reused connection was dead. The node may be healthy, so the try is repeated on a new one."""
 
 
 def path(method: str) -> str:
@@ -37,8 +43,12 @@ class Node(Protocol):
     address: str
     closed_by: object
 
+    def has_idle_connection(self) -> bool:
+        """Whether a call could be sent immediately, from any thread or event loop."""
+        ...
+
     async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
-        """Makes a call, which the server may hold for `wait_s`. Raises TryFailed."""
+        """Makes a call, which the server may hold for `wait_s`. Raises TryFailed or StaleConnection."""
         ...
 
     def open(self, method: str, metadata: Metadata) -> "Connection | None":
@@ -53,10 +63,7 @@ class Node(Protocol):
 class Connection(Protocol):
     """A bidirectional stream to one node."""
 
-    @property
-    def node(self) -> Node:
-        """The node at the other end."""
-        ...
+    address: str
 
     async def write(self, message: Message) -> None:
         """Sends a message. Raises TryFailed."""

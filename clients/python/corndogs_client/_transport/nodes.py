@@ -12,9 +12,10 @@ from typing import Any, TypeVar
 from .. import errors
 from .._protocol import scalars
 from .._runtime import event_loops
+from .._runtime.event_loops import now
 from .._status import Code, TryFailed
 from . import retry_after
-from .node import Answer, Connection, Message, MessageType, Node
+from .node import Answer, Connection, Message, MessageType, Node, StaleConnection
 from .outage_log import OutageLog
 from .token_file import Metadata, Token
 
@@ -29,6 +30,8 @@ _PAUSE_FIRST_S = 0.02
 _PAUSE_LAST_S = 1.0
 # The backoff reaches its maximum earlier; this only keeps the power of 2 small.
 _PAUSE_DOUBLINGS = 10
+# A node is considered frozen after callers have abandoned this many tries without any response in between.
+_MAX_ABANDONED = 2
 
 
 def _backoff_s(tries: int) -> float:
@@ -57,7 +60,7 @@ class Call:
 
     def left_s(self) -> float:
         """Returns the time until the call's deadline."""
-        return max(self.began + self.patience_s + self.wait_s - time.monotonic(), 0)
+        return max(self.began + self.patience_s + self.wait_s - now(), 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,13 +75,13 @@ class Failure:
 class Nodes:
     """Sends each call to the node that responded last, and fails over to the others in turn."""
 
-    longest_wait_s = 30.0
-    """The maximum long-poll duration of one request."""
+    longest_wait_s = 8.0
+    """The maximum long-poll duration of one request. An unresponsive connection is detected only when it ends."""
 
     def __init__(
         self,
         addresses: Sequence[str],
-        connect: Callable[[Sequence[str]], Sequence[Node]],
+        connect: Callable[[str], Node],
         *,
         retry_for: timedelta,
         try_timeout: timedelta,
@@ -99,6 +102,7 @@ class Nodes:
         # A forked process can't use its parent's connections, and must not close them.
         self._by_process: dict[int, Sequence[Node]] = {}
         self._at = 0
+        self._abandoned = 0
 
     async def call(
         self,
@@ -121,13 +125,13 @@ class Nodes:
         if changes:
             headers += ((KEY_HEADER, key or new_key()),)
         patience_s = self.retry_for_s if retry_for_s is None else retry_for_s
-        call = Call(
-            method, request.SerializeToString(), headers, patience_s, time.monotonic(), wait_s, fenced, on_retry
-        )
+        call = Call(method, request.SerializeToString(), headers, patience_s, now(), wait_s, fenced, on_retry)
         return kind.FromString(await self.finish(call))
 
-    async def try_once(self, call: Call) -> bytes | Failure | None:
-        """Makes one try. Returns None if the call should be repeated because the connection was replaced."""
+    async def try_once(self, call: Call) -> bytes | Failure:
+        """Makes one try. If it can be sent immediately, it runs in the caller's loop, which saves two thread switches."""
+        if self._node().has_idle_connection():
+            return await self._try(call, _running_loop())
         return await self._run(self._try(call, _running_loop()))
 
     async def finish(self, call: Call, failure: Failure | None = None) -> bytes:
@@ -140,11 +144,8 @@ class Nodes:
     async def _finish(self, call: Call, failure: Failure | None, caller: asyncio.AbstractEventLoop | None) -> bytes:
         outcome = failure or await self._try(call, caller)
         while not isinstance(outcome, bytes):
-            pause_s = 0 if outcome is None else self._pause_s(call, outcome)
-            if call.on_retry is not None and caller in (None, _running_loop()):
-                call.on_retry()
-            elif call.on_retry is not None and caller is not None:
-                caller.call_soon_threadsafe(call.on_retry)
+            pause_s = self._pause_s(call, outcome)
+            _announce_retry(call, caller)
             await self._sleep(pause_s)
             outcome = await self._try(call, caller)
         return outcome
@@ -153,35 +154,52 @@ class Nodes:
         """Returns the timeout of a call's next try. One node must not use up the whole retry period."""
         return min(min(self._try_timeout_s, call.patience_s / 3) + call.wait_s, call.left_s())
 
-    async def _try(self, call: Call, caller: object) -> bytes | Failure | None:
-        node, token = self._node(), self.token.metadata()
-        try:
-            if call.wait_s > 0 and self._silence.is_logged:
-                # A long poll doesn't show whether the server has recovered; an empty request for counts returns
-                # immediately.
-                await node.call("GetTaskStateCounts", b"", token, min(self._try_timeout_s, call.left_s()))
-                self._silence.record_recovery(node.address)
-            answer = await node.call(
-                call.method, call.data, token + call.headers, self.try_timeout_s(call), call.wait_s
-            )
-        except asyncio.CancelledError:
-            if node.closed_by in (None, caller):
-                raise
-            # Another event loop closed the client, which now reconnects.
-            return None
-        except TryFailed as error:
-            return Failure(error, node.address, token)
-        self._silence.record_recovery(node.address)
+    async def _try(self, call: Call, caller: asyncio.AbstractEventLoop | None) -> bytes | Failure:
+        while True:
+            node, token = self._node(), self.token.metadata()
+            try:
+                return await self._send(node, call, token)
+            except TryFailed as error:
+                return Failure(error, node.address, token)
+            except StaleConnection:
+                pass
+            except BaseException as error:
+                # If another event loop closed the client, this call reconnects.
+                if node.closed_by in (None, caller) or not isinstance(error, asyncio.CancelledError):
+                    self._record_abandoned(node.address)
+                    raise
+            _announce_retry(call, caller)
+
+    async def _send(self, node: Node, call: Call, token: Metadata) -> bytes:
+        if call.wait_s > 0 and self._silence.is_logged:
+            # A long poll doesn't show whether the server has recovered; an empty request for counts returns
+            # immediately.
+            await node.call("GetTaskStateCounts", b"", token, min(self._try_timeout_s, call.patience_s / 3))
+            self._record_response(node.address)
+        answer = await node.call(call.method, call.data, token + call.headers, self.try_timeout_s(call), call.wait_s)
+        self._record_response(node.address)
         return answer
+
+    def _record_response(self, address: str) -> None:
+        if address == self.address:
+            self._abandoned = 0
+        self._silence.record_recovery(address)
+
+    def _record_abandoned(self, address: str) -> None:
+        """Callers whose own deadlines are shorter than a try would otherwise never leave a frozen node."""
+        self._abandoned += address == self.address
+        if self._abandoned >= _MAX_ABANDONED:
+            self.fail_over(address)
 
     def _pause_s(self, call: Call, failure: Failure) -> float:
         """Fails over, and returns the delay before the next try. Raises the call's error if there is no next try."""
         error = failure.error
         # The token may have been replaced since the try began.
         is_replaced = error.code is Code.UNAUTHENTICATED and self.token.metadata() != failure.token
+        rejection = errors.of(error.code, str(error), call.fenced, error.reason)
         if error.code not in RETRIED and not is_replaced:
-            self._silence.record_recovery(failure.address)
-            raise errors.of(error.code, str(error), call.fenced)
+            self._record_response(failure.address)
+            raise rejection
         self.fail_over(failure.address)
         self._silence.record_failure(str(error))
         pause_s = _backoff_s(call.tries)
@@ -191,7 +209,9 @@ class Nodes:
             pause_s += retry_after.delay_s(error, call.patience_s / 3)
         if pause_s >= call.left_s():
             last = f"last error, from {failure.address}: {error.details}"
-            raise errors.Unavailable(f"no response to {call.method} after {call.tries} tries; {last}", error.code)
+            raise errors.Unavailable(
+                f"no response to {call.method} after {call.tries} tries; {last}", error.code, rejection.reason
+            )
         return pause_s
 
     async def _sleep(self, pause_s: float) -> None:
@@ -203,11 +223,11 @@ class Nodes:
 
     def answered(self, connection: Connection) -> None:
         """Records that the stream's node responded."""
-        self._silence.record_recovery(connection.node.address)
+        self._record_response(connection.address)
 
     def failed(self, connection: Connection, why: str, tries: int, is_refusal: bool = False) -> float:
         """Records that a stream failed, and fails over to the next node. Returns the delay before reconnecting."""
-        self.fail_over(connection.node.address)
+        self.fail_over(connection.address)
         self._silence.record_failure(why, is_refusal)
         return _backoff_s(tries)
 
@@ -219,14 +239,14 @@ class Nodes:
     def _node(self) -> Node:
         nodes = self._by_process.get(os.getpid())
         if nodes is None:
-            nodes = self._by_process[os.getpid()] = self._connect(self._addresses)
+            nodes = self._by_process.setdefault(os.getpid(), list(map(self._connect, self._addresses)))
         return nodes[self._at]
 
     def fail_over(self, address: str) -> None:
         """Switches from this node to the next, unless another call already has."""
         at = self._at
         if self._addresses[at] == address:
-            self._at = (at + 1) % len(self._addresses)
+            self._at, self._abandoned = (at + 1) % len(self._addresses), 0
 
     async def close(self) -> None:
         """Closes the connections, and cancels the calls that the caller's event loop waits for."""
@@ -235,6 +255,15 @@ class Nodes:
     async def _close(self, by: object) -> None:
         for node in self._by_process.pop(os.getpid(), ()):
             await node.close(by)
+
+
+def _announce_retry(call: Call, caller: asyncio.AbstractEventLoop | None) -> None:
+    if call.on_retry is None:
+        return
+    if caller is None or caller is _running_loop():
+        call.on_retry()
+    else:
+        caller.call_soon_threadsafe(call.on_retry)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

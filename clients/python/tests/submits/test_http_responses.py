@@ -1,16 +1,15 @@
-"""Seeded property tests for the parsing of HTTP/1.1 responses, by the blocking and the async client."""
+"""Seeded property tests for the parsing of HTTP/1.1 responses."""
 
-import asyncio
-import http.client
 import random
 from collections import deque
 from itertools import pairwise
-from types import SimpleNamespace
 
 import pytest
 
+from corndogs_client._runtime.event_loops import run_blocking
 from corndogs_client._status import Code, TryFailed
-from corndogs_client._transport import direct_http, http_messages, http_node
+from corndogs_client._transport import http_messages, http_node
+from corndogs_client._transport.http_sockets import BlockingSocket
 
 CASES = 1000
 OK = b"HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\n"
@@ -37,13 +36,11 @@ class Wire:
             self.pieces.appendleft(piece[size:])
         return piece[:size]
 
-    def send(self, data):
-        return len(data)
+    def sendall(self, data):
+        pass
 
-    sendall = send
-
-    def fileno(self):
-        return 0
+    def close(self):
+        pass
 
     def gettimeout(self):
         return 0
@@ -54,20 +51,16 @@ class Wire:
 
 def blocking(wire):
     """Returns the body or the error's code, and whether the connection is kept."""
-    node = http_node.HttpNode("127.0.0.1:1", None)
-    node._connection = lambda _: SimpleNamespace(sock=wire, close=lambda: None)
+
+    class Connected(BlockingSocket):
+        def _connect(self, *_):
+            self._socket = wire
+
+    node = http_node.HttpNode("127.0.0.1:1", None, Connected)
     try:
-        return node.call("/", b"", (), 1), bool(node._idle)
+        return run_blocking(node.call("Any", b"", (), 1)), bool(node._idle)
     except TryFailed as error:
         return error.code, bool(node._idle)
-
-
-async def direct(wire):
-    """Returns the body, or None if gRPC takes over."""
-    try:
-        return await direct_http._exchange(wire, b"")
-    except (TryFailed, OSError, http.client.HTTPException):
-        return None
 
 
 def valid(rng):
@@ -139,19 +132,6 @@ def test_a_mutated_response_has_one_outcome_however_it_is_split():
         assert blocking(Wire([data]))[0] == blocking(Wire(split(rng, data)))[0], data
 
 
-def test_the_async_shortcut_agrees_with_the_blocking_client_or_gives_up():
-    async def check():
-        bodies = 0
-        for rng, original, _, _ in cases():
-            for data in original, mutated(rng, original), original[: rng.randrange(len(original))]:
-                if (body := await direct(Wire(split(rng, data)))) is not None:
-                    assert body == blocking(Wire([data]))[0], data
-                    bodies += 1
-        assert bodies > CASES // 20
-
-    asyncio.run(check())
-
-
 @pytest.mark.parametrize(
     "data",
     [
@@ -164,7 +144,6 @@ def test_the_async_shortcut_agrees_with_the_blocking_client_or_gives_up():
 )
 def test_an_invalid_length_is_an_error(data):
     assert blocking(Wire([data])) == (Code.UNAVAILABLE, False)
-    assert asyncio.run(direct(Wire([data]))) is None
 
 
 @pytest.mark.parametrize(
@@ -181,8 +160,6 @@ def test_an_invalid_length_is_an_error(data):
 def test_an_endless_response_is_abandoned(start, repeated, monkeypatch):
     monkeypatch.setattr(http_messages, "_MAX_BYTES", 100_000)
     pieces = [start + repeated, *[repeated * (10_000 // len(repeated))] * 50]
-    first, second = Wire(pieces), Wire(pieces)
-    assert blocking(first) == (Code.UNAVAILABLE, False)
-    assert asyncio.run(direct(second)) is None
-    assert first.pieces
-    assert second.pieces
+    wire = Wire(pieces)
+    assert blocking(wire) == (Code.UNAVAILABLE, False)
+    assert wire.pieces

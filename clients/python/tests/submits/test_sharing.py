@@ -190,11 +190,11 @@ class Congestion:
         self._stuck = []
         call = HttpNode.call
 
-        def intercept(node, path, request, *others):
+        async def intercept(node, path, request, *others):
             if b"stuck" in request:
                 self._stuck.append(request)
                 self.proceed.wait(PATIENCE)
-            answer = call(node, path, request, *others)
+            answer = await call(node, path, request, *others)
             if path.endswith("SubmitEach"):
                 self.shared.append(len(pb.SubmitEachRequest.FromString(request).submits))
                 self.after_shared()

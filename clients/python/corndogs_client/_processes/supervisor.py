@@ -59,12 +59,17 @@ class _ChildProcess:
         return code
 
 
-def supervise(arguments: Sequence[str], count: int, reloads: bool) -> int:
-    """Runs `count` workers until a signal ends them. Returns the exit code."""
+def own_command() -> list[str]:
+    """Returns the command that starts this program again."""
     # With -m, a file such as queue.py in the current directory would shadow the standard library.
     installed = os.path.basename(sys.argv[0]) == "corndogs-worker"
     program = [sys.argv[0]] if installed else ["-m", "corndogs_client"]
-    command = [sys.executable, *program, *arguments, "--parent", str(os.getpid())]
+    return [sys.executable, *program, *sys.argv[1:]]
+
+
+def supervise(count: int, reloads: bool) -> int:
+    """Runs `count` workers until a signal ends them. Returns the exit code."""
+    command = [*own_command(), "--parent", str(os.getpid())]
     places = [_ChildProcess(command) for _ in range(count)]
     # Signals are forwarded only between process starts, so that no process misses one.
     signals: list[int] = []
@@ -80,7 +85,7 @@ def supervise(arguments: Sequence[str], count: int, reloads: bool) -> int:
                 result = REFUSED
                 signals.append(signal.SIGTERM)
             elif code is not None and code != CHANGED and not is_stopping:
-                log.error("a worker process exited with %s; starting a replacement", _describe_exit(code))
+                log.error("a worker process exited with %s; starting a replacement", describe_exit(code))
         if signals:
             signals.pop()
             is_stopping = True
@@ -93,8 +98,10 @@ def supervise(arguments: Sequence[str], count: int, reloads: bool) -> int:
     return result
 
 
-def _describe_exit(code: int) -> str:
-    return f"code {code}" if code >= 0 else signal.Signals(-code).name
+def describe_exit(code: int) -> str:
+    """Describes an exit code, which is negative for a signal."""
+    names = {-each.value: each.name for each in signal.Signals}
+    return names.get(code, f"code {code}")
 
 
 class ParentWatcher:

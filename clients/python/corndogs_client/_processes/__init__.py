@@ -1,0 +1,1 @@
+"""Runs a worker, or its tasks, in several processes."""

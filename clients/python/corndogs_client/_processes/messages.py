@@ -1,0 +1,77 @@
+"""The messages between a worker and its task processes. `position` is a task's index in the current Start."""
+
+import asyncio
+import pickle
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from typing import Any, BinaryIO, Literal, NamedTuple
+
+from .._proto import corndogs_pb2 as pb
+from .._proto.steps_pb2 import Step
+from ..model import Progress
+
+_LENGTH_BYTES = 8
+
+
+class Start(NamedTuple):
+    tasks: list[tuple[pb.Task, Sequence[Step]]]
+    is_batch: bool
+
+
+class Cancel(NamedTuple):
+    position: int
+
+
+class StoreResult(NamedTuple):
+    call_id: int
+    outcome: Sequence[Step] | BaseException
+    retry: tuple[timedelta | None, bool] | None = None
+    """The delay and `counts` of the Retry that caused the error. Pickle drops causes."""
+
+
+class Ready(NamedTuple):
+    pid: int
+
+
+class Report(NamedTuple):
+    position: int
+    progress: Progress
+
+
+class Spend(NamedTuple):
+    position: int
+    units: Mapping[str, float]
+
+
+class StoreCall(NamedTuple):
+    position: int
+    call_id: int
+    method: Literal["save", "suspend"]
+    arguments: tuple[Any, ...]
+
+
+class Ended(NamedTuple):
+    outcomes: list[pb.WorkAct | None]
+    resident_bytes: int
+
+
+def encode(message: object) -> bytes:
+    """Frames a message. Pickle is safe here, because the socket is private to two processes of one program."""
+    data = pickle.dumps(message)
+    return len(data).to_bytes(_LENGTH_BYTES, "big") + data
+
+
+def read(source: BinaryIO) -> object:
+    """Returns the next message, or None at the end."""
+    try:
+        return pickle.loads(source.read(int.from_bytes(source.read(_LENGTH_BYTES), "big")))
+    except (EOFError, OSError, pickle.UnpicklingError):
+        return None
+
+
+async def aread(source: asyncio.StreamReader) -> object:
+    """The async version of `read`."""
+    try:
+        return pickle.loads(await source.readexactly(int.from_bytes(await source.readexactly(_LENGTH_BYTES), "big")))
+    except (EOFError, OSError):
+        return None

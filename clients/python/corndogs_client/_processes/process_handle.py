@@ -1,0 +1,87 @@
+"""Starts and kills one task process, through its reaper. Runs in the worker's I/O loop."""
+
+import asyncio
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from .._runtime import logs
+from .._worker.held_task import CLEAN_UP_S
+from . import messages, reaper
+
+log = logs.logger()
+
+# How long to wait for the last messages of a process that has exited.
+_DRAIN_S = 1.0
+
+
+class ProcessHandle:
+    """A task process and its descendants."""
+
+    def __init__(self, command: Sequence[str], directory: str) -> None:
+        self.pid = 0
+        """Known once the process has loaded the app."""
+        self.was_killed = False
+        self.is_exiting = False
+        self._channel, their_channel = socket.socketpair()
+        self._lifeline, their_lifeline = socket.socketpair()
+        self._lifeline.setblocking(False)
+        with their_channel, their_lifeline:
+            lifeline, channel = their_lifeline.fileno(), their_channel.fileno()
+            command = [sys.executable, "-I", "-S", reaper.__file__, str(lifeline), *command, "--channel", str(channel)]
+            self._reaper = subprocess.Popen(
+                command, cwd=directory, pass_fds=(lifeline, channel), start_new_session=True
+            )
+
+    async def run(self, receive: Callable[[object], None]) -> int:
+        """Passes its messages to `receive`. Returns its exit code, once its descendants are dead too."""
+        reader, self._writer = await asyncio.open_connection(sock=self._channel)
+        reading = asyncio.create_task(self._read(reader, receive))
+        code = await asyncio.get_running_loop().sock_recv(self._lifeline, 16)
+        self.is_exiting = True
+        if not code and self.pid:
+            # The reaper itself was killed.
+            with suppress(OSError):
+                os.killpg(self.pid, signal.SIGKILL)
+
+        await asyncio.wait([reading], timeout=_DRAIN_S)
+        reading.cancel()
+        self._writer.transport.abort()
+        self._lifeline.close()
+        while self._reaper.poll() is None:  # noqa: ASYNC110  # It is exiting.
+            await asyncio.sleep(0.01)
+        return int(code or self._reaper.returncode)
+
+    async def _read(self, reader: asyncio.StreamReader, receive: Callable[[object], None]) -> None:
+        try:
+            while (message := await messages.aread(reader)) is not None:
+                receive(message)
+        except Exception:
+            log.exception("invalid message from task process %d", self.pid)
+            self._end_lifeline()
+
+    def send(self, message: object) -> None:
+        """Sends a message, unless the process is exiting."""
+        if not self.is_exiting:
+            self._writer.write(messages.encode(message))
+
+    def stop(self) -> None:
+        """Asks an idle process to exit, which runs its exit handlers. Kills it if that takes too long."""
+        self.is_exiting = True
+        with suppress(OSError):
+            self._channel.shutdown(socket.SHUT_WR)
+        asyncio.get_running_loop().call_later(CLEAN_UP_S if self.pid else 0, self.kill)
+
+    def kill(self) -> None:
+        """Kills the process and its descendants. Harmless once they have exited."""
+        self.was_killed = True
+        self._end_lifeline()
+
+    def _end_lifeline(self) -> None:
+        self.is_exiting = True
+        with suppress(OSError):
+            self._lifeline.shutdown(socket.SHUT_WR)
