@@ -4,11 +4,10 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 )
 
 // Batch specifies when a batch starts: once it has Size tasks (1 to 1,000), or Linger after its first task arrived.
+// If one of the worker's queues has [OrderBy], a batch lingers at most 50 ms.
 type Batch struct {
 	Size   int
 	Linger time.Duration
@@ -52,68 +51,4 @@ func handleBatch[A, R any](worker *Worker, defined *definition, batch Batch, cal
 		}
 		return err
 	})
-}
-
-// openBatch is a batch that accepts more tasks.
-type openBatch struct {
-	jobs       []*Job
-	full, done chan struct{}
-	// Reserved when the batch closes.
-	slot *slots.Slot
-}
-
-// joinBatch adds a job to its handler's open batch, and returns once the batch has ended. The first job's goroutine
-// runs the batch. The link counts tasks, so it is resized to make the batch count as one.
-func (r *workerRun) joinBatch(known *handler, job *Job, endTurn func()) {
-	r.batchesMu.Lock()
-	batch, isOpen := r.batches[known]
-	if !isOpen {
-		batch = &openBatch{full: make(chan struct{}), done: make(chan struct{})}
-		r.batches[known] = batch
-	}
-	if batch.jobs = append(batch.jobs, job); len(batch.jobs) == known.batch.Size {
-		r.closeBatch(known, batch)
-		close(batch.full)
-	}
-	r.batchesMu.Unlock()
-	endTurn()
-	if isOpen {
-		<-batch.done
-		return
-	}
-	defer close(batch.done)
-	r.resize(known.batch.Size - 1)
-	select {
-	case <-batch.full:
-	case <-time.After(known.batch.Linger):
-	case <-r.stopping.Done():
-	}
-	r.batchesMu.Lock()
-	if r.batches[known] == batch {
-		r.closeBatch(known, batch)
-	}
-	r.batchesMu.Unlock()
-	r.resize(len(batch.jobs) - known.batch.Size)
-	defer r.resize(1 - len(batch.jobs))
-	batch.slot.Await(r.stopping.Done(), nil)
-	r.process(known, batch.jobs, batch.slot)
-}
-
-// closeBatch makes a batch wait for a slot. The caller must hold batchesMu.
-func (r *workerRun) closeBatch(known *handler, batch *openBatch) {
-	delete(r.batches, known)
-	batch.slot = r.slots.Reserve()
-}
-
-func (r *workerRun) resize(by int) {
-	r.batchesMu.Lock()
-	defer r.batchesMu.Unlock()
-	before := min(r.batchRoom, r.maxBatchRoom)
-	r.batchRoom += by
-	r.link.Resize(min(r.batchRoom, r.maxBatchRoom) - before)
-}
-
-// hasFailed reports whether a task must run alone.
-func (r *workerRun) hasFailed(task TaskInfo) bool {
-	return task.FailedAttempts > 0 || task.Attempt > 1 && r.link.HasOldServer(r.over)
 }

@@ -80,6 +80,12 @@ func (e *TaskError) Is(target error) bool {
 	return target == ErrTaskFailed
 }
 
+// Reason returns the machine-readable reason why a call was rejected, such as "queue_full". It is "gateway" for an HTTP
+// error from a proxy, and empty for errors that the client detected itself.
+func Reason(err error) string {
+	return wire.ReasonOf(err)
+}
+
 var kinds = map[wire.Code]error{
 	wire.InvalidArgument:    ErrInvalid,
 	wire.AlreadyExists:      ErrExists,

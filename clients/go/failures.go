@@ -3,7 +3,6 @@ package corndogs
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"strings"
 	"time"
 
@@ -66,32 +65,18 @@ func (v *retryDirective) Unwrap() error {
 	return v.cause
 }
 
-// failure converts an error to the request that fails the task, without the attempt's usage.
+// failure converts an error to the request that fails the task, without the attempt's usage and the fallbacks.
 func failure(task *wire.Task, err error) *wire.Fail {
 	fail := &wire.Fail{Target: task.Target(), Message: wire.Truncate(describe(err), maxErrorBytes), ErrorDetails: detailsOf(err)}
 	var said *retryDirective
-	switch {
-	case !errors.As(err, &said):
-		if task.RetryBackoff == nil {
-			fail.RetryAfter = defaultBackoff(task)
-		}
-	case said.isDead:
-		fail.RetryAfter = -1
-	default:
+	if errors.As(err, &said) {
 		fail.RetryAfter = max(wire.Seconds(min(said.wait, maxWait)), 1)
 		fail.NotTried, fail.PauseLimits = said.isNotTried, said.limits
+		if said.isDead {
+			fail.RetryAfter = -1
+		}
 	}
 	return fail
-}
-
-// defaultBackoff applies to tasks without a backoff, such as those from the command line: one second, doubling up to
-// five minutes.
-func defaultBackoff(task *wire.Task) wire.Int {
-	// Earlier attempts don't count if none failed: they were released by a worker that shut down.
-	if task.LastError == "" {
-		return 1
-	}
-	return min(wire.Int(1)<<min(max(task.Attempt-1, 0), 9), 300)
 }
 
 // describe returns an error's text, followed by any causes that the text doesn't already include.
@@ -122,30 +107,4 @@ func detailsOf(err error) *wire.ErrorDetails {
 		details.StackTrace = wire.Truncate(verbose, maxStackBytes)
 	}
 	return details
-}
-
-// retryElsewhere releases a task that another worker may be able to run. If none can, as after a rollback, many such
-// tasks would starve all others, so the delay grows with repeated attempts.
-func retryElsewhere(attempt int, err error) error {
-	const shortWaits = 5
-	return NotTried(min(time.Second<<min(max(attempt-shortWaits, 0), 6), time.Minute), err)
-}
-
-// release builds the operation that releases a task without failing it, so that another worker can claim it
-// immediately.
-func release(task *wire.Task, used map[string]wire.Int, hasBegun bool) wire.Operation {
-	if len(task.Costs) == 0 && len(used) == 0 {
-		// A claim has swapped the two states.
-		return &wire.Update{
-			Target: task.Target(), NewState: task.AutoTargetState, AutoTargetState: task.CurrentState, Priority: task.Priority, Timeout: -1,
-		}
-	}
-	// Only a failure can report usage to limits. The usage is zero if the work never started.
-	fail := &wire.Fail{Target: task.Target(), RetryAfter: 1, NotTried: true, Message: "released before the handler started"}
-	if hasBegun {
-		fail.Message, fail.Used = "released unfinished", map[string]wire.Int{}
-		maps.Copy(fail.Used, task.Costs)
-		maps.Copy(fail.Used, used)
-	}
-	return fail
 }

@@ -29,13 +29,15 @@ type Job struct {
 	// Task is the task as it was claimed.
 	Task TaskInfo
 
-	client   *Client
-	report   func(wire.Progress)
-	worker   *Worker
-	task     *wire.Task
-	trace    map[string]string
-	journal  *steps.Journal
-	hasEnded atomic.Bool
+	client              *Client
+	report              func(wire.Progress)
+	worker              *Worker
+	task                *wire.Task
+	trace               map[string]string
+	journal             *steps.Journal
+	hasEnded            atomic.Bool
+	fallbackBackoff     wire.Backoff
+	fallbackMaxAttempts wire.Int
 	// Nil for a task that runs in place.
 	held *link.HeldTask
 	// Used only by the goroutine that runs the handler.
@@ -77,11 +79,16 @@ func newJob(worker *Worker, task *wire.Task, journal *steps.Journal, report func
 // IsLastAttempt reports whether a failure now would make the task dead. Unlike [TaskInfo.Attempt], it counts only
 // failures.
 func (j *Job) IsLastAttempt() bool {
-	failures := j.Task.FailedAttempts
+	most := cmp.Or(j.Task.MaxAttempts, int(j.fallbackMaxAttempts))
+	return most > 0 && j.failures()+1 >= most
+}
+
+// failures returns the server's count, which a saved step resets.
+func (j *Job) failures() int {
 	if j.journal != nil && j.journal.HasSaved() {
-		failures = 0
+		return 0
 	}
-	return j.Task.MaxAttempts > 0 && failures+1 >= j.Task.MaxAttempts
+	return j.Task.FailedAttempts
 }
 
 // isRunning reports whether a method can still affect the attempt, and logs an error if it can't.

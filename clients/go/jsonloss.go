@@ -27,7 +27,7 @@ func findLoss(value reflect.Value) (path, why string) {
 	if path := findHiddenField(value); path != "" {
 		return path, "would be lost, because another field or an embedded type hides it; give each field its own name"
 	}
-	if kind := reflect.PointerTo(value.Type()); kind.Implements(jsonMarshaler) || kind.Implements(textMarshaler) {
+	if isMarshaler(reflect.PointerTo(value.Type())) {
 		return "", ""
 	}
 	switch value.Kind() {
@@ -93,23 +93,60 @@ func mayHideFields(kind reflect.Type) bool {
 
 // findHiddenField compares a struct with its decoded copy, and returns the path of a field that did not arrive.
 func findHiddenField(value reflect.Value) string {
-	if value.Kind() != reflect.Struct || !value.CanInterface() || !mayHideFields(value.Type()) || isEncodeOnly(value.Type()) {
+	if value.Kind() != reflect.Struct || !value.CanInterface() || !mayHideFields(value.Type()) {
 		return ""
 	}
 	sent, arrived := reflect.New(value.Type()), reflect.New(value.Type())
 	sent.Elem().Set(value)
+	if path := findFieldBesideMarshaler(sent.Elem()); path != "" || isEncodeOnly(value.Type()) {
+		return path
+	}
 	if json.Unmarshal(jsonOf(sent.Interface()), arrived.Interface()) != nil {
 		return ""
 	}
 	return findZeroedField(value, arrived.Elem())
 }
 
+// findFieldBesideMarshaler finds a field of an addressable struct that an embedded type's promoted method omits.
+func findFieldBesideMarshaler(value reflect.Value) (path string) {
+	if value.Kind() != reflect.Struct || !isMarshaler(value.Addr().Type()) {
+		return ""
+	}
+	isPromoted := false
+	for at := range value.NumField() {
+		field := value.Type().Field(at)
+		// Unlike Addr, this gives access to an embedded type that is not exported.
+		inner := reflect.NewAt(field.Type, value.Field(at).Addr().UnsafePointer())
+		mayPromote := field.Anonymous && (isMarshaler(field.Type) || isMarshaler(inner.Type()))
+		if mayPromote && bytes.Equal(jsonOf(inner.Interface()), jsonOf(value.Addr().Interface())) {
+			if nested := findFieldBesideMarshaler(reflect.Indirect(inner.Elem())); nested != "" {
+				return "." + field.Name + nested
+			}
+			isPromoted = true
+		} else if (field.IsExported() || field.Anonymous) && hasContent(field, inner.Elem()) {
+			path = cmp.Or(path, "."+field.Name)
+		}
+	}
+	if !isPromoted {
+		return ""
+	}
+	return path
+}
+
+func isMarshaler(kind reflect.Type) bool {
+	return kind.Implements(jsonMarshaler) || kind.Implements(textMarshaler)
+}
+
+func hasContent(field reflect.StructField, value reflect.Value) bool {
+	isEmpty := value.IsZero() || (value.Kind() == reflect.Slice || value.Kind() == reflect.Map) && value.Len() == 0
+	return !isEmpty && field.Tag.Get("json") != "-"
+}
+
 func findZeroedField(sent, arrived reflect.Value) string {
 	for at := range sent.NumField() {
 		field, before, after := sent.Type().Field(at), sent.Field(at), arrived.Field(at)
-		isEmpty := before.IsZero() || (before.Kind() == reflect.Slice || before.Kind() == reflect.Map) && before.Len() == 0
 		switch {
-		case isEmpty, field.Tag.Get("json") == "-", isEncodeOnly(field.Type):
+		case !hasContent(field, before), isEncodeOnly(field.Type):
 		case field.Anonymous && reflect.Indirect(before).Kind() == reflect.Struct:
 			if after.IsZero() {
 				after = reflect.Zero(reflect.Indirect(before).Type())

@@ -238,7 +238,7 @@ func (c *Client) GetLimit(ctx context.Context, name string) (LimitInfo, error) {
 func (c *Client) GetLimitUse(ctx context.Context, name, key string) (LimitUse, error) {
 	var response limitsResponse
 	err := c.query(ctx, "GetLimits", fields{"name": name, "key": key, "maxKeys": 1}, &response)
-	if wire.CodeOf(err) == wire.InvalidArgument && strings.Contains(err.Error(), "field") {
+	if Reason(err) == wire.UnknownField {
 		// An older server can only search the keys that are in use.
 		err = c.query(ctx, "GetLimits", fields{"name": name, "find": key, "maxKeys": 1000}, &response)
 	}

@@ -53,6 +53,17 @@ func (s settings) with(options []Option) settings {
 	return s
 }
 
+// fallbacks returns the retry policy that a definition declares, for tasks that were submitted without one.
+func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
+	if !s.request.QueueRetryBackoff && s.request.RetryBackoff.Initial > 0 {
+		backoff = *s.request.RetryBackoff
+	}
+	if !s.request.QueueMaxAttempts {
+		maxAttempts = s.request.MaxAttempts
+	}
+	return backoff, maxAttempts
+}
+
 type option func(*settings)
 
 func (o option) apply(s *settings) { o(s) }

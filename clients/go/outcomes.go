@@ -7,44 +7,60 @@ import (
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
-	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// reportOutcomes reports the outcomes of a task or a batch. The completions share one message.
-func (r *workerRun) reportOutcomes(known *handler, jobs []*Job, outcomes []outcome) {
+// reportOutcomes reports the outcomes of a batch. Its completions and the next claim share one message, and therefore
+// one log entry on the server.
+func (r *workerRun) reportOutcomes(known *handler, jobs []*Job, outcomes []outcome, vacate slots.Vacate) {
 	var reports []func()
-	prepare := func() {
+	r.link.Together(func() {
+		completed, retained := 0, 0
 		for at, job := range jobs {
-			if ended := known.overrule(job, outcomes[at]); ended.complete != nil && ended.cause == nil {
-				// The lease may only be unconfirmed, so the server decides.
-				response := job.held.Send(ended.complete)
-				reports = append(reports, func() { r.awaitCompletion(job, ended.complete, response) })
-			} else {
+			ended := known.overrule(job, outcomes[at])
+			if ended.complete == nil || ended.cause != nil {
 				reports = append(reports, func() { r.reportUnfinished(job, ended) })
+				continue
+			}
+			// The lease may only be unconfirmed, so the server decides.
+			response := job.held.Send(ended.complete)
+			reports = append(reports, func() { r.awaitCompletion(job, response) })
+			// A next task may have to wait for queue capacity.
+			if completed++; ended.complete.NextTask != nil {
+				retained++
 			}
 		}
-	}
-	if len(jobs) == 1 {
-		prepare()
-	} else {
-		r.link.Together(prepare)
-	}
-	concurrently(reports, func(report func()) { report() })
+		// A failure keeps the slot for the OnDead hook.
+		if completed == len(jobs) {
+			vacate(retained)
+		}
+	})
+	concurrently(reports)
 }
 
-// concurrently calls do for all items, of which there must be at least one, and waits for the calls.
-func concurrently[T any](items []T, do func(T)) {
+// concurrently runs the actions, the last one in this goroutine, and waits for them.
+func concurrently(actions []func()) {
 	var others sync.WaitGroup
 	defer others.Wait()
-	for _, item := range items[1:] {
+	for ; len(actions) > 1; actions = actions[1:] {
 		others.Add(1)
-		go func() {
+		go func(action func()) {
 			defer others.Done()
-			do(item)
-		}()
+			action()
+		}(actions[0])
 	}
-	do(items[0])
+	if len(actions) == 1 {
+		actions[0]()
+	}
+}
+
+func (r *workerRun) releaseUnstarted(job *Job) {
+	if r.stopping.Err() != nil {
+		// A pending claim of this worker would otherwise take the task again.
+		<-r.link.Drained()
+	}
+	r.end(job, &wire.Release{Lease: job.task.Lease()})
 }
 
 func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
@@ -54,7 +70,7 @@ func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
 	case ended.cause == ErrStopped:
 		job.Logger().Info("task released unfinished because the worker is shutting down")
-		r.sendFailureOrRelease(job, release(job.task, job.usedSoFar(), true))
+		r.end(job, &wire.Release{Lease: job.task.Lease(), HasBegun: true, Used: job.usedSoFar()})
 	default:
 		r.fail(job, ended)
 	}
@@ -64,76 +80,56 @@ func (r *workerRun) fail(job *Job, ended outcome) {
 	switch log := job.Logger().With("error", ended.fail.Message); {
 	case ended.stack != nil:
 		log.Error("handler panicked", "stack", string(ended.stack))
-	case ended.fail.NotTried:
+	case ended.fail.NotTried, ended.releaseCause != "":
 		log.Warn("task released without consuming an attempt")
 	case ended.isDirective && ended.fail.RetryAfter > 0:
 		log.Info("task released for a retry")
 	default:
 		log.Error("attempt failed")
 	}
-	if ended.fail.Used = job.usedSoFar(); ended.fail.NotTried || r.link.HasOldServer(r.over) {
-		ended.fail.ErrorDetails = nil
+
+	fail := ended.fail
+	fail.Used, fail.FallbackMaxAttempts = job.usedSoFar(), job.fallbackMaxAttempts
+	if fail.RetryAfter == 0 {
+		fail.FallbackBackoff = &job.fallbackBackoff
+	} else if fail.NotTried {
+		fail.ErrorDetails = nil
 	}
-	if task := r.sendFailureOrRelease(job, ended.fail); task != nil && task.CurrentState == StateDead && r.onDead != nil {
+	var operation wire.Operation = fail
+	if ended.releaseCause != "" {
+		operation = &wire.Release{Lease: job.task.Lease(), Cause: ended.releaseCause, Message: fail.Message}
+	}
+
+	if task := r.end(job, operation); task.CurrentState == StateDead && r.onDead != nil {
 		defer func() {
 			if value := recover(); value != nil {
 				job.Logger().Error("the OnDead hook panicked", "panic", value, "stack", string(debug.Stack()))
 			}
 		}()
-		task.Payload = job.task.Payload
-		r.onDead(r.abandoned, infoOf(task), ended.err)
+		task.LastError, task.Used, task.UpdateTime = fail.Message, fail.Used, wire.Nanoseconds(time.Now())
+		task.FailedAttempts++
+		r.onDead(r.abandoned, infoOf(&task), ended.err)
 	}
 }
 
-// sendFailureOrRelease returns the changed task if the OnDead hook needs it.
-func (r *workerRun) sendFailureOrRelease(job *Job, act wire.Operation) *wire.Task {
-	fail, isFailure := act.(*wire.Fail)
-	send := func() (wire.OperationResult, error) {
-		if isFailure && r.onDead != nil {
-			return job.held.Call(r.over, act)
-		}
-		return job.held.Send(act)(r.over)
-	}
-	result, err := send()
-	if isFailure && wire.CodeOf(err) == wire.InvalidArgument && fail.ErrorDetails != nil {
-		// During a rolling upgrade, some nodes don't know this field.
-		fail.ErrorDetails = nil
-		result, err = send()
-	}
-	if isFailure && wire.CodeOf(err) == wire.InvalidArgument {
-		// The handler specified an invalid unit or limit. Its failure must still be recorded.
-		fail.Used, fail.PauseLimits = nil, nil
-		job.Logger().Warn("the server rejected the attempt's reported usage or limit pauses", "error", err)
-		result, err = send()
-	}
-	if err != nil {
+// end sends a failure or a release. It returns a copy of the task, with its new state if the OnDead hook needs that.
+func (r *workerRun) end(job *Job, operation wire.Operation) wire.Task {
+	task := *job.task
+	task.FailedAttempts = wire.Int(job.failures())
+	var err error
+	if task.CurrentState, err = job.held.End(r.over, &task, operation, r.onDead != nil); err != nil {
 		job.Logger().Warn("release failed; this worker no longer holds the task, or its lease will expire instead", "error", err)
 	}
-	return result.Task
+	return task
 }
 
-// awaitCompletion holds the task while the queue of a next task is full. That is not a failure, because the work is
-// done.
-func (r *workerRun) awaitCompletion(job *Job, complete *wire.Complete, response link.Response) {
+func (r *workerRun) awaitCompletion(job *Job, response link.Response) {
 	_, err := response(r.over)
-	for tries := 2; complete.NextTask != nil && wire.IsQueueFull(err); tries++ {
-		if r.full.IsDue("") {
-			job.Logger().Warn("task finished, but held until the queue has capacity for its next tasks", "error", err)
-		}
-		select {
-		case <-time.After(nodes.Backoff(tries)):
-			err = job.held.Apply(r.over, complete)
-		case <-job.held.Context.Done():
-			r.reportUnfinished(job, outcome{cause: ErrLeaseLost})
-			return
-		case <-r.graceOver.Done():
-			r.reportUnfinished(job, outcome{cause: ErrStopped})
-			return
-		}
-	}
 	switch code := wire.CodeOf(err); {
 	case err == nil:
-	case link.IsLeaseLost(err) && (complete.NextTask == nil || !wire.IsPermanent(err)):
+	case wire.IsFull(err):
+		r.reportUnfinished(job, outcome{cause: ErrStopped})
+	case link.IsLeaseLost(err) && !wire.IsPermanent(err):
 		job.Logger().Warn("task not completed; abandoning the attempt", "error", err)
 	case code == "" || code.IsRetryable():
 		job.Logger().Error("completion not confirmed", "error", err)

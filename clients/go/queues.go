@@ -2,6 +2,8 @@ package corndogs
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
@@ -22,7 +24,13 @@ func MaxWaiting(tasks int) QueueSetting {
 	return QueueSetting{fields{"maxWaiting": wire.Int(tasks)}}
 }
 
-// MaxClaimsPerSecond sets the queue's rate limit: the maximum number of tasks started per second across all workers.
+// RateLimit lets all workers together start at most this many tasks in any period of the given length, which is rounded
+// up to seconds. It replaces [MaxClaimsPerSecond].
+func RateLimit(tasks int, per time.Duration) QueueSetting {
+	return QueueSetting{fields{"rateLimit": fields{"amount": wire.Int(tasks), "per": wire.Seconds(per)}}}
+}
+
+// MaxClaimsPerSecond limits the average rate of the queue's claims. Unlike [RateLimit], it allows bursts.
 func MaxClaimsPerSecond(claims int) QueueSetting {
 	return QueueSetting{fields{"maxClaimsPerS": wire.Int(claims)}}
 }
@@ -90,11 +98,13 @@ func DefaultBackoff(backoff Backoff) QueueSetting {
 func (c *Client) SetQueue(ctx context.Context, queue string, settings ...QueueSetting) error {
 	request := fields{"queue": queue}
 	for _, setting := range settings {
-		for name, value := range setting.fields {
-			request[name] = value
-		}
+		maps.Copy(request, setting.fields)
 	}
-	return c.change(ctx, "SetQueue", request, &struct{}{})
+	err := c.change(ctx, "SetQueue", request, &struct{}{})
+	if Reason(err) == wire.UnknownField {
+		return errorf(errors.ErrUnsupported, "the server is too old for one of these settings: %w", err)
+	}
+	return err
 }
 
 // PauseQueue prevents the tasks of a queue from being claimed for the given duration, or until [Client.ResumeQueue] if
@@ -127,6 +137,8 @@ type QueueInfo struct {
 	Retention          time.Duration
 	DefaultMaxAttempts int
 	DefaultBackoff     Backoff
+	RateLimit          int
+	RateLimitPer       time.Duration
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
@@ -141,6 +153,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 			Weights                                                        map[string]wire.Int
 			OrderBy                                                        []string
 			DefaultRetryBackoff                                            *wire.Backoff
+			RateLimit                                                      struct{ Amount, Per wire.Int }
 		}
 	}
 	err := c.query(ctx, "GetQueue", fields{"queue": queue}, &answer)
@@ -153,5 +166,6 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		GroupBy: set.GroupBy, Fair: set.Fair, Weights: wire.Convert[int64](set.Weights),
 		OrderBy: set.OrderBy, DeadStopsOrder: set.DeadStopsOrder, Retention: set.Retention.Duration(),
 		DefaultMaxAttempts: int(set.DefaultMaxAttempts), DefaultBackoff: backoffOf(set.DefaultRetryBackoff),
+		RateLimit: int(set.RateLimit.Amount), RateLimitPer: set.RateLimit.Per.Duration(),
 	}, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"slices"
@@ -31,6 +32,7 @@ type Worker struct {
 	lease, grace time.Duration
 	name         string
 	queues       []string
+	weights      map[string]int
 	around       []func(context.Context, func(context.Context) error) error
 	halted       context.Context
 	halt         context.CancelFunc
@@ -57,6 +59,7 @@ func Concurrency(slots int) WorkerOption {
 // Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, which speeds up short
 // tasks. The default is 0. Prefetched tasks count as running: they hold concurrency limits, wait behind slow handlers,
 // and lose an attempt if the worker crashes. A shutdown releases them immediately, without using an attempt.
+// Prefetch requires a stream, and doesn't apply to rate-limited queues.
 func Prefetch(tasks int) WorkerOption {
 	return func(w *Worker) { w.prefetch = tasks }
 }
@@ -77,10 +80,16 @@ func Name(name string) WorkerOption {
 	return func(w *Worker) { w.name = name }
 }
 
-// Queues sets the queues to claim from, instead of those of the handlers' definitions. The worker always gets the next
-// task across all of them.
+// Queues sets the queues to claim from, instead of those of the handlers' definitions. Without [QueueWeights], the
+// worker gets the next task across all of them.
 func Queues(names ...string) WorkerOption {
 	return func(w *Worker) { w.queues = append(w.queues, names...) }
+}
+
+// QueueWeights serves the worker's queues in proportion to their weights, from 1 to 1,000; the default is 1. Priorities
+// then apply only within a queue. Each key must be one of the worker's queues.
+func QueueWeights(weights map[string]int) WorkerOption {
+	return func(w *Worker) { w.weights = maps.Clone(weights) }
 }
 
 // Around adds middleware, which is called instead of each handler and runs it by calling next. Use it for spans,
@@ -205,5 +214,5 @@ func (w *Worker) begin() (wire.Claim, error) {
 		}
 	}
 	slices.Sort(queues)
-	return wire.Claim{Queues: slices.Compact(queues), OverrideTimeout: wire.Seconds(w.lease), Worker: w.name}, err
+	return wire.Claim{Queues: slices.Compact(queues), QueueWeights: w.weights, OverrideTimeout: wire.Seconds(w.lease), Worker: w.name}, err
 }

@@ -2,15 +2,12 @@ package corndogs
 
 import (
 	"context"
-	"math"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
-	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
@@ -28,19 +25,10 @@ const (
 // workerRun is the state of a worker from startup to shutdown.
 type workerRun struct {
 	*Worker
-	link  *link.Link
-	claim wire.Claim
-	full  nodes.LogThrottle
+	link *link.Link
 	// The shutdown phases, in order: no handler starts; handlers are canceled; they are abandoned; nothing more is
 	// sent.
 	stopping, graceOver, abandoned, over phase
-	// Limits the running handlers if the link holds more tasks than there are slots, with prefetch or batch handlers.
-	slots *slots.Queue
-
-	batchesMu sync.Mutex
-	batches   map[*handler]*openBatch
-	// How many additional tasks the batches need, and how many of them the link may hold.
-	batchRoom, maxBatchRoom int
 }
 
 // phase is a context that is done once the phase has begun.
@@ -50,27 +38,18 @@ type phase struct {
 }
 
 func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim) *workerRun {
-	r := &workerRun{Worker: worker, claim: claim, batches: map[*handler]*openBatch{}, maxBatchRoom: math.MaxInt}
-	largestBatch := 1
-	for _, known := range worker.handlers {
-		largestBatch = max(largestBatch, known.batch.Size)
-	}
-	if largestBatch > 1 || worker.prefetch > 0 {
-		r.slots = slots.New(worker.concurrency)
-	}
-	if worker.prefetch > 0 {
-		// Prefetch counts tasks, so a batch that waits for a slot gets no room of its own.
-		r.maxBatchRoom = worker.concurrency * (largestBatch - 1)
-	}
+	r := &workerRun{Worker: worker}
 	for _, each := range []*phase{&r.stopping, &r.graceOver, &r.abandoned, &r.over} {
 		each.Context, each.begin = context.WithCancel(context.WithoutCancel(ctx))
 	}
-	r.link = link.New(worker.client.nodes, claim, worker.concurrency, worker.prefetch, r.work)
+	r.link = link.New(worker.client.nodes, link.Options{
+		Claim: claim, Concurrency: r.concurrency, Prefetch: r.prefetch, Batching: r.batching, Work: r.work, GraceOver: r.graceOver.Done(),
+	})
 	return r
 }
 
 func (r *workerRun) run(ctx context.Context) (err error) {
-	r.client.log().Info("started: claiming tasks", "queues", strings.Join(r.claim.Queues, ","),
+	r.client.log().Info("started: claiming tasks", "queues", strings.Join(r.link.Claim.Queues, ","),
 		"addresses", strings.Join(r.client.config.Addresses, ","), "concurrency", r.concurrency)
 	ended := make(chan struct{})
 	go func() {
@@ -113,51 +92,43 @@ func (r *workerRun) waitForTasks(timeout <-chan time.Time, hurry <-chan struct{}
 	}
 }
 
-// work processes a task, and reports its outcome to the server.
-func (r *workerRun) work(held *link.HeldTask) {
-	task := held.Task
-	store := &link.StepStore{Held: held, Context: r.over}
-	job := newJob(r.Worker, task, steps.New(store, task.StepCount > 0), held.Report)
-	job.held, store.Used = held, job.usedSoFar
-	endTurn := held.AwaitTurn()
-	switch known, err := r.handlerOf(task); {
-	case err != nil:
-		endTurn()
-		r.fail(job, failed(task, retryElsewhere(job.Task.Attempt, err)))
-	case known.batch.Size > 1 && !r.hasFailed(job.Task):
-		r.joinBatch(known, job, endTurn)
-	default:
-		reserved := r.slots.Reserve()
-		endTurn()
-		reserved.Await(r.stopping.Done(), held.Context.Done())
-		r.process(known, []*Job{job}, reserved)
+func (r *workerRun) batching(task *wire.Task) slots.Batching {
+	known, err := r.handlerOf(task)
+	if err != nil {
+		return slots.Batching{}
 	}
+	return slots.Batching{Function: known.name, Size: known.batch.Size, Linger: known.batch.Linger}
 }
 
-// process runs the handler of a task or a batch in its slot, unless the tasks are lost or the worker is shutting down.
-func (r *workerRun) process(known *handler, all []*Job, reserved *slots.Slot) {
-	defer reserved.Release()
+// work processes the tasks of a slot, and reports their outcomes to the server.
+func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
+	known, err := r.handlerOf(tasks[0].Task)
 	var jobs []*Job
-	for _, job := range all {
-		if job.held.HasLease() {
-			jobs = append(jobs, job)
-		} else {
+	var actions []func()
+	for _, held := range tasks {
+		store := &link.StepStore{Held: held, Context: r.over}
+		job := newJob(r.Worker, held.Task, steps.New(store, held.Task.StepCount > 0), held.Report)
+		job.held, store.Used = held, job.usedSoFar
+		switch state := held.Begin(); {
+		case state == link.Lost:
 			job.Logger().Warn("lease lost before the handler started")
+		case state == link.Unstarted:
+			actions = append(actions, func() { r.releaseUnstarted(job) })
+		case err != nil:
+			r.fail(job, declined(job.task, wire.UnknownFunction, err))
+		default:
+			job.fallbackBackoff, job.fallbackMaxAttempts = known.settings.fallbacks()
+			jobs = append(jobs, job)
 		}
 	}
-	switch {
-	case len(jobs) == 0:
-	case r.stopping.Err() != nil:
-		// A pending claim of this worker would otherwise take the tasks again.
-		<-r.link.Drained()
-		concurrently(jobs, func(job *Job) { r.sendFailureOrRelease(job, release(job.task, nil, false)) })
-	default:
-		r.runHandler(known, jobs, reserved)
+	if len(jobs) > 0 {
+		actions = append(actions, func() { r.runHandler(known, jobs, vacate) })
 	}
+	concurrently(actions)
 }
 
 // runHandler runs the handler until it returns or is abandoned. A handler whose lease is lost keeps its slot.
-func (r *workerRun) runHandler(known *handler, jobs []*Job, reserved *slots.Slot) {
+func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate) {
 	ctx, cancel := whileAnyIsHeld(jobs)
 	defer cancel(nil)
 	ctx, stop := known.withTimeLimit(ctx)
@@ -172,11 +143,7 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, reserved *slots.Slot
 		select {
 		case ended := <-done:
 			cancel(nil)
-			if !slices.ContainsFunc(ended, func(each outcome) bool { return each.complete == nil }) {
-				// The next handler needn't wait for the server. A failure keeps the slot for the OnDead hook.
-				reserved.Release()
-			}
-			r.reportOutcomes(known, jobs, ended)
+			r.reportOutcomes(known, jobs, ended, vacate)
 			return
 		case <-graceOver:
 			cancel(ErrStopped)
@@ -188,7 +155,7 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, reserved *slots.Slot
 		}
 		break
 	}
-	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: context.Cause(ctx)}}, len(jobs)))
+	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: context.Cause(ctx)}}, len(jobs)), vacate)
 	select {
 	case <-done:
 		return

@@ -118,6 +118,22 @@ func TestValuesThatWouldNotArriveAreRefused(t *testing.T) {
 	}
 }
 
+// money has a custom encoding, but no custom decoding.
+type money struct{ Cents int }
+
+func (m money) MarshalJSON() ([]byte, error) { return fmt.Appendf(nil, `{"cents":%d}`, m.Cents), nil }
+
+type Payment struct {
+	money
+	Payee string
+}
+
+type receipt Payment
+
+func (r receipt) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"cents": r.Cents, "payee": r.Payee})
+}
+
 func TestHiddenFieldsAreRefused(t *testing.T) {
 	type (
 		User   struct{ ID int }
@@ -140,15 +156,19 @@ func TestHiddenFieldsAreRefused(t *testing.T) {
 		}
 	)
 	for says, err := range map[string]error{
-		"invite.User.ID":   errorOf(echo(t, invite{User{1}, &Team{2}})),
-		`["a"].Team.ID`:    errorOf(echo(t, map[string]any{"a": invite{Team: &Team{2}}})),
-		"shadowed.User.ID": errorOf(echo(t, shadowed{User{1}, 2})),
-		"At.Name":          errorOf(echo(t, struct{ At event }{event{time.Now(), "launch"}})),
-		"tagged.ID":        errorOf(echo(t, tagged{1, 2})),
+		"invite.User.ID":    errorOf(echo(t, invite{User{1}, &Team{2}})),
+		`["a"].Team.ID`:     errorOf(echo(t, map[string]any{"a": invite{Team: &Team{2}}})),
+		"shadowed.User.ID":  errorOf(echo(t, shadowed{User{1}, 2})),
+		"At.Name":           errorOf(echo(t, struct{ At event }{event{time.Now(), "launch"}})),
+		"e2e.Payment.Payee": errorOf(echo(t, Payment{money{1}, "me"})),
+		"}.Payment.Payee":   errorOf(echo(t, struct{ *Payment }{&Payment{money{1}, "me"}})),
+		"tagged.ID":         errorOf(echo(t, tagged{1, 2})),
 	} {
 		is(t, err, corndogs.ErrArguments)
 		contains(t, err.Error(), says+" would be lost")
 	}
+	must(echo(t, Payment{money: money{1}}))(t)
+	equal(t, must(echo(t, receipt{money{1}, "me"}))(t), receipt{money{1}, "me"})
 	must(echo(t, shadowed{ID: 2}))(t)
 	must(echo(t, struct{ At event }{event{Time: time.Now()}}))(t)
 }

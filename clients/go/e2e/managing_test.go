@@ -68,6 +68,15 @@ func TestQueueSettings(t *testing.T) {
 	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
 }
 
+func TestARateLimitReplacesMaxClaimsPerSecond(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	is(t, client.SetQueue(ctx, "q", corndogs.MaxClaimsPerSecond(9)), nil)
+	is(t, client.SetQueue(ctx, "q", corndogs.RateLimit(30, time.Minute)), nil)
+	equal(t, must(client.GetQueue(ctx, "q"))(t), corndogs.QueueInfo{RateLimit: 30, RateLimitPer: time.Minute})
+	is(t, client.SetQueue(ctx, "q", corndogs.RateLimit(0, 0)), nil)
+	equal(t, must(client.GetQueue(ctx, "q"))(t), corndogs.QueueInfo{})
+}
+
 func TestLimitsAreSetChangedPausedAndRemoved(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	key := corndogs.LimitKey("a/b", "5%")

@@ -126,7 +126,7 @@ func TestAnotherKindOfServerIsNoSuccess(t *testing.T) {
 	}
 }
 
-func TestCallersWithShortDeadlinesLeaveAHungNode(t *testing.T) {
+func TestCallersThatCancelLeaveAHungNode(t *testing.T) {
 	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
 	var first atomic.Pointer[string]
 	node := func(w http.ResponseWriter, r *http.Request) {
@@ -138,8 +138,8 @@ func TestCallersWithShortDeadlinesLeaveAHungNode(t *testing.T) {
 	}
 	client := open(t, corndogs.Config{}, serve(t, node), serve(t, node))
 	until(t, "the other node", func() bool {
-		short, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
+		short, cancel := context.WithCancel(ctx)
+		time.AfterFunc(time.Second, cancel)
 		return errorOf(note.Submit(short, client, number{})) == nil
 	})
 }
@@ -207,4 +207,20 @@ func TestAnHTTPSAddressNeverSendsPlainText(t *testing.T) {
 	ctx := begin(t)
 	address := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("got a request without TLS") })
 	is(t, errorOf(note.Submit(ctx, open(t, corndogs.Config{RetryFor: time.Second}, "https://"+address), number{})), corndogs.ErrUnavailable)
+}
+
+func TestAWorkerOmitsTheWeightsThatAReleasedServerRejects(t *testing.T) {
+	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
+	client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/Work") {
+			w.WriteHeader(http.StatusLengthRequired)
+		} else if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "queueWeights") {
+			http.Error(w, `{"code": "invalid_argument", "message": "unrecognized field name 'queueWeights'"}`, http.StatusBadRequest)
+		} else {
+			r.Body = io.NopCloser(strings.NewReader(string(body)))
+			pass.ServeHTTP(w, r)
+		}
+	}))
+	workOnNotes(t, client, nothing, corndogs.QueueWeights(map[string]int{corndogs.DefaultQueue: 2}))
+	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}))(t).UUID), nil)
 }

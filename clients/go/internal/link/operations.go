@@ -25,30 +25,56 @@ type Response func(context.Context) (wire.OperationResult, error)
 
 // Together puts all operations that send passes to [HeldTask.Send] in one message, as far as they fit.
 func (l *Link) Together(send func()) {
-	l.corked.Lock()
-	defer l.corked.Unlock()
+	l.corked.RLock()
+	defer l.corked.RUnlock()
 	send()
 }
 
-// Apply sends an operation on the task, and waits for its response.
-func (h *HeldTask) Apply(ctx context.Context, operation wire.Operation) error {
-	_, err := h.Send(operation)(ctx)
-	return err
+// Send queues an operation on the task. Its Response resends it while a queue or a disk is full.
+func (h *HeldTask) Send(operation wire.Operation) Response {
+	l := h.link
+	response := l.send(operation)
+	return func(ctx context.Context) (wire.OperationResult, error) {
+		result, err := response(ctx)
+		for tries := 2; wire.IsFull(err); tries++ {
+			if l.full.IsDue("") {
+				l.nodes.Log().Warn("holding a task until the server has capacity", "task", h.Task.UUID, "error", err)
+			}
+			select {
+			case <-time.After(nodes.Backoff(tries)):
+				result, err = l.send(operation)(ctx)
+			case <-h.Context.Done():
+				return result, err
+			case <-l.GraceOver:
+				return result, err
+			}
+		}
+		return result, err
+	}
 }
 
-// Send queues an operation on the task. Without a stream, the Response makes a unary call.
-func (h *HeldTask) Send(operation wire.Operation) Response {
-	byCall := func(ctx context.Context) (wire.OperationResult, error) { return h.Call(ctx, operation) }
+// End sends a failure or a release of the task in its current form. With needsState, it returns the resulting state.
+func (h *HeldTask) End(ctx context.Context, task *wire.Task, operation wire.Operation, needsState bool) (string, error) {
+	var result wire.OperationResult
+	capabilities := h.link.capabilities.Load()
+	err := capabilities.Deliver(task, operation, func(form wire.Operation) (err error) {
+		if needsState && !capabilities.Has(wire.CanReasons) {
+			result, err = h.link.call(ctx, form)
+		} else {
+			result, err = h.Send(form)(ctx)
+		}
+		return err
+	}, h.link.warnOnce)
+	return result.State, err
+}
+
+// send queues an operation. Without a stream, the Response makes a unary call.
+func (l *Link) send(operation wire.Operation) Response {
+	byCall := func(ctx context.Context) (wire.OperationResult, error) { return l.call(ctx, operation) }
 	message, err := json.Marshal(operation)
-	l := h.link
 	defer l.notify()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// A completion with a next task may have to wait for queue capacity.
-	if complete, ok := operation.(*wire.Complete); ok && complete.NextTask == nil && !h.isCompleting {
-		h.isCompleting = true
-		l.completing++
-	}
 	if err != nil || l.hasNoStream || len(message) > maxOperationBytes {
 		return byCall
 	}
@@ -77,20 +103,22 @@ func (h *HeldTask) Send(operation wire.Operation) Response {
 	}
 }
 
-// Call sends an operation as a unary call, whose response includes the task.
-func (h *HeldTask) Call(ctx context.Context, operation wire.Operation) (wire.OperationResult, error) {
+func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.OperationResult, error) {
 	var response struct {
 		wire.OperationResult
 		Step *wire.Step
+		Task *wire.Task
 	}
 	_, method := operation.Names()
-	err := h.link.nodes.Do(ctx, nodes.Call{Method: method, Request: operation, Answer: &response, Key: nodes.NewKey(), RetryFor: retryFor})
+	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: operation, Answer: &response, Key: nodes.NewKey(), RetryFor: retryFor, Header: l.header})
 	if response.Step != nil {
 		response.Steps = []wire.Step{*response.Step}
-	} else if err == nil && response.Task == nil {
+	} else if response.Task != nil {
+		response.State = response.Task.CurrentState
+	} else if err == nil {
 		err = wire.Errorf(wire.NotFound, "the task no longer exists")
 	}
-	h.link.warnOnce(response.Warnings...)
+	l.warnOnce(response.Warnings...)
 	return response.OperationResult, err
 }
 

@@ -22,7 +22,7 @@ func (l *Link) poll(ctx context.Context) error {
 	began := time.Now()
 	for failures := 0; ctx.Err() == nil; {
 		l.mu.Lock()
-		free, holds := l.free(), len(l.held)
+		free, holds := l.slots.Free()-l.Prefetch, len(l.held)
 		l.mu.Unlock()
 		if l.draining.Err() != nil {
 			l.setDrained()
@@ -30,7 +30,7 @@ func (l *Link) poll(ctx context.Context) error {
 		} else if holds == 0 && time.Since(began) > streamAgainAfter {
 			return nil
 		}
-		if free == 0 {
+		if free <= 0 {
 			select {
 			case <-l.wake:
 			case <-ctx.Done():
@@ -62,7 +62,7 @@ func (l *Link) poll(ctx context.Context) error {
 func (l *Link) claimByCall(ctx context.Context, most int) error {
 	request := wire.Claims{Next: l.claim, MaxTasks: most}
 	request.Next.WaitMs = wire.Int(nodes.LongestWait.Milliseconds())
-	var answer wire.TasksResponse
+	var answer wire.WorkResponse
 	call := nodes.Call{
 		Method: "GetNextTasks", Request: request, Answer: &answer, Key: nodes.NewKey(), Wait: nodes.LongestWait, RetryFor: retryFor,
 		Header: l.header,
@@ -79,10 +79,11 @@ func (l *Link) claimByCall(ctx context.Context, most int) error {
 		defer cancel()
 		err = l.nodes.Do(again, call)
 	}
-	if err == nil {
+	if arrivedAt := time.Now(); err == nil && len(answer.Tasks) > 0 {
+		l.learn(ctx, answer.Capabilities)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.take(ctx, answer.Tasks, tries > 1 || time.Since(began) > lateAfter)
+		l.take(ctx, answer.Tasks, arrivedAt, tries > 1 || time.Since(began) > lateAfter)
 	}
 	return err
 }

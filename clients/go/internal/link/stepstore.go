@@ -3,16 +3,10 @@ package link
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
-)
-
-const (
-	probeTimeout    = time.Second
-	probeAgainAfter = time.Minute
 )
 
 // StepStore stores a held task's values on the server.
@@ -54,7 +48,7 @@ func (s StepStore) query(method string, request, response any) error {
 
 // Save implements steps.Store.
 func (s StepStore) Save(name string, value []byte) (wire.Step, error) {
-	result, err := s.apply(&wire.SaveStep{Lease: s.Held.lease(), Name: name, Value: value})
+	result, err := s.apply(&wire.SaveStep{Lease: s.Held.Task.Lease(), Name: name, Value: value})
 	if err != nil {
 		return wire.Step{}, err
 	}
@@ -66,41 +60,24 @@ func (s StepStore) Save(name string, value []byte) (wire.Step, error) {
 
 // Suspend implements steps.Store. It waits while the queue of a child is full.
 func (s StepStore) Suspend(waits []wire.Wait, forAll bool) error {
-	for tries := 2; s.Held.Context.Err() == nil; tries++ {
-		result, err := s.apply(&wire.Suspend{Lease: s.Held.lease(), Waits: waits, WaitForAll: forAll, Used: s.Used()})
-		if result.Suspended {
-			return steps.ErrSuspended
-		}
-		if !wire.IsQueueFull(err) {
-			return err
-		}
-		s.Held.link.warnOnce("waiting for capacity for a child task: " + err.Error())
-		s.Held.sleep(nodes.Backoff(tries))
+	result, err := s.apply(&wire.Suspend{Lease: s.Held.Task.Lease(), Waits: waits, WaitForAll: forAll, Used: s.Used()})
+	if result.Suspended {
+		return steps.ErrSuspended
 	}
-	return ErrLost
+	return err
 }
 
 func (s StepStore) apply(operation wire.Operation) (wire.OperationResult, error) {
 	result, err := s.Held.Send(operation)(s.Context)
 	switch {
-	case wire.CodeOf(err) == wire.Unimplemented:
+	case wire.IsFull(err):
+		// The lease is lost, or the stopping worker is about to release the task. An earlier error would fail it.
+		<-s.Held.Context.Done()
+		err = ErrLost
+	case wire.CodeOf(err) == wire.Unimplemented && wire.IsPermanent(err):
 		err = wire.Errorf(wire.Unimplemented, "the server is too old to support durable steps")
 	case IsLeaseLost(err) && !wire.IsPermanent(err):
 		err = ErrLost
 	}
 	return result, err
-}
-
-// HasOldServer reports whether the server predates durable steps. Such a server also rejects error details, and doesn't
-// report failed attempts.
-func (l *Link) HasOldServer(ctx context.Context) bool {
-	l.probe.Lock()
-	defer l.probe.Unlock()
-	if time.Since(l.probe.at) > probeAgainAfter {
-		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-		defer cancel()
-		err := l.nodes.Do(ctx, nodes.Call{Method: "GetSteps", Request: wire.GetSteps{UUID: wire.NewUUID()}, Answer: &struct{}{}})
-		l.probe.at, l.probe.isOld = time.Now(), wire.CodeOf(err) == wire.Unimplemented
-	}
-	return l.probe.isOld
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
@@ -31,8 +33,10 @@ type streamState struct {
 // The session stays the same, so the server knows which tasks this worker holds and resends those that never arrived.
 // Unacknowledged operations are resent too; each specifies its attempt, so it is applied only once.
 func (l *Link) runStreams(ctx context.Context) error {
+	header := l.header.Clone()
+	header.Set("Corndogs-Prefetch", strconv.Itoa(l.Prefetch))
 	for tries, isFirst := 0, true; ctx.Err() == nil; tries, isFirst = tries+1, false {
-		stream := l.nodes.Open(ctx, l.header)
+		stream := l.nodes.Open(ctx, header)
 		hasSpoken, err := l.serve(ctx, stream, &streamState{followsAnother: !isFirst})
 		if hasSpoken {
 			tries = 0
@@ -80,8 +84,12 @@ func (l *Link) serve(ctx context.Context, stream *nodes.Stream, streamState *str
 	for err == nil {
 		var response wire.WorkResponse
 		if err = stream.Receive(&response); err == nil {
+			arrivedAt := time.Now()
+			if !hasSpoken || len(response.Capabilities) > 0 {
+				l.learn(ctx, response.Capabilities)
+			}
 			hasSpoken, l.wasServed = true, true
-			err = l.read(ctx, streamState, &response)
+			err = l.read(ctx, streamState, &response, arrivedAt)
 		}
 	}
 	stream.Close()
@@ -134,30 +142,30 @@ func (l *Link) nextRequest(streamState *streamState) *wire.WorkRequest {
 	}
 	if l.draining.Err() != nil {
 		request.Drain, streamState.hasSentDrain = !streamState.hasSentDrain, true
-	} else if wanted := streamState.received + l.free(); wanted > streamState.credit {
+	} else if wanted := streamState.received + l.slots.Free(); wanted > streamState.credit {
 		streamState.credit, request.Credit = wanted, wire.Int(wanted)
 	}
 	return request
 }
 
 // read dispatches a message from the server. An error means that the worker should open another stream.
-func (l *Link) read(ctx context.Context, streamState *streamState, response *wire.WorkResponse) (leave error) {
+func (l *Link) read(ctx context.Context, streamState *streamState, response *wire.WorkResponse, arrivedAt time.Time) (leave error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, answer := range response.Answers {
 		err := answer.Err()
-		if code := wire.CodeOf(err); code == wire.Unavailable || code == wire.Unknown {
+		if code := wire.CodeOf(err); code == wire.Unavailable && answer.Reason != wire.DiskFull || code == wire.Unknown {
 			leave = err
 		} else if operation := l.pending[answer.ID]; operation != nil {
 			delete(l.pending, answer.ID)
 			operation.answer <- answer
 		}
 	}
-	l.take(ctx, response.Tasks, streamState.followsAnother && streamState.received == 0)
+	l.take(ctx, response.Tasks, arrivedAt, streamState.followsAnother && streamState.received == 0)
 	streamState.received += len(response.Tasks)
 	for _, lease := range response.Lost {
 		if held := l.held[lease]; held != nil {
-			held.cancel(ErrLost)
+			held.lose()
 		}
 	}
 	if response.IsDrained {

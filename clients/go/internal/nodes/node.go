@@ -30,6 +30,8 @@ type node struct {
 	broken     atomic.Int32
 	http1Until atomic.Pointer[time.Time]
 	probing    sync.Mutex
+	// The number of tries that their callers have ended since the last response.
+	abandoned atomic.Int32
 }
 
 func newNode(address string, secure *tls.Config, dialer *dialer) *node {

@@ -27,8 +27,9 @@ import (
 const LongestWait = 9 * time.Second
 
 const (
-	firstPause = 20 * time.Millisecond
-	lastPause  = time.Second
+	firstPause   = 20 * time.Millisecond
+	maxAbandoned = 3
+	lastPause    = time.Second
 	// The maximum size that is read of an error response's body.
 	maxErrorBodyBytes = 64 << 10
 	// The longest Retry-After that is honored, so that a wrong header can't stop a worker for days.
@@ -162,7 +163,7 @@ func (n *Nodes) retry(ctx context.Context, call Call, body []byte, began time.Ti
 			return tries, n.ended(ctx, last)
 		}
 		message := fmt.Sprintf("no response to try %d, at %s: %v", tries, n.all[at].address, err)
-		last = &wire.Error{Code: wire.Unavailable, Message: message, RetryAfter: wire.RetryAfter(err)}
+		last = &wire.Error{Code: wire.Unavailable, Message: message, Reason: wire.ReasonOf(err), RetryAfter: wire.RetryAfter(err)}
 		n.failOver(at)
 		n.outage.recordFailure(err)
 		pause := Backoff(tries-1) + wire.RetryAfter(err)
@@ -174,8 +175,9 @@ func (n *Nodes) retry(ctx context.Context, call Call, body []byte, began time.Ti
 }
 
 // failOverIfHung handles callers whose deadlines are shorter than a try, which would otherwise never leave a hung node.
+// A cancellation or an unfinished long poll is also normal on a healthy node, so it takes several without a response.
 func (n *Nodes) failOverIfHung(ctx context.Context, at int32, call Call) {
-	if call.Wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if n.all[at].abandoned.Add(1)%maxAbandoned == 0 || call.Wait == 0 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		n.failOver(at)
 	}
 }
@@ -210,6 +212,7 @@ func (n *Nodes) try(ctx context.Context, to *node, call Call, body []byte, token
 		return wire.Errorf(wire.Unavailable, "%v", err)
 	}
 	defer response.Body.Close()
+	to.abandoned.Store(0)
 	if response.StatusCode != http.StatusOK {
 		return responseError(response)
 	}
@@ -239,10 +242,10 @@ func newRequest(ctx context.Context, to *node, method string, body io.Reader, to
 	return request, nil
 }
 
-func responseError(response *http.Response) error {
+func responseError(response *http.Response) *wire.Error {
 	// The status is sufficient if the body is truncated.
 	body, _ := io.ReadAll(io.LimitReader(response.Body, maxErrorBodyBytes))
-	err := wire.ResponseError(response.StatusCode, body)
+	err := wire.ResponseError(response.StatusCode, response.Header.Get("Location"), body)
 	err.RetryAfter = parseRetryAfter(response.Header.Get("Retry-After"))
 	return err
 }

@@ -115,7 +115,12 @@ func (s *Stream) connect() error {
 	}
 	s.body = response.Body
 	if response.StatusCode != http.StatusOK {
-		return responseError(response)
+		err := responseError(response)
+		// A gateway may reject only streams, for example with 411 or 415.
+		if err.Reason == wire.Gateway && err.Code == wire.InvalidArgument {
+			err.Code = wire.Unimplemented
+		}
+		return err
 	}
 	if kind := response.Header.Get("Content-Type"); !strings.HasPrefix(kind, streamType) {
 		return wire.Errorf(wire.Unimplemented, "%s responded to a stream with content type %q", to.address, kind)

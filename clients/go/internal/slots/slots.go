@@ -1,74 +1,129 @@
-// Package slots limits how many handlers of a worker run concurrently.
+// Package slots decides when a worker's tasks start, and how many more it may claim. A single task is a batch of one.
 package slots
 
-import "sync"
+import (
+	"slices"
+	"sync"
+	"time"
+)
 
-// Queue grants a worker's slots in the order of their reservations. A nil queue grants every reservation.
-type Queue struct {
+// Batching specifies which tasks share a slot. With the zero value, a task runs alone.
+type Batching struct {
+	Function string
+	Size     int
+	Linger   time.Duration
+}
+
+// Vacate gives a batch's slot to the next one while its outcomes are reported, and may be called once. The worker
+// claims replacements for all but the retained number of its tasks.
+type Vacate func(retained int)
+
+// Scheduler starts batches in the order of their first tasks.
+type Scheduler[T comparable] struct {
+	Concurrency, Prefetch int
+	// Run is called in a new goroutine for each batch.
+	Run func([]T, Vacate)
+	// Changed is called when Free may have grown. It must not block.
+	Changed func()
+
 	mu      sync.Mutex
-	free    int
-	waiting []*Slot
+	waiting []*batch[T]
+	// The waiting batches that accept more tasks.
+	open             []*batch[T]
+	running, vacated int
+	// The number of tasks that are waiting or retained.
+	withoutSlot int
+	isStopped   bool
 }
 
-// Slot is a reservation, which must be released whether or not it was granted.
-type Slot struct {
-	queue   *Queue
-	granted chan struct{}
-	// Guarded by the queue's lock.
-	isGranted, isReleased bool
+type batch[T any] struct {
+	Batching
+	tasks []T
+	isDue bool
 }
 
-// New creates a queue with this many free slots.
-func New(free int) *Queue {
-	return &Queue{free: free}
-}
-
-// Reserve doesn't wait for a slot.
-func (q *Queue) Reserve() *Slot {
-	if q == nil {
-		return nil
+// Free returns how many more tasks the worker may claim, which may be negative.
+func (s *Scheduler[T]) Free() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	idle := max(s.Concurrency-s.running, 0)
+	// Without this bound, a worker would keep claiming from a server that doesn't acknowledge its outcomes.
+	unacknowledged := max(s.vacated-s.Concurrency-s.Prefetch, 0)
+	free := idle + s.Prefetch - s.withoutSlot - unacknowledged
+	for _, lingering := range s.open[:min(idle, len(s.open))] {
+		free += lingering.Size - 1
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	reserved := &Slot{queue: q, granted: make(chan struct{})}
-	q.waiting = append(q.waiting, reserved)
-	q.grant()
-	return reserved
+	return free
 }
 
-// grant passes the free slots on. The caller must hold the lock.
-func (q *Queue) grant() {
-	for ; len(q.waiting) > 0 && (q.free > 0 || q.waiting[0].isReleased); q.waiting = q.waiting[1:] {
-		if next := q.waiting[0]; !next.isReleased {
-			q.free--
-			next.isGranted = true
-			close(next.granted)
+// Add schedules a task.
+func (s *Scheduler[T]) Add(task T, batching Batching) {
+	s.change(func() {
+		at := slices.IndexFunc(s.open, func(b *batch[T]) bool { return b.Batching == batching })
+		if at < 0 {
+			added := &batch[T]{Batching: batching}
+			at, s.open, s.waiting = len(s.open), append(s.open, added), append(s.waiting, added)
+			if batching.Size > 1 {
+				time.AfterFunc(batching.Linger, func() { s.change(func() { added.isDue = true }) })
+			}
 		}
+		b := s.open[at]
+		if b.tasks = append(b.tasks, task); len(b.tasks) >= b.Size {
+			b.isDue, s.open = true, without(s.open, b)
+		}
+		s.withoutSlot++
+	})
+}
+
+// Remove withdraws a task, and reports whether it was still waiting.
+func (s *Scheduler[T]) Remove(task T) (wasWaiting bool) {
+	s.change(func() {
+		at := slices.IndexFunc(s.waiting, func(b *batch[T]) bool { return slices.Contains(b.tasks, task) })
+		if wasWaiting = at >= 0; wasWaiting {
+			b := s.waiting[at]
+			if b.tasks = without(b.tasks, task); len(b.tasks) == 0 {
+				s.waiting, s.open = without(s.waiting, b), without(s.open, b)
+			}
+			s.withoutSlot--
+		}
+	})
+	return wasWaiting
+}
+
+// Stop passes all waiting and later tasks to Run immediately, which must release them.
+func (s *Scheduler[T]) Stop() {
+	s.change(func() { s.isStopped = true })
+}
+
+// change applies a change under the lock, and then starts the batches that can start.
+func (s *Scheduler[T]) change(apply func()) {
+	defer s.Changed()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for apply(); s.running < s.Concurrency || s.isStopped; s.running++ {
+		at := slices.IndexFunc(s.waiting, func(b *batch[T]) bool { return b.isDue || s.isStopped })
+		if at < 0 {
+			return
+		}
+		next := s.waiting[at]
+		// Few batches linger ahead of it, whereas thousands may wait behind it.
+		copy(s.waiting[1:], s.waiting[:at])
+		s.waiting, s.open, s.withoutSlot = s.waiting[1:], without(s.open, next), s.withoutSlot-len(next.tasks)
+		go s.run(next.tasks)
+		// The batch's timer must not keep the payloads in memory.
+		next.tasks = nil
 	}
 }
 
-// Await returns once the slot is granted, or one of the channels is closed.
-func (s *Slot) Await(stopping, lost <-chan struct{}) {
-	if s == nil {
-		return
-	}
-	select {
-	case <-s.granted:
-	case <-stopping:
-	case <-lost:
-	}
+func (s *Scheduler[T]) run(tasks []T) {
+	end := func() { s.running-- }
+	defer func() { s.change(end) }()
+	s.Run(tasks, func(retained int) {
+		s.change(func() { s.running, s.vacated, s.withoutSlot = s.running-1, s.vacated+1, s.withoutSlot+retained })
+		end = func() { s.vacated, s.withoutSlot = s.vacated-1, s.withoutSlot-retained }
+	})
 }
 
-// Release frees the slot, or withdraws the reservation. Further calls do nothing.
-func (s *Slot) Release() {
-	if s == nil {
-		return
-	}
-	s.queue.mu.Lock()
-	defer s.queue.mu.Unlock()
-	if s.isGranted && !s.isReleased {
-		s.queue.free++
-	}
-	s.isReleased = true
-	s.queue.grant()
+func without[T comparable](items []T, item T) []T {
+	return slices.DeleteFunc(items, func(each T) bool { return each == item })
 }

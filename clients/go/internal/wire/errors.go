@@ -1,10 +1,10 @@
 package wire
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +30,16 @@ const (
 	Unauthenticated    Code = "unauthenticated"
 )
 
+// The reasons that this client distinguishes. It assigns Gateway itself, to an HTTP error from another server.
+const (
+	LeaseLost       = "lease_lost"
+	ClusterVersion  = "cluster_version"
+	DiskFull        = "disk_full"
+	UnknownField    = "unknown_field"
+	MessageTooLarge = "message_too_large"
+	Gateway         = "gateway"
+)
+
 var byNumber = [...]Code{
 	"", Canceled, Unknown, InvalidArgument, DeadlineExceeded, NotFound, AlreadyExists, PermissionDenied, ResourceExhausted,
 	FailedPrecondition, "aborted", "out_of_range", Unimplemented, Internal, Unavailable, "data_loss", Unauthenticated,
@@ -44,6 +54,7 @@ func (c Code) IsRetryable() bool {
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
+	Reason  string `json:"reason"`
 	// RetryAfter is the delay that a gateway requested.
 	RetryAfter time.Duration `json:"-"`
 }
@@ -69,54 +80,57 @@ func CodeOf(err error) Code {
 	return ""
 }
 
-// ResponseError converts a response whose status isn't 200. It may come from a proxy, which sends no code.
-func ResponseError(status int, body []byte) *Error {
+// ReasonOf returns the reason of the rejection in an error's chain, or the empty string if there is none.
+func ReasonOf(err error) string {
+	var rejection *Error
+	if !errors.As(err, &rejection) {
+		return ""
+	}
+	if rejection.Reason == "" {
+		return legacyReason(rejection)
+	}
+	return rejection.Reason
+}
+
+var byStatus = map[int]Code{
+	401: Unauthenticated, 403: PermissionDenied, 413: ResourceExhausted, 431: ResourceExhausted,
+	404: Unimplemented, 405: Unimplemented, 501: Unimplemented, 505: Unimplemented,
+	408: Unavailable, 425: Unavailable, 429: Unavailable,
+}
+
+// ResponseError converts a response whose status isn't 200. It may come from a gateway, which sends no code.
+func ResponseError(status int, location string, body []byte) *Error {
 	var said Error
 	if json.Unmarshal(body, &said) == nil && slices.Contains(byNumber[1:], said.Code) {
 		return &said
 	}
-	code := Unknown
-	switch status {
-	case http.StatusBadRequest:
-		code = Internal
-	case http.StatusUnauthorized:
-		code = Unauthenticated
-	case http.StatusForbidden:
-		code = PermissionDenied
-	case http.StatusRequestEntityTooLarge:
-		code = ResourceExhausted
-	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusLengthRequired, http.StatusUnsupportedMediaType,
-		http.StatusNotImplemented, http.StatusHTTPVersionNotSupported:
-		code = Unimplemented
-	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		code = Unavailable
-	}
+	code, reason := cmp.Or(byStatus[status], InvalidArgument), Gateway
 	text := strings.Join(strings.Fields(Truncate(string(body), 200)), " ")
-	return Errorf(code, "HTTP status %d: %s", status, text)
+	switch {
+	case status >= 500 && code != Unimplemented:
+		code = Unavailable
+	case code == ResourceExhausted:
+		reason = MessageTooLarge
+	case status/100 == 3:
+		text = fmt.Sprintf("the redirect to %.200q is not followed", location)
+	}
+	return &Error{Code: code, Reason: reason, Message: fmt.Sprintf("HTTP status %d: %s", status, text)}
 }
 
-// IsTooLong reports whether the server or a proxy rejected a request for its size. Only the message distinguishes that
-// from a full queue.
-func IsTooLong(err error) bool {
-	var refusal *Error
-	return errors.As(err, &refusal) && refusal.Code == ResourceExhausted &&
-		(strings.HasPrefix(refusal.Message, "the request: at most") || strings.HasPrefix(refusal.Message, "HTTP status"))
-}
-
-// IsQueueFull distinguishes a full queue from an oversized message, which has the same code but can never succeed.
-func IsQueueFull(err error) bool {
-	return CodeOf(err) == ResourceExhausted && !IsTooLong(err)
+// IsFull reports whether a request can succeed once a queue or a disk has capacity.
+func IsFull(err error) bool {
+	return err != nil && (CodeOf(err) == ResourceExhausted && ReasonOf(err) != MessageTooLarge || ReasonOf(err) == DiskFull)
 }
 
 // IsPermanent reports whether every attempt that makes the same request would be rejected.
 func IsPermanent(err error) bool {
 	switch CodeOf(err) {
 	case InvalidArgument, AlreadyExists, PermissionDenied, Unimplemented:
-		return true
+		return ReasonOf(err) != Gateway
 	case FailedPrecondition:
-		return !strings.Contains(err.Error(), "lease is no longer valid")
+		return ReasonOf(err) != LeaseLost
 	}
-	return IsTooLong(err)
+	return ReasonOf(err) == MessageTooLarge
 }
 
 // RetryAfter returns the delay that a gateway requested with an error, or 0.

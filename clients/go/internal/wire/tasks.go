@@ -1,6 +1,9 @@
 package wire
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"slices"
+)
 
 // The messages contain only the fields of proto/corndogs/v1alpha1 that this client uses, which are documented there.
 
@@ -36,6 +39,9 @@ type Task struct {
 func (t *Task) Target() Target {
 	return Target{t.UUID, t.Queue, t.CurrentState, t.Attempt}
 }
+
+// Lease identifies the current attempt.
+func (t *Task) Lease() Lease { return Lease{t.UUID, t.Attempt} }
 
 // Target identifies a task and its expected state.
 type Target struct {
@@ -173,10 +179,11 @@ type Part struct {
 
 // Claim is GetNextTaskRequest.
 type Claim struct {
-	Queues          []string `json:"queues"`
-	OverrideTimeout Int      `json:"overrideTimeout"`
-	Worker          string   `json:"worker"`
-	WaitMs          Int      `json:"waitMs,omitempty"`
+	Queues          []string       `json:"queues"`
+	OverrideTimeout Int            `json:"overrideTimeout"`
+	Worker          string         `json:"worker"`
+	QueueWeights    map[string]int `json:"queueWeights,omitempty"`
+	WaitMs          Int            `json:"waitMs,omitempty"`
 }
 
 // Claims is GetNextTasksRequest.
@@ -207,12 +214,14 @@ func (*Complete) Names() (field, method string) { return "complete", "CompleteTa
 // Fail is FailTaskRequest.
 type Fail struct {
 	Target
-	RetryAfter   Int            `json:"retryAfter,omitempty"`
-	Message      string         `json:"message,omitempty"`
-	NotTried     bool           `json:"notTried,omitempty"`
-	Used         map[string]Int `json:"used,omitempty"`
-	PauseLimits  []string       `json:"pauseLimits,omitempty"`
-	ErrorDetails *ErrorDetails  `json:"errorDetails,omitempty"`
+	RetryAfter          Int            `json:"retryAfter,omitempty"`
+	Message             string         `json:"message,omitempty"`
+	NotTried            bool           `json:"notTried,omitempty"`
+	Used                map[string]Int `json:"used,omitempty"`
+	PauseLimits         []string       `json:"pauseLimits,omitempty"`
+	ErrorDetails        *ErrorDetails  `json:"errorDetails,omitempty"`
+	FallbackBackoff     *Backoff       `json:"fallbackBackoff,omitempty"`
+	FallbackMaxAttempts Int            `json:"fallbackMaxAttempts,omitempty"`
 }
 
 // ErrorDetails describes the error behind a failed attempt.
@@ -236,17 +245,39 @@ type Extend struct {
 // Names implements Operation.
 func (*Extend) Names() (field, method string) { return "extend", "ExtendTask" }
 
-// Update is UpdateTaskRequest.
-type Update struct {
-	Target
-	NewState        string `json:"newState"`
-	AutoTargetState string `json:"autoTargetState"`
-	Priority        Int    `json:"priority"`
-	Timeout         Int    `json:"timeout"`
+// Release is ReleaseTaskRequest.
+type Release struct {
+	Lease
+	HasBegun bool           `json:"hasBegun,omitempty"`
+	Used     map[string]Int `json:"used,omitempty"`
+	Cause    string         `json:"cause,omitempty"`
+	Message  string         `json:"message,omitempty"`
 }
 
+// The causes of a release.
+const (
+	UnknownFunction  = "RELEASE_CAUSE_UNKNOWN_FUNCTION"
+	InvalidArguments = "RELEASE_CAUSE_INVALID_ARGUMENTS"
+)
+
 // Names implements Operation.
-func (*Update) Names() (field, method string) { return "update", "UpdateTask" }
+func (*Release) Names() (field, method string) { return "release", "ReleaseTask" }
+
+// Capabilities are the features that a server announces.
+type Capabilities []string
+
+// The capabilities that this client uses.
+const (
+	CanReasons       = "reasons"
+	CanSteps         = "steps"
+	CanRelease       = "release"
+	CanRetryFallback = "retry_fallback"
+	CanQueueWeights  = "queue_weights"
+	OrderedQueues    = "ordered_queues"
+)
+
+// Has reports whether the capability was announced.
+func (c Capabilities) Has(name string) bool { return slices.Contains(c, name) }
 
 // WorkRequest is a worker's message in its stream.
 type WorkRequest struct {
@@ -269,13 +300,14 @@ type Lease struct {
 	Attempt Int    `json:"attempt"`
 }
 
-// WorkResponse is the server's message in a worker's stream.
+// WorkResponse is the server's message in a worker's stream, and GetNextTasksResponse.
 type WorkResponse struct {
-	Tasks     []*Task           `json:"tasks"`
-	Answers   []OperationResult `json:"answers"`
-	Lost      []Lease           `json:"lost"`
-	IsDrained bool              `json:"isDrained"`
-	IsLeaving bool              `json:"isLeaving"`
+	Tasks        []*Task           `json:"tasks"`
+	Answers      []OperationResult `json:"answers"`
+	Lost         []Lease           `json:"lost"`
+	IsDrained    bool              `json:"isDrained"`
+	IsLeaving    bool              `json:"isLeaving"`
+	Capabilities Capabilities      `json:"capabilities"`
 }
 
 // OperationResult is WorkAnswer.
@@ -285,14 +317,14 @@ type OperationResult struct {
 	Warnings  []string `json:"warnings"`
 	Steps     []Step   `json:"steps"`
 	Suspended bool     `json:"suspended"`
-	// Only in the response to a unary call.
-	Task *Task `json:"task"`
+	State     string   `json:"state"`
 }
 
 // Status is the gRPC code and message of one item in a response.
 type Status struct {
 	Code    int    `json:"code"`
 	Message string `json:"message"`
+	Reason  string `json:"reason"`
 }
 
 // Err returns nil if the item succeeded.
@@ -303,5 +335,5 @@ func (s Status) Err() error {
 	case s.Code < 0 || s.Code >= len(byNumber):
 		return &Error{Code: Internal, Message: s.Message}
 	}
-	return &Error{Code: byNumber[s.Code], Message: s.Message}
+	return &Error{Code: byNumber[s.Code], Message: s.Message, Reason: s.Reason}
 }

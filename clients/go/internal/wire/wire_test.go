@@ -117,13 +117,42 @@ func TestRefusalsOfProxiesGetCodes(t *testing.T) {
 		{429, "slow down", Unavailable},
 		{502, `{"code": "E_UPSTREAM"}`, Unavailable},
 		{404, "", Unimplemented},
-		{500, "", Unknown},
+		{500, "", Unavailable},
+		{400, "", InvalidArgument},
 	} {
-		if got := ResponseError(each.status, []byte(each.body)); got.Code != each.want || IsTooLong(got) {
+		if got := ResponseError(each.status, "", []byte(each.body)); got.Code != each.want || IsPermanent(got) {
 			t.Errorf("%+v: got %+v", each, got)
 		}
 	}
-	if !IsTooLong(ResponseError(413, nil)) {
-		t.Error("413 is not too long")
+	if !IsPermanent(ResponseError(413, "", nil)) {
+		t.Error("413 is not permanent")
+	}
+}
+
+func TestAnOlderNodeGetsOperationsThatItKnows(t *testing.T) {
+	for _, each := range []struct {
+		task      Task
+		operation Operation
+		want      string
+	}{
+		{Task{Priority: 7}, &Release{}, `"priority":"7"`},
+		{Task{Costs: map[string]Int{"a": 2}}, &Release{HasBegun: true}, `"notTried":true,"used":{"a":"2"}`},
+		{Task{Attempt: 1499}, &Release{Cause: InvalidArguments}, `"retryAfter":"60"`},
+		{Task{Attempt: 1500}, &Release{Cause: InvalidArguments}, `"retryAfter":"-1"`},
+		{Task{FailedAttempts: 9999}, &Fail{FallbackBackoff: &Backoff{}, ErrorDetails: &ErrorDetails{}}, `"retryAfter":"300"`},
+		{Task{FailedAttempts: 2}, &Fail{FallbackBackoff: &Backoff{Initial: 5, FactorPercent: 300}}, `"retryAfter":"45"`},
+		{Task{FailedAttempts: 1}, &Fail{FallbackMaxAttempts: 2}, `"retryAfter":"-1"`},
+	} {
+		var sent []byte
+		err := Capabilities{CanSteps, CanRelease, CanRetryFallback}.Deliver(&each.task, each.operation, func(form Operation) error {
+			sent, _ = json.Marshal(form)
+			if _, isRelease := form.(*Release); isRelease || bytes.Contains(sent, []byte("fallback")) || bytes.Contains(sent, []byte("errorDetails")) {
+				return Errorf(InvalidArgument, "unrecognized field name")
+			}
+			return nil
+		}, nil)
+		if err != nil || !bytes.Contains(sent, []byte(each.want)) {
+			t.Errorf("got %s and %v, want %s", sent, err, each.want)
+		}
 	}
 }

@@ -4,11 +4,13 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -30,15 +32,17 @@ type request struct {
 	Prefetch    int
 	Submits     []request
 	Functions   []string
-	ExpiresIn   seconds `json:"expires_in_s"`
-	Backoff     seconds `json:"backoff_s"`
-	Timeout     seconds `json:"timeout_s"`
-	Lease       seconds `json:"lease_s"`
-	Grace       seconds `json:"grace_s"`
-	TimeLimit   seconds `json:"time_limit_s"`
-	Linger      seconds `json:"linger_s"`
-	BatchSize   int     `json:"batch_size"`
-	UniqueKey   string  `json:"unique_key"`
+	ExpiresIn   seconds        `json:"expires_in_s"`
+	Backoff     seconds        `json:"backoff_s"`
+	Timeout     seconds        `json:"timeout_s"`
+	Lease       seconds        `json:"lease_s"`
+	Grace       seconds        `json:"grace_s"`
+	TimeLimit   seconds        `json:"time_limit_s"`
+	Linger      seconds        `json:"linger_s"`
+	BatchSize   int            `json:"batch_size"`
+	UniqueKey   string         `json:"unique_key"`
+	MaxAttempts int            `json:"max_attempts"`
+	Weights     map[string]int `json:"queue_weights"`
 	Name        string
 	Value       int64
 }
@@ -108,12 +112,15 @@ func outcome(value any, err error) object {
 		return object{"ok": value}
 	}
 	kind := "other"
+	if errors.Is(err, context.DeadlineExceeded) {
+		kind = "unavailable"
+	}
 	for name, known := range kinds {
 		if errors.Is(err, known) {
 			kind = name
 		}
 	}
-	return object{"error": object{"kind": kind, "message": err.Error()}}
+	return object{"error": object{"kind": kind, "reason": corndogs.Reason(err), "message": err.Error()}}
 }
 
 func call(client *corndogs.Client, asked request) {
@@ -172,19 +179,22 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 	if asked.Backoff > 0 {
 		options = append(options, corndogs.Backoff{Initial: asked.Backoff.span()})
 	}
-	submitted, err := task.Submit(context.Background(), client, arguments, options...)
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(asked.Timeout.span(), time.Hour))
+	defer cancel()
+	submitted, err := task.Submit(ctx, client, arguments, options...)
 	return submitted.UUID, err
 }
 
 func work(client *corndogs.Client, asked request) {
 	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
+		corndogs.Queues(slices.Collect(maps.Keys(asked.Weights))...), corndogs.QueueWeights(asked.Weights),
 		corndogs.Prefetch(asked.Prefetch), corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
 	if asked.BatchSize > 0 {
 		asked.Functions = []string{"bulk"}
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
-		corndogs.NewFunc[steps, any]("act", corndogs.TimeLimit(asked.TimeLimit.span())).Handle(worker, act)
+		corndogs.NewFunc[steps, any]("act", corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(asked.MaxAttempts)).Handle(worker, act)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "values") {
 		valuesTask.Handle(worker, tell)

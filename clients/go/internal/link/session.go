@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -31,13 +32,23 @@ const (
 	drainFor       = 500 * time.Millisecond
 )
 
+// Options describes a worker.
+type Options struct {
+	Claim                 wire.Claim
+	Concurrency, Prefetch int
+	// Batching must not block.
+	Batching func(*wire.Task) slots.Batching
+	// Work is called in a goroutine for each batch, whose tasks are held until it returns.
+	Work func([]*HeldTask, slots.Vacate)
+	// Once GraceOver is closed, operations no longer wait for capacity.
+	GraceOver <-chan struct{}
+}
+
 // Link is a worker's connection to the server: a stream, or unary calls if streams are unavailable.
 type Link struct {
-	nodes *nodes.Nodes
-	claim wire.Claim
-	// The number of slots, plus that of prefetched tasks.
-	slots   int
-	work    func(*HeldTask)
+	Options
+	nodes   *nodes.Nodes
+	slots   slots.Scheduler[*HeldTask]
 	session string
 	// Describes the worker to the server.
 	header http.Header
@@ -49,26 +60,21 @@ type Link struct {
 	setDrained context.CancelFunc
 	// Whether a stream is open and has sent its hello.
 	isConnected atomic.Bool
+	// Set before the first task is taken.
+	capabilities     atomic.Pointer[wire.Capabilities]
+	rejections, full nodes.LogThrottle
+	// Held for reading to keep the next message from being built.
+	corked sync.RWMutex
+
 	// Used only by the goroutine that calls Run.
-	wasServed  bool
-	rejections nodes.LogThrottle
-	// Held to keep the next message from being built.
-	corked sync.Mutex
-	probe  struct {
-		sync.Mutex
-		at    time.Time
-		isOld bool
-	}
+	wasServed bool
+	claim     wire.Claim
+	probe     wire.Probe
 
 	mu   sync.Mutex
 	held map[wire.Lease]*HeldTask
-	// The number of held tasks that wait only for the response to their completion.
-	completing int
 	// Closed and replaced when the last task is freed.
-	emptied    chan struct{}
-	extraSlots int
-	// Closed when the last task that arrived has had its turn; nil without prefetch, where the order doesn't matter.
-	lastTurn             chan struct{}
+	emptied              chan struct{}
 	warned               map[string]bool
 	hasNoStream          bool
 	lastID               wire.Int
@@ -77,20 +83,17 @@ type Link struct {
 	checkedAt, stalledAt time.Time
 }
 
-// New creates a link that calls work in a goroutine for each task. The task's slot is freed when work returns.
-func New(to *nodes.Nodes, claim wire.Claim, slots, prefetch int, work func(*HeldTask)) *Link {
+// New doesn't connect yet.
+func New(to *nodes.Nodes, options Options) *Link {
 	l := &Link{
-		nodes: to, claim: claim, slots: slots + prefetch, work: work, session: rand.Text(),
+		Options: options, nodes: to, claim: options.Claim, session: rand.Text(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(),
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
 	}
 	l.header = http.Header{
-		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(slots)}, "Corndogs-Instance": {rand.Text()},
+		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(l.Concurrency)}, "Corndogs-Instance": {rand.Text()},
 	}
-	if prefetch > 0 {
-		l.lastTurn = make(chan struct{})
-		close(l.lastTurn)
-	}
+	l.slots = slots.Scheduler[*HeldTask]{Concurrency: l.Concurrency, Prefetch: l.Prefetch, Run: l.work, Changed: l.notify}
 	l.draining, l.drain = context.WithCancel(context.Background())
 	l.drained, l.setDrained = context.WithCancel(context.Background())
 	return l
@@ -117,10 +120,11 @@ func (l *Link) Run(ctx context.Context) error {
 	return nil
 }
 
-// Drain stops requesting tasks. The channel is closed once none are in transit, or after a timeout.
+// Drain stops requesting tasks, and passes the waiting ones to Work. The channel is closed once none are in transit, or
+// after a timeout.
 func (l *Link) Drain() <-chan struct{} {
 	l.drain()
-	l.notify()
+	l.slots.Stop()
 	if l.isConnected.Load() {
 		time.AfterFunc(drainStreamFor, l.setDrained)
 	} else {
@@ -134,20 +138,12 @@ func (l *Link) Drained() <-chan struct{} {
 	return l.drained.Done()
 }
 
-// Holds returns the number of held tasks, and a channel that is closed once there are none.
-func (l *Link) Holds() (int, <-chan struct{}) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.held) == 0 {
-		none := make(chan struct{})
-		close(none)
-		return 0, none
-	}
-	return len(l.held), l.emptied
-}
-
 // handleRejection handles the server's rejection of this worker. It returns the error if the worker should stop.
 func (l *Link) handleRejection(err error) error {
+	if wire.ReasonOf(err) == wire.UnknownField && len(l.claim.QueueWeights) > 0 {
+		l.claim.QueueWeights = nil
+		return nil
+	}
 	code := wire.CodeOf(err)
 	if !l.wasServed && (code == wire.InvalidArgument || code == wire.PermissionDenied) {
 		return err
@@ -213,54 +209,19 @@ func (l *Link) hasStalled() bool {
 	return now.Sub(l.stalledAt) < lateAfter
 }
 
-// free returns how many more tasks the link may hold. The caller must hold the lock.
-//
-// A task that is being completed no longer needs its slot, so the next claim is sent with the completion and both share
-// one log entry on the server. This applies to at most as many tasks as there are slots.
-func (l *Link) free() int {
-	return max(l.slots+l.extraSlots+min(l.completing, l.slots)-len(l.held), 0)
-}
-
-// take starts processing the tasks. The caller must hold the lock.
-func (l *Link) take(ctx context.Context, tasks []*wire.Task, isLate bool) {
-	isLate = l.hasStalled() || isLate
-	for _, task := range tasks {
-		if task == nil || l.held[wire.Lease{UUID: task.UUID, Attempt: task.Attempt}] != nil {
-			continue
-		}
-		held := newHeldTask(ctx, l, task)
-		l.held[held.lease()] = held
-		if l.lastTurn != nil {
-			held.previousTurn, held.turn = l.lastTurn, make(chan struct{})
-			l.lastTurn = held.turn
-		}
-		go func() {
-			defer l.release(held)
-			held.heartbeat(isLate)
-			l.work(held)
-		}()
+// learn records the capabilities of a new stream or claim.
+func (l *Link) learn(ctx context.Context, announced wire.Capabilities) {
+	if len(announced) == 0 {
+		announced = l.probe.Capabilities(func(method string, request any) error {
+			ctx, cancel := context.WithTimeout(ctx, lateAfter)
+			defer cancel()
+			return l.nodes.Do(ctx, nodes.Call{Method: method, Request: request, Answer: &struct{}{}})
+		})
 	}
-}
-
-func (l *Link) release(held *HeldTask) {
-	held.end()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.held, held.lease())
-	if held.isCompleting {
-		l.completing--
+	l.capabilities.Store(&announced)
+	if announced.Has(wire.CanQueueWeights) {
+		l.claim.QueueWeights = l.Claim.QueueWeights
+	} else if len(l.Claim.QueueWeights) > 0 {
+		l.warnOnce("queue weights are ignored until all nodes of the cluster are upgraded")
 	}
-	if len(l.held) == 0 {
-		close(l.emptied)
-		l.emptied = make(chan struct{})
-	}
-	l.notify()
-}
-
-// Resize changes the number of tasks that the link may hold. Tasks that it has already requested still arrive.
-func (l *Link) Resize(by int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.extraSlots += by
-	l.notify()
 }

@@ -17,14 +17,6 @@ func runOnce(ctx context.Context, task wire.Task, handler func(context.Context, 
 	return (<-done)[0]
 }
 
-func TestArgumentsThatStayInvalidBecomeDead(t *testing.T) {
-	for attempt, want := range map[wire.Int]wire.Int{1499: 60, 1500: -1} {
-		if fail := runOnce(t.Context(), wire.Task{Attempt: attempt, Payload: []byte("[]")}, nil).fail; fail.RetryAfter != want {
-			t.Errorf("attempt %d: got %+v", attempt, fail)
-		}
-	}
-}
-
 func TestOnlyAHandlerThatCheckedItsEndedContextIsUnfinished(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(ErrStopped)
@@ -51,7 +43,7 @@ func TestErrorsHaveATypeAndPanicsALocation(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 	got := runOnce(t.Context(), wire.Task{}, explode).fail.ErrorDetails
-	if got.Location != "attempt_test.go in go.explode" || !strings.Contains(got.StackTrace, "explode") {
+	if got.Location != "handler_test.go in go.explode" || !strings.Contains(got.StackTrace, "explode") {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -16,15 +16,14 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// Arguments that no worker has accepted after this many claims, which take about a day, make their task dead.
-const maxInvalidAttempts = 1500
-
 // outcome is the result of running a handler: a completion, or a failure and its error.
 type outcome struct {
 	complete *wire.Complete
 	fail     *wire.Fail
 	err      error
-	// Whether the error is a retryDirective.
+	// Set if this worker cannot run the task, which is then released instead of failed.
+	releaseCause string
+	// Whether the error specifies what happens to the task.
 	isDirective bool
 	// Why the handler may have stopped in the middle of its work.
 	cause error
@@ -35,6 +34,10 @@ type outcome struct {
 func failed(task *wire.Task, err error) outcome {
 	var said *retryDirective
 	return outcome{fail: failure(task, err), err: err, isDirective: errors.As(err, &said)}
+}
+
+func declined(task *wire.Task, cause string, err error) outcome {
+	return outcome{fail: failure(task, err), err: err, releaseCause: cause, isDirective: true}
 }
 
 // attempt runs all application code for a task or a batch, from the methods of its arguments to those of its errors. It
@@ -58,10 +61,8 @@ func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done 
 	for at, job := range jobs {
 		if err := known.decode(job); err == nil {
 			valid = append(valid, job)
-		} else if err = fmt.Errorf("%s: %w: %w", known.name, ErrArguments, err); job.Task.Attempt < maxInvalidAttempts {
-			ended[at] = failed(job.task, retryElsewhere(job.Task.Attempt, err))
 		} else {
-			ended[at] = failed(job.task, Dead(err))
+			ended[at] = declined(job.task, wire.InvalidArguments, fmt.Errorf("%s: %w: %w", known.name, ErrArguments, err))
 		}
 	}
 	if len(valid) == 0 {

@@ -1,0 +1,229 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+const (
+	// The number of extensions per lease duration, so that two may fail.
+	extensions = 3
+	tellEvery  = time.Second
+	// On an ordered queue, a lingering batch blocks the next tasks of its keys.
+	maxOrderedLinger = 50 * time.Millisecond
+)
+
+// State is what becomes of a task when it gets a slot.
+type State int
+
+// A task is Unstarted, and must be released, if it has expired or the worker is stopping.
+const (
+	Running State = iota
+	Unstarted
+	Lost
+)
+
+// ErrLost is the cause with which a task's context is canceled when its lease is lost.
+var ErrLost = errors.New("the task's lease was lost")
+
+// HeldTask is a task from its arrival until the server has acknowledged its outcome.
+//
+// Its lease is measured on this process's clock, from before it was requested, so it expires locally before the server
+// can give the task to another worker.
+type HeldTask struct {
+	Task *wire.Task
+	// Context ends with the lease.
+	Context context.Context
+
+	cancel    context.CancelCauseFunc
+	link      *Link
+	arrivedAt time.Time
+	// Starts the extensions lazily, since most tasks finish before they need one.
+	keeper *time.Timer
+	// Done once a lease that may have started long ago has been extended or lost.
+	confirmed sync.WaitGroup
+
+	mu        sync.Mutex
+	expiresAt time.Time
+	untold    *wire.Progress
+	isTelling bool
+}
+
+// take holds and schedules the tasks. The caller must hold the lock.
+func (l *Link) take(ctx context.Context, tasks []*wire.Task, arrivedAt time.Time, isLate bool) {
+	isLate = l.hasStalled() || isLate
+	capabilities := l.capabilities.Load()
+	for _, task := range tasks {
+		if task == nil || l.held[task.Lease()] != nil {
+			continue
+		}
+		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt}
+		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+		l.held[task.Lease()] = h
+		h.heartbeat(isLate)
+
+		batching := l.Batching(task)
+		if capabilities.Failures(task) > 0 {
+			batching = slots.Batching{}
+		} else if capabilities.Has(wire.OrderedQueues) {
+			batching.Linger = min(batching.Linger, maxOrderedLinger)
+		}
+		l.slots.Add(h, batching)
+	}
+}
+
+func (l *Link) work(tasks []*HeldTask, vacate slots.Vacate) {
+	defer l.forget(tasks...)
+	l.Work(tasks, vacate)
+}
+
+func (l *Link) forget(tasks ...*HeldTask) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range tasks {
+		h.keeper.Stop()
+		h.cancel(nil)
+		delete(l.held, h.Task.Lease())
+	}
+	if len(l.held) == 0 {
+		close(l.emptied)
+		l.emptied = make(chan struct{})
+	}
+}
+
+// Holds returns the number of held tasks, and a channel that is closed once there are none.
+func (l *Link) Holds() (int, <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.held) == 0 {
+		none := make(chan struct{})
+		close(none)
+		return 0, none
+	}
+	return len(l.held), l.emptied
+}
+
+func (h *HeldTask) lose() {
+	h.cancel(ErrLost)
+	if h.link.slots.Remove(h) {
+		// The caller may hold the link's lock.
+		go h.link.forget(h)
+	}
+}
+
+// Begin decides whether the task may start. It reads the clock, because timers are late after the process stalls.
+func (h *HeldTask) Begin() State {
+	h.confirmed.Wait()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch startWithin := time.Duration(h.Task.StartBy - h.Task.UpdateTime); {
+	case h.Context.Err() != nil, time.Now().After(h.expiresAt):
+		return Lost
+	case h.link.draining.Err() != nil, startWithin > 0 && time.Since(h.arrivedAt) > startWithin:
+		return Unstarted
+	}
+	return Running
+}
+
+func (h *HeldTask) setExpiry(expiresAt time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.expiresAt = expiresAt
+}
+
+// IsLeaseLost reports whether an operation was rejected because this worker no longer holds the task.
+func IsLeaseLost(err error) bool {
+	code := wire.CodeOf(err)
+	return code == wire.NotFound || code == wire.FailedPrecondition
+}
+
+// heartbeat keeps extending the lease from now on. If isLate is set, the first extension precedes the task's start.
+func (h *HeldTask) heartbeat(isLate bool) {
+	length := h.link.Claim.OverrideTimeout.Duration()
+	// Allow for the time that the task spent in transit.
+	since := h.arrivedAt.Add(-min(stallCheckInterval, length/12))
+	h.setExpiry(since.Add(length))
+	first := time.Until(since.Add(length / extensions))
+	if isLate {
+		first = 0
+		h.confirmed.Add(1)
+	}
+	h.keeper = time.AfterFunc(first, func() {
+		if since = h.extend(since, length); isLate {
+			h.confirmed.Done()
+		}
+		for h.Context.Err() == nil {
+			h.sleep(time.Until(since.Add(length / extensions)))
+			since = h.extend(since, length)
+		}
+	})
+}
+
+// extend retries the extension until the lease expires, and returns the start time of the new lease.
+func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
+	ctx, cancel := context.WithDeadline(h.Context, since.Add(length))
+	defer cancel()
+	for ctx.Err() == nil {
+		requestedAt := time.Now()
+		_, err := h.link.send(&wire.Extend{Target: h.Task.Target(), Timeout: h.link.Claim.OverrideTimeout})(ctx)
+		if err == nil {
+			h.setExpiry(requestedAt.Add(length))
+			return requestedAt
+		}
+		if IsLeaseLost(err) {
+			break
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(length / 10):
+		}
+	}
+	if h.Context.Err() == nil {
+		h.lose()
+	}
+	return since
+}
+
+// Report sends the latest progress to the server, at most once per second.
+func (h *HeldTask) Report(progress wire.Progress) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.untold = &progress
+	if !h.isTelling && h.Context.Err() == nil {
+		h.isTelling = true
+		go h.reportProgress()
+	}
+}
+
+func (h *HeldTask) reportProgress() {
+	for failed := (*wire.Progress)(nil); h.Context.Err() == nil; h.sleep(tellEvery) {
+		h.mu.Lock()
+		progress := h.untold
+		if progress == nil {
+			progress = failed
+		}
+		h.untold, h.isTelling = nil, progress != nil
+		h.mu.Unlock()
+		if progress == nil {
+			return
+		}
+		_, err := h.link.send(&wire.Extend{Target: h.Task.Target(), Progress: progress, OnlyProgress: true})(h.Context)
+		if failed = nil; IsLeaseLost(err) {
+			h.cancel(ErrLost)
+		} else if wire.CodeOf(err).IsRetryable() {
+			failed = progress
+		}
+	}
+}
+
+func (h *HeldTask) sleep(span time.Duration) {
+	select {
+	case <-h.Context.Done():
+	case <-time.After(span):
+	}
+}
