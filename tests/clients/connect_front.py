@@ -152,7 +152,7 @@ class _Http2:
         finally:
             with self._changed:
                 self._is_open = False
-                for stream in list(self._bodies):
+                for stream in list(self._calls):
                     self._cancel(stream)
                 self._changed.notify_all()
 
