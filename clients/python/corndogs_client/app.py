@@ -376,6 +376,7 @@ class App(Registry):
         *queues: str,
         concurrency: int = 8,
         prefetch: int = 0,
+        queue_weights: Mapping[str, int] | None = None,
         lease: timedelta = timedelta(seconds=30),
         grace: timedelta = timedelta(seconds=20),
     ) -> Worker[bytes]:
@@ -387,7 +388,7 @@ class App(Registry):
             raise ValueError(
                 f"{self.name} has no tasks; decorate functions with @app.task, and make sure that their modules are imported"
             )
-        if unknown := set(queues) - here:
+        if unknown := {*queues, *(queue_weights or ())} - here:
             log.warning(
                 "%s defines tasks only for %s; %s will receive only tasks submitted with using(queue=…)",
                 self.name,
@@ -403,6 +404,7 @@ class App(Registry):
             queues=others,
             concurrency=concurrency,
             prefetch=prefetch,
+            queue_weights=queue_weights,
             lease=lease,
             grace=grace,
             codec=RAW,

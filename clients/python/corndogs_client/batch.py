@@ -3,9 +3,10 @@
 import inspect
 import types
 import typing
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import timedelta
-from typing import Any, Literal, TypedDict, TypeVar
+from typing import Any, Literal, NoReturn, SupportsIndex, TypedDict, TypeVar
 
 from ._protocol import scalars
 from ._protocol.cost_units import Costs
@@ -17,6 +18,7 @@ T = TypeVar("T")
 
 _MAX_SIZE = 1000
 _PREFIX = b'{"item":'
+_REORDERED = "a batch function must not reorder its list, because outcomes are matched by position; use a copy, such as sorted(items)"
 
 
 class BatchOptions(TypedDict, total=False):
@@ -53,6 +55,33 @@ class BatchFunction(TaskFunction[[T], Any]):
     def __call__(self, items: list[T], /) -> Any:  # type: ignore[override]
         """Calls the function."""
         return self._batch_function(items)
+
+    @contextmanager
+    def _keeping_order(self, items: list[T]) -> Iterator[list[T]]:
+        """Yields the list for one call. Raises TypeError if the call could give tasks each other's outcomes."""
+        if len(items) == 1 or signature(self._batch_function).return_annotation in (None, "None"):
+            yield list(items)
+            return
+        yield (given := _OrderedItems(items))
+        # Assignments can reorder it too, as in random.shuffle.
+        before, after = list(map(id, items)), list(map(id, given))
+        if before != after and sorted(before) == sorted(after):
+            raise TypeError(_REORDERED)
+
+
+class _OrderedItems(list[T]):
+    """A list that can be consumed from the front, but not reordered."""
+
+    def _reject(self, *args: object, **kwargs: object) -> NoReturn:
+        raise TypeError(_REORDERED)
+
+    sort = reverse = insert = _reject
+
+    def pop(self, index: SupportsIndex = -1) -> T:
+        return super().pop(0) if index == 0 else self._reject()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return list, (list(self),)
 
 
 def check_options(size: int, linger: timedelta) -> None:
@@ -93,7 +122,8 @@ def outcomes_of(returned: Any, count: int) -> Sequence[Any]:
     if returned is None:
         return [None] * count
     if isinstance(returned, list | tuple) and len(returned) == count:
-        return returned
+        # As in a `raise` statement, an exception class stands for an instance.
+        return [each() if isinstance(each, type) and issubclass(each, BaseException) else each for each in returned]
     got = len(returned) if isinstance(returned, list | tuple) else f"a {type(returned).__name__}"
     raise TypeError(
         f"a batch function must return None, or a list with one outcome per item: expected {count}, got {got}"

@@ -29,6 +29,7 @@ class Job(Steps, Generic[T]):
         default=lambda units: cost_units.check("used", units), repr=False, compare=False
     )
     _open_journal: Callable[[], Journal] = field(default=direct_journal, repr=False, compare=False)
+    _fallback_max_attempts: int = field(default=0, repr=False, compare=False)
 
     def _journal(self) -> Journal:
         return self._open_journal()
@@ -39,7 +40,7 @@ class Job(Steps, Generic[T]):
         failures = self.task.failed_attempts
         if failures and self._journal().has_saved:
             failures = 0
-        return 0 < self.task.max_attempts <= failures + 1
+        return 0 < (self.task.max_attempts or self._fallback_max_attempts) <= failures + 1
 
     @property
     def cancelled(self) -> bool:
@@ -149,7 +150,7 @@ class Retry(Exception):
 
     `pause` names one or more limits to pause for this task's key, such as its customer: until the delay has elapsed, no
     worker receives a task that they count under that key. Use this when a downstream service is rejecting requests, as
-    with HTTP 429. Without a delay, the pause lasts for the worker's `backoff`.
+    with HTTP 429. Without a delay, the pause lasts until the task's retry.
     """
 
     def __init__(

@@ -4,15 +4,20 @@ import asyncio
 import logging
 import os
 import socket
-from collections.abc import Callable, Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any, Generic, TypeVar
 
-from ._protocol import scalars
+from ._protocol import scalars, wire
 from ._runtime import event_loops, logs
-from ._worker.handler import Handler
+from ._worker.handler import Handler, is_async
+from ._worker.held_task import State
+from ._worker.leases import Leases
 from ._worker.link import Link
-from ._worker.shutdown import ShutdownSignals
+from ._worker.policy import Policy
+from ._worker.shutdown import stop_on_signals
 from .client import Client
 from .codec import JSON, Codec
 from .job import Job
@@ -27,7 +32,7 @@ _MAX_PREFETCH = 10_000
 
 
 def backoff(attempt: int) -> timedelta:
-    """Returns the default retry delay: one second, doubling with each attempt, up to five minutes."""
+    """Returns a retry delay like the server's default: one second, doubling with each failure, up to five minutes."""
     return timedelta(seconds=min(2 ** min(max(attempt, 1) - 1, 30), _BACKOFF_CAP_S))
 
 
@@ -40,8 +45,8 @@ class Worker(Generic[T]):
 
     If the handler raises, the attempt fails: the task returns to the state it was claimed from, with the error as its
     last_error. It can be claimed again after the delay of a Retry, else after its own retry_backoff, else after
-    `backoff(attempt)`. If it has exhausted its max_attempts, or the handler raises Dead, it moves to the state `dead`
-    (the dead-letter queue) instead.
+    `backoff(number of failures)` or the server's default. If it has exhausted its max_attempts, or the handler raises
+    Dead, it moves to the state `dead` (the dead-letter queue) instead.
 
     The server pushes tasks over a stream as soon as they are available, never more than there are free slots, and
     reports lost leases immediately. If the server doesn't support streams, the worker long-polls for up to `wait`. The
@@ -50,7 +55,7 @@ class Worker(Generic[T]):
 
     With `prefetch`, the worker claims up to that many tasks beyond its free slots, which speeds up short handlers. They
     start in order, keep their leases while they wait, and are released at the start of a shutdown. The server counts
-    them as running, so a crash uses an attempt of each.
+    them as running, so a crash uses an attempt of each. A worker that long-polls doesn't prefetch.
 
     Delivery is at-least-once: a handler may run twice for one task, for example after a crash between its side effect
     and the completion. Handlers should therefore be idempotent.
@@ -58,8 +63,9 @@ class Worker(Generic[T]):
     An attempt fails if it exceeds `time_limit`: its handler is cancelled, as when the lease is lost, and abandoned if
     it doesn't stop.
 
-    The worker claims from `queues` in addition to `queue`, always taking the next task across all of them. `state` is
-    the state to claim from (default: submitted).
+    The worker claims from `queues` in addition to `queue`, always taking the next task across all of them. With
+    `queue_weights`, it also claims from the queues named there, and serves all in proportion to their weights (default:
+    1). `state` is the state to claim from (default: submitted).
     """
 
     def __init__(
@@ -76,10 +82,15 @@ class Worker(Generic[T]):
         name: str = "",
         wait: timedelta = timedelta(seconds=20),
         grace: timedelta = timedelta(seconds=20),
-        backoff: Callable[[int], timedelta] = backoff,
+        backoff: Callable[[int], timedelta] | None = None,
         time_limit: timedelta | None = None,
         prefetch: int = 0,
+        queue_weights: Mapping[str, int] | None = None,
     ) -> None:
+        if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
+            raise ValueError(
+                "a worker needs real threads, but gevent has patched them; don't call monkey.patch_all() in a worker"
+            )
         if not isinstance(prefetch, int) or isinstance(prefetch, bool):
             raise TypeError(f"prefetch: must be an integer, got {prefetch!r}")
         if not 0 <= prefetch <= _MAX_PREFETCH:
@@ -89,17 +100,24 @@ class Worker(Generic[T]):
         if lease <= timedelta(0):
             raise ValueError(f"lease: must be greater than zero, got {lease}")
         scalars.check_time_limit(time_limit)
+        weights = dict(queue_weights or {})
+        if not all(isinstance(name, str) and isinstance(weight, int) for name, weight in weights.items()):
+            raise TypeError(f"queue_weights: must map queue names to integers, got {queue_weights!r}")
+
         self._client = client
         self._claim = Claim(
             queue,
-            queues=tuple(queues),
+            queues=(*queues, *sorted(weights.keys() - {queue, *queues})),
             current_state=state,
             lease=lease,
             worker=name or f"{socket.gethostname()}-{os.getpid()}",
             wait=wait,
         )
-        self._handler = Handler(handler, codec, concurrency, backoff, client._codec, time_limit)
-        self._link = Link(client, self._claim, concurrency, prefetch, self._handler, grace)
+        claim = wire.claim(self._claim)
+        claim.queue_weights.update(weights)
+        policy = Policy(is_async(handler), time_limit, backoff)
+        self._handler = Handler(handler, codec, client._codec, concurrency, policy)
+        self._link = Link(Leases(client, claim, concurrency, prefetch, self._handler), self._handler, grace)
         self._ran = False
 
     async def run(self, *, handle_signals: bool = True) -> None:
@@ -115,7 +133,7 @@ class Worker(Generic[T]):
 
         May be called from any thread, and again to shorten the grace period.
         """
-        self._link.is_stopping = True
+        self._link.leases.is_stopping = True
         event_loops.loop().call_soon_threadsafe(self._link.stop, grace)
 
     @property
@@ -126,12 +144,12 @@ class Worker(Generic[T]):
     @property
     def stopping(self) -> bool:
         """Whether `stop()` was called."""
-        return self._link.is_stopping
+        return self._link.leases.is_stopping
 
     @property
     def held(self) -> int:
         """How many tasks the worker is working on."""
-        return len(self._link)
+        return sum(held.state is not State.WAITING for held in self._link.leases.held())
 
     @property
     def grace(self) -> timedelta:
@@ -147,7 +165,7 @@ class Worker(Generic[T]):
         log.info(
             "started: claiming tasks of %s from %s", queues or "the default queue", ", ".join(self._client.addresses)
         )
-        self._handler.open()
+        self._handler.open(asyncio.get_running_loop())
         work = asyncio.create_task(event_loops.run(self._link.run()))
         try:
             await asyncio.shield(work)
@@ -168,23 +186,19 @@ async def run_workers(*workers: Worker[Any], handle_signals: bool = True) -> Non
 
     If one worker fails, the others stop too, and its error is raised.
     """
-    signals = None
     if handle_signals:
         logs.log_to_stderr()
-        signals = ShutdownSignals(workers)
-    runs = [asyncio.ensure_future(worker._run()) for worker in workers]
-    try:
-        await asyncio.wait(runs, return_when=asyncio.FIRST_EXCEPTION)
-        for worker in workers:
-            worker.stop()
-        await asyncio.wait(runs)
-    except asyncio.CancelledError:
-        for run in runs:
-            run.cancel()
-        await asyncio.wait(runs)
-        raise
-    finally:
-        if signals is not None:
-            signals.end()
+    with stop_on_signals(workers) if handle_signals else nullcontext():
+        runs = [asyncio.ensure_future(worker._run()) for worker in workers]
+        try:
+            await asyncio.wait(runs, return_when=asyncio.FIRST_EXCEPTION)
+            for worker in workers:
+                worker.stop()
+            await asyncio.wait(runs)
+        except asyncio.CancelledError:
+            for run in runs:
+                run.cancel()
+            await asyncio.wait(runs)
+            raise
     for run in runs:
         run.result()

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from contextlib import nullcontext
 from datetime import date
 
 import pytest
@@ -56,6 +57,45 @@ def test_only_a_failure_splits_a_batch(app, first, sizes):
     with app.working():
         assert [result(app, task) for task in app.client.submit_many(map(store.task, (1, 2)))] == [None, None]
     assert seen == sizes
+
+
+def swap(items):
+    items[0], items[-1] = items[-1], items[0]
+    return items
+
+
+@pytest.mark.parametrize(
+    ("change", "is_harmless"),
+    [
+        (lambda items: [items.pop(0) for _ in range(len(items))], True),
+        (lambda items: items.sort() or items, False),
+        (lambda items: [items.pop() for _ in range(len(items))], False),
+        (swap, False),
+    ],
+)
+def test_changing_the_list_never_mixes_up_results(app, change, is_harmless):
+    echo = app.batch(name="echo", size=2, linger=NEVER, keep_result=True, max_attempts=1)(change)
+    tasks = app.client.submit_many(map(echo.task, "ba"))
+    with app.working(), nullcontext() if is_harmless else pytest.raises(TaskFailed, match="must not reorder"):
+        assert [result(app, task) for task in tasks] == ["b", "a"]
+
+
+def test_a_function_without_outcomes_may_sort_its_list(app):
+    @app.batch(size=2, linger=NEVER, keep_result=True, max_attempts=1)
+    def store(numbers: list[int]) -> None:
+        numbers.sort()
+
+    with app.working():
+        assert [result(app, task) for task in app.client.submit_many(map(store.task, (2, 1)))] == [None, None]
+
+
+def test_an_exception_class_fails_its_task(app):
+    check = app.batch(name="check", size=2, linger=NEVER, keep_result=True)(lambda items: [items, Dead])
+    good, bad = app.client.submit_many(map(check.task, (1, 2)))
+    with app.working():
+        assert result(app, good) == [1, 2]
+        with pytest.raises(TaskFailed, match="dead"):
+            result(app, bad)
 
 
 def test_a_slow_batch_blocks_neither_other_batches_nor_single_tasks(app):

@@ -15,7 +15,7 @@ from document_reader import blocks
 from driving import address, drive, states, until
 from servers import PATIENCE, ROOT
 
-from corndogs_client._worker import link
+from corndogs_client._worker import session
 
 PYTHON_CLIENT = Path(__file__).resolve().parents[1]
 GENERATED = Path("corndogs_client") / "_proto"
@@ -69,7 +69,7 @@ def test_a_wheel_can_be_built(tmp_path):
 
 
 def test_workers_report_the_packages_version():
-    assert f'version = "{link._CLIENT.removeprefix("python/")}"' in (PYTHON_CLIENT / "pyproject.toml").read_text()
+    assert f'version = "{session._CLIENT.removeprefix("python/")}"' in (PYTHON_CLIENT / "pyproject.toml").read_text()
 
 
 @pytest.mark.slow

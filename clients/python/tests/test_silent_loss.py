@@ -18,19 +18,14 @@ from corndogs_client import (
     Claim,
     Client,
     Dataclass,
-    Dead,
-    Job,
     ResultMissing,
-    Retry,
     Submit,
     SyncClient,
-    Task,
     TaskFailed,
     Unavailable,
     Worker,
     current_job,
 )
-from corndogs_client._app.function_handler import FunctionHandler
 
 
 @dataclass
@@ -82,7 +77,7 @@ def test_result_reports_a_cancellation_after_a_failure(app):
         app.result(task)
 
 
-def test_limits_take_integer_keys_and_reject_what_they_would_misread(app):
+def test_limits_take_integer_keys_and_reject_what_they_would_misread(app, caplog):
     limits, name = app.client.limits, app.name
     options = {"tiers": {("paid", "*"): 9}, "smooth": True, "count_from_end": True}
     limit = limits.set(f"{name}-plans", 1, per=SECOND, by=["plan", "id"], queues=f"{name}-plans", **options)
@@ -95,9 +90,10 @@ def test_limits_take_integer_keys_and_reject_what_they_would_misread(app):
     limits.resume(name, all_keys=True)
     assert limits.get(name, key=42).uses[0].paused_until is None
     assert app.client.queues.set(name, group_by="id", max_waiting_per_group=3).max_waiting_per_group == 3
-    for missing in ("", None):
-        with pytest.raises((TypeError, ValueError), match="key"):
-            limits.pause(name, SECOND, key=missing)
+    with pytest.raises(TypeError, match="key"):
+        limits.pause(name, SECOND, key=None)
+    limits.pause(name, key="")
+    assert "an empty key selects the whole limit" in caplog.text
     with pytest.raises(ValueError, match="whole seconds"):
         limits.set(name, 10, per=SECOND / 10)
 
@@ -172,13 +168,6 @@ def test_overlapping_in_place_blocks_keep_their_own_tasks(app):
 
     assert asyncio.run(both()) == [1, 1]
     assert app.client.queue_counts(app.name).count == 0
-
-
-@pytest.mark.parametrize(("claims", "outcome"), [(1499, Retry), (1500, Dead)])
-def test_arguments_that_no_worker_accepts_become_dead_eventually(app, claims, outcome):
-    app.task(name="work")(lambda needed: None)
-    with pytest.raises(outcome, match="needed"):
-        FunctionHandler(app)(Job(Task(queue=app.name, attempt=claims), b"{}"))
 
 
 def test_a_retry_after_date_beyond_retry_for_ends_the_call():

@@ -303,6 +303,7 @@ class Calls:
         return list(self.client.addresses)
 
     async def submit(self, function: str, arguments: dict[str, Any], queue: str, **options: Any) -> str:
+        timeout_s = options.pop("timeout_s", None)
         spans = {name[:-2]: options.pop(name) for name in list(options) if name.endswith("_s")}
         if "backoff" in spans:
             options["retry_backoff"] = RetryBackoff(timedelta(seconds=spans.pop("backoff")))
@@ -311,7 +312,10 @@ class Calls:
             arguments = {name: MADE.get(name, lambda same: same)(value) for name, value in arguments.items()}
         known = {"act": act, "values": values}[function]
         task = known.using(queue=queue, **options).task(**arguments)
-        return (await self.client.submit(task)).uuid
+        try:
+            return (await asyncio.wait_for(self.client.submit(task), timeout_s)).uuid
+        except asyncio.TimeoutError:
+            raise Unavailable("the caller's deadline has passed") from None
 
     async def submit_concurrently(self, submits: list[dict[str, Any]]) -> list[dict[str, Any]]:
         return await asyncio.gather(*(self.outcome("submit", each) for each in submits))
@@ -330,7 +334,7 @@ class Calls:
             return {"ok": await getattr(self, do)(**arguments)}
         except Exception as error:
             kind = next((name for kind, name in KINDS.items() if isinstance(error, kind)), "other")
-            return {"error": {"kind": kind, "message": str(error)}}
+            return {"error": {"kind": kind, "message": str(error), "reason": getattr(error, "reason", "")}}
 
 
 def listen(works: "queue.Queue[dict[str, Any]]", loop: asyncio.AbstractEventLoop) -> None:
@@ -363,8 +367,9 @@ def main() -> None:
     lease = timedelta(seconds=wanted["lease_s"])
     for name in set(app.functions) - set(wanted.get("functions", app.functions)):
         del app.functions[name]
-    if "time_limit_s" in wanted:
-        act.time_limit = timedelta(seconds=wanted["time_limit_s"])
+    if "act" in app.functions:
+        time_limit = timedelta(seconds=wanted["time_limit_s"]) if "time_limit_s" in wanted else None
+        app.task(keep_result=True, time_limit=time_limit, max_attempts=wanted.get("max_attempts"))(act.function)
     if "batch_size" in wanted:
         app.functions.clear()
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)
@@ -373,6 +378,8 @@ def main() -> None:
     sys.argv = [*command, "-c", str(wanted["concurrency"]), "--grace", str(wanted["grace_s"])]
     if "prefetch" in wanted:
         sys.argv += ["--prefetch", str(wanted["prefetch"])]
+    for name, weight in wanted.get("queue_weights", {}).items():
+        sys.argv += ["--queue-weight", f"{name}={weight}"]
     worker()
 
 

@@ -1,81 +1,62 @@
 """Runs an app's functions on the tasks that its worker claims."""
 
-from datetime import timedelta
 from typing import Any
 
-from .._worker.policy import BatchPolicy, ExecutionPolicy
+from .._proto import corndogs_pb2 as pb
+from .._worker.outcomes import Declined
+from .._worker.policy import BatchPolicy, Dispatcher, Policy
 from ..batch import BatchFunction, outcomes_of
 from ..function import TaskFunction
-from ..job import Dead, Job, Retry
-from ..model import Submit, Task
+from ..job import Job
+from ..model import DEFAULT_BACKOFF, DefaultAttempts, Submit, Task
 from .registry import Registry
 
-# Delays for tasks whose function this worker lacks. Another worker may have the function and claim the task. If none
-# does, as after a rollback, many such tasks would starve all others, so the delay grows with repeated attempts.
-_FIRST_WAIT_S = 1
-_SHORT_WAITS = 5
-_LONGEST_WAIT_S = 60
-# Arguments that no worker has accepted in this many claims, which take about a day, make the task dead.
-_MAX_CLAIMS = 1500
 
-
-class FunctionHandler(ExecutionPolicy):
+class FunctionHandler(Dispatcher):
     """The handler for all of an app's tasks. Coroutine functions run in the event loop, and others in threads."""
-
-    thread_name = "corndogs-task"
 
     def __init__(self, app: Registry) -> None:
         self._app = app
-        self._batches = {
-            each.name: self._batch_policy(each) for each in app.functions.values() if isinstance(each, BatchFunction)
-        }
-        self.has_batches = bool(self._batches)
+        self._policies: dict[TaskFunction[Any, Any], Policy] = {}
+
+    def policy(self, task: Task) -> Policy:
+        try:
+            function = self._app.function_of(task)
+        except LookupError:
+            return Policy()
+        if function not in self._policies:
+            declared = function._options
+            self._policies[function] = Policy(
+                function.is_coroutine,
+                function.time_limit,
+                None if declared.retry_backoff is DEFAULT_BACKOFF else declared.retry_backoff,
+                0 if isinstance(declared.max_attempts, DefaultAttempts) else declared.max_attempts,
+                self._batch_policy(function) if isinstance(function, BatchFunction) else None,
+            )
+        return self._policies[function]
 
     def _batch_policy(self, function: BatchFunction[Any]) -> BatchPolicy:
         def call(items: list[Any]) -> list[Any]:
-            with self._app.around():
-                return list(map(checked, outcomes_of(function(items), len(items))))
+            with self._app.around(), function._keeping_order(items) as given:
+                return list(map(checked, outcomes_of(function(given), len(items))))
 
         async def acall(items: list[Any]) -> list[Any]:
-            with self._app.around():
-                return list(map(checked, outcomes_of(await function(items), len(items))))
+            with self._app.around(), function._keeping_order(items) as given:
+                return list(map(checked, outcomes_of(await function(given), len(items))))
 
         def decode(task: Task) -> Any:
             return self._decode(task)[1]["item"]
 
         return BatchPolicy(function.size, function.linger, decode, acall if function.is_coroutine else call)
 
-    def batch(self, task: Task) -> BatchPolicy | None:
-        """Returns the policy of the task's function, if that handles batches."""
-        try:
-            return self._batches.get(self._app.function_of(task).name)
-        except LookupError:
-            return None
-
-    def is_coroutine(self, task: Task) -> bool:
-        """Whether the task's function runs in the event loop."""
-        try:
-            return self._app.function_of(task).is_coroutine
-        except LookupError:
-            return False
-
-    def time_limit(self, task: Task) -> timedelta | None:
-        """Returns the time limit of an attempt."""
-        try:
-            return self._app.function_of(task).time_limit
-        except LookupError:
-            return None
-
     def _decode(self, task: Task) -> tuple[TaskFunction[Any, Any], dict[str, Any]]:
         try:
             function = self._app.function_of(task)
             return function, function.arguments.decode(task.payload)
-        except (LookupError, ValueError) as error:
-            if isinstance(error, ValueError) and task.attempt >= _MAX_CLAIMS:
-                raise Dead(f"no worker has accepted the arguments in {task.attempt} claims: {error}") from None
-            # Another worker may be newer, or this one may soon be upgraded: a deployment must not use up the task's
-            # attempts.
-            raise Retry(_wait(task.attempt), str(error), counts=False) from None
+        except LookupError as error:
+            raise Declined(pb.RELEASE_CAUSE_UNKNOWN_FUNCTION, error) from None
+        except ValueError as error:
+            raise Declined(pb.RELEASE_CAUSE_INVALID_ARGUMENTS, error) from None
 
     def __call__(self, job: Job[bytes]) -> Any:
         """Calls a task's function. For a coroutine function, returns the coroutine."""
@@ -99,8 +80,3 @@ def checked(result: Any) -> Any:
             "a function can return only one next task; return several with gather([...]), or submit them with app.client.submit_many"
         )
     return result
-
-
-def _wait(attempt: int) -> timedelta:
-    doublings = min(max(attempt - _SHORT_WAITS, 0), 10)
-    return timedelta(seconds=min(_FIRST_WAIT_S * 2**doublings, _LONGEST_WAIT_S))

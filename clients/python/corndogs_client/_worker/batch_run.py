@@ -8,11 +8,12 @@ from typing import Any, NoReturn
 from .._proto import corndogs_pb2 as pb
 from .._runtime import job_context, tracing
 from .._runtime.cancellation import Cancellation
+from .._runtime.event_loops import CallPoster
+from ..codec import Codec
 from ..errors import StepError
 from ..job import Dead, Job
 from ..model import Progress
 from . import django_connections, outcomes
-from .handler import Handler
 from .held_task import HeldTask
 from .policy import BatchPolicy
 
@@ -20,32 +21,26 @@ from .policy import BatchPolicy
 class BatchRun:
     """One call of a batch function."""
 
-    def __init__(self, handler: Handler[Any], policy: BatchPolicy, tasks: list[HeldTask]) -> None:
-        self._handler = handler
+    def __init__(
+        self, policy: BatchPolicy, tasks: list[HeldTask], codec: Codec[Any], post: CallPoster, post_back: CallPoster
+    ) -> None:
+        self._codec = codec
+        self._post = post
+        self._post_back = post_back
         self._policy = policy
         self._tasks = tasks
         self._cancelled = Cancellation()
         self._coroutine: asyncio.Task[None] | None = None
         self._outcomes: dict[HeldTask, pb.WorkAct | None] = {}
-
-    def start(self) -> None:
-        """Starts the function from the I/O loop."""
-        for held in self._tasks:
+        for held in tasks:
             held.cancel_batch = self._cancel
-        if self._tasks[0].is_coroutine:
-            self._handler.post(self._create_coroutine)
-        else:
-            self._handler.in_thread(self._run)
 
-    def _create_coroutine(self) -> None:
-        self._coroutine = asyncio.create_task(self._arun())
-        self._tasks[0].running = self._coroutine
-
-    def _run(self) -> None:
+    def run(self) -> None:
         with self._running() as items, django_connections.fresh():
             self._record(self._policy.call(items) if items else [])
 
-    async def _arun(self) -> None:
+    async def arun(self) -> None:
+        self._coroutine = asyncio.current_task()
         with self._running() as items:
             self._record(await self._policy.call(items) if items else [])
 
@@ -55,10 +50,12 @@ class BatchRun:
         items = self._decode()
         self._tasks = list(items)
         jobs = [
-            Job(held.task, item, held.cancelled, held.report, held.spend, _no_steps) for held, item in items.items()
+            Job(held.task, item, held.cancelled, held.report, held.spend, _no_steps, held.policy.max_attempts)
+            for held, item in items.items()
         ]
         job_context.set_current_batch(
-            Job(first.task, None, self._cancelled, self._report, self._spend, _no_steps), jobs
+            Job(first.task, None, self._cancelled, self._report, self._spend, _no_steps, first.policy.max_attempts),
+            jobs,
         )
         job_context.running.update((first, self._cancelled))
         try:
@@ -69,18 +66,17 @@ class BatchRun:
         finally:
             job_context.running.difference_update((first, self._cancelled))
             self._cancelled.has_returned = True
-            self._handler.post_back(self._end)
+            self._post_back(self._end)
 
     def _decode(self) -> dict[HeldTask, Any]:
         """Returns the items of the tasks that can start. An invalid payload affects only its own task."""
         items = {}
-        for held in self._tasks:
-            if held.begin():
-                self._outcomes[held] = None
-                try:
-                    items[held] = self._policy.decode(held.task)
-                except Exception as error:
-                    self._outcomes[held] = self._handler.failed(held, error)
+        self._outcomes = dict.fromkeys(held for held in self._tasks if held.begin())
+        for held in self._outcomes:
+            try:
+                items[held] = self._policy.decode(held.task)
+            except Exception as error:
+                self._outcomes[held] = outcomes.failed(held, error)
         return items
 
     def _record(self, results: Sequence[Any]) -> None:
@@ -88,8 +84,10 @@ class BatchRun:
             held.cancelled.was_seen |= self._cancelled.was_seen
             # A next task inherits the run and the trace of its own task.
             with tracing.working(held.task):
-                end = self._handler.raised if isinstance(result, BaseException) else self._handler.returned
-                self._outcomes[held] = end(held, result)
+                if isinstance(result, BaseException):
+                    self._outcomes[held] = outcomes.raised(held, result)
+                else:
+                    self._outcomes[held] = outcomes.returned(held, result, self._codec)
 
     def _fail_all(self, error: BaseException) -> None:
         if self._cancelled.is_requested or not self._tasks:
@@ -98,7 +96,7 @@ class BatchRun:
         # Which task is to blame shows once each runs alone.
         is_ambiguous = isinstance(error, Dead) and len(self._tasks) > 1
         failure = outcomes.Failure(RuntimeError(str(error)) if is_ambiguous else error)
-        self._outcomes.update({held: failure.of(held.task, self._handler.backoff) for held in self._tasks})
+        self._outcomes.update({held: failure.of(held) for held in self._tasks})
 
     def _end(self) -> None:
         """Ends all tasks in one iteration of the I/O loop, so that their outcomes share a message."""
@@ -108,7 +106,7 @@ class BatchRun:
     def _cancel(self) -> None:
         if not self._cancelled.is_requested and all(held.cancelled.is_requested for held in reversed(self._tasks)):
             self._cancelled.is_requested = True
-            self._handler.post(self._cancel_coroutine)
+            self._post(self._cancel_coroutine)
 
     def _cancel_coroutine(self) -> None:
         if self._coroutine is not None and self._coroutine.cancel():

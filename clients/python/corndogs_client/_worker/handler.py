@@ -8,22 +8,19 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
-from datetime import timedelta
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Generic, TypeVar
 
-from .._proto import corndogs_pb2 as pb
 from .._runtime import event_loops, tracing
 from .._runtime.job_context import running, set_current_job
-from .._runtime.warn_once import warn_once
 from ..codec import Codec
-from ..errors import Suspended
-from ..job import Dead, Done, Gather, Job, Next, Retry
-from ..model import Submit
+from ..job import Job
+from ..model import Task
 from . import django_connections, outcomes
+from .batch_run import BatchRun
 from .held_task import HeldTask
-from .policy import ExecutionPolicy
+from .policy import Dispatcher, Policy
 
 T = TypeVar("T")
 
@@ -68,44 +65,48 @@ class DaemonThreadPool:
 class Handler(Generic[T]):
     """Runs the handler function on each task. It is started from the I/O loop, which never waits for the function."""
 
+    can_kill = False
+
     def __init__(
         self,
         function: Callable[[Job[T]], Any],
         codec: Codec[T],
-        concurrency: int,
-        backoff: outcomes.Backoff,
         result_codec: Codec[Any],
-        time_limit: timedelta | None,
+        concurrency: int,
+        policy: Policy,
     ) -> None:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError("handler: must not be a generator, because its body would never run")
         self._function = function
         self._codec = codec
-        self.backoff = backoff
         self._result_codec = result_codec
-        self.policy = (
-            function if isinstance(function, ExecutionPolicy) else ExecutionPolicy(is_async(function), time_limit)
+        self.policy: Callable[[Task], Policy] = (
+            function.policy if isinstance(function, Dispatcher) else lambda _: policy
         )
-        self._threads = DaemonThreadPool(concurrency, self.policy.thread_name)
+        self._threads = DaemonThreadPool(
+            concurrency, "corndogs-task" if isinstance(function, Dispatcher) else "corndogs-handler"
+        )
 
-    def open(self) -> None:
-        """Binds the handler to the caller: coroutines run in its event loop, and all functions in its context."""
+    def open(
+        self, loop: asyncio.AbstractEventLoop, start_call: Callable[[Callable[[], object]], None] | None = None
+    ) -> None:
+        """Binds the handler to the caller's context and event loop. `start_call` replaces the thread pool."""
         self._context = contextvars.copy_context()
-        self._loop = asyncio.get_running_loop()
+        self._loop = loop
+        self._start_call = start_call or self._threads.start
         self._loop_thread = threading.get_ident()
         self.post = event_loops.CallPoster(self._loop, self._context)
         self.post_back = event_loops.CallPoster(event_loops.loop())
 
-    def start(self, held: HeldTask) -> None:
-        """Runs the function on a task, and passes the outcome to `held.end`."""
-        if held.is_coroutine:
-            self.post(lambda: self._create(held, self._work(held)))
+    def start(self, tasks: list[HeldTask]) -> None:
+        """Runs the function on a task or a batch, and passes each outcome to `held.end`."""
+        held = tasks[0]
+        batch = held.batch and BatchRun(held.batch, tasks, self._result_codec, self.post, self.post_back)
+        if held.policy.is_coroutine:
+            self.post(lambda: self._create(held, batch.arun() if batch else self._work(held)))
         else:
-            self.in_thread(partial(self._work_in_thread, held))
-
-    def in_thread(self, call: Callable[[], None]) -> None:
-        """Starts a call in one of the worker's threads."""
-        self._threads.start(lambda: self._context.copy().run(call))
+            call = batch.run if batch else partial(self._work_in_thread, held)
+            self._start_call(lambda: self._context.copy().run(call))
 
     def _create(self, held: HeldTask, work: Any) -> None:
         held.running = self._loop.create_task(work)
@@ -122,7 +123,7 @@ class Handler(Generic[T]):
         """Fails the task after an error outside the function, such as in tracing. Otherwise it would be held
         indefinitely.
         """
-        self.post_back(lambda: None if held.has_ended else held.end(self.failed(held, error)))
+        self.post_back(lambda: held.end(outcomes.failed(held, error)))
 
     async def _await(self, held: HeldTask) -> Any:
         job = self._job(held)
@@ -143,9 +144,9 @@ class Handler(Generic[T]):
     async def _finish(self, held: HeldTask, call: Awaitable[Any]) -> None:
         running.add(held)
         try:
-            end = self.returned(held, await call)
+            end = outcomes.returned(held, await call, self._result_codec)
         except BaseException as error:
-            end = self.raised(held, error)
+            end = outcomes.raised(held, error)
         finally:
             running.discard(held)
         self.post_back(partial(held.end, end))
@@ -167,79 +168,33 @@ class Handler(Generic[T]):
                     result = self._function(job)
                 if inspect.isawaitable(result):
                     # An ordinary function, such as a lambda, may return a coroutine.
-                    held.is_coroutine = True
                     context = contextvars.copy_context()
                     self.post(lambda: context.run(self._create, held, self._finish_in_run(held, result)))
                     return
-                end = self.returned(held, result)
+                end = outcomes.returned(held, result, self._result_codec)
             except BaseException as error:
-                end = self.raised(held, error)
+                end = outcomes.raised(held, error)
             finally:
                 running.discard(held)
         self.post_back(partial(held.end, end))
 
     def _job(self, held: HeldTask) -> Job[T]:
         payload = self._codec.decode(held.task.payload)
-        return Job(held.task, payload, held.cancelled, held.report, held.spend, held.open_journal)
-
-    def returned(self, held: HeldTask, result: Any) -> pb.WorkAct | None:
-        """Returns the operation for a function's return value, or None to release the task."""
-        if held.journal is not None and held.journal.interruption is not None:
-            warn_once("a handler caught Suspended, so its return value is ignored; catch Exception, not BaseException")
-            return self.raised(held, held.journal.interruption)
-        if isinstance(result, Retry | Dead):
-            return self.raised(held, result)
-        held.close()
-        if held.cancelled.was_seen and not isinstance(result, Done | Next | Submit | Gather):
-            # The function may have swallowed the cancellation in the middle of its work.
-            return None
-        try:
-            completion = outcomes.completed(held.task, result, self._result_codec)
-        except Exception as error:
-            return self.raised(held, outcomes.Rejected(error))
-        if forgotten := tracing.scope().unsubmitted:
-            warn_once(f"a handler built {forgotten}.task(…), but neither returned nor submitted it")
-        return completion
-
-    def raised(self, held: HeldTask, error: BaseException) -> pb.WorkAct | None:
-        """Returns the operation for a function's exception, or None to release the task."""
-        if held.journal is not None and held.journal.interruption is not None:
-            error = held.journal.interruption.__cause__ or held.journal.interruption
-        held.close()
-        if isinstance(error, Suspended):
-            return None
-        if held.is_lost or (held.was_cancelled and not isinstance(error, Retry | Dead)):
-            # An exception raised during cancellation is not a failure.
-            return None
-        if isinstance(error, SystemExit | KeyboardInterrupt):
-            error = _with_cause(f"the handler exited with {error!r}", error)
-        elif isinstance(error, asyncio.CancelledError):
-            error = RuntimeError("the handler was cancelled")
-        elif isinstance(error, StopIteration):
-            error = _with_cause(
-                "the function raised StopIteration, for example by calling `next` on an exhausted iterator", error
-            )
-        tracing.record_failure(error)
-        return self.failed(held, error)
-
-    def failed(self, held: HeldTask, error: BaseException) -> pb.WorkAct:
-        """Logs the failed attempt. Returns the operation to send to the server."""
-        outcomes.log_failure(str(held), held.task.attempt, error)
-        return outcomes.Failure(error).of(held.task, self.backoff)
+        return Job(
+            held.task, payload, held.cancelled, held.report, held.spend, held.open_journal, held.policy.max_attempts
+        )
 
     def cancel(self, held: HeldTask) -> None:
         """Asks the function to stop: cancels a coroutine, or sets `cancelled` on the job of a thread."""
         held.cancelled.is_requested = True
         if held.cancel_batch is not None:
             held.cancel_batch()
-        elif held.is_coroutine:
-            self.post(lambda: self._cancel(held))
         else:
-            held.was_cancelled = True
+            self.post(lambda: self._cancel(held))
 
     def _cancel(self, held: HeldTask) -> None:
         if held.running is not None and not held.running.done():
-            held.was_cancelled = held.cancelled.was_seen = True
+            held.cancelled.was_seen = True
             held.running.cancel()
 
     def ping_loop(self, answer: Callable[[], object]) -> None:
@@ -259,6 +214,7 @@ class Handler(Generic[T]):
         """
         if not held.is_coroutine:
             self._threads.max_threads += 1
+        held.end(None)
 
     def close(self) -> None:
         """Stops starting functions. Threads that are still running are not interrupted."""
@@ -278,12 +234,6 @@ class Handler(Generic[T]):
 
 def _hold(_: object) -> None:
     threading.Event().wait()
-
-
-def _with_cause(what: str, cause: BaseException) -> RuntimeError:
-    error = RuntimeError(what)
-    error.__cause__ = cause
-    return error
 
 
 def is_async(function: Callable[..., Any]) -> bool:

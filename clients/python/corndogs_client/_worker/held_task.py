@@ -1,17 +1,56 @@
 """A task that a worker holds, from its arrival until the server has acknowledged its outcome."""
 
 import asyncio
+import math
 import os
 import threading
-import time
-from collections.abc import Callable, Mapping
-from datetime import timedelta
+from collections.abc import Callable, Mapping, Sequence
+from enum import Enum, auto
+from typing import Protocol
 
 from .._proto import corndogs_pb2 as pb
-from .._protocol import cost_units
+from .._proto.steps_pb2 import Step
+from .._protocol import cost_units, wire
+from .._runtime import event_loops
 from .._runtime.cancellation import Cancellation
 from .._steps.journal import Journal
 from ..model import Progress, Task
+from .policy import BatchPolicy, Policy
+
+# How long a function may take to clean up after it is cancelled.
+CLEAN_UP_S = 5.0
+
+
+class State(Enum):
+    """The stages of a task, in order. Only `HeldTask.begin` changes one outside the I/O loop."""
+
+    LOADING = auto()  # Its steps are being read, or its lease confirmed.
+    WAITING = auto()  # For a slot, or for its batch to fill.
+    STARTING = auto()
+    RUNNING = auto()
+    REPORTING = auto()
+    DEFERRED = auto()  # A full queue or disk has rejected its outcome, so heartbeats continue.
+
+
+class Lease(Enum):
+    """What the worker knows about a lease. A function can outlive its lease."""
+
+    HELD = auto()
+    SUSPENDING = auto()  # The server may end it at any moment, which is not a loss.
+    SETTLED = auto()  # A suspension or the time limit has ended the attempt.
+    LOST = auto()
+    EXPIRED = auto()  # Lost on this process's clock; the server may still accept a completion.
+
+
+_ENDED = (State.REPORTING, State.DEFERRED)
+_LOST = (Lease.LOST, Lease.EXPIRED)
+
+
+class Owner(Protocol):
+    """The receiver of a task's outcome and steps."""
+
+    def ended(self, held: "HeldTask", act: pb.WorkAct | None) -> None: ...
+    def journal(self, held: "HeldTask") -> Journal: ...
 
 
 class HeldTask:
@@ -22,83 +61,77 @@ class HeldTask:
     _lock = threading.Lock()
 
     def __init__(
-        self,
-        task: Task,
-        since: float,
-        lease_s: float,
-        is_coroutine: bool,
-        limit: timedelta | None,
-        when_ended: "Callable[[HeldTask, pb.WorkAct | None], None]",
-        new_journal: "Callable[[HeldTask], Journal]",
+        self, message: pb.Task, policy: Callable[[Task], Policy], owner: Owner, until: float = math.inf
     ) -> None:
-        self.task = task
-        self.until = since + lease_s
-        self.limit = limit
-        """The time limit of its function."""
-        self.arrived = time.monotonic()
-        self.began = 0.0
-        self.is_coroutine = is_coroutine
-        """Whether its function runs in the application's event loop."""
-        self.is_lost = False
+        self.message = message
+        self.task = wire.task(message)
+        self.policy = policy(self.task)
+        self.batch: BatchPolicy | None = None
+        """None if it runs alone."""
+        self.state = State.LOADING
+        self.lease = Lease.HELD
+        self.until = until
         self.is_extending = False
-        self.is_waiting = False
-        """Whether it has finished, and is held until the queue of its next task has capacity."""
+
+        self.since = event_loops.now()
+        """When it arrived, or got its slot."""
+        left_ns = message.start_by - message.update_time
+        self.start_by = self.since + left_ns / 1e9 if left_ns > 0 else math.inf
+        self.began = 0.0
+        self.abandon_at: float | None = None
+        self.timeout_failure: pb.WorkAct | None = None
+        self.timeout_report: asyncio.Task[None] | None = None
+
         self.cancelled = Cancellation()
         self.cancel_batch: Callable[[], None] | None = None
         """Cancels the function of its batch, if all tasks of that batch are cancelled."""
-        self.was_cancelled = False
-        """Whether the function was cancelled before it ended."""
         self.running: asyncio.Task[None] | None = None
         """The asyncio task that runs the coroutine."""
-        self.has_ended = False
         self.progress: Progress | None = None
         """The progress that has not been sent to the server yet."""
         self.reported_at = 0.0
-        """When progress was last sent."""
-        self.has_begun = False
-        self.has_expired = False
-        """Whether the lease was lost on this process's clock. The server may still accept a completion."""
-        self.is_batched = False
-        """Whether it is for a batch function, and may therefore wait in the worker."""
-        self.is_buffered = False
-        """Whether it was prefetched, and is still waiting for a slot."""
-        self.is_suspending = False
-        self.settled_at: float | None = None
-        """When a suspension or the time limit ended the attempt. The function keeps its slot while it unwinds."""
-        self.timeout_report: asyncio.Task[None] | None = None
+        self.steps: Sequence[Step] = ()
         self.journal: Journal | None = None
-        self._new_journal = new_journal
         self._used: dict[str, float] = {}
         self._process = os.getpid()
-        self._is_taken_back = False
-        self._when_ended = when_ended
+        self._owner = owner
+
+    @property
+    def is_lost(self) -> bool:
+        return self.lease in _LOST
+
+    @property
+    def is_coroutine(self) -> bool:
+        """Whether its function runs in the application's event loop."""
+        return self.policy.is_coroutine or self.running is not None
 
     def begin(self) -> bool:
         """Returns whether the function may run. Must be called just before it starts."""
         with self._lock:
-            self.began = time.monotonic()
-            self.has_begun = not self._is_taken_back and not self.is_lost and self.began < self.until
-            return self.has_begun
+            now = event_loops.now()
+            if self.state in _ENDED or self.lease in _LOST or now >= self.until or now > self.start_by:
+                return False
+            self.began, self.state = now, State.RUNNING
+            return True
 
     def withdraw(self) -> bool:
-        """Prevents the function from running, if it has not started."""
+        """Releases the task, unless its function has started."""
         with self._lock:
-            self._is_taken_back = not self.has_begun
-        if self._is_taken_back:
-            self.end(None)
-        return self._is_taken_back
+            if self.began:
+                return False
+            self.start_by = -math.inf
+        self.end(None)
+        return True
 
     def end(self, how: pb.WorkAct | None) -> None:
-        """Ends the work with the operation to send, or with None to release the task. Only the first call has an
-        effect.
-        """
-        if not self.has_ended:
-            self.has_ended = True
-            self._when_ended(self, how)
+        """Ends the work with the operation to send, or with None to release the task. Only the first call counts."""
+        if self.state not in _ENDED:
+            self.state = State.REPORTING
+            self._owner.ended(self, how)
 
-    def settle(self) -> None:
-        """Records that the attempt has ended, whatever the function returns."""
-        self.settled_at = time.monotonic()
+    def unwind(self) -> None:
+        """Limits how long the function keeps its slot, now that its return value no longer matters."""
+        self.abandon_at = event_loops.now() + CLEAN_UP_S
 
     def close(self) -> None:
         """Records that the function has ended."""
@@ -109,7 +142,7 @@ class HeldTask:
     def open_journal(self) -> Journal:
         """Returns the journal of its durable steps, which most tasks never need. Thread-safe."""
         with self._lock:
-            self.journal = self.journal or self._new_journal(self)
+            self.journal = self.journal or self._owner.journal(self)
         if self.cancelled.is_requested or self.cancelled.has_returned:
             self.journal.close()
         return self.journal

@@ -6,22 +6,22 @@ import contextlib
 import logging
 import os
 import traceback
-from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
 from .._proto import corndogs_pb2 as pb
+from .._proto import queues_pb2
 from .._protocol import scalars, wire
-from .._runtime import logs
+from .._runtime import logs, tracing
+from .._runtime.warn_once import warn_once
 from ..codec import Codec
-from ..errors import StepError
+from ..errors import StepError, Suspended
 from ..job import Dead, Done, Gather, Next, Retry
-from ..model import NO_TIMEOUT, Submit, Task
+from ..model import RetryBackoff, Submit, Task
 from . import error_details
+from .held_task import HeldTask
 
 log = logs.logger()
-
-Backoff = Callable[[int], timedelta]
 
 # The directories of the worker's own code, and of the libraries with which it runs functions.
 _PACKAGE_DIR = os.path.dirname(os.path.dirname(__file__))
@@ -37,7 +37,69 @@ _MAX_DELAY = timedelta(days=365)
 _MAX_CAUSES = 10
 
 
-def completed(task: Task, result: Any, codec: Codec[Any]) -> pb.WorkAct:
+def returned(held: HeldTask, result: Any, codec: Codec[Any]) -> pb.WorkAct | None:
+    """Returns the operation for a function's return value, or None to release the task."""
+    if held.journal is not None and held.journal.interruption is not None:
+        warn_once("a handler caught Suspended, so its return value is ignored; catch Exception, not BaseException")
+        return raised(held, held.journal.interruption)
+    if isinstance(result, Retry | Dead):
+        return raised(held, result)
+    held.close()
+    if held.cancelled.was_seen and not isinstance(result, Done | Next | Submit | Gather):
+        # The function may have swallowed the cancellation in the middle of its work.
+        return None
+    try:
+        completion = _completed(held.task, result, codec)
+    except Exception as error:
+        return raised(held, Rejected(error))
+    if forgotten := tracing.scope().unsubmitted:
+        warn_once(f"a handler built {forgotten}.task(…), but neither returned nor submitted it")
+    return completion
+
+
+def raised(held: HeldTask, error: BaseException) -> pb.WorkAct | None:
+    """Returns the operation for a function's exception, or None to release the task."""
+    if held.journal is not None and held.journal.interruption is not None:
+        error = held.journal.interruption.__cause__ or held.journal.interruption
+    held.close()
+    if isinstance(error, Suspended):
+        return None
+    was_cancelled = held.batch is None and (held.cancelled.was_seen if held.running else held.cancelled.is_requested)
+    if held.is_lost or (was_cancelled and not isinstance(error, Retry | Dead)):
+        # An exception raised during cancellation is not a failure.
+        return None
+    if isinstance(error, SystemExit | KeyboardInterrupt):
+        error = _with_cause(f"the handler exited with {error!r}", error)
+    elif isinstance(error, asyncio.CancelledError):
+        error = RuntimeError("the handler was cancelled")
+    elif isinstance(error, StopIteration):
+        error = _with_cause(
+            "the function raised StopIteration, for example by calling `next` on an exhausted iterator", error
+        )
+    tracing.record_failure(error)
+    return failed(held, error)
+
+
+def _with_cause(what: str, cause: BaseException) -> RuntimeError:
+    error = RuntimeError(what)
+    error.__cause__ = cause
+    return error
+
+
+def failed(held: HeldTask, error: BaseException) -> pb.WorkAct:
+    """Logs the failed attempt. Returns the operation to send to the server."""
+    task = held.task
+    if isinstance(error, Declined):
+        log.warning("%s, attempt %d: released for other workers: %s", held, task.attempt, error)
+        text = wire.message(str(error))
+        return pb.WorkAct(
+            release=pb.ReleaseTaskRequest(uuid=task.uuid, attempt=task.attempt, cause=error.cause, message=text)
+        )
+    log_failure(str(held), task.attempt, error)
+    return Failure(error).of(held)
+
+
+def _completed(task: Task, result: Any, codec: Codec[Any]) -> pb.WorkAct:
     """Builds the completion for a function's return value. Raises an error if its next tasks are invalid."""
     then = result.task if isinstance(result, Next) else result
     found = result.result if isinstance(result, Next | Done) else result
@@ -49,34 +111,12 @@ def completed(task: Task, result: Any, codec: Codec[Any]) -> pb.WorkAct:
     return pb.WorkAct(complete=wire.within_message_size(wire.complete(task, then, codec, found)))
 
 
-def add_usage(act: pb.WorkAct, used: Mapping[str, int]) -> None:
-    """Adds the attempt's usage to a completion or failure."""
-    if act.HasField("complete"):
-        act.complete.used.update(used)
-    elif act.HasField("fail") and not act.fail.used:
-        act.fail.used.update(used)
+class Declined(Exception):
+    """This worker cannot run the task. Another one may be newer, so a deployment must not use up its attempts."""
 
-
-def released(task: Task, used: Mapping[str, int], has_begun: bool) -> pb.WorkAct:
-    """Builds the operation that releases an unfinished task without failing it, so that it can be claimed
-    immediately.
-    """
-    if task.costs or used:
-        # Only a failure can report usage to limits. The usage is zero if the work never started.
-        message = "released unfinished" if has_begun else "released before the handler started"
-        request = pb.FailTaskRequest(**wire.target(task), retry_after=1, message=message, not_tried=True)
-        request.used.update({**task.costs, **used} if has_begun else {})
-        return pb.WorkAct(fail=request)
-    # A claim has swapped the two states.
-    return pb.WorkAct(
-        update=pb.UpdateTaskRequest(
-            **wire.target(task),
-            new_state=task.auto_target_state,
-            auto_target_state=task.current_state,
-            priority=task.priority,
-            timeout=scalars.timeout(NO_TIMEOUT),
-        )
-    )
+    def __init__(self, cause: "pb.ReleaseCause", error: Exception) -> None:
+        super().__init__(str(error))
+        self.cause = cause
 
 
 class Rejected(Exception):
@@ -101,12 +141,19 @@ class Failure:
         if cause is not None:
             self._request.error_details.CopyFrom(error_details.of(_trim_traceback(cause)))
 
-    def of(self, task: Task, backoff: Backoff) -> pb.WorkAct:
-        """Builds the operation that fails a task. `backoff` applies if the task has none."""
-        is_dead = isinstance(self._why, Dead | Rejected) or _is_step_error(self._why)
-        delay = None if is_dead else _delay(task, self._why, backoff)
-        request = pb.FailTaskRequest(**wire.target(task), retry_after=wire.retry_after(delay, is_dead))
+    def of(self, held: HeldTask) -> pb.WorkAct:
+        """Builds the operation that fails a task."""
+        request = pb.FailTaskRequest(**wire.target(held.task), fallback_max_attempts=held.policy.max_attempts)
         request.MergeFrom(self._request)
+        if isinstance(self._why, Dead | Rejected) or _is_step_error(self._why):
+            request.retry_after = -1
+        elif isinstance(self._why, Retry) and self._why.delay is not None:
+            # Zero would select the task's backoff.
+            request.retry_after = max(_seconds(self._why.delay), 1 if held.task.retry_backoff else 0)
+        elif (backoff := _fallback_backoff(held)) is not None:
+            request.fallback_backoff.CopyFrom(backoff)
+        if request.pause_limits and not request.HasField("fallback_backoff"):
+            request.retry_after = request.retry_after or 1
         return pb.WorkAct(fail=request)
 
 
@@ -146,20 +193,20 @@ def _trim_traceback(error: BaseException) -> BaseException:
     return error.with_traceback(first)
 
 
-def _delay(task: Task, why: BaseException, backoff: Backoff) -> timedelta | None:
-    """Returns the delay to request. None means the task's own backoff, or no delay if it has none."""
-    delay = why.delay if isinstance(why, Retry) else None
-    pauses = isinstance(why, Retry) and bool(why.pause)
-    if delay is None and task.retry_backoff is not None and not pauses:
-        return None
-    if delay is None:
-        # Earlier attempts don't count if none failed: they changed the task's state, or were released at shutdown.
-        attempt = task.attempt if task.last_error else 1
-        try:
-            delay = backoff(task.failed_attempts + 1 if task.step_count else attempt)
-        except Exception:
-            log.exception("the worker's `backoff` function failed; retrying the task in one minute")
-            delay = timedelta(minutes=1)
-    if delay <= timedelta(0) and task.retry_backoff is None and not pauses:
-        return None
-    return min(delay, _MAX_DELAY)
+def _fallback_backoff(held: HeldTask) -> queues_pb2.RetryBackoff | None:
+    """Returns the backoff that the user chose. An empty one selects the server's default, and None no delay."""
+    chosen = held.policy.backoff
+    if isinstance(chosen, RetryBackoff):
+        return chosen._to_message()
+    if chosen is None or held.task.retry_backoff is not None:
+        return queues_pb2.RetryBackoff()
+    try:
+        delay_s = _seconds(chosen(held.message.failed_attempts + 1))
+    except Exception:
+        log.exception("the worker's `backoff` function failed; retrying the task in one minute")
+        delay_s = 60
+    return queues_pb2.RetryBackoff(initial=delay_s, factor_percent=100) if delay_s > 0 else None
+
+
+def _seconds(delay: timedelta) -> int:
+    return scalars.seconds(min(delay, _MAX_DELAY))

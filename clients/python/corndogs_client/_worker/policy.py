@@ -1,11 +1,12 @@
-"""Specifies how a handler's functions run: in threads or coroutines, alone or in batches."""
+"""Specifies how a task's function runs: in a thread or a coroutine, alone or in batches, and with which retries."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
-from ..model import Task
+from ..model import RetryBackoff, Task
 
 
 @dataclass(frozen=True, eq=False)
@@ -20,24 +21,20 @@ class BatchPolicy:
     """Returns one outcome for each item, or a coroutine that does."""
 
 
-class ExecutionPolicy:
-    """Specifies how task functions run. A handler that dispatches to several functions subclasses this."""
+@dataclass(frozen=True)
+class Policy:
+    """The options of one function. `backoff` and `max_attempts` apply to tasks that have none of their own."""
 
-    thread_name = "corndogs-handler"
-    has_batches = False
+    is_coroutine: bool = False
+    time_limit: timedelta | None = None
+    backoff: RetryBackoff | Callable[[int], timedelta] | None = None
+    max_attempts: int = 0
+    batch: BatchPolicy | None = None
 
-    def __init__(self, is_coroutine: bool, time_limit: timedelta | None) -> None:
-        self._is_coroutine = is_coroutine
-        self._time_limit = time_limit
 
-    def is_coroutine(self, task: Task) -> bool:
-        """Whether the task's function runs in the application's event loop."""
-        return self._is_coroutine
+class Dispatcher(ABC):
+    """A handler that consists of several functions."""
 
-    def time_limit(self, task: Task) -> timedelta | None:
-        """Returns the time limit of an attempt."""
-        return self._time_limit
-
-    def batch(self, task: Task) -> BatchPolicy | None:
-        """Returns the policy of the task's function, if that handles batches."""
-        return None
+    @abstractmethod
+    def policy(self, task: Task) -> Policy:
+        """Returns the policy of the task's function."""

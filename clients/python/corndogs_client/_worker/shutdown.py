@@ -5,8 +5,8 @@ import os
 import signal
 import socket
 import sys
-import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from typing import Any, Protocol
 
@@ -45,8 +45,8 @@ class ShutdownSignals:
     C code. Each signal is therefore also written to a socket, which the I/O loop reads.
     """
 
-    def __init__(self, workers: tuple[Stoppable, ...]) -> None:
-        self._workers = workers
+    def __init__(self) -> None:
+        self.workers: list[Stoppable] = []
         self._program = asyncio.get_running_loop()
         self._calls = event_loops.loop()
         self._came = {"by a handler": 0, "by the socket": 0}
@@ -54,7 +54,6 @@ class ShutdownSignals:
         self._requests = 0
         self._requested_at = 0.0
         self._unacknowledged = 0
-        self._is_over = False
         self._before: dict[signal.Signals, Any] = {}
         self._sockets: tuple[socket.socket, ...] = ()
         for signum in (signal.SIGTERM, signal.SIGINT):
@@ -90,12 +89,13 @@ class ShutdownSignals:
         if self._came[way] <= self._seen:
             return
         self._seen += 1
-        if self._requests and time.monotonic() - self._requested_at < _DUPLICATE_S:
+        if self._requests and event_loops.now() - self._requested_at < _DUPLICATE_S:
             return
         self._requests += 1
-        self._requested_at = time.monotonic()
-        _log_shutdown(self._workers)
-        for worker in self._workers:
+        self._requested_at = event_loops.now()
+        workers = tuple(self.workers)
+        _log_shutdown(workers)
+        for worker in workers:
             worker.stop(grace=timedelta(0) if worker.stopping else None)
             if self._requests > 2:
                 worker._link.stop(is_hurried=True)
@@ -114,17 +114,17 @@ class ShutdownSignals:
 
     async def _end_process(self, signum: int, patience_s: float | None) -> None:
         """Exits a process whose event loop is blocked, after its tasks have been released to other workers."""
-        ended = [asyncio.ensure_future(worker._link.ended.wait()) for worker in self._workers]
-        await asyncio.wait(ended, timeout=patience_s)
+        workers = set(self.workers)
+        ended = asyncio.gather(*(worker._link.ended.wait() for worker in workers))
+        await asyncio.wait([ended], timeout=patience_s)
         if patience_s is None:
             await asyncio.sleep(_NOTICE_S)
-        if not self._is_over:
+        if workers.intersection(self.workers):
             os.write(2, b"the event loop is still blocked; exiting without waiting for it\n")
             os._exit(128 + signum)
 
     def end(self) -> None:
         """Restores the previous signal handlers."""
-        self._is_over = True
         for signum, handler in self._before.items():
             signal.signal(signum, handler)
             _fork.handled.discard(signum)
@@ -136,6 +136,24 @@ class ShutdownSignals:
         self._calls.remove_reader(self._sockets[0])
         for each in self._sockets:
             each.close()
+
+
+_installed: dict[asyncio.AbstractEventLoop, ShutdownSignals] = {}
+
+
+@contextmanager
+def stop_on_signals(workers: tuple[Stoppable, ...]) -> Iterator[None]:
+    """Handles signals within the block. Overlapping blocks share the handlers, so they can end in any order."""
+    loop = asyncio.get_running_loop()
+    signals = _installed[loop] = _installed.get(loop) or ShutdownSignals()
+    signals.workers += workers
+    try:
+        yield
+    finally:
+        for worker in workers:
+            signals.workers.remove(worker)
+        if not signals.workers:
+            _installed.pop(loop).end()
 
 
 def _log_shutdown(workers: tuple[Stoppable, ...]) -> None:

@@ -7,14 +7,13 @@ its attempt, so it is applied only once.
 
 import asyncio
 import itertools
-import time
 import uuid
 from collections.abc import Iterable
 from typing import Protocol
 
-from .. import errors
+from .. import _legacy, errors
 from .._proto import corndogs_pb2 as pb
-from .._runtime import logs
+from .._runtime import event_loops, logs
 from .._runtime.log_throttle import LogThrottle
 from .._status import Code, TryFailed
 from .._transport import retry_after
@@ -44,7 +43,8 @@ _NO_RESPONSE = "timed out waiting for a response on the worker stream"
 class _PendingOperation:
     """An operation that is waiting for its response."""
 
-    def __init__(self, act: pb.WorkAct, until: float) -> None:
+    def __init__(self, held: HeldTask, act: pb.WorkAct, until: float) -> None:
+        self.task = held.message
         self.act = act
         self.until = until
         self.rejections = 0
@@ -56,46 +56,59 @@ class Holder(Protocol):
 
     def held(self) -> Iterable[HeldTask]:
         """Returns the tasks that are running, or whose outcome has not been acknowledged."""
-        ...
 
     def free(self) -> int:
         """Returns how many tasks it could start."""
-        ...
 
     def take(self, message: pb.Task, is_late: bool = False) -> None:
         """Accepts a task. `is_late` means that its lease may have started long ago."""
-        ...
 
     def lose(self, uuid: str, attempt: int) -> None:
         """Handles the loss of a task's lease."""
-        ...
+
+
+class Server:
+    """What a worker knows about the server, from its current stream or latest claim."""
+
+    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest) -> None:
+        self.nodes = nodes
+        self.claim = claim
+        self.capabilities: frozenset[str] = frozenset()
+        self.legacy = _legacy.Probe(nodes.call)
+        self.has_accepted = False
+        self._has_warned = False
+
+    def announce(self, capabilities: Iterable[str]) -> None:
+        self.capabilities = frozenset(capabilities)
+        if self.claim.queue_weights and "queue_weights" not in self.capabilities and not self._has_warned:
+            self._has_warned = True
+            log.warning("queue weights are ignored until all nodes of the server are upgraded")
 
 
 class Stream:
     """Receives as many tasks as the holder can start."""
 
-    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, headers: Metadata = ()) -> None:
+    def __init__(self, server: Server, holder: Holder, headers: Metadata) -> None:
         self.drained = asyncio.Event()
         self.closed = False
         """Whether the stream is permanently closed."""
-        self._nodes = nodes
-        self._claim = claim
+        self._server = server
+        self._nodes = server.nodes
         self._holder = holder
         self._headers = headers
         self._session = uuid.uuid4().hex
         self._pending: dict[int, _PendingOperation] = {}
-        self._last_id = 0
+        self._ids = itertools.count(1)
         self._unsent: list[pb.WorkAct] = []
-        self._wake_writer = asyncio.Event()
+        self._untranslated: list[_PendingOperation] | None = []
+        """The operations that need the capabilities of the stream's first response. None once that has arrived."""
+        self.wake_writer = asyncio.Event()
         self._credit = 0
         self._received = 0
         self._draining = False
         self._revoking = False
-        self.takes_further_tasks = False
-        """Whether the cluster supports completions with several next tasks."""
         self._connection: Connection | None = None
         self._last_received_at = 0.0
-        self._was_served = False
         self._notice = LogThrottle(_REMIND_S)
 
     async def run(self) -> None:
@@ -144,23 +157,25 @@ class Stream:
         """Raises a permanent error if the server has never accepted this worker."""
         if error.code not in _FINAL:
             return
-        if not self._was_served:
-            raise errors.of(error.code, error.details, False) from None
+        if not self._server.has_accepted:
+            raise errors.of(error.code, error.details, False, error.reason) from None
         if self._notice.is_due():
             log.warning("the server rejected this worker; retrying: %s", error.details)
 
     async def _serve(self, connection: Connection) -> bool:
         """Serves one stream until it ends. Returns whether the server sent any message."""
         has_spoken = self._revoking = False
-        self._last_received_at = time.monotonic()
-        self._unsent = [pending.act for pending in self._pending.values()]
+        self._last_received_at = event_loops.now()
+        self._unsent, self._untranslated = [], []
+        for pending in self._pending.values():
+            self._enqueue(pending)
         self._credit, self._received = self._holder.free(), 0
         await connection.write(self._hello())
         writer = asyncio.create_task(self._write(connection))
         try:
             while (data := await connection.read()) is not None:
-                has_spoken = self._was_served = True
-                self._last_received_at = time.monotonic()
+                has_spoken = self._server.has_accepted = True
+                self._last_received_at = event_loops.now()
                 self._nodes.answered(connection)
                 if not self._take(pb.WorkResponse.FromString(data)):
                     break
@@ -172,7 +187,7 @@ class Stream:
         """Builds the first message: the tasks that this worker holds, and its claim."""
         held = [pb.WorkLease(uuid=held.task.uuid, attempt=held.task.attempt) for held in self._holder.held()]
         return pb.WorkRequest(
-            hello=pb.WorkHello(claim=self._claim, held=held, session=self._session),
+            hello=pb.WorkHello(claim=self._server.claim, held=held, session=self._session),
             credit=self._credit,
             acts=self._next_operations(),
             drain=self._draining,
@@ -180,13 +195,22 @@ class Stream:
 
     async def _write(self, connection: Connection) -> None:
         while True:
-            await self._wake_writer.wait()
-            self._wake_writer.clear()
+            await self.wake_writer.wait()
+            self.wake_writer.clear()
             request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining or self._revoking)
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
             if request.ByteSize():
                 await connection.write(request)
+
+    def _enqueue(self, pending: _PendingOperation) -> None:
+        if self._untranslated is not None and _legacy.needs_capabilities(pending.act):
+            if not self._untranslated:
+                self._unsent.append(_legacy.prompt(next(self._ids), pending.task))
+            self._untranslated.append(pending)
+        else:
+            self._unsent.append(_legacy.translate(pending.act, pending.task, self._server.capabilities))
+        self.wake_writer.set()
 
     def _next_operations(self) -> list[pb.WorkAct]:
         """Removes as many unsent operations as fit in one message, and at least one."""
@@ -194,15 +218,24 @@ class Stream:
         count = max(sum(size <= _MAX_MESSAGE_BYTES for size in sizes), 1)
         acts, self._unsent = self._unsent[:count], self._unsent[count:]
         if self._unsent:
-            self._wake_writer.set()
+            self.wake_writer.set()
         return acts
 
     def _take(self, response: pb.WorkResponse) -> bool:
         """Dispatches a message from the server. Returns False if the worker should open another stream."""
         stays = not response.is_leaving
-        self.takes_further_tasks |= response.takes_further_tasks
+        self._server.legacy.takes_further_tasks |= response.takes_further_tasks
+        if response.capabilities or self._untranslated is not None:
+            self._server.announce(response.capabilities)
+            untranslated, self._untranslated = self._untranslated, None
+            for each in untranslated or ():
+                self._enqueue(each)
+
         for answer in response.answers:
-            if answer.code in _MOVED:
+            if (
+                answer.code in _MOVED
+                and (answer.reason or _legacy.reason(Code(answer.code), answer.message)) != "disk_full"
+            ):
                 stays = False
                 self._report_rejection(answer)
             elif (pending := self._pending.pop(answer.id, None)) and not pending.answer.done():
@@ -220,15 +253,11 @@ class Stream:
         return stays
 
     def _report_rejection(self, answer: pb.WorkAnswer) -> None:
-        """Logs the reason if reconnecting has not helped, as on a full disk."""
+        """Logs the reason if reconnecting has not helped."""
         if pending := self._pending.get(answer.id):
             pending.rejections += 1
             if pending.rejections > 1 and self._notice.is_due():
                 log.warning("the server keeps rejecting an operation; retrying: %s", answer.message)
-
-    def freed(self) -> None:
-        """Signals that the holder may have free slots."""
-        self._wake_writer.set()
 
     def revoke_credit(self) -> None:
         """Reopens the stream if the holder has fewer free slots than it announced: only a new stream can reduce
@@ -236,7 +265,7 @@ class Stream:
         """
         if self._connection is not None and self._credit > self._received + self._holder.free():
             self._revoking = True
-            self._wake_writer.set()
+            self.wake_writer.set()
 
     def check_timeouts(self, now: float) -> None:
         """Disconnects from an unresponsive node, and fails overdue operations. Must be called periodically."""
@@ -249,18 +278,15 @@ class Stream:
     def drain(self) -> None:
         """Asks the server to stop sending tasks."""
         self._draining = True
-        self._wake_writer.set()
+        self.wake_writer.set()
 
-    async def act(self, act: pb.WorkAct, timeout_s: float) -> pb.WorkAnswer | None:
+    async def act(self, held: HeldTask, act: pb.WorkAct, timeout_s: float) -> pb.WorkAnswer | None:
         """Sends an operation. Returns None if it must be sent as a unary call instead. Raises Unavailable on a
         timeout.
         """
-        self._last_id += 1
-        act.id = self._last_id
-        pending = _PendingOperation(act, time.monotonic() + timeout_s)
-        self._pending[act.id] = pending
-        self._unsent.append(act)
-        self._wake_writer.set()
+        act.id = next(self._ids)
+        pending = self._pending[act.id] = _PendingOperation(held, act, event_loops.now() + timeout_s)
+        self._enqueue(pending)
         try:
             return await pending.answer
         finally:

@@ -176,24 +176,6 @@ def hello():
 """
 
 
-def test_a_task_that_this_worker_has_no_function_for_is_soon_free_for_others(server, monkeypatch):
-    monkeypatch.setenv("CORNDOGS_ADDRESS", address(server))
-    app = App("old")
-
-    @app.task
-    def known(): ...
-
-    with SyncClient() as client, app.working():
-        task = client.submit(Submit("old", {}, metadata={"function": "new"}, max_attempts=1))
-        patience = time.monotonic() + 60
-        while (found := client.get(task.uuid)).attempt < 4 or found.current_state != "submitted":
-            assert time.monotonic() < patience
-            time.sleep(0.01)
-        # However often it came back.
-        assert found.not_before == found.update_time + SECOND
-        assert "no function new" in found.last_error
-
-
 def test_each_line_can_name_its_task(server, monkeypatch, tmp_path):
     monkeypatch.setenv("CORNDOGS_ADDRESS", address(server))
     (tmp_path / "lines.py").write_text(LOGGING, encoding="utf-8")

@@ -1,7 +1,6 @@
 """Prefetch in threads and batches. The contract suite covers leases, cancellation and shutdown."""
 
 import threading
-import time
 from datetime import timedelta
 
 import pytest
@@ -11,7 +10,7 @@ from servers import PATIENCE
 
 from corndogs_client import Client, Submit, Worker
 from corndogs_client._runtime import event_loops
-from corndogs_client._worker import link
+from corndogs_client._worker import leases
 
 
 def test_invalid_prefetch_is_rejected():
@@ -34,13 +33,13 @@ def test_prefetched_tasks_wait_for_a_thread_in_order(server):
         tasks = await client.submit_many([Submit("q", number, priority=-number) for number in range(6)])
         worker = Worker(client, "q", handler, concurrency=1, prefetch=3)
         async with running(worker):
-            await until(lambda: begun and len(worker._link.held()) == 4, "the prefetched tasks")
+            await until(lambda: begun and len(worker._link.leases.held()) == 4, "the prefetched tasks")
             # Unlike a task that has a slot, a prefetched one is not released when it doesn't start.
-            for held in worker._link.held():
-                held.arrived -= 2 * link._BLOCKED_S
+            for held in worker._link.leases.held():
+                held.since -= 2 * leases.BLOCKED_S
             for _ in range(2):
-                checked_at = worker._link._checked_at
-                await until(lambda: worker._link._checked_at != checked_at, "the periodic check")
+                checked_at = worker._link.leases.checked_at
+                await until(lambda: worker._link.leases.checked_at != checked_at, "the periodic check")
             assert await states(client, "q") == {"submitted-working": 4, "submitted": 2}
             assert (begun, worker.held) == ([0], 1)
             proceed.set()
@@ -52,7 +51,7 @@ def test_prefetched_tasks_wait_for_a_thread_in_order(server):
 
 
 def test_a_task_that_was_sent_during_a_stall_never_starts_after_its_lease(server, monkeypatch):
-    monkeypatch.setattr(link, "_AFTER_STALL_S", 2 * PATIENCE)
+    monkeypatch.setattr(leases, "_AFTER_STALL_S", 2 * PATIENCE)
     begun, in_transit, resumed = [], threading.Event(), threading.Event()
 
     def delay(response):
@@ -70,10 +69,12 @@ def test_a_task_that_was_sent_during_a_stall_never_starts_after_its_lease(server
                 await until(in_transit.is_set, "the claim")
                 assert await client.cancel(lost.uuid)
                 # After a stall, the periodic check runs before the stream is read.
-                event_loops.loop().call_soon_threadsafe(setattr, worker._link, "_checked_at", time.monotonic() - 60)
+                event_loops.loop().call_soon_threadsafe(
+                    setattr, worker._link.leases, "checked_at", event_loops.now() - 60
+                )
                 for _ in range(2):
-                    since = time.monotonic()
-                    await until(lambda since=since: worker._link._checked_at > since, "the periodic check")
+                    since = event_loops.now()
+                    await until(lambda since=since: worker._link.leases.checked_at > since, "the periodic check")
                 resumed.set()
                 later = await client.submit(Submit("q", "later"))
                 await until(lambda: archived(client, later), "the later task")
@@ -96,8 +97,8 @@ def test_a_prefetched_task_does_not_bring_a_whole_batch(app):
         await client.submit_many([work.task(number) for number in range(9)])
         worker = app.worker(concurrency=1, prefetch=1)
         async with worker.client, running(worker):
-            await until(lambda: batches and len(worker._link.held()) == 4, "the prefetched task")
-            assert worker._link.free() == 0
+            await until(lambda: batches and len(worker._link.leases.held()) == 4, "the prefetched task")
+            assert worker._link.leases.free() == 0
             assert await states(client, app.name) == {"submitted-working": 4, "submitted": 5}
             proceed.set()
             await until(lambda: len(batches) == 3, "all batches")

@@ -12,9 +12,11 @@ from collections import Counter
 from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from driving import SECOND, address, archived, drive, running, states, take_away, until
+from driving import SECOND, address, archived, drive, eventually, running, states, take_away, until
+from gate import Gate
 from servers import PATIENCE, Server
 
 from corndogs_client import (
@@ -31,6 +33,7 @@ from corndogs_client import (
     Submit,
     Worker,
     backoff,
+    gather,
 )
 
 HERE = Path(__file__).resolve().parent
@@ -585,6 +588,47 @@ def test_arguments_that_make_no_sense():
     with pytest.raises(TypeError, match="delay"):
         Retry(5)
     assert Retry(-SECOND).delay == SECOND
+
+
+def test_workers_that_handle_signals_stop_in_any_order(server):
+    async def script(client):
+        before = signal.getsignal(signal.SIGTERM)
+        workers = [Worker(client, queue, print) for queue in "ab"]
+        first, second = (asyncio.create_task(worker.run()) for worker in workers)
+        workers[0].stop()
+        await first
+        assert signal.getsignal(signal.SIGTERM) != before
+        signal.raise_signal(signal.SIGTERM)
+        await second
+        assert signal.getsignal(signal.SIGTERM) == before
+
+    drive(address(server), script)
+
+
+def test_threads_that_gevent_has_patched_are_rejected(monkeypatch):
+    monkeypatch.setitem(sys.modules, "gevent.monkey", SimpleNamespace(is_module_patched={"threading": True}.get))
+    with pytest.raises(ValueError, match="gevent"):
+        Worker(Client(), "q", print)
+
+
+def test_gather_works_without_a_stream(server):
+    async def script(client):
+        task = await client.submit(Submit("q"))
+        async with running(Worker(client, "q", lambda job: gather([Submit("part"), Submit("part")]))):
+            assert not (await until(lambda: was_tried(client, task), "an end")).last_error
+        assert await states(client, "part") == {"submitted": 2}
+
+    with Gate(server.port) as gate:
+        gate.reject_streams()
+        drive(gate.address, script)
+
+
+def test_a_functions_backoff_applies_to_a_task_without_one(app):
+    app.task(name="divide", backoff=RetryBackoff(600 * SECOND))(lambda: 1 / 0)
+    task = app.client.submit(Submit(app.name, {}, retry_backoff=None))
+    with app.working():
+        back = eventually(lambda: failed(app.aclient, task))
+    assert back.not_before == back.update_time + 600 * SECOND
 
 
 def test_a_signal_stops_a_process_after_the_grace_period(server):

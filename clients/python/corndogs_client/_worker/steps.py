@@ -12,8 +12,8 @@ from .._runtime import event_loops
 from .._status import Code
 from .._transport.nodes import Nodes
 from ..job import Retry
-from .held_task import HeldTask
-from .reporter import PERMANENT, Reporter
+from .held_task import HeldTask, Lease
+from .reporter import Reporter, is_permanent
 
 _MAX_MESSAGE_BYTES = 4 << 20
 _RETRY = timedelta(seconds=2)
@@ -52,16 +52,22 @@ class ServerStore:
         return asyncio.run_coroutine_threadsafe(self._suspend(request), event_loops.loop())
 
     async def _save(self, request: SaveStepRequest) -> Sequence[Step]:
-        return (await self._send(request.name, pb.WorkAct(save_step=request))).steps
+        answer = await self._send(request.name, pb.WorkAct(save_step=request))
+        # As on the server, progress resets the count.
+        self._held.message.failed_attempts = 0
+        return answer.steps
 
     async def _suspend(self, request: pb.SuspendTaskRequest) -> Sequence[Step]:
-        self._held.is_suspending = True
+        if self._held.lease is Lease.HELD:
+            self._held.lease = Lease.SUSPENDING
         try:
             answer = await self._send(request.waits[0].name, pb.WorkAct(suspend=request))
         finally:
-            self._held.is_suspending = False
+            if self._held.lease is Lease.SUSPENDING:
+                self._held.lease = Lease.HELD
         if answer.suspended:
-            self._held.settle()
+            self._held.lease = Lease.SETTLED
+            self._held.unwind()
             raise errors.Suspended("the task is suspended")
         is_truncated = len(answer.steps) < (len(request.waits) if request.wait_for_all else 1)
         return await load(self._nodes, request.uuid) if is_truncated else answer.steps
@@ -71,14 +77,14 @@ class ServerStore:
             answer = await self._reporter.deliver(self._held, act)
         except errors.CorndogsError as error:
             why = f"step {name!r}: {error}"
-            if error._code is Code.UNIMPLEMENTED:
+            if error._code is Code.UNIMPLEMENTED and error.reason != "gateway":
                 raise errors.StepError(f"step {name!r}: the server is too old to support durable steps") from None
-            # A cluster that is being upgraded uses the same code as for a lost lease.
-            if isinstance(error, PERMANENT) or (isinstance(error, errors.LeaseLost) and "version" in str(error)):
+            if is_permanent(error) or error.reason == "cluster_version":
                 raise errors.StepError(why, error.code) from None
             # If a step's value is lost, the step is paid for again, which must not repeat indefinitely.
             raise errors.Suspended(why) from Retry(_RETRY, why, counts=act.HasField("save_step"))
         if answer is None:
-            self._held.settle()
+            self._held.lease = Lease.SETTLED
+            self._held.unwind()
             raise errors.Suspended("the task no longer exists")
         return answer

@@ -1,0 +1,268 @@
+"""Manages a worker's tasks: starts them, extends their leases, enforces their time limits, and reports their outcomes.
+
+All of this runs in the I/O loop. No handler runs there, so none can block it.
+"""
+
+import asyncio
+import math
+from collections.abc import Coroutine
+from datetime import timedelta
+from typing import Any, Protocol
+
+from .. import _legacy, errors
+from .._proto import corndogs_pb2 as pb
+from .._protocol import wire
+from .._runtime import event_loops, logs
+from .._steps.journal import Journal, Store
+from ..client import Client
+from ..job import Retry
+from . import outcomes, steps
+from .handler import Handler
+from .held_task import HeldTask, Lease, State
+from .reporter import Reporter
+from .session import Session
+from .slots import Slots
+
+log = logs.logger()
+
+# A task that has a slot and doesn't start within this time is released. Shorter delays may be a busy event loop.
+BLOCKED_S = 2.0
+# The number of extensions per lease duration, so that two may fail.
+_EXTENSIONS = 3
+# The interval between lease checks, and the minimum number of checks within a short lease.
+_TICK_S = 0.25
+_TICKS_PER_LEASE = 12
+_PROGRESS_INTERVAL_S = 1.0
+# For this long after the process has stalled, arriving tasks may have been sent before or during the stall.
+_AFTER_STALL_S = 1.0
+# On an ordered queue, a lingering batch blocks the next tasks of its keys.
+_ORDERED_LINGER_S = 0.05
+
+
+class Runner(Protocol):
+    """Runs the functions of tasks. Its methods are called in the I/O loop, and must not block."""
+
+    can_kill: bool
+    """Whether it can stop any function. An attempt is then reported only after its function has stopped."""
+
+    def start(self, tasks: list[HeldTask]) -> None:
+        """Runs a task or a batch, between the `begin` and the `end` of each task."""
+
+    def cancel(self, held: HeldTask) -> None:
+        """Asks a task's function to stop."""
+
+    def abandon(self, held: HeldTask) -> None:
+        """Ends a task whose function has not stopped when asked."""
+
+    def close(self) -> None:
+        """Frees its resources."""
+
+
+class Leases:
+    """The tasks that a worker holds."""
+
+    def __init__(
+        self, client: Client, claim: pb.GetNextTaskRequest, concurrency: int, prefetch: int, handler: Handler[Any]
+    ) -> None:
+        self.runner: Runner = handler
+        self.slots = Slots(concurrency, prefetch, self._run)
+        self.session = Session(client._nodes, claim, self, concurrency, prefetch)
+        self.reporter = Reporter(self.session)
+        self.is_stopping = False
+        self.is_blocked = False
+        """Whether the application's event loop is unresponsive."""
+        self.jobs: set[asyncio.Task[None]] = set()
+        self.checked_at = event_loops.now()
+        self.tick_s = min(_TICK_S, claim.override_timeout / _TICKS_PER_LEASE)
+        self._client = client
+        self._lease_s = claim.override_timeout
+        self._policy = handler.policy
+        self._held: dict[tuple[str, int], HeldTask] = {}
+        self._doubt_leases_until = 0.0
+
+    def held(self) -> list[HeldTask]:
+        return list(self._held.values())
+
+    def free(self) -> int:
+        return 0 if self.is_blocked or self.is_stopping else self.slots.free()
+
+    def take(self, message: pb.Task, is_late: bool = False) -> None:
+        # The task may have arrived at any time since the last check.
+        held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))
+        self._held[held.task.uuid, held.task.attempt] = held
+        is_late = is_late or held.since < self._doubt_leases_until
+        if is_late or held.task.step_count or _legacy.may_omit_failures(message, self.session.server.capabilities):
+            self.slots.add(held, 0)
+            self._spawn(self._load(held, is_late))
+        else:
+            self._schedule(held)
+        if self.is_stopping or (self.is_blocked and held.is_coroutine):
+            held.withdraw()
+
+    def lose(self, uuid: str, attempt: int) -> None:
+        held = self._held.get((uuid, attempt))
+        if held is None or held.lease is not Lease.HELD:
+            return
+        held.lease = Lease.EXPIRED if event_loops.now() >= held.until else Lease.LOST
+        if held.withdraw():
+            log.warning("task %s: lease lost before the handler started", uuid)
+        else:
+            log.warning("task %s: lease lost; abandoning the attempt", uuid)
+            if held.state is State.RUNNING:
+                self.runner.cancel(held)
+
+    def store(self, held: HeldTask) -> Store:
+        """Returns the storage of a task's durable steps."""
+        return steps.ServerStore(self._client._nodes, self.reporter, held)
+
+    def journal(self, held: HeldTask) -> Journal:
+        return Journal(self.store(held), self._client._codec, held.steps)
+
+    async def _load(self, held: HeldTask, is_late: bool) -> None:
+        server = self.session.server
+        try:
+            await server.legacy.count_failures(held.message, server.capabilities, held.policy.batch is not None)
+            if held.task.step_count:
+                held.steps = await steps.load(server.nodes, held.task.uuid)
+                # The values are also empty if the task has just been canceled.
+                is_late = is_late or not any(step.value for step in held.steps)
+        except errors.CorndogsError as error:
+            _postpone(held, f"cannot load the task's steps: {error}")
+        if is_late and held.state is State.LOADING:
+            await self._extend(held)
+        if held.state is State.LOADING:
+            self._schedule(held)
+
+    def _schedule(self, held: HeldTask) -> None:
+        held.state = State.WAITING
+        if held.policy.batch is not None and not held.message.failed_attempts:
+            held.batch = held.policy.batch
+            self.session.notify_free()
+        self.slots.add(held, _ORDERED_LINGER_S if "ordered_queues" in self.session.server.capabilities else math.inf)
+
+    def _run(self, tasks: list[HeldTask]) -> None:
+        now = event_loops.now()
+        for held in tasks:
+            held.state, held.since = State.STARTING, now
+            if self.is_stopping or now > held.start_by:
+                held.withdraw()
+        try:
+            if tasks := [held for held in tasks if held.state is State.STARTING]:
+                self.runner.start(tasks)
+        except RuntimeError as error:
+            # The system can't start another thread.
+            for held in tasks:
+                _postpone(held, str(error))
+
+    def ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
+        act = held.timeout_failure or act
+        is_done = act is not None and act.HasField("complete")
+        self._spawn(self._finish(held, act, is_done))
+        # A next task may have to wait for capacity in its queue.
+        self.slots.end(
+            held, act is not None and is_done and not held.is_lost and not act.complete.HasField("next_task")
+        )
+
+    async def _finish(self, held: HeldTask, act: pb.WorkAct | None, is_done: bool) -> None:
+        try:
+            if held.timeout_report is not None:
+                await held.timeout_report
+            # Finished work is sent even without a lease: the server decides by the attempt whether it counts.
+            elif held.lease is not Lease.SETTLED and (is_done or not held.is_lost):
+                await self.reporter.report(held, act)
+        except Exception:
+            log.exception("%s: processing failed unexpectedly", held)
+        finally:
+            del self._held[held.task.uuid, held.task.attempt]
+            self.slots.remove(held)
+            self.session.notify_free()
+
+    def check(self, now: float, stalled_s: float) -> None:
+        """Enforces all deadlines, and sends heartbeats. Must be called every `tick_s`."""
+        self.checked_at = now
+        if stalled_s > self._lease_s / _EXTENSIONS:
+            self._doubt_leases_until = now + _AFTER_STALL_S
+        for held in self.held():
+            if held.state is State.RUNNING:
+                self._check_time_limit(held, now)
+            if held.lease in (Lease.HELD, Lease.SUSPENDING) and held.state is not State.REPORTING:
+                self._check_lease(held, now)
+            if now > held.start_by:
+                held.withdraw()
+            if held.state is State.STARTING and not self.runner.can_kill:
+                held.since += stalled_s
+                if now - held.since > BLOCKED_S and held.withdraw():
+                    log.warning("%s: released because it could not be started within %g s", held, BLOCKED_S)
+        self.session.stream.check_timeouts(now)
+
+    def _check_lease(self, held: HeldTask, now: float) -> None:
+        if now >= held.until:
+            self.lose(held.task.uuid, held.task.attempt)
+        elif self._expiry(now) - held.until > self._lease_s / _EXTENSIONS and not held.is_extending:
+            self._spawn(self._extend(held))
+        if held.progress is not None and now - held.reported_at >= _PROGRESS_INTERVAL_S:
+            held.reported_at = now
+            self._spawn(self._report_progress(held))
+
+    def _check_time_limit(self, held: HeldTask, now: float) -> None:
+        limit = held.policy.time_limit
+        if held.abandon_at is not None:
+            if now > held.abandon_at:
+                self.abandon(held)
+        elif limit is not None and now - held.began > limit.total_seconds():
+            held.timeout_failure = outcomes.failed(
+                held, TimeoutError(f"the attempt exceeded its time limit of {limit}")
+            )
+            if not self.runner.can_kill and not held.is_lost:
+                held.lease = Lease.SETTLED
+                held.timeout_report = self._spawn(self.reporter.report(held, held.timeout_failure))
+            held.unwind()
+            self.runner.cancel(held)
+
+    def abandon(self, held: HeldTask) -> None:
+        """Stops waiting for a function."""
+        log.warning("task %s: handler is still running after cancellation", held.task.uuid)
+        held.abandon_at = math.inf
+        self.runner.abandon(held)
+
+    def _expiry(self, start: float) -> float:
+        # The margin leaves time to kill the function before the server delivers its task again.
+        return start + self._lease_s - (2 * self.tick_s if self.runner.can_kill else 0)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+        job = asyncio.create_task(work)
+        self.jobs.add(job)
+        job.add_done_callback(self.jobs.discard)
+        return job
+
+    async def _extend(self, held: HeldTask) -> None:
+        asked = event_loops.now()
+        request = pb.ExtendTaskRequest(**wire.target(held.task), timeout=self._lease_s)
+        held.is_extending = True
+        if await self._heartbeat(held, request):
+            held.until = self._expiry(asked)
+        held.is_extending = False
+
+    async def _report_progress(self, held: HeldTask) -> None:
+        progress, held.progress = held.progress, None
+        if progress is not None and not await self._heartbeat(held, wire.progress_request(held.task, progress)):
+            held.progress = held.progress or progress
+
+    async def _heartbeat(self, held: HeldTask, request: pb.ExtendTaskRequest) -> bool:
+        try:
+            if await self.session.send(held, pb.WorkAct(extend=request), held.until - event_loops.now()):
+                return True
+        except errors.LeaseLost:
+            pass
+        except errors.CorndogsError as error:
+            if not request.only_progress and (error.reason != "disk_full" or self.reporter.full_notice.is_due()):
+                log.warning("task %s: cannot extend the lease: %s", held.task.uuid, error)
+            return False
+        # A heartbeat that the task's own outcome has overtaken says nothing about the lease.
+        if held.state is not State.REPORTING:
+            self.lose(held.task.uuid, held.task.attempt)
+        return False
+
+
+def _postpone(held: HeldTask, why: str) -> None:
+    held.end(outcomes.failed(held, Retry(timedelta(seconds=1), why, counts=False)))

@@ -1,0 +1,63 @@
+"""A worker's connection to the server: a stream if possible, and unary calls otherwise."""
+
+import asyncio
+import functools
+from uuid import uuid4
+
+from .. import _legacy, errors
+from .._proto import corndogs_pb2 as pb
+from .._runtime import logs
+from .._status import Code
+from .._transport.nodes import Nodes
+from .held_task import HeldTask
+from .polling import Poller
+from .stream import Holder, Server, Stream
+
+log = logs.logger()
+
+_CLIENT = "python/0.3.0"
+_TOO_OLD = "gather: submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old"
+
+
+class Session:
+    """Delivers tasks to the holder, and sends its operations. Runs in the I/O loop."""
+
+    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int) -> None:
+        headers = (("corndogs-client", _CLIENT), ("corndogs-slots", str(slots)), ("corndogs-instance", uuid4().hex))
+        self.server = Server(nodes, claim)
+        self.stream = Stream(self.server, holder, (*headers, ("corndogs-prefetch", str(prefetch))))
+        self.freed = asyncio.Event()
+        """Set when the holder may have free slots."""
+        self.poller = Poller(self.server, holder, headers, self.freed)
+        self._warn_once = functools.lru_cache(1000)(lambda text: log.warning("%s", text))
+
+    def notify_free(self) -> None:
+        """Claims more tasks if the holder has free slots."""
+        self.stream.wake_writer.set()
+        self.freed.set()
+
+    async def send(self, held: HeldTask, act: pb.WorkAct, timeout_s: float | None = None) -> pb.WorkAnswer | None:
+        """Sends an operation on a task. Returns None if the task is gone; raises an error from the errors module."""
+        server = self.server
+        timeout_s = server.nodes.retry_for_s if timeout_s is None else timeout_s
+        if act.complete.further_tasks and not await server.legacy.supports("further_tasks", server.capabilities):
+            # Some older servers would silently drop the tasks.
+            raise errors.CorndogsError(_TOO_OLD, Code.UNIMPLEMENTED)
+
+        answer = None if self.stream.closed else await self.stream.act(held, act, timeout_s)
+        if answer is None:
+            answer = await self._call(held, act, timeout_s)
+        for warning in answer.warnings:
+            self._warn_once(warning)
+        if answer.code and answer.code != Code.NOT_FOUND:
+            raise errors.of(Code(answer.code), answer.message, True, answer.reason)
+        return None if answer.code else answer
+
+    async def _call(self, held: HeldTask, act: pb.WorkAct, timeout_s: float) -> pb.WorkAnswer:
+        try:
+            return await self.poller.act(_legacy.translate(act, held.message, self.server.capabilities), timeout_s)
+        except errors.CorndogsError as error:
+            if error._code is not Code.UNIMPLEMENTED or not act.HasField("release"):
+                raise
+        # The call has failed over to an older node than the claim's.
+        return await self.poller.act(_legacy.translate(act, held.message, ()), timeout_s)
