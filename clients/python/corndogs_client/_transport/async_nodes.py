@@ -99,9 +99,7 @@ class AsyncNode:
             try:
                 return await self._call_grpc(*call, began + timeout_s - now())
             except TransportFailed as error:
-                # HTTP's error has more details, unless the address speaks gRPC and may recover.
-                speaks_grpc = error.reason or not http_error.reason
-                raise (error if speaks_grpc and error.code in RETRIED else http_error) from None
+                raise _relevant(http_error, error) from None
         self._http_worked = True
         return answer
 
@@ -149,3 +147,12 @@ class AsyncNode:
             await self._http.close(by)
         if self._grpc is not None:
             await self._grpc.close(by)
+
+
+def _relevant(http: TransportFailed, grpc: TransportFailed) -> TransportFailed:
+    """Chooses between two failures, one of which may only mean that the address doesn't accept its protocol."""
+    if grpc.reason == "message_too_large":
+        return grpc
+    if http.code in RETRIED or http.reason == "message_too_large":
+        return http
+    return grpc if not http.reason or (grpc.reason and grpc.code in RETRIED) else http

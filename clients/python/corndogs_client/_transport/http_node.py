@@ -21,8 +21,6 @@ _ONLY_HTTP2 = (
 _MAX_IDLE = 64
 # A proxy may have silently dropped a connection that has been idle for longer.
 _MAX_IDLE_S = 5.0
-# How long a reused connection may be unresponsive before a new one is opened.
-_REUSED_TIMEOUT_S = 2.0
 # A socket with a timeout of zero would not block at all.
 _MIN_TIMEOUT_S = 0.001
 
@@ -67,7 +65,7 @@ class HttpNode:
     async def call(self, method: str, request: bytes, metadata: Metadata, timeout_s: float, wait_s: float = 0) -> bytes:
         message = http_messages.request(self._host, path(method), request, metadata, timeout_s)
         reused = self._take()
-        limit_s = min(wait_s + _REUSED_TIMEOUT_S, timeout_s) if reused else timeout_s
+        limit_s = min(wait_s + reused.reuse_timeout_s, timeout_s) if reused else timeout_s
         try:
             response = await self._exchange(reused, message, max(limit_s, _MIN_TIMEOUT_S))
         except http_messages.OnlyHttp2 as error:

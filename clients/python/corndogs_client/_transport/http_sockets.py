@@ -1,6 +1,7 @@
 """The two drivers of the HTTP transport: a socket that blocks its thread, and one for event loops."""
 
 import asyncio
+import math
 import socket
 import ssl
 import threading
@@ -16,6 +17,8 @@ _RECEIVE_BYTES = 1 << 16
 class BlockingSocket:
     """A connection whose coroutines block instead of suspending. Its methods raise OSError."""
 
+    reuse_timeout_s = 2.0
+    """How long a reused connection may block its thread without a response, before a new one is opened."""
     idle_since = 0.0
     is_aborted = False
     _socket: socket.socket
@@ -60,6 +63,8 @@ class BlockingSocket:
 
 class AsyncSocket(BlockingSocket):
     """A connection without TLS. Unlike an asyncio stream, it can pass from one event loop to another."""
+
+    reuse_timeout_s = math.inf
 
     async def connect(self, address: str, tls: ssl.SSLContext | None, timeout_s: float) -> None:
         outcome: Future[Exception | None] = Future()

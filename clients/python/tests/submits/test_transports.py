@@ -4,6 +4,7 @@ import asyncio
 import os
 import socket
 import time
+from unittest.mock import AsyncMock
 
 import pytest
 from driving import SECOND, address, drive, until
@@ -29,11 +30,7 @@ GRPC = {"channel_options": [("grpc.primary_user_agent", "test")]}
     ],
 )
 def test_calls_stay_on_grpc_however_a_proxy_rejects_http(shared_server, monkeypatch, failure):
-    tries = []
-
-    async def reject(*call):
-        tries.append(call)
-        raise failure
+    reject = AsyncMock(side_effect=failure)
 
     async def script(client):
         for _ in range(3):
@@ -41,7 +38,7 @@ def test_calls_stay_on_grpc_however_a_proxy_rejects_http(shared_server, monkeypa
 
     monkeypatch.setattr(HttpNode, "call", reject)
     drive(address(shared_server), script)
-    assert len(tries) == 1
+    assert reject.call_count == 1
 
 
 def test_many_concurrent_calls_use_few_connections(shared_server):
@@ -82,9 +79,10 @@ def test_an_interrupted_blocking_caller_leaves_its_node(shared_server, monkeypat
         assert client._calls._nodes.address != first
 
 
-def test_a_gateways_status_has_the_same_meaning_over_grpc():
+def test_a_gateways_status_has_the_same_meaning_over_grpc(monkeypatch):
+    monkeypatch.setattr(HttpNode, "call", AsyncMock(side_effect=gateway.failure(404, "only gRPC is routed")))
     with Gateway(413, "") as front, pytest.raises(ResourceExhausted, match="413") as rejected:
-        drive(front.address, Client.counts, **GRPC)
+        drive(front.address, Client.counts)
     assert (rejected.value.reason, len(front.times)) == ("message_too_large", 1)
 
 
