@@ -73,3 +73,17 @@ export class Semaphore {
     });
   }
 }
+
+/** A one-time event. */
+export class Latch {
+  isSet = false;
+  #resolve = () => {};
+  readonly promise = new Promise<void>((resolve) => {
+    this.#resolve = resolve;
+  });
+
+  set(): void {
+    this.isSet = true;
+    this.#resolve();
+  }
+}

@@ -32,10 +32,13 @@ export class CorndogsError extends BrandedError {
   static override readonly kind: string = "CorndogsError";
   /** The code of the Connect protocol, such as `invalid_argument`. */
   readonly code: string;
+  /** The machine-readable reason, such as `queue_full`, or `gateway` for a proxy's response. Default: the code. */
+  readonly reason: string;
 
-  constructor(message: string, code: string, options?: { cause?: unknown }) {
+  constructor(message: string, code: string, options?: { cause?: unknown; reason?: string }) {
     super(message, options);
     this.code = code;
+    this.reason = options?.reason || code;
   }
 }
 
@@ -185,11 +188,6 @@ export function isRetryable(code: string): boolean {
   return ["unavailable", "unknown", "deadline_exceeded", "canceled"].includes(code);
 }
 
-/** Whether a request was rejected because the server is too old to know one of its fields. */
-export function isUnknownField(error: unknown, field: string): boolean {
-  return error instanceof InvalidArgument && error.message.includes(`unrecognized field name '${field}'`);
-}
-
 const BY_CODE = new Map<string, typeof CorndogsError>([
   ["invalid_argument", InvalidArgument],
   ["already_exists", AlreadyExists],
@@ -201,7 +199,7 @@ const BY_CODE = new Map<string, typeof CorndogsError>([
 ]);
 
 /** The error for a code. */
-export function errorOf(code: string, message: string, options?: { cause?: unknown }): CorndogsError {
+export function errorOf(code: string, message: string, options?: { cause?: unknown; reason?: string }): CorndogsError {
   return new (BY_CODE.get(code) ?? CorndogsError)(message, code, options);
 }
 

@@ -1,12 +1,14 @@
 /** Sends single HTTP requests and interprets their responses. */
 
 import { CODES, type CorndogsError, errorOf } from "./errors.js";
+import { reasonOf } from "./legacy.js";
 import type { ClientOptions } from "./settings.js";
 
 export interface HttpResponse {
   status: number;
   body: string;
   retryAfter?: string | null;
+  location?: string | null;
 }
 
 /** A request in flight. */
@@ -44,7 +46,8 @@ export function postByFetch(ownFetch: ClientOptions["fetch"]): Post {
       signal,
       redirect: "manual",
     });
-    return { status: response.status, body: await response.text(), retryAfter: response.headers?.get("retry-after") };
+    const [retryAfter, location] = ["retry-after", "location"].map((name) => response.headers?.get(name));
+    return { status: response.status, body: await response.text(), retryAfter, location };
   });
 }
 
@@ -68,9 +71,17 @@ export function withoutUndefined(options: object = {}): object {
 function codeOf(status: number): string {
   if (status === 401) return "unauthenticated";
   if (status === 403) return "permission_denied";
-  if (status === 404 || status === 501 || status === 505) return "unimplemented";
-  if (status === 413) return "resource_exhausted";
-  return status === 408 || status === 429 || status >= 500 ? "unavailable" : "internal";
+  if ([404, 405, 501, 505].includes(status)) return "unimplemented";
+  if (status === 413 || status === 431) return "resource_exhausted";
+  if ([408, 425, 429].includes(status) || status >= 500) return "unavailable";
+  return status >= 300 ? "invalid_argument" : "internal";
+}
+
+/** Converts a rejection by the server, whose code is a name or a gRPC number. */
+export function rejectionOf({ code, message, reason }: { code?: unknown; message?: unknown; reason?: unknown }): CorndogsError {
+  const name = typeof code === "string" ? code : (CODES[Number(code)] ?? "internal");
+  const text = String(message || name);
+  return errorOf(name, text, { reason: reason ? String(reason) : reasonOf(name, text) });
 }
 
 /** Parses a JSON object. Returns `undefined` if the text isn't one. */
@@ -84,10 +95,13 @@ export function objectIn(text: string): Record<string, unknown> | undefined {
 }
 
 /** Converts an unsuccessful or unexpected response to an error. */
-export function errorOfResponse({ status, body, retryAfter }: HttpResponse): CorndogsError {
-  const { code, message } = objectIn(body) ?? {};
-  if (typeof code === "string" && CODES.includes(code)) return errorOf(code, String(message ?? code));
-  const error = errorOf(codeOf(status), `HTTP ${status}, not a Corndogs response: ${body.slice(0, 200).trim()}`);
+export function errorOfResponse({ status, body, retryAfter, location }: HttpResponse): CorndogsError {
+  const rejection = objectIn(body) ?? {};
+  if (CODES.includes(rejection.code as string)) return rejectionOf(rejection);
+  const code = codeOf(status);
+  const detail = location ? `a redirect to ${location}` : body.slice(0, 200).trim();
+  const reason = code === "resource_exhausted" ? "message_too_large" : "gateway";
+  const error = errorOf(code, `HTTP ${status}, not a Corndogs response: ${detail}`, { reason });
   if (status === 429 || (status === 503 && retryAfter)) {
     const ms = Number(retryAfter ?? 0) * 1000 || (/GMT/.test(retryAfter ?? "") ? Date.parse(retryAfter ?? "") - Date.now() : 0);
     retryDelays.set(error, Math.min(Math.max(ms || 0, 1000), MAX_RETRY_AFTER_MS));

@@ -2,7 +2,7 @@
 
 import type { Connection } from "./connection.js";
 import { milliseconds, type Span, seconds } from "./duration.js";
-import { isUnknownField } from "./errors.js";
+import { isUnknownField } from "./legacy.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { checkNames, int64 } from "./requests.js";
 import * as wire from "./wire.js";

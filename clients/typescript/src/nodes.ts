@@ -35,6 +35,8 @@ export interface Policy extends ChangeOptions {
   mayShare?: boolean;
   /** The value that the server may return instead of a submitted payload. */
   placeholder?: string;
+  /** The caller handles `disk_full` itself. */
+  failsIfDiskFull?: boolean;
   /** Called before each retry. */
   onRetry?: () => void;
 }
@@ -80,9 +82,13 @@ export class Nodes implements Caller {
   readonly #submits: SharedSubmits | undefined;
   readonly #post: Post;
   readonly #log: Logger;
+  readonly #tryMs: number;
   #longPolls = 0;
   #multiplexFrom = 0;
   #preferred: number;
+  #responses = 0;
+  /** The tries on the preferred node that callers have aborted since its last response. */
+  #abortedTries = 0;
   #silentSince: number | undefined;
   #saidAt: number | undefined;
 
@@ -99,6 +105,7 @@ export class Nodes implements Caller {
     this.token = new Token(settings, log);
     this.#post = post;
     this.#log = log;
+    this.#tryMs = Math.min(settings.tryTimeoutMs, settings.retryForMs / 3);
     this.#preferred = Math.floor(Math.random() * settings.addresses.length);
   }
 
@@ -133,7 +140,7 @@ export class Nodes implements Caller {
       const options = {
         post: this.#multiplexed,
         shown: this.token.header(),
-        limitMs: this.settings.tryTimeoutMs + waitMs,
+        limitMs: this.#tryMs + waitMs,
         signal,
       };
       const answer = await this.tryOnce(this.#preferred, method, JSON.stringify(request), options);
@@ -156,12 +163,10 @@ export class Nodes implements Caller {
     const call = { method, body, key, placeholder, waitMs, end, signal };
     for (let tries = 1; ; tries++) {
       signal?.throwIfAborted();
-      const submit = request as wire.Submit;
-      const isShared = tries === 1 && policy.mayShare && this.#submits?.accepts(call, submit);
-      const shared = isShared ? await this.#submits?.add(call, submit) : undefined;
-      const { node, shown, answer } = shared ?? (await (waitMs ? this.#send(call) : this.#sendWhenFree(call)));
+      const submit = tries === 1 && policy.mayShare ? (request as wire.Submit) : undefined;
+      const { node, shown, answer } = await this.#try(call, submit);
       const isError = answer instanceof CorndogsError;
-      if (!isError || !(isRetryable(answer.code) || (answer.code === "unauthenticated" && this.token.isNewerThan(shown)))) {
+      if (!isError || !this.#mayRetry(answer, shown, policy)) {
         this.answered(node);
         if (isError) throw answer;
         return answer as Response;
@@ -171,22 +176,46 @@ export class Nodes implements Caller {
       if (performance.now() + pauseMs >= end) {
         const time = `${tries} tries in ${((performance.now() - began) / 1000).toFixed(1)} s`;
         const message = `cannot reach a server at ${this.settings.addresses.join(", ")} (${time}): ${answer.message}`;
-        throw errorOf("unavailable", message, { cause: answer });
+        throw errorOf("unavailable", message, {
+          cause: answer,
+          reason: answer.code === "unavailable" ? answer.reason : undefined,
+        });
       }
       await sleep(pauseMs, signal);
       policy.onRetry?.();
     }
   }
 
-  async #sendWhenFree(call: EncodedCall): Promise<Tried> {
-    call.signal?.throwIfAborted();
-    return this.#sockets.run(() => this.#send(call), call.signal);
+  #mayRetry({ code, reason }: CorndogsError, shown: string | undefined, { failsIfDiskFull }: Policy): boolean {
+    if (code === "unauthenticated") return this.token.isNewerThan(shown);
+    return isRetryable(code) && !(failsIfDiskFull && reason === "disk_full");
+  }
+
+  /** Makes one try. If `submit` is given, it may share a message. */
+  async #try(call: EncodedCall, submit: wire.Submit | undefined): Promise<Tried> {
+    const [node, responses] = [this.#preferred, this.#responses];
+    try {
+      const shared = submit && this.#submits?.accepts(call, submit) && (await this.#submits.add(call, submit));
+      if (shared) return shared;
+      call.signal?.throwIfAborted();
+      return await (call.waitMs ? this.#send(call) : this.#sockets.run(() => this.#send(call), call.signal));
+    } finally {
+      // Callers with short deadlines would otherwise never leave a frozen node. A silent long poll is weaker evidence.
+      const wasSilent = call.signal?.aborted && node === this.#preferred && responses === this.#responses;
+      if (wasSilent && ++this.#abortedTries >= (call.waitMs ? 3 : 2)) this.#leave(node);
+    }
+  }
+
+  #leave(node: number): void {
+    if (this.#preferred !== node) return;
+    this.#preferred = (node + 1) % this.settings.addresses.length;
+    this.#abortedTries = 0;
   }
 
   /** Makes one try on the preferred node. */
   async #send({ method, body, key, placeholder, waitMs, end, signal }: EncodedCall): Promise<Tried> {
     const [node, shown] = [this.#preferred, this.token.header()];
-    const limitMs = Math.min(this.settings.tryTimeoutMs + waitMs, Math.max(end - performance.now(), 1));
+    const limitMs = Math.min(this.#tryMs + waitMs, Math.max(end - performance.now(), 1));
     return { node, shown, answer: await this.tryOnce(node, method, body, { key, placeholder, shown, limitMs, signal }) };
   }
 
@@ -231,12 +260,15 @@ export class Nodes implements Caller {
   answered(node: number): void {
     if (this.#saidAt !== undefined) this.#log.info(`the server at ${this.settings.addresses[node]} is reachable again`);
     this.#silentSince = this.#saidAt = undefined;
+    if (node !== this.#preferred) return;
+    this.#responses++;
+    this.#abortedTries = 0;
   }
 
   /** Records that a node failed, and fails over to the next one. Returns the delay before the next try. */
   failed(node: number, why: CorndogsError, tries: number): number {
     const { addresses } = this.settings;
-    if (this.#preferred === node) this.#preferred = (node + 1) % addresses.length;
+    this.#leave(node);
     const now = performance.now();
     this.#silentSince ??= now;
     if (now - this.#silentSince >= NEWS_MS && now - (this.#saidAt ?? -Infinity) >= REMIND_MS) {
@@ -244,6 +276,7 @@ export class Nodes implements Caller {
       const at = addresses.join(", ");
       let what = `cannot reach a server at ${at} (start one with \`corndogs run\`)`;
       if (isRejection(why.code)) what = `the server at ${at} rejected this client`;
+      else if (why.reason === "disk_full") what = `the server at ${at} is out of disk space`;
       else if (retryDelayOf(why)) what = `the gateway at ${at} is throttling requests`;
       this.#log.warn(`${what}; retrying: ${why.message}`);
     }

@@ -1,6 +1,8 @@
 /** Queue settings and statistics. */
 
 import { type Span, seconds } from "./duration.js";
+import { errorOf } from "./errors.js";
+import { isUnknownField } from "./legacy.js";
 import type { Caller, CallOptions, ChangeOptions } from "./nodes.js";
 import { backoffOf, checkNames, int64 } from "./requests.js";
 import type { Backoff } from "./types.js";
@@ -10,7 +12,9 @@ import * as wire from "./wire.js";
 export interface QueueSettings {
   /** The concurrency limit: the maximum number of in-flight tasks across all workers. */
   maxInFlight: number;
-  /** The rate limit: the maximum number of tasks that start per second. */
+  /** At most `amount` tasks start in any period of `per`. It replaces `maxClaimsPerSecond`, and `null` removes both. */
+  rateLimit?: { amount: number; per: Span } | null;
+  /** The average number of tasks that start per second. Unlike `rateLimit`, it allows bursts of up to twice as many. */
   maxClaimsPerSecond: number;
   /** The maximum number of waiting tasks; further submits throw {@link ResourceExhausted}. */
   maxWaiting: number;
@@ -54,12 +58,23 @@ export interface PauseOptions extends ChangeOptions {
 }
 
 const COUNTS = ["maxInFlight", "maxWaiting", "maxInFlightPerGroup", "maxWaitingPerGroup", "defaultMaxAttempts"] as const;
-const OTHERS = ["maxClaimsPerSecond", "groupBy", "fair", "weights", "orderBy", "deadStopsOrder", "retention", "defaultBackoff"];
+const OTHERS = [
+  "rateLimit",
+  "maxClaimsPerSecond",
+  "groupBy",
+  "fair",
+  "weights",
+  "orderBy",
+  "deadStopsOrder",
+  "retention",
+  "defaultBackoff",
+];
 
 type WireSettings = Partial<Record<(typeof COUNTS)[number] | "maxClaimsPerS" | "retention" | "pausedUntil", wire.Int64>> &
   Partial<Pick<QueueSettings, "groupBy" | "fair" | "orderBy" | "deadStopsOrder">> & {
     weights?: wire.Amounts;
     defaultRetryBackoff?: wire.Backoff;
+    rateLimit?: { amount?: wire.Int64; per?: wire.Int64 };
     paused?: boolean;
     pauseReason?: string;
   };
@@ -73,9 +88,15 @@ function backoffIn({ initial, cap, factorPercent, jitterPercent }: wire.Backoff)
   };
 }
 
+function rateLimitOf(limit: { amount: number; per: Span }): WireSettings["rateLimit"] {
+  // The server would read a missing amount as 0, which removes the limit.
+  return { amount: int64("rateLimit.amount", limit.amount ?? NaN), per: seconds("rateLimit.per", limit.per) };
+}
+
 function settingsIn(said: WireSettings = {}): QueueSettings {
   return {
     maxInFlight: Number(said.maxInFlight ?? 0),
+    ...(said.rateLimit && { rateLimit: { amount: Number(said.rateLimit.amount), per: { seconds: Number(said.rateLimit.per) } } }),
     maxClaimsPerSecond: Number(said.maxClaimsPerS ?? 0),
     maxWaiting: Number(said.maxWaiting ?? 0),
     groupBy: said.groupBy ?? "",
@@ -103,18 +124,24 @@ export class Queues {
   /** Changes the given settings, which apply across all workers. Returns all settings. */
   async set(queue: string, settings: Partial<QueueSettings>, options?: ChangeOptions): Promise<QueueSettings> {
     checkNames(settings, [...COUNTS, ...OTHERS]);
-    const { maxClaimsPerSecond, retention, defaultBackoff, orderBy, ...same } = settings;
+    const { rateLimit, maxClaimsPerSecond, retention, defaultBackoff, orderBy, ...same } = settings;
     const request = {
       queue,
       ...same,
       ...Object.fromEntries(COUNTS.map((name) => [name, int64(name, settings[name])])),
       maxClaimsPerS: int64("maxClaimsPerSecond", maxClaimsPerSecond),
+      rateLimit: rateLimit === null ? {} : rateLimit && rateLimitOf(rateLimit),
       retention: seconds("retention", retention),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),
       // The server treats an empty list as "unchanged".
       orderBy: orderBy?.length === 0 ? [""] : orderBy,
     };
-    return settingsIn((await this.#caller.call<{ settings?: WireSettings }>("SetQueue", request, options)).settings);
+    const response = await this.#caller.call<{ settings?: WireSettings }>("SetQueue", request, options).catch((cause) => {
+      if (!isUnknownField(cause, "rateLimit")) throw cause;
+      const message = "rateLimit: the server is too old for this setting; upgrade it, or use `limits.set`";
+      throw errorOf("failed_precondition", message, { cause, reason: "cluster_version" });
+    });
+    return settingsIn(response.settings);
   }
 
   /** Returns a queue's settings and task counts. */

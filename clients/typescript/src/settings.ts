@@ -31,7 +31,7 @@ export interface ClientOptions {
    * still has the call's idempotency key.
    */
   retryFor?: Span;
-  /** The timeout of one try on one node. Default: 5 seconds. */
+  /** The timeout of one try on one node, which also gets at most a third of `retryFor`. Default: 5 seconds. */
   tryTimeout?: Span;
   /** Default: stderr. */
   logger?: Logger;

@@ -14,6 +14,7 @@ export const MAX_BATCH = 1000;
 export const MAX_SUBMIT_BYTES = 4 << 20;
 /** The duration of one long poll. Together with the timeout of a try, it detects a dead connection within 15 s. */
 export const MAX_WAIT_MS = 8000;
+export const MAX_DELAY_S = 365 * 86_400;
 
 export interface Backoff {
   initial?: Int64;
@@ -49,6 +50,7 @@ export interface Task extends Common {
   autoTargetState?: string;
   submitTime?: Int64;
   updateTime?: Int64;
+  startBy?: Int64;
   attempt?: Int64;
   failedAttempts?: Int64;
   stepCount?: Int64;
@@ -75,6 +77,7 @@ export interface SubmitResult {
   existing?: boolean;
   code?: number;
   message?: string;
+  reason?: string;
 }
 
 /** The result of a task, or the reason why it is missing. */
@@ -101,7 +104,23 @@ export interface Complete extends Outcome {
   furtherTasks?: Submit[];
 }
 
-export interface Fail {
+export type Lease = Pick<Task, "uuid" | "attempt">;
+
+/** The retry policy for a task that has none of its own. */
+export interface Fallback {
+  fallbackBackoff?: Backoff;
+  fallbackMaxAttempts?: number;
+}
+
+export interface Release {
+  hasBegun?: boolean;
+  used?: Amounts;
+  cause?: "RELEASE_CAUSE_UNKNOWN_FUNCTION" | "RELEASE_CAUSE_INVALID_ARGUMENTS";
+  message?: string;
+}
+
+export interface Fail extends Fallback {
+  used?: Amounts;
   message: string;
   retryAfter?: number;
   notTried?: boolean;
@@ -125,16 +144,26 @@ export interface Wait {
   isSleep?: boolean;
 }
 
+/** A worker's operation on a task. */
+export interface Operation {
+  kind: "complete" | "fail" | "release" | "extend" | "update" | "saveStep" | "suspend";
+  task: Task;
+  request: object;
+  /** The idempotency key: a resent operation gets its original response. */
+  key?: string;
+}
+
 /** The fields of the response to a successful worker operation. */
 export interface Answer {
   warnings?: string[];
   steps?: Step[];
   suspended?: boolean;
+  state?: string;
 }
 
 /** Whether a failure of the running attempt makes the task dead. */
-export function isLastAttempt({ maxAttempts = 0, failedAttempts = 0 }: Task): boolean {
-  return Number(maxAttempts) > 0 && Number(failedAttempts) + 1 >= Number(maxAttempts);
+export function isLastAttempt({ maxAttempts, failedAttempts = 0 }: Task, fallbackMaxAttempts = Infinity): boolean {
+  return Number(failedAttempts) + 1 >= (Number(maxAttempts) || fallbackMaxAttempts);
 }
 
 /** Converts nanoseconds since 1970 to a `Date`; 0 becomes `undefined`. */

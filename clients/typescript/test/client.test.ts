@@ -137,6 +137,10 @@ describe("a client", { concurrency: true }, () => {
     const settings = await client.queues.set("set", { ...wanted, retention: { days: 1 } });
     assert.deepEqual(settings, { ...settings, ...wanted, retention: { seconds: 86_400 } });
     assert.equal((await client.queues.set("set", { defaultBackoff: null })).defaultBackoff, null);
+    const rateLimit = { amount: 20, per: { seconds: 2 } };
+    const limited = await client.queues.set("rate", { rateLimit });
+    assert.deepEqual((await client.queues.set("rate", limited)).rateLimit, rateLimit);
+    assert.equal((await client.queues.set("rate", { rateLimit: null })).rateLimit, undefined);
     assert.deepEqual((await client.queues.set("ordered", { orderBy: ["org"] })).orderBy, ["org"]);
     assert.deepEqual((await client.queues.set("ordered", { orderBy: [] })).orderBy, []);
 

@@ -5,7 +5,7 @@ import { after, describe, test } from "node:test";
 import { Client, defineTask, type TaskOptions } from "corndogs-client";
 import { startServer } from "corndogs-client/testing";
 import { Worker } from "corndogs-client/worker";
-import { Latch } from "../src/link/transport.js";
+import { Latch } from "../src/abort.js";
 import { recorder, until, working } from "./helpers.js";
 
 const server = await startServer();
@@ -64,6 +64,24 @@ describe("a worker with prefetch", { concurrency: true }, () => {
         .map(({ uuid }) => [uuid, undefined])
         .sort(),
     );
+  });
+
+  test("does not start a task that expired behind a blocking handler", async (t) => {
+    const { definition, tasks } = await backlog("expiry", 1);
+    const [begun, go] = [[] as number[], new Latch()];
+    const worker = new Worker(client, { concurrency: 1, prefetch: 1 }).handle(definition, async ({ n }) => {
+      begun.push(n);
+      await go.promise;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500);
+    });
+    working(t, worker);
+    await until(() => begun.length);
+    const late = await client.submit(definition, { n: 1 }, { expiresIn: { seconds: 1 } });
+    await until(async () => (await client.get(late))?.state !== "submitted");
+    go.set();
+    await assert.rejects(client.result(late), { state: "expired" });
+    await client.result(tasks[0] ?? "");
+    assert.deepEqual(begun, [0]);
   });
 
   test("buffers tasks for batch handlers", async (t) => {

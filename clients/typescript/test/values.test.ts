@@ -4,8 +4,6 @@ import { Client, defineTask, type Schema } from "corndogs-client";
 import { inPlace } from "corndogs-client/testing";
 import { Worker } from "corndogs-client/worker";
 import * as z from "zod";
-import type { ToLink } from "../src/link/messages.js";
-import { OfferRunner } from "../src/worker/task-runner.js";
 import { recorder } from "./helpers.js";
 
 const log = recorder();
@@ -78,21 +76,4 @@ test("rounding and forgotten tasks are logged once", async () => {
   await assert.rejects(client.limits.set("sms", { per: { milliseconds: 100 } }));
   for (const text of ["costs.usd: fractions", "did not submit it", "per is rounded"])
     assert.equal(log.lines.filter((line) => line.includes(text)).length, 1, text);
-});
-
-test("input that stays invalid eventually makes its task dead", async () => {
-  const { handlers } = new Worker(client).handle(defineTask("strict", { input: z.object({ n: z.number() }) }), () => {});
-  const sent: ToLink[] = [];
-  const context = {
-    client,
-    handlers,
-    log,
-    cells: { ids: Int32Array.of(1), deadlines: BigInt64Array.of(2n ** 62n) },
-    stopping: new AbortController().signal,
-    step: () => assert.fail(),
-    send: (message: ToLink) => sent.push(message),
-  };
-  const tasks = [1499, 1500].map((attempt) => ({ uuid: "", queue: "default", attempt }));
-  await new OfferRunner(context, { kind: "offer", id: 1, slot: 0, tasks }).run();
-  assert.match(JSON.stringify(sent), /"retryAfter":60.*no worker accepted the input.*"retryAfter":-1/);
 });

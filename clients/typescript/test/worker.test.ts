@@ -262,6 +262,38 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.deepEqual([sizes, (await client.get(invalid))?.failedAttempts], [[3, 1, 1, 1], 0]);
   });
 
+  test("gives each entry of Promise.allSettled its outcome", async (t) => {
+    const settle = defineTask<{ n: number }, unknown>("settle", { queue: "settled", maxAttempts: 1, keepResult: true });
+    const verdict = { status: "rejected", reason: "spam" };
+    const tasks = await client.submitMany([0, 1, 2, 3, 4].map((n) => settle.with({ n }, { keepResult: n !== 2 })));
+    const worker = new Worker(client).handleBatch(settle, { size: 5, linger: { hours: 1 } }, async () => [
+      ...(await Promise.allSettled([7, Promise.reject(new Error("down")), Promise.reject("down")])),
+      verdict,
+      Dead,
+    ]);
+    working(t, worker);
+    const outcomes = await Promise.all(tasks.map((task) => client.result(task).catch(({ state }) => state)));
+    assert.deepEqual(outcomes, [7, "dead", "dead", verdict, "dead"]);
+  });
+
+  test("applies a definition's retry policy to a task that has none, and reports its death", async (t) => {
+    const once = defineTask("once", { queue: "declared", maxAttempts: 1 });
+    const slow = defineTask("slow", { queue: "declared", backoff: { initial: { hours: 1 } } });
+    const dead: string[] = [];
+    const worker = new Worker(client, { onDead: ({ name }) => dead.push(name) });
+    working(
+      t,
+      worker.handle(once, () => assert.fail()).handle(slow, () => assert.fail()),
+    );
+    type Found = { task: { uuid: string; notBefore: string; updateTime: string }; isDelayed?: boolean };
+    const submit = (name: string) => client.call<Found>("SubmitTask", { queue: "declared", metadata: { function: name } });
+    const { uuid } = (await submit("slow")).task;
+    await submit("once");
+    await until(async () => dead.length && (await client.call<Found>("GetTask", { uuid })).isDelayed);
+    const { task } = await client.call<Found>("GetTask", { uuid });
+    assert.deepEqual([dead, BigInt(task.notBefore) - BigInt(task.updateTime)], [["once"], 3600n * 10n ** 9n]);
+  });
+
   test("reports usage with a suspension", async (t) => {
     const agent = defineTask("agent", { queue: "suspended-usage" });
     working(

@@ -20,6 +20,7 @@ const KINDS = [
   [corndogs.AlreadyExists, "exists"],
   [corndogs.ResourceExhausted, "full"],
   [corndogs.Unavailable, "unavailable"],
+  [DOMException, "unavailable"],
   [corndogs.TaskFailed, "failed"],
   [corndogs.ResultMissing, "missing"],
 ] as const;
@@ -139,9 +140,10 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     client = new corndogs.Client(addresses);
     return client.addresses;
   },
-  submit: async ({ function: name, arguments: input, queue, uuid, priority, expires_in_s, backoff_s }) => {
+  submit: async ({ function: name, arguments: input, queue, uuid, priority, expires_in_s, backoff_s, timeout_s }) => {
+    const signal = timeout_s && AbortSignal.timeout(Math.ceil(timeout_s * 1000));
     const expiresIn = expires_in_s && { seconds: expires_in_s };
-    const options = { queue, uuid, priority, expiresIn, backoff: backoff_s && { initial: { seconds: backoff_s } } };
+    const options = { queue, uuid, priority, expiresIn, signal, backoff: backoff_s && { initial: { seconds: backoff_s } } };
     if (name === "act") return (await client.submit(act, input, options)).uuid;
     return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
   },
@@ -155,19 +157,22 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     lease_s,
     grace_s,
     time_limit_s,
+    max_attempts,
+    queue_weights,
     batch_size,
     linger_s,
     functions = batch_size ? [] : ["act", "values"],
   }) => {
     const worker = new Worker(client, {
-      queues: [queue],
+      queues: [...new Set([queue, ...Object.keys(queue_weights ?? {})])],
+      queueWeights: queue_weights,
       concurrency,
       prefetch,
       lease: { seconds: lease_s },
       grace: { seconds: grace_s },
     });
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
-    const options = { ...act.options, timeLimit: time_limit_s && { seconds: time_limit_s } };
+    const options = { ...act.options, maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
     if (functions.includes("act")) worker.handle({ ...act, options }, doSteps);
     if (functions.includes("values")) {
       worker.handle(values, ({ integer, number, text, truth, moment, ...same }) => {
@@ -185,8 +190,9 @@ async function responseTo(request: Loose): Promise<object> {
     client ??= new corndogs.Client();
     return { ok: (await REQUESTS[request.do]?.(request)) ?? null };
   } catch (error) {
+    if (request.do === "work") throw error;
     const kind = KINDS.find(([type]) => error instanceof type)?.[1] ?? "other";
-    return { error: { kind, message: String(error) } };
+    return { error: { kind, message: String(error), reason: (error as corndogs.CorndogsError).reason } };
   }
 }
 

@@ -2,21 +2,17 @@
 
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from "node:http2";
 import { type CorndogsError, describe, errorOf } from "../errors.js";
-import { errorOfResponse, withoutUndefined } from "../http.js";
+import { errorOfResponse, type HttpResponse, rejectionOf, withoutUndefined } from "../http.js";
 import { type Nodes, pathOf } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { FrameReader, frame } from "./frames.js";
 import { now } from "./messages.js";
 
-export interface Lease {
-  uuid: string;
-  attempt?: wire.Int64;
-}
-
 export interface WorkResponse {
   tasks?: wire.Task[];
-  answers?: (wire.Answer & { id: string; code?: number; message?: string })[];
-  lost?: Lease[];
+  answers?: (wire.Answer & { id: string; code?: number; message?: string; reason?: string })[];
+  lost?: wire.Lease[];
+  capabilities?: string[];
   isDrained?: boolean;
   isLeaving?: boolean;
 }
@@ -47,7 +43,7 @@ export class Channel {
   #heardAt = now();
   #isPinging = false;
 
-  constructor(nodes: Nodes, node: number, token: string | undefined, hear: (response: WorkResponse) => void) {
+  constructor(nodes: Nodes, node: number, extraHeaders: object, hear: (response: WorkResponse) => void) {
     this.ended = new Promise((resolve) => {
       this.#resolve = resolve;
     });
@@ -56,11 +52,11 @@ export class Channel {
     this.#session = connect(nodes.origin(node), options).on("error", broken);
     this.#session.once("connect", () => this.#session.destroyed || this.#session.setLocalWindowSize(WINDOW));
     const headers = { ...nodes.headers, ":method": "POST", ":path": pathOf("Work"), "content-type": CONTENT_TYPE };
-    this.#stream = this.#session.request({ ...headers, ...(token && { authorization: token }) }).on("error", broken);
+    this.#stream = this.#session.request({ ...headers, ...withoutUndefined(extraHeaders) }).on("error", broken);
     this.#stream.on("close", () => broken("the node closed the worker stream"));
-    this.#stream.on("response", ({ ":status": status = 0, "content-type": type, "retry-after": retryAfter }) => {
+    this.#stream.on("response", ({ ":status": status = 0, "content-type": type, "retry-after": retryAfter, location }) => {
       if (status === 200 && type?.startsWith(CONTENT_TYPE)) this.#listen(hear);
-      else this.#readError(status, retryAfter);
+      else this.#readError({ status, retryAfter, location });
     });
     this.#timer = setInterval(() => this.#checkLiveness(nodes.settings.tryTimeoutMs), LOOK_MS);
   }
@@ -91,7 +87,7 @@ export class Channel {
         for (const { isLast, json } of reader.read(chunk)) {
           if (!this.isOpen) return;
           const said = JSON.parse(json);
-          if (isLast) return this.end(errorOf(said.error?.code ?? "unavailable", said.error?.message ?? "the stream has ended"));
+          if (isLast) return this.end(rejectionOf({ code: "unavailable", message: "the stream has ended", ...said.error }));
           this.hasSpoken = true;
           hear(said);
         }
@@ -101,12 +97,12 @@ export class Channel {
     });
   }
 
-  #readError(status: number, retryAfter: string | undefined): void {
+  #readError(head: Omit<HttpResponse, "body">): void {
     let body = "";
     this.#stream.setEncoding("utf8").on("data", (chunk) => {
       body = (body + chunk).slice(0, 65_536);
     });
-    this.#stream.on("end", () => this.end(errorOfResponse({ status, body, retryAfter })));
+    this.#stream.on("end", () => this.end(errorOfResponse({ ...head, body })));
   }
 
   #checkLiveness(openingMs: number): void {

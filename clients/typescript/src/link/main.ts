@@ -7,11 +7,12 @@ import { writeSync } from "node:fs";
 import net from "node:net";
 import tls from "node:tls";
 import { parentPort, workerData } from "node:worker_threads";
+import { Latch } from "../abort.js";
 import { CorndogsError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Nodes } from "../nodes.js";
 import { socketPool } from "../transport/socket-pool.js";
-import { Link } from "./link.js";
+import { Leases } from "./leases.js";
 import { DUPLICATE_SIGNAL_MS, now, type Setup, SIGNALS, type ToLink, type ToProgram } from "./messages.js";
 
 /** The package's version, which tools/build.js defines. */
@@ -31,14 +32,21 @@ const headers = {
   "corndogs-instance": setup.instance,
 };
 const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });
-const link = new Link(setup, nodes, log, tell);
+const leases = new Leases(setup, nodes, log, tell);
+const [stopping, hurried] = [new Latch(), new Latch()];
+
+/** `hurry` ends the grace period. */
+function stop(hurry: boolean): void {
+  stopping.set();
+  if (hurry) hurried.set();
+}
 
 /** The time of the first signal in each thread. Both may receive the same one, at different times. */
 const signals: { here?: number; there?: number } = {};
 
 function onSignal(where: keyof typeof signals): void {
   signals[where] ??= now();
-  link.stop(now() - signals[where] > DUPLICATE_SIGNAL_MS);
+  stop(now() - signals[where] > DUPLICATE_SIGNAL_MS);
 }
 
 /**
@@ -63,7 +71,7 @@ function listenForSignals(): void {
  */
 function end(refusal?: CorndogsError): void {
   const bySignal = Object.keys(signals).length > 0;
-  tell({ kind: "ended", bySignal, refusal: refusal && { code: refusal.code, message: refusal.message } });
+  tell({ kind: "ended", bySignal, refusal: refusal && { code: refusal.code, message: refusal.message, reason: refusal.reason } });
   if (!bySignal) return;
   setTimeout(() => {
     try {
@@ -75,13 +83,14 @@ function end(refusal?: CorndogsError): void {
 }
 
 parentPort?.on("message", (message: ToLink) => {
-  if (message.kind === "stop") link.stop(message.hurry);
+  if (message.kind === "stop") stop(message.hurry);
   else if (message.kind === "signal") onSignal("there");
-  else link.slots.hear(message);
+  else leases.onMessage(message);
 });
 if (setup.handlesSignals) listenForSignals();
 log.info(`started: claiming tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);
-link.run().then(
+const running = Promise.race([leases.session.run(), stopping.promise]).finally(() => leases.shutDown(hurried.promise));
+running.then(
   () => end(),
   (error) => {
     if (!(error instanceof CorndogsError)) throw error;

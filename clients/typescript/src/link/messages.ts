@@ -4,12 +4,13 @@
  */
 
 import type { Settings } from "../settings.js";
-import type * as wire from "../wire.js";
+import * as wire from "../wire.js";
 
 /** The startup parameters of the link thread. */
 export interface Setup {
   settings: Settings;
   queues: string[];
+  queueWeights: Record<string, number> | undefined;
   name: string;
   concurrency: number;
   prefetch: number;
@@ -17,32 +18,23 @@ export interface Setup {
   graceMs: number;
   /** Identifies the worker object in the list of connected workers. */
   instance: string;
-  batches: BatchRule[];
-  /** Whether the worker has no handlers for single tasks. */
-  hasOnlyBatches: boolean;
+  largestBatch: number;
   /** Whether SIGTERM and Ctrl-C stop the worker. */
   handlesSignals: boolean;
-  cells: OfferCells;
 }
 
 /**
- * Memory that both threads share, with one cell per slot. Prefetched tasks of a worker without batch handlers have
- * cells too: they wait in the application's thread, which can then start them without a round trip.
+ * A task's place in memory that both threads share. It contains the deadline for starting, on the clock of {@link now}.
+ * The first thread to reset it to 0 wins: the application starts the task, or the link withdraws it.
  */
-export interface OfferCells {
-  /** The id of each offer. The first thread to reset it to 0 wins: the application starts it, or the link withdraws it. */
-  ids: Int32Array;
-  /** The deadline for starting each offer, on the clock of {@link now}. */
-  deadlines: BigInt64Array;
+export interface Cell {
+  cells: BigInt64Array;
+  index: number;
 }
 
-/** Which tasks a batch handler receives together. */
-export interface BatchRule {
-  names: string[];
-  /** The queue whose tasks it receives even if they name no function. */
-  queue: string | undefined;
-  size: number;
-  lingerMs: number;
+export interface HeldTask extends Cell {
+  id: number;
+  task: wire.Task;
 }
 
 /** An operation on a task's durable values. */
@@ -55,36 +47,45 @@ export type StepOperation =
 export interface Refusal {
   code: string;
   message: string;
+  reason?: string;
 }
 
-/** The outcome that a handler requests for its task. */
-export type HandlerOutcome = { complete: wire.Complete } | { fail: wire.Fail };
+/** Has at most one field. Without any, the task is released unfinished. */
+export interface Outcome {
+  complete?: wire.Complete;
+  fail?: wire.Fail;
+  release?: wire.Release;
+}
 
-export interface Offer {
-  kind: "offer";
-  id: number;
-  slot: number;
-  /** More than one only for a batch handler. Other messages identify a task by its index here. */
+/** Claimed tasks, with consecutive ids. */
+export interface Delivery {
+  kind: "tasks";
+  firstId: number;
   tasks: wire.Task[];
+  cells: BigInt64Array;
+  /** If false, any earlier attempt may have failed. */
+  countsFailures: boolean;
+  isOrdered: boolean;
 }
+
+export type StepAnswer = wire.Answer & { refusal?: Refusal };
 
 export type ToProgram =
-  | Offer
-  | { kind: "abort"; id: number; index: number; why: string; name?: string }
-  /** The offer was withdrawn, or its handler was abandoned. */
-  | { kind: "drop"; id: number }
-  | { kind: "answer"; call: number; answer: wire.Answer | Refusal }
+  | Delivery
+  | { kind: "abort"; id: number; why: string; name?: string }
+  | { kind: "ping" }
+  | { kind: "answer"; call: number; answer: StepAnswer }
   | { kind: "dead"; task: wire.Task }
   | { kind: "log"; level: "info" | "warn" | "error"; message: string }
   | { kind: "stopping" }
   | { kind: "ended"; bySignal: boolean; refusal?: Refusal };
 
 export type ToLink =
-  /** Frees the slot. A task without an outcome is released. */
-  | { kind: "end"; id: number; endings: (HandlerOutcome | undefined)[] }
-  | { kind: "limit"; id: number; limitMs: number }
-  | { kind: "progress"; id: number; index: number; progress: wire.Progress }
-  | { kind: "used"; id: number; index: number; used: Record<string, number> }
+  /** `demand` is the number of tasks that the slots want since the start. */
+  | { kind: "end"; outcomes: (Outcome & { id: number })[]; fallback?: wire.Fallback; demand?: number }
+  | { kind: "limit"; ids: number[]; limitMs: number; fallback?: wire.Fallback }
+  | { kind: "report"; id: number; report: { progress: wire.Progress } | { used: wire.Amounts } }
+  | { kind: "pong" }
   | { kind: "step"; id: number; call: number; task: wire.Task; operation: StepOperation }
   | { kind: "stop"; hurry: boolean }
   | { kind: "signal" };
@@ -97,7 +98,7 @@ export const DUPLICATE_SIGNAL_MS = 1000;
 /** How long a handler may clean up after its signal was aborted. */
 export const CLEAN_UP_MS = 5000;
 
-/** Bounds the memory of a worker with many slots, large batches or a large buffer. */
+/** Bounds both the tasks in all slots and the prefetched ones, and so the memory of a worker. */
 export const MAX_HELD = 10_000;
 
 /** Returns milliseconds on a monotonic clock that all threads share. */
@@ -106,14 +107,11 @@ export function now(): number {
   return seconds * 1000 + nanoseconds / 1e6;
 }
 
-export function createCells(count: number): OfferCells {
-  return {
-    ids: new Int32Array(new SharedArrayBuffer(4 * count)),
-    deadlines: new BigInt64Array(new SharedArrayBuffer(8 * count)),
-  };
+/** Takes a task atomically. Returns its deadline, or 0 if it was already taken. */
+export function take({ cells, index }: Cell): number {
+  return Number(Atomics.exchange(cells, index, 0n));
 }
 
-/** Takes an offer atomically, unless the other thread already has. */
-export function take({ ids }: OfferCells, { slot, id }: { slot: number; id: number }): boolean {
-  return Atomics.compareExchange(ids, slot, id, 0) === id;
+export function nameOf({ metadata, uuid }: wire.Task): string {
+  return `${metadata?.[wire.FUNCTION] ?? "task"} ${uuid}`;
 }

@@ -7,60 +7,87 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { sleep } from "../abort.js";
-import { CODES, CorndogsError, errorOf, isRetryable } from "../errors.js";
-import { retryDelayOf } from "../http.js";
+import { Latch, sleep } from "../abort.js";
+import { CorndogsError, errorOf, isRetryable } from "../errors.js";
+import { rejectionOf, retryDelayOf } from "../http.js";
+import { type Legacy, needsCapabilities } from "../legacy.js";
 import { isFatalAtStart, isRejection, type Nodes } from "../nodes.js";
+import type * as wire from "../wire.js";
 import { Channel, type WorkResponse } from "./channel.js";
-import { now } from "./messages.js";
-import { type Holder, Latch, type Operation, type Rejection } from "./transport.js";
 
 /** An oversized message would end the stream and be resent indefinitely, so larger operations use unary calls. */
 const MAX_OPERATIONS_LENGTH = 1 << 19;
 const MAX_OPERATIONS = 1000;
 const PROBE_MS = 2000;
+/** A server with capabilities responds immediately if the hello lists tasks. One without may remain silent. */
+const ANNOUNCE_MS = 1000;
 
-/** Returned instead of a response if the operation must be sent as a unary call. */
-export const BY_CALL = Symbol();
+/** The response to an operation. An error with the code `unavailable` means that it timed out, or that a disk is full. */
+export type Reply = wire.Answer & { error?: CorndogsError };
 
-interface Pending extends Pick<Operation, "onAnswer"> {
-  json: string;
+/** The component that holds the received tasks. */
+export interface Holder {
+  /** Returns how many tasks to claim now. */
+  capacity(prefetch: number): number;
+  /** Returns the leases that the server may attribute to this worker. */
+  held(): wire.Lease[];
+  /** `isLate` means that the leases may have started long ago. */
+  accept(tasks: wire.Task[], isLate: boolean): void;
+  lose(lease: wire.Lease): void;
+}
+
+export interface StreamOwner {
+  readonly nodes: Nodes;
+  readonly holder: Holder;
+  readonly legacy: Legacy;
+  readonly capabilities: readonly string[];
+  /** Whether the server has ever accepted the worker. */
+  isAccepted: boolean;
+  claim(): object;
+  /** Returns whether the next claim avoids this rejection. */
+  simplifyClaim(rejection: CorndogsError): boolean;
+  announce(capabilities: readonly string[]): void;
+}
+
+interface Pending {
+  operation: wire.Operation;
   until: number;
-  answer(refusal: Rejection | typeof BY_CALL): void;
+  resolve(reply: Reply | undefined): void;
 }
 
 export class Stream {
-  /** Set during shutdown, once no more tasks are in transit. */
-  readonly drained = new Latch();
+  readonly #owner: StreamOwner;
   readonly #nodes: Nodes;
-  readonly #holder: Holder;
-  readonly #claim: object;
+  readonly #prefetch: number;
+  readonly #drained = new Latch();
   readonly #session = randomUUID();
   readonly #unanswered = new Map<number, Pending>();
-  #unsent: Pending[] = [];
+  #unsent: number[] = [];
   #channel: Channel | undefined;
   #lastId = 0;
   /** The number of tasks that the current channel has delivered, and the number requested from it. */
   #brought = 0;
   #credit = 0;
+  /** Set until the capabilities of the current channel are known. */
+  #announceBy: number | undefined;
   #isDraining = false;
   #isFlushing = false;
   #isRunning = false;
 
-  constructor(nodes: Nodes, holder: Holder, claim: object) {
-    this.#nodes = nodes;
-    this.#holder = holder;
-    this.#claim = claim;
+  constructor(owner: StreamOwner, prefetch: number) {
+    this.#owner = owner;
+    this.#nodes = owner.nodes;
+    this.#prefetch = prefetch;
   }
 
   /**
    * Runs until it is clear that streams are unavailable, and returns the reason. Throws a rejection if the server has
    * never accepted the worker.
    */
-  async run(served: Latch): Promise<CorndogsError> {
+  async run(): Promise<CorndogsError> {
     this.#isRunning = true;
     try {
-      return await this.#reconnectLoop(served);
+      return await this.#reconnectLoop();
     } finally {
       this.#isRunning = false;
       this.#fallBackToCalls();
@@ -68,21 +95,28 @@ export class Stream {
   }
 
   #fallBackToCalls(): void {
-    for (const { answer } of this.#unanswered.values()) answer(BY_CALL);
-    this.#unanswered.clear();
+    for (const id of this.#unanswered.keys()) this.#settle(id, undefined);
   }
 
-  async #reconnectLoop(served: Latch): Promise<CorndogsError> {
+  #settle(id: number, reply: Reply | undefined): void {
+    this.#unanswered.get(id)?.resolve(reply);
+    this.#unanswered.delete(id);
+  }
+
+  async #reconnectLoop(): Promise<CorndogsError> {
     let [tries, callsOnly] = [0, 0];
     for (;;) {
       const [node, shown] = [this.#nodes.preferred, this.#nodes.token.header()];
-      const channel = this.#open(node, shown, served);
+      const channel = this.#open(node, shown);
       const why = await channel.ended;
       if (why.code === "unimplemented") return why;
-      if (isFatalAtStart(why.code) && !served.isSet) throw why;
+      if (this.#owner.simplifyClaim(why)) continue;
+      // A gateway may consider only streams invalid.
+      const isRejected = isRejection(why.code) && !(why.reason === "gateway" && why.code === "invalid_argument");
+      if (isRejected && isFatalAtStart(why.code) && !this.#owner.isAccepted) throw why;
       // An operation that the server can't accept would end every stream, whereas a unary call fails in isolation.
       if (["invalid_argument", "resource_exhausted", "out_of_range"].includes(why.code)) this.#fallBackToCalls();
-      const mayBeTheWay = !channel.isUnderstood && !isRejection(why.code) && !retryDelayOf(why);
+      const mayBeTheWay = !channel.isUnderstood && !isRejected && !retryDelayOf(why);
       callsOnly = mayBeTheWay && (await this.#respondsToCalls(node, shown)) ? callsOnly + 1 : 0;
       // A single occurrence may be a node that started between the stream and the probe.
       if (callsOnly > this.#nodes.settings.addresses.length) return why;
@@ -97,65 +131,70 @@ export class Stream {
     return !(answer instanceof CorndogsError && isRetryable(answer.code));
   }
 
-  #open(node: number, token: string | undefined, served: Latch): Channel {
-    const channel = new Channel(this.#nodes, node, token, (response) => {
-      served.set();
+  #open(node: number, authorization: string | undefined): Channel {
+    const headers = { authorization, "corndogs-prefetch": this.#prefetch || undefined };
+    this.#channel = new Channel(this.#nodes, node, headers, (response) => {
+      this.#owner.isAccepted = true;
       this.#nodes.answered(node);
-      this.#onMessage(response, channel);
+      this.#onMessage(response);
     });
-    this.#channel = channel;
-    this.#unsent = [...this.#unanswered.values()];
+    this.#announceBy = Infinity;
+    this.#unsent = [...this.#unanswered.keys()];
     this.#brought = 0;
-    this.#credit = this.#holder.freeSlots();
-    const hello = { claim: this.#claim, held: this.#holder.leases(), session: this.#session };
+    this.#credit = this.#owner.holder.capacity(this.#prefetch);
+    const hello = { claim: this.#owner.claim(), held: this.#owner.holder.held(), session: this.#session };
     this.#send({ hello, credit: this.#credit, drain: this.#isDraining });
-    return channel;
+    return this.#channel;
   }
 
-  #onMessage({ answers = [], lost = [], tasks = [], isDrained, isLeaving }: WorkResponse, channel: Channel): void {
-    let leave = isLeaving ? "the node is shutting down" : undefined;
-    for (const { id, code = 0, message = "", ...fields } of answers) {
-      const name = CODES[code] ?? "internal";
-      if (name === "unavailable" || name === "unknown") leave = message || name;
-      else {
-        if (!code) this.#unanswered.get(Number(id))?.onAnswer(fields);
-        this.#unanswered.get(Number(id))?.answer(code ? errorOf(name, message) : undefined);
-        this.#unanswered.delete(Number(id));
-      }
+  #onMessage({ answers = [], lost = [], tasks = [], capabilities = [], isDrained, isLeaving }: WorkResponse): void {
+    if (capabilities.length > 0 || this.#announceBy) this.#announce(capabilities);
+    for (const answer of answers) {
+      const error = answer.code ? rejectionOf(answer) : undefined;
+      if (error && ["unavailable", "unknown"].includes(error.code) && error.reason !== "disk_full") this.reconnect(error.message);
+      else this.#settle(Number(answer.id), error ? { error } : answer);
     }
-    for (const lease of lost) this.#holder.lose(lease);
+    for (const lease of lost) this.#owner.holder.lose(lease);
     this.#brought += tasks.length;
-    for (const task of tasks) this.#holder.take(task, false);
-    if (isDrained) this.drained.set();
-    if (leave) channel.end(errorOf("unavailable", leave));
+    if (tasks.length > 0) this.#owner.holder.accept(tasks, false);
+    if (isDrained) this.#drained.set();
+    if (isLeaving) this.reconnect("the node is shutting down");
   }
 
-  /** Sends an operation, and waits for its response until the deadline `until`. */
-  act({ kind, request, key, onAnswer }: Operation, until: number): Promise<Rejection | typeof BY_CALL> {
-    return new Promise((answer) => {
-      const id = ++this.#lastId;
-      const pending = { json: JSON.stringify({ id, key, [kind]: request }), until, answer, onAnswer };
-      if (!this.#isRunning || pending.json.length > MAX_OPERATIONS_LENGTH) return answer(BY_CALL);
-      this.#unanswered.set(id, pending);
-      this.#unsent.push(pending);
+  #announce(capabilities: readonly string[]): void {
+    this.#announceBy = undefined;
+    this.#owner.announce(capabilities);
+    this.flushSoon();
+  }
+
+  reconnect(why: string): void {
+    this.#channel?.end(errorOf("unavailable", why));
+  }
+
+  /** Sends an operation, and waits for its response until `until`. Returns `undefined` if it needs a unary call. */
+  act(operation: wire.Operation, until: number): Promise<Reply | undefined> {
+    return new Promise((resolve) => {
+      if (!this.#isRunning) return resolve(undefined);
+      this.#unanswered.set(++this.#lastId, { operation, until, resolve });
+      this.#unsent.push(this.#lastId);
       this.flushSoon();
     });
   }
 
-  /** Fails the operations whose deadline has passed. */
-  look(): void {
-    const time = now();
-    for (const [id, { until, answer }] of this.#unanswered) {
-      if (time < until) continue;
-      this.#unanswered.delete(id);
-      answer(errorOf("unavailable", "no response on the worker stream"));
+  tick(time: number): void {
+    for (const [id, { until }] of this.#unanswered) {
+      if (time >= until) this.#settle(id, { error: errorOf("unavailable", "no response on the worker stream") });
     }
+    if (!this.#announceBy || this.#unsent.length === 0 || !this.#channel?.isOpen || !this.#channel.isUnderstood) return;
+    if (time >= this.#announceBy) this.#announce([]);
+    else this.#announceBy = Math.min(this.#announceBy, time + ANNOUNCE_MS);
   }
 
-  /** Asks the server to stop sending tasks. */
-  drain(): void {
+  /** Asks the server to stop sending tasks. Resolves once no more are in transit. */
+  drain(): Promise<void> {
     this.#isDraining = true;
     this.#send({ drain: true });
+    return this.#drained.promise;
   }
 
   /** Batches one turn of the event loop into one message: completions, and the credit for their slots. */
@@ -164,7 +203,7 @@ export class Stream {
     this.#isFlushing = true;
     setImmediate(() => {
       this.#isFlushing = false;
-      const wanted = this.#brought + this.#holder.freeSlots();
+      const wanted = this.#brought + this.#owner.holder.capacity(this.#prefetch);
       const isMore = wanted > this.#credit;
       if (isMore) this.#credit = wanted;
       if (isMore || this.#unsent.length) this.#send({ credit: this.#credit });
@@ -173,19 +212,32 @@ export class Stream {
 
   /** Sends these fields together with the queued operations, in as many messages as needed. */
   #send(fields: object): void {
-    const unsent = this.#unsent;
-    this.#unsent = [];
+    const ids = this.#unsent.splice(0);
     if (!this.#channel?.isOpen) return;
+    const unsent = ids.map((id) => this.#encode(id)).filter((json) => json !== undefined);
     let [head, next] = [`${JSON.stringify(fields).slice(0, -1)},`, 0];
     do {
       const acts: string[] = [];
       for (let length = 0; next < unsent.length && length < MAX_OPERATIONS_LENGTH && acts.length < MAX_OPERATIONS; next++) {
-        const { json } = unsent[next] as Pending;
+        const json = unsent[next] as string;
         acts.push(json);
         length += json.length;
       }
       this.#channel.send(`${head}"acts":[${acts.join(",")}]}`);
       head = "{";
     } while (next < unsent.length);
+  }
+
+  /** Encodes an operation for the current node, if it can be sent now. */
+  #encode(id: number): string | undefined {
+    const operation = this.#unanswered.get(id)?.operation;
+    if (operation && this.#announceBy && needsCapabilities(operation)) this.#unsent.push(id);
+    else if (operation) {
+      const { kind, request, key } = this.#owner.legacy.translate(operation, this.#owner.capabilities);
+      const json = JSON.stringify({ id, key, [kind]: request });
+      if (json.length <= MAX_OPERATIONS_LENGTH) return json;
+      this.#settle(id, undefined);
+    }
+    return undefined;
   }
 }

@@ -7,8 +7,8 @@ import type { Caller } from "../nodes.js";
 import { checkNames } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
 import * as wire from "../wire.js";
-import { argumentsOf, type Returned } from "../worker/handlers.js";
 import { Attempt } from "../worker/job.js";
+import { argumentsOf, type Returned } from "../worker/registry.js";
 import type { Worker } from "../worker/worker.js";
 import { InlineSteps, type InPlaceOptions } from "./inline-steps.js";
 

@@ -23,6 +23,7 @@ export class ResponseReader {
   #bodyBytes = 0;
   #status = 0;
   #retryAfter: string | undefined;
+  #redirect: Pick<HttpResponse, "location"> | undefined;
 
   /** Returns the response once it is complete. Throws if the data is not HTTP. */
   read(chunk: Buffer): HttpResponse | undefined {
@@ -44,7 +45,7 @@ export class ResponseReader {
 
   #response(): HttpResponse {
     const body = this.#body.length === 1 ? this.#body[0] : Buffer.concat(this.#body);
-    return { status: this.#status, body: String(body), retryAfter: this.#retryAfter };
+    return { status: this.#status, body: String(body), retryAfter: this.#retryAfter, ...this.#redirect };
   }
 
   #readBody(bytes: Buffer, offset: number): number {
@@ -82,6 +83,7 @@ export class ResponseReader {
       fields.set(name, fields.has(name) ? `${fields.get(name)},${value.trim()}` : value.trim());
     }
     this.#retryAfter = fields.get("retry-after")?.toUpperCase();
+    if (status.startsWith("3")) this.#redirect = { location: /\r\nlocation:([^\r]*)/i.exec(head)?.[1]?.trim() };
     this.isReusable = version === "1" && !fields.get("connection")?.includes("close");
     if (this.#status === 204 || this.#status === 304) return "nothing";
     const [encoding, length] = [fields.get("transfer-encoding"), fields.get("content-length")];

@@ -1,7 +1,8 @@
 /** Combines the first tries of concurrent submits into `SubmitEach` calls. */
 
 import { onAbort, type Semaphore } from "../abort.js";
-import { CODES, CorndogsError, errorOf, isRetryable } from "../errors.js";
+import { CorndogsError, isRetryable } from "../errors.js";
+import { rejectionOf } from "../http.js";
 import type * as wire from "../wire.js";
 
 const MAX_SUBMITS = 100;
@@ -161,7 +162,7 @@ export class SharedSubmits {
 
 /** Returns what `SubmitTask` would have responded. */
 function responseOf(result: wire.SubmitResult, payload: string | undefined): object | undefined {
-  if (result.code) return errorOf(CODES[result.code] ?? "internal", result.message ?? "");
+  if (result.code) return rejectionOf(result);
   if (result.task) result.task.payload = payload;
   return result.task && result;
 }

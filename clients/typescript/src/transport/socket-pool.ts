@@ -24,6 +24,7 @@ class PooledSocket {
   readonly #socket: Socket;
   /** The idle connections to the same node. */
   readonly #idle: PooledSocket[];
+  #idleSince = 0;
   #pending: { reader: ResponseReader; resolve(response: HttpResponse): void; reject(error: unknown): void } | undefined;
 
   constructor(socket: Socket, idle: PooledSocket[]) {
@@ -38,6 +39,12 @@ class PooledSocket {
       if (response) this.#pending?.resolve(response);
       this.#close();
     });
+  }
+
+  /** Takes an idle connection. Timers, and even the monotonic clock, may stop while a platform freezes the process. */
+  static take(idle: PooledSocket[]): PooledSocket | undefined {
+    while (idle[0] && Date.now() - idle[0].#idleSince >= IDLE_MS) idle[0].#close();
+    return idle.pop();
   }
 
   send(request: string): Exchange {
@@ -60,6 +67,7 @@ class PooledSocket {
       if (!pending?.reader.isReusable || this.#socket.writableLength > 0) this.#close();
       else {
         this.#socket.unref();
+        this.#idleSince = Date.now();
         this.#idle.push(this);
       }
     } catch (error) {
@@ -95,7 +103,7 @@ export function socketPool(modules: SocketModules, tls: Settings["tls"]): Post {
     let head = `POST ${path} HTTP/1.1\r\nhost: ${pool.url.host}\r\ncontent-length: ${Buffer.byteLength(body)}\r\n`;
     // Keys and tokens have been validated as printable ASCII.
     for (const name of Object.keys(headers)) head += `${name}: ${headers[name]}\r\n`;
-    const socket = pool.idle.pop() ?? new PooledSocket(connect(pool.url), pool.idle);
+    const socket = PooledSocket.take(pool.idle) ?? new PooledSocket(connect(pool.url), pool.idle);
     return socket.send(`${head}\r\n${body}`);
   };
 }

@@ -1,7 +1,7 @@
 /** Workers, for Node.js. */
 
 export { ChildFailed, Dead, RetryAfter, type RetryOptions, Suspended, WaitTimeout } from "../errors.js";
-export type { Around, Batch, BatchItem, DeadHook } from "./handlers.js";
 export { currentJob, type Job } from "./job.js";
+export type { Around, Batch, BatchItem, DeadHook } from "./registry.js";
 export type { Alternative, DurableSteps, WaitOptions, Winner } from "./step-types.js";
 export { type BatchHandler, type BatchOptions, type Handler, Worker, type WorkerOptions } from "./worker.js";

@@ -101,7 +101,7 @@ export class Attempt implements CurrentAttempt {
       attempt.hasReadSignal = true;
       return attempt.#aborter.signal;
     }),
-    isLastAttempt: getterOf(({ task }) => wire.isLastAttempt(task)),
+    isLastAttempt: getterOf(({ task, fallback }) => wire.isLastAttempt(task, fallback?.fallbackMaxAttempts)),
     stepKey: getterOf((attempt) => attempt.#steps?.key),
   });
 
@@ -115,6 +115,7 @@ export class Attempt implements CurrentAttempt {
   #steps: Steps | undefined;
   #shown: Task | undefined;
   readonly unused = new Set<Submission>();
+  fallback: wire.Fallback | undefined;
   hasReturned = false;
   /** Whether the handler could have noticed an abort. */
   hasReadSignal = false;

@@ -16,6 +16,10 @@ const PERMANENT = [
   "out_of_range",
 ];
 
+function isPermanent({ code, reason }: CorndogsError, { kind }: StepOperation): boolean {
+  return reason === "message_too_large" ? kind === "suspend" : PERMANENT.includes(code) && reason !== "gateway";
+}
+
 interface Waiter {
   waits: wire.Wait[];
   needsAll: boolean;
@@ -147,7 +151,7 @@ export class Journal {
 
   async #send(operation: StepOperation, subject: string): Promise<wire.Answer> {
     const answer = await this.#perform(operation).catch((error) => {
-      if (!(error instanceof CorndogsError && PERMANENT.includes(error.code))) throw this.stop(error);
+      if (!(error instanceof CorndogsError && isPermanent(error, operation))) throw this.stop(error);
       const reason = error.code === "unimplemented" ? "the server is too old for durable steps" : error.message;
       throw this.stop(new Dead(`${subject}: ${reason}`));
     });

@@ -8,26 +8,24 @@ import { errorOf } from "../errors.js";
 import {
   CLEAN_UP_MS,
   DUPLICATE_SIGNAL_MS,
-  type Offer,
-  type OfferCells,
-  type Refusal,
   type Setup,
   SIGNALS,
+  type StepAnswer,
   type StepOperation,
   type ToLink,
   type ToProgram,
 } from "../link/messages.js";
 import type { Logger } from "../log.js";
 import type * as wire from "../wire.js";
-import type { Handlers } from "./handlers.js";
+import type { WorkerContext } from "./handler.js";
 import { source } from "./link-source.js";
-import { OfferQueue } from "./offer-queue.js";
-import { OfferRunner, type WorkerContext } from "./task-runner.js";
+import type { Handlers } from "./registry.js";
+import { Slots } from "./slots.js";
 
 const STOPPED = "the worker has stopped";
 
-/** The workers of this process that a signal stops, and their running handler calls. */
-const active = { workers: 0, calls: 0 };
+/** The workers of this process that a signal stops, and the slots of those that left a handler running. */
+const active = { workers: 0, unfinished: [] as Slots[] };
 
 function startThread(workerData: Setup): Thread {
   // The application's loaders and agents must not run in the thread.
@@ -44,7 +42,7 @@ function startThread(workerData: Setup): Thread {
 /** Runs if the process is still alive some time after a signal has stopped a worker. */
 function exitOrExplain(log: Logger): void {
   // The tasks of the remaining handlers belong to other workers by now.
-  if (active.calls > 0) process.exit();
+  if (active.unfinished.some(({ calls }) => calls.size > 0)) process.exit();
   const resources = [...new Set(process.getActiveResourcesInfo?.())].join(", ");
   log.warn(
     `the worker has stopped, but open resources keep the process alive (${resources}); close them after \`run\`, or call process.exit()`,
@@ -55,15 +53,13 @@ export class LinkThread implements WorkerContext {
   readonly client: Client;
   readonly handlers: Handlers;
   readonly log: Logger;
-  readonly cells: OfferCells;
   readonly stopping: AbortSignal;
   /** Rejects if the server rejects the worker. */
   readonly ended: Promise<void>;
   readonly #thread: Thread;
   readonly #stopper = new AbortController();
-  readonly #offers: OfferQueue;
-  readonly #runners = new Map<number, OfferRunner>();
-  readonly #stepCalls = new Map<number, (answer: wire.Answer | Refusal) => void>();
+  readonly #slots: Slots;
+  readonly #stepCalls = new Map<number, (answer: StepAnswer) => void>();
   readonly #hooks = new Set<Promise<void>>();
   readonly #handlesSignals: boolean;
   #lastCall = 0;
@@ -73,13 +69,12 @@ export class LinkThread implements WorkerContext {
     this.client = client;
     this.handlers = handlers;
     this.log = client.connection.log;
-    this.cells = setup.cells;
-    this.#offers = new OfferQueue(setup.concurrency, (offer) => this.#run(offer));
     this.stopping = this.#stopper.signal;
     setMaxListeners(0, this.stopping);
     const handlesSignals = setup.handlesSignals && isMainThread;
     this.#handlesSignals = handlesSignals;
     this.#thread = startThread({ ...setup, handlesSignals });
+    this.#slots = new Slots(this, setup.concurrency);
     this.#thread.on("message", (message: ToProgram) => this.#onMessage(message));
     this.#thread.on("error", (error) => {
       this.#outcome ??= { bySignal: false, error };
@@ -88,7 +83,7 @@ export class LinkThread implements WorkerContext {
   }
 
   send(message: ToLink): void {
-    if (message.kind === "stop" || message.kind === "signal") this.#offers.close();
+    if (message.kind === "stop" || message.kind === "signal") this.#slots.isClosed = true;
     this.#thread.postMessage(message);
   }
 
@@ -96,9 +91,10 @@ export class LinkThread implements WorkerContext {
     if (this.#outcome) throw new Error(STOPPED);
     const call = ++this.#lastCall;
     this.send({ kind: "step", id, call, task: { uuid, queue, attempt }, operation });
-    const answer = await new Promise<wire.Answer | Refusal>((resolve) => this.#stepCalls.set(call, resolve));
+    const answer = await new Promise<StepAnswer>((resolve) => this.#stepCalls.set(call, resolve));
     this.#stepCalls.delete(call);
-    if ("code" in answer) throw errorOf(answer.code, answer.message);
+    if (answer.refusal) throw errorOf(answer.refusal.code, answer.refusal.message, answer.refusal);
+    if (answer.suspended) this.#slots.abandonSoon(id, "its suspension");
     return answer;
   }
 
@@ -108,32 +104,18 @@ export class LinkThread implements WorkerContext {
   }
 
   #onMessage(message: ToProgram): void {
-    if (message.kind === "offer") this.#offers.add(message);
-    else if (message.kind === "drop") this.#drop(message.id);
-    else if (message.kind === "abort") this.#runners.get(message.id)?.abort(message.why, message.index, message.name);
+    if (message.kind === "tasks") this.#slots.add(message);
+    else if (message.kind === "abort") this.#slots.abort(message.id, message.why, message.name);
+    else if (message.kind === "ping") this.send({ kind: "pong" });
     else if (message.kind === "answer") this.#stepCalls.get(message.call)?.(message.answer);
     else if (message.kind === "dead") this.#notifyDead(message.task);
     else if (message.kind === "log") this.log[message.level](message.message);
     else if (message.kind === "stopping") this.#stopper.abort(new DOMException("the worker is shutting down", "AbortError"));
     else {
       const { bySignal, refusal } = message;
-      this.#outcome = { bySignal, error: refusal && errorOf(refusal.code, refusal.message) };
+      this.#outcome = { bySignal, error: refusal && errorOf(refusal.code, refusal.message, refusal) };
       void this.#thread.terminate();
     }
-  }
-
-  /** The link reuses the cell of a withdrawn offer only after this acknowledgement. */
-  #drop(id: number): void {
-    if (this.#offers.drop(id)) this.send({ kind: "end", id, endings: [] });
-  }
-
-  async #run(offer: Offer): Promise<void> {
-    const runner = new OfferRunner(this, offer);
-    this.#runners.set(offer.id, runner);
-    if (this.#handlesSignals) active.calls++;
-    await runner.run();
-    if (this.#handlesSignals) active.calls--;
-    this.#runners.delete(offer.id);
   }
 
   async #untilEnd(signals: readonly string[]): Promise<void> {
@@ -141,15 +123,16 @@ export class LinkThread implements WorkerContext {
     for (const signal of signals) process.on(signal, passOn);
     if (this.#handlesSignals) active.workers++;
     await new Promise((resolve) => this.#thread.once("exit", resolve));
-    this.#offers.close();
+    this.#slots.isClosed = true;
     const { bySignal, error } = this.#outcome ?? { error: new Error("the worker thread exited unexpectedly") };
     for (const signal of signals) {
       // A duplicate signal must not kill the process while the application cleans up.
       if (bySignal) setTimeout(() => process.off(signal, passOn), DUPLICATE_SIGNAL_MS).unref();
       else process.off(signal, passOn);
     }
-    for (const runner of this.#runners.values()) runner.abort(STOPPED);
-    for (const resolve of this.#stepCalls.values()) resolve({ code: "unavailable", message: STOPPED });
+    for (const call of this.#slots.calls) call.abort(STOPPED);
+    if (this.#handlesSignals && this.#slots.calls.size > 0) active.unfinished.push(this.#slots);
+    for (const resolve of this.#stepCalls.values()) resolve({ refusal: { code: "unavailable", message: STOPPED } });
     await Promise.race([Promise.all(this.#hooks), sleep(CLEAN_UP_MS, undefined, { ref: false })]);
     if (this.#handlesSignals) active.workers--;
     if (error) throw error;

@@ -3,12 +3,12 @@
 import { hostname } from "node:os";
 import type { Client } from "../client.js";
 import { MAX_TIMER_MS, milliseconds, type Span, seconds } from "../duration.js";
-import { createCells, MAX_HELD, type Setup } from "../link/messages.js";
+import { MAX_HELD, type Setup } from "../link/messages.js";
 import { checkNames } from "../requests.js";
 import type { TaskDefinition } from "../types.js";
-import { type Around, type Batch, type BatchItem, type DeadHook, Handlers } from "./handlers.js";
 import type { Job } from "./job.js";
 import { LinkThread } from "./link-thread.js";
+import { type Around, type Batch, type BatchItem, type DeadHook, Handlers } from "./registry.js";
 
 /** Processes a task. The return value is the result; if the handler throws, the task is retried after its backoff. */
 export type Handler<Args, Returned = void> = (
@@ -17,13 +17,15 @@ export type Handler<Args, Returned = void> = (
 ) => [Returned] extends [void] ? unknown : Returned | PromiseLike<Returned>;
 
 /**
- * Processes several tasks. It returns one entry for each, in order: a result, an `Error`, or a promise of either. If it
- * returns nothing, all tasks complete; if it throws, all fail.
+ * Processes several tasks. It returns one entry for each, in order: a result, an `Error`, a promise of either, or an
+ * entry of `Promise.allSettled`. If it returns nothing, all tasks complete; if it throws, all fail.
  */
 export type BatchHandler<Args, Returned = void> = (
   items: readonly BatchItem<Args>[],
   batch: Batch,
-) => Awaitable<[Returned] extends [void] ? readonly unknown[] | void : readonly Awaitable<Returned | Error>[]>;
+) => Awaitable<[Returned] extends [void] ? readonly unknown[] | void : readonly BatchEntry<Returned>[]>;
+
+type BatchEntry<Returned> = Awaitable<Returned | Error> | PromiseSettledResult<Returned>;
 
 type Awaitable<Value> = Value | PromiseLike<Value>;
 
@@ -46,6 +48,8 @@ export interface WorkerOptions {
   prefetch?: number;
   /** Default: the queues of the definitions that it handles. */
   queues?: readonly string[];
+  /** Weights from 1 to 1,000, in proportion to which its queues are served. An omitted queue has the weight 1. */
+  queueWeights?: Readonly<Record<string, number>>;
   /**
    * The visibility timeout: if the process crashes, other workers receive its tasks after this time. A handler may run
    * for longer. Default: 30 seconds.
@@ -69,13 +73,13 @@ export class Worker {
   readonly client: Client;
   /** @internal */
   readonly handlers: Handlers;
-  readonly #setup: Pick<Setup, "name" | "concurrency" | "prefetch" | "leaseS" | "graceMs" | "instance">;
+  readonly #setup: Pick<Setup, "name" | "concurrency" | "prefetch" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
 
   constructor(client: Client, options: WorkerOptions = {}) {
     if (!client?.connection) throw new TypeError("Worker: the first argument must be a Client");
-    checkNames(options, ["concurrency", "prefetch", "queues", "lease", "grace", "name", "around", "onDead"]);
+    checkNames(options, ["concurrency", "prefetch", "queues", "queueWeights", "lease", "grace", "name", "around", "onDead"]);
     const { concurrency = 8, lease = { seconds: 30 }, grace = { seconds: 20 }, name = `${hostname()}-${process.pid}` } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1000) {
       throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${describe(concurrency)}`);
@@ -88,7 +92,8 @@ export class Worker {
     if (leaseS === 0) throw new RangeError("lease: must be greater than zero");
     this.client = client;
     this.handlers = new Handlers(options.around, options.onDead);
-    this.#setup = { name, concurrency, prefetch, leaseS, graceMs, instance: crypto.randomUUID() };
+    const queueWeights = Object.keys(options.queueWeights ?? {}).length > 0 ? { ...options.queueWeights } : undefined;
+    this.#setup = { name, queueWeights, concurrency, prefetch, leaseS, graceMs, instance: crypto.randomUUID() };
     this.#queues = options.queues && [options.queues].flat();
   }
 
@@ -131,14 +136,12 @@ export class Worker {
     if (this.handlers.queues().length === 0) throw new TypeError("run: the worker has no handlers; register one with `handle`");
     if (this.#queues?.length === 0) throw new TypeError("queues: at least one is required");
     if (signal?.aborted) return;
-    const [{ concurrency, prefetch }, batching] = [this.#setup, this.handlers.batching()];
     const thread = new LinkThread(this.client, this.handlers, {
       ...this.#setup,
-      ...batching,
       settings: this.client.connection.settings,
       queues: [...(this.#queues ?? this.handlers.queues())],
       handlesSignals: !signal,
-      cells: createCells(batching.batches.length > 0 ? concurrency : concurrency + prefetch),
+      largestBatch: Math.max(...this.handlers.batchRules().map((rule) => rule?.size ?? 1)),
     });
     const stop = () => thread.send({ kind: "stop", hurry: false });
     this.#thread = thread;

@@ -4,9 +4,9 @@ import { types } from "node:util";
 import { MAX_TIMER_MS, milliseconds } from "../duration.js";
 import { describe, InvalidValue } from "../errors.js";
 import { parse } from "../json.js";
-import type { BatchRule, Setup } from "../link/messages.js";
 import type { Logger } from "../log.js";
 import { fromBase64 } from "../platform.js";
+import { backoffOf } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
 import { check } from "../schema.js";
 import type { AnyDefinition } from "../types.js";
@@ -29,11 +29,17 @@ export interface BatchItem<Args> {
 /** The context of a whole batch. Its `signal` is aborted once those of all its tasks are. */
 export type Batch = Pick<Job, "signal" | "stopping">;
 
+export interface BatchRule {
+  size: number;
+  lingerMs: number;
+}
+
 export interface Registration {
   definition: AnyDefinition;
   handler: (args: never, context: never) => unknown;
   timeLimitMs: number | undefined;
-  batch: Pick<BatchRule, "size" | "lingerMs"> | undefined;
+  batch: BatchRule | undefined;
+  fallback: wire.Fallback | undefined;
 }
 
 /** An attempt with its validated arguments. */
@@ -58,10 +64,12 @@ export class Handlers {
   add(definition: AnyDefinition, handler: Registration["handler"], batch?: Registration["batch"]): void {
     if (!definition?.options || typeof handler !== "function")
       throw new TypeError("handle: expected a definition returned by defineTask, and a function");
-    const { aliases = [], timeLimit } = definition.options;
+    const { aliases = [], timeLimit, backoff, maxAttempts = 0 } = definition.options;
     const timeLimitMs = timeLimit === undefined ? undefined : Math.min(milliseconds("timeLimit", timeLimit), MAX_TIMER_MS);
     if (timeLimitMs === 0) throw new RangeError("timeLimit: must be greater than zero");
-    const registration = { definition, handler, timeLimitMs, batch };
+    const fallbackMaxAttempts = Number.isSafeInteger(maxAttempts) && maxAttempts > 0 ? maxAttempts : undefined;
+    const fallback = backoff || maxAttempts ? { fallbackBackoff: backoff && backoffOf(backoff), fallbackMaxAttempts } : undefined;
+    const registration = { definition, handler, timeLimitMs, batch, fallback };
     for (const name of [definition.name, ...aliases]) {
       if (this.#byName.has(name)) throw new TypeError(`handle: ${name} already has a handler`);
       this.#byName.set(name, registration);
@@ -73,14 +81,9 @@ export class Handlers {
     return [...new Set([...this.#byName.values()].map(({ definition }) => definition.queue))];
   }
 
-  /** Describes the batch handlers to the link thread. */
-  batching(): Pick<Setup, "batches" | "hasOnlyBatches"> {
-    const all = [...new Set(this.#byName.values())];
-    const batches = all.flatMap(({ definition: { name, queue, options }, batch }) => {
-      const isAlone = all.filter(({ definition }) => definition.queue === queue).length === 1;
-      return batch ? [{ ...batch, names: [name, ...(options.aliases ?? [])], queue: isAlone ? queue : undefined }] : [];
-    });
-    return { batches, hasOnlyBatches: batches.length === all.length };
+  /** Includes `undefined` if there is a handler for single tasks. */
+  batchRules(): (BatchRule | undefined)[] {
+    return [...this.#byName.values()].map(({ batch }) => batch);
   }
 
   /** Calls a handler for one task, or a batch handler for one or more. Throws what the handler throws. */
@@ -95,10 +98,9 @@ export class Handlers {
     if (!Array.isArray(results) || results.length !== items.length) {
       throw new TypeError("a batch handler must return nothing, or an array with one result or error for each task");
     }
-    return (await Promise.allSettled(results)).map((each) => {
-      if (each.status === "rejected") return { error: each.reason };
-      return each.value instanceof Error || types.isNativeError(each.value) ? { error: each.value } : { value: each.value };
-    });
+    return (await Promise.allSettled(results)).map((each, index) =>
+      each.status === "rejected" ? { error: each.reason } : returnedOf(each.value, items[index]?.attempt.task.keepResult),
+    );
   }
 
   #wrap(job: Job, handler: () => unknown): unknown {
@@ -127,20 +129,44 @@ export class Handlers {
   }
 
   /** A task without a name, such as one from the command line, gets the only handler of its queue. */
+  lookUp({ metadata, queue }: wire.Task): Registration | undefined {
+    const name = metadata?.[wire.FUNCTION];
+    if (name !== undefined) return this.#byName.get(name);
+    const [first, second] = this.#ofQueue(queue);
+    return second ? undefined : first;
+  }
+
+  #ofQueue(queue: string): Registration[] {
+    return [...new Set(this.#byName.values())].filter(({ definition }) => definition.queue === queue);
+  }
+
+  /** Like `lookUp`, but throws if there is no handler. */
   find(task: wire.Task): Registration {
-    const name = task.metadata?.[wire.FUNCTION];
-    const named = name === undefined ? undefined : this.#byName.get(name);
-    if (named) return named;
-    const here = [...this.#byName].filter(
-      ([name, { definition }]) => name === definition.name && definition.queue === task.queue,
-    );
-    if (name === undefined && here.length === 1 && here[0]) return here[0][1];
+    const found = this.lookUp(task);
+    if (found) return found;
+    const [name, here] = [task.metadata?.[wire.FUNCTION], this.#ofQueue(task.queue)];
     const what =
       name === undefined
         ? `the task does not specify a function; its metadata must contain ${wire.FUNCTION}=NAME`
         : `this worker has no handler for ${name}`;
-    throw new Error(`${what}; handlers for this queue: ${here.map(([name]) => name).join(", ") || "none"}`);
+    throw new Error(`${what}; handlers for this queue: ${here.map(({ definition }) => definition.name).join(", ") || "none"}`);
   }
+}
+
+function isError(value: unknown): boolean {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+/** Interprets one entry of a batch handler's array, which may come from `Promise.allSettled`. */
+function returnedOf(entry: unknown, keepsResult = false): Returned {
+  if (typeof entry === "function")
+    return { error: new TypeError(`${entry.name}: expected a result or an error, got a function`) };
+  const { status, value, reason } = (entry ?? {}) as Record<string, unknown>;
+  const shape = (status === "fulfilled" || status === "rejected") && `${status}: ${Object.keys(entry as object)}`;
+  // A stored result may be a verdict such as { status: "rejected", reason: "spam" }.
+  if (shape === "rejected: status,reason" && (isError(reason) || !keepsResult)) return { error: reason };
+  const result = shape === "fulfilled: status,value" ? value : entry;
+  return isError(result) ? { error: result } : { value: result };
 }
 
 /** Decodes and validates a task's input. */

@@ -1,28 +1,17 @@
-/** Runs one task or batch in the application's thread, from the link's offer until its handler ends. */
+/** Runs one task or batch in the application's thread, and turns what its handler does into outcomes. */
 
 import type { Client } from "../client.js";
 import { seconds } from "../duration.js";
 import { Dead, describe, InvalidValue, RetryAfter, Suspended } from "../errors.js";
-import {
-  type HandlerOutcome,
-  now,
-  type Offer,
-  type OfferCells,
-  type StepOperation,
-  type ToLink,
-  take,
-} from "../link/messages.js";
+import { type HeldTask, nameOf, now, type Outcome, type StepOperation, type ToLink, take } from "../link/messages.js";
 import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
 import * as wire from "../wire.js";
 import { detailsOf, framesOf } from "./error-details.js";
-import { argumentsOf, type Batch, type Handlers, type Item, type Registration, type Returned } from "./handlers.js";
 import { Attempt, type Listener } from "./job.js";
+import { argumentsOf, type Batch, type Handlers, type Item, type Registration, type Returned } from "./registry.js";
 
 const MAX_MESSAGE_BYTES = 1024;
-const MAX_DELAY_S = 365 * 86_400;
-/** About a day, at one delivery per minute. */
-const MAX_INVALID_DELIVERIES = 1500;
 /** The link reports to the server once per second, so more frequent updates would only flood it. */
 const REPORT_EVERY_MS = 100;
 
@@ -31,7 +20,6 @@ export interface WorkerContext {
   readonly client: Client;
   readonly handlers: Handlers;
   readonly log: Logger;
-  readonly cells: OfferCells;
   readonly stopping: AbortSignal;
   send(message: ToLink): void;
   step(id: number, task: wire.Task, operation: StepOperation): Promise<wire.Answer>;
@@ -42,42 +30,38 @@ function all(promises: Promise<void>[]): Promise<unknown> | undefined {
   return promises.length === 1 ? promises[0] : Promise.all(promises);
 }
 
-/** One handler call. */
-export class OfferRunner {
+export class HandlerCall {
+  /** The outcomes of the tasks that the handler received, once `run` has returned. */
+  outcomes: TaskRunner["outcome"][] = [];
+  fallback: wire.Fallback | undefined;
   readonly #context: WorkerContext;
-  readonly #offer: Offer;
-  readonly #tasks: TaskRunner[];
   readonly #aborter = new AbortController();
+  #tasks: TaskRunner[];
   #hasReadSignal = false;
 
-  constructor(context: WorkerContext, offer: Offer) {
+  constructor(context: WorkerContext, tasks: HeldTask[]) {
     this.#context = context;
-    this.#offer = offer;
-    this.#tasks = offer.tasks.map((task, index) => new TaskRunner(context, task, { id: offer.id, index }));
+    this.#tasks = tasks.map((held) => new TaskRunner(context, held));
   }
 
-  /** Aborts the signal of the task at `index`, or of all tasks. */
-  abort(why: string, index?: number, name = "AbortError"): void {
-    for (const task of index === undefined ? this.#tasks : [this.#tasks[index]]) task?.attempt.abort(why, name);
-    if (!this.#tasks.every(({ attempt, registration }) => attempt.isAborted || !registration)) return;
-    this.#aborter.abort(new DOMException(why, name));
+  /** Aborts the signal of one task, or of all. */
+  abort(why: string, id?: number, name = "AbortError"): void {
+    for (const { attempt, outcome } of this.#tasks) if (id === undefined || id === outcome.id) attempt.abort(why, name);
+    if (this.#tasks.every(({ attempt }) => attempt.isAborted)) this.#aborter.abort(new DOMException(why, name));
   }
 
-  /** Processes the tasks, unless the link has withdrawn them, and reports their outcomes in one message. */
   async run(): Promise<void> {
     await all(this.#tasks.map((task) => task.prepare()));
-    const { cells } = this.#context;
-    // Nothing may run between this check and the handler call.
-    if (now() < Atomics.load(cells.deadlines, this.#offer.slot) && take(cells, this.#offer)) await this.#call();
-    this.#context.send({ kind: "end", id: this.#offer.id, endings: this.#tasks.map(({ ending }) => ending) });
-  }
-
-  async #call(): Promise<void> {
-    const valid = this.#tasks.filter(({ registration }) => registration);
+    // Nothing may be awaited between this and the handler call.
+    const valid = this.#tasks.filter((task) => task.begin());
     const registration = valid[0]?.registration;
     if (!registration) return;
-    // The link thread enforces the limit, since the handler may block this one.
-    if (registration.timeLimitMs) this.#context.send({ kind: "limit", id: this.#offer.id, limitMs: registration.timeLimitMs });
+    const { fallback, timeLimitMs: limitMs } = registration;
+    this.#tasks = valid;
+    this.outcomes = valid.map(({ outcome }) => outcome);
+    this.fallback = fallback;
+    if (limitMs) this.#context.send({ kind: "limit", ids: this.outcomes.map(({ id }) => id), limitMs, fallback });
+
     const batch = registration.batch && this.#batch();
     const results = await this.#context.handlers.call(registration, valid, batch).catch((thrown) => {
       // The retries, in which each task runs alone, show which of them is to blame.
@@ -106,18 +90,19 @@ class TaskRunner implements Listener, Item {
   /** Set if the task has a handler and valid arguments. */
   registration: Registration | undefined;
   args: unknown;
-  ending: HandlerOutcome | undefined;
+  readonly outcome: Outcome & { id: number };
   step: Listener["step"];
   readonly #context: WorkerContext;
-  readonly #position: { id: number; index: number };
+  readonly #held: HeldTask;
   #reportedAt = -Infinity;
   #unreported: wire.Progress | undefined;
   #reportTimer: NodeJS.Timeout | undefined;
 
-  constructor(context: WorkerContext, task: wire.Task, position: { id: number; index: number }) {
+  constructor(context: WorkerContext, held: HeldTask) {
     this.#context = context;
-    this.#position = position;
-    this.attempt = new Attempt(task, context.client, context.stopping, this);
+    this.#held = held;
+    this.outcome = { id: held.id };
+    this.attempt = new Attempt(held.task, context.client, context.stopping, this);
   }
 
   async prepare(): Promise<void> {
@@ -126,13 +111,22 @@ class TaskRunner implements Listener, Item {
       const registration = this.#context.handlers.find(task);
       this.args = await this.attempt.within(() => argumentsOf(task, registration.definition));
       this.registration = registration;
-      if (!registration.batch) this.step = (operation) => this.#context.step(this.#position.id, task, operation);
+      this.attempt.fallback = registration.fallback;
+      if (!registration.batch) this.step = (operation) => this.#context.step(this.#held.id, task, operation);
     } catch (error) {
-      const isHopeless = error instanceof InvalidValue && Number(task.attempt) >= MAX_INVALID_DELIVERIES;
-      this.ending = isHopeless
-        ? this.#failed(new Dead(`no worker accepted the input: ${error.message}`))
-        : this.#notTried(error as Error);
+      const { message } = error as Error;
+      const cause = error instanceof InvalidValue ? "RELEASE_CAUSE_INVALID_ARGUMENTS" : "RELEASE_CAUSE_UNKNOWN_FUNCTION";
+      this.#context.log.warn(`${this.#name()}: released for another worker: ${message}`);
+      this.outcome.release = { cause, message: truncate(message, MAX_MESSAGE_BYTES) };
     }
+  }
+
+  /** Returns whether the task may start. Otherwise releases it, unless the link already has. */
+  begin(): boolean {
+    const deadline = take(this.#held);
+    if (this.registration && now() < deadline) return true;
+    if (deadline) this.#context.send({ kind: "end", outcomes: [{ release: {}, ...this.outcome }] });
+    return false;
   }
 
   async finish({ definition }: Registration, returned: Returned): Promise<void> {
@@ -140,46 +134,36 @@ class TaskRunner implements Listener, Item {
     clearTimeout(this.#reportTimer);
     if ("error" in returned) {
       if (!attempt.isAborted && !(returned.error instanceof Suspended))
-        this.ending = attempt.within(() => this.#failed(returned.error));
+        this.outcome.fail = attempt.within(() => this.#failed(returned.error));
     } else if (!(attempt.isAborted && attempt.hasReadSignal)) {
-      // A retry would repeat the finished work, and build the same invalid tasks.
-      this.ending = await attempt.completion(definition, returned.value).then(
-        (complete) => ({ complete }),
-        (error) => ({ fail: { ...this.#failed(error).fail, retryAfter: -1 } }),
-      );
+      try {
+        this.outcome.complete = await attempt.completion(definition, returned.value);
+      } catch (error) {
+        // A retry would repeat the finished work, and build the same invalid tasks.
+        this.outcome.fail = { ...this.#failed(error), retryAfter: -1 };
+      }
     }
     attempt.hasReturned = true;
   }
 
-  /**
-   * Releases a task that this worker can't run: another worker may be newer, or this one may soon be upgraded. The
-   * delay grows so that tasks that no worker can run don't starve the others.
-   */
-  #notTried({ message }: Error): HandlerOutcome {
-    this.#context.log.warn(`${this.#name()}: released for another worker: ${message}`);
-    const doublings = Math.max(Number(this.attempt.task.attempt) - 5, 0);
-    return { fail: { message: truncate(message, MAX_MESSAGE_BYTES), notTried: true, retryAfter: Math.min(2 ** doublings, 60) } };
-  }
-
-  #failed(error: unknown): { fail: wire.Fail } {
+  #failed(error: unknown): wire.Fail {
     const { log } = this.#context;
     if (!(error instanceof Dead || error instanceof RetryAfter)) {
       const said = describe(error);
       log.error(`${this.#name()}: failed: ${said}${framesOf(error)}`);
-      return { fail: { message: truncate(said, MAX_MESSAGE_BYTES), errorDetails: detailsOf(error) } };
+      return { message: truncate(said, MAX_MESSAGE_BYTES), errorDetails: detailsOf(error) };
     }
     const said = error.cause === undefined ? error.message : `${error.message}, caused by ${describe(error.cause)}`;
     const message = truncate(said, MAX_MESSAGE_BYTES);
     log.info(`${this.#name()}: ${error instanceof RetryAfter ? "retry requested" : "marked as dead"}: ${said}`);
     const errorDetails = detailsOf(error.cause) ?? detailsOf(error);
-    if (!(error instanceof RetryAfter)) return { fail: { message, errorDetails, retryAfter: -1 } };
-    const retryAfter = Math.min(seconds("delay", error.delay) || 1, MAX_DELAY_S);
-    return { fail: { message, errorDetails, retryAfter, notTried: !error.counts, pauseLimits: error.pause.map(String) } };
+    if (!(error instanceof RetryAfter)) return { message, errorDetails, retryAfter: -1 };
+    const retryAfter = Math.min(seconds("delay", error.delay) || 1, wire.MAX_DELAY_S);
+    return { message, errorDetails, retryAfter, notTried: !error.counts, pauseLimits: error.pause.map(String) };
   }
 
   #name(): string {
-    const { metadata, uuid, attempt } = this.attempt.task;
-    return `${metadata?.[wire.FUNCTION] ?? "task"} ${uuid}, attempt ${attempt}`;
+    return `${nameOf(this.#held.task)}, attempt ${this.#held.task.attempt}`;
   }
 
   /** Checks the clock as well as setting a timer, because timers don't fire while a handler is computing. */
@@ -194,10 +178,10 @@ class TaskRunner implements Listener, Item {
     this.#reportTimer = undefined;
     this.#reportedAt = now();
     const text = truncate(String(this.#unreported?.text).replace(/\p{Cc}/gu, " "), 255);
-    this.#context.send({ kind: "progress", ...this.#position, progress: { ...this.#unreported, text } });
+    this.#context.send({ kind: "report", id: this.#held.id, report: { progress: { ...this.#unreported, text } } });
   }
 
   used(used: Record<string, number>): void {
-    this.#context.send({ kind: "used", ...this.#position, used });
+    this.#context.send({ kind: "report", id: this.#held.id, report: { used } });
   }
 }

@@ -1,0 +1,249 @@
+/** One held task: its heartbeats, its progress and its outcome. */
+
+import { randomUUID } from "node:crypto";
+import { sleep } from "../abort.js";
+import { type CorndogsError, errorOf } from "../errors.js";
+import type { Logger } from "../log.js";
+import { truncate } from "../platform.js";
+import type * as wire from "../wire.js";
+import { type Cell, nameOf, now, type Outcome, type Setup, type StepOperation, type ToProgram, take } from "./messages.js";
+import type { Session } from "./session.js";
+import type { Reply } from "./stream.js";
+
+export const LOST = "the task was canceled, or its lease was lost";
+
+const PROGRESS_INTERVAL_MS = 1000;
+/** The backoff while a queue or the server's disk is full. */
+const FULL_FIRST_MS = 50;
+const FULL_MAX_MS = 2000;
+const TRANSIENT = ["unauthenticated", "internal", "aborted", "deadline_exceeded", "canceled"];
+
+/**
+ * - `held`: the task is waiting or running, as its cell shows.
+ * - `suspending`: the server may report the end of the lease before it confirms the suspension that ended it.
+ * - `reporting`: the outcome may be delayed, for example by a full queue, so the heartbeats continue.
+ * - `completing`: only the acknowledgment is missing.
+ */
+type State = "held" | "suspending" | "reporting" | "completing" | "over";
+
+export interface LeaseOwner {
+  readonly setup: Setup;
+  readonly log: Logger;
+  readonly session: Session;
+  /** The number of leases in each state. */
+  readonly counts: Record<State, number>;
+  /** `halted` once the grace period has expired. */
+  readonly phase: "running" | "stopping" | "halted";
+  send(message: ToProgram): void;
+  forget(id: number): void;
+  /** Logs at most one warning per minute about a topic. */
+  remind(topic: string, message: string): void;
+}
+
+function isLeaseLost(error: CorndogsError | undefined): boolean {
+  return error?.code === "not_found" || (error?.code === "failed_precondition" && error.reason !== "cluster_version");
+}
+
+function isFull({ code, reason }: CorndogsError): boolean {
+  return reason === "disk_full" || (code === "resource_exhausted" && reason !== "message_too_large");
+}
+
+export class Lease {
+  readonly id: number;
+  readonly task: wire.Task;
+  /** The progress that the handler has reported, but that has not been sent to the server yet. */
+  progress: wire.Progress | undefined;
+  used: wire.Amounts | undefined;
+  readonly #owner: LeaseOwner;
+  readonly #cell: Cell | undefined;
+  readonly #startBy: number;
+  #state: State = "over";
+  #isLost = false;
+  /** The earliest time at which the lease expires. */
+  #until: number;
+  #extendAt: number;
+  #reportAt = 0;
+  #timeLimit: NodeJS.Timeout | undefined;
+
+  /** Without a cell, the lease is already over. */
+  constructor(owner: LeaseOwner, id: number, task: wire.Task, cell: Cell | undefined) {
+    const [time, leaseMs] = [now(), owner.setup.leaseS * 1000];
+    const expiresInMs = task.startBy ? (Number(task.startBy) - Number(task.updateTime)) / 1e6 : 0;
+    this.id = id;
+    this.task = task;
+    this.#owner = owner;
+    this.#cell = cell;
+    this.#startBy = expiresInMs > 0 ? time + expiresInMs : Infinity;
+    this.#until = time + leaseMs;
+    this.#extendAt = time + leaseMs / 3;
+    if (!cell) return;
+    cell.cells[cell.index] = this.#deadline();
+    this.#enter("held");
+  }
+
+  /** Whether the task has no outcome yet. */
+  get isActive(): boolean {
+    return this.#state === "held" || this.#state === "suspending";
+  }
+
+  toString(): string {
+    return nameOf(this.task);
+  }
+
+  #deadline(): bigint {
+    return BigInt(Math.floor(Math.min(this.#until, this.#startBy)));
+  }
+
+  #enter(state: State): void {
+    this.#owner.counts[this.#state]--;
+    this.#owner.counts[state]++;
+    this.#state = state;
+    if (!this.isActive) clearTimeout(this.#timeLimit);
+    if (state === "over") this.#owner.forget(this.id);
+  }
+
+  /** Runs the periodic checks. The lease is considered lost if it would expire before the `next` check. */
+  tick(time: number, next: number): void {
+    if (this.#isLost || this.#state === "completing" || (time >= this.#startBy && this.withdraw())) return;
+    if (next >= this.#until) this.lose("no server extended its lease in time");
+    else if (time >= this.#extendAt) void this.extend();
+    if (this.progress && time >= this.#reportAt && this.isActive) void this.#reportProgress(this.progress);
+  }
+
+  /** Releases the task unless it has started. Returns whether it did. */
+  withdraw(): boolean {
+    if (!this.#cell || !take(this.#cell)) return false;
+    this.#owner.send({ kind: "abort", id: this.id, why: "the task was released" });
+    void this.end({ release: {} });
+    return true;
+  }
+
+  lose(why: string): void {
+    if (this.#isLost) return;
+    this.#isLost = true;
+    if (this.#state !== "held") return;
+    this.#owner.log.warn(`${this}: ${why}`);
+    if (!this.withdraw()) this.#owner.send({ kind: "abort", id: this.id, why });
+  }
+
+  /** Enforces the time limit in this thread, since the handler may block its own. */
+  limit(limitMs: number, fallback: wire.Fallback | undefined): void {
+    this.#timeLimit = setTimeout(() => {
+      const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
+      if (!this.#isLost) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
+      this.#owner.send({ kind: "abort", id: this.id, why: message, name: "TimeoutError" });
+      void this.end({ fail: { message, errorDetails: { errorType: "TimeoutError", location: "", stackTrace: "" } } }, fallback);
+    }, limitMs);
+  }
+
+  /** Extends the lease, measured from before the request. Returns whether that succeeded. */
+  async extend(): Promise<boolean> {
+    const [asked, leaseMs] = [now(), this.#owner.setup.leaseS * 1000];
+    this.#extendAt = Infinity;
+    const { error } = await this.#send("extend", { timeout: this.#owner.setup.leaseS }, this.#until);
+    this.#extendAt = error ? now() + leaseMs / 10 : asked + leaseMs / 3;
+    if (!error) {
+      const earlier = this.#deadline();
+      this.#until = asked + leaseMs;
+      if (this.#cell) Atomics.compareExchange(this.#cell.cells, this.#cell.index, earlier, this.#deadline());
+    } else if (isLeaseLost(error)) this.lose(LOST);
+    else if (error.code !== "unavailable") this.#owner.log.warn(`${this}: cannot extend the lease: ${error.message}`);
+    return !error;
+  }
+
+  async #reportProgress(progress: wire.Progress): Promise<void> {
+    this.progress = undefined;
+    this.#reportAt = now() + PROGRESS_INTERVAL_MS;
+    const { error } = await this.#send("extend", { progress, onlyProgress: true }, this.#reportAt);
+    if (isLeaseLost(error)) this.lose(LOST);
+    else if (error?.code === "unavailable") this.progress ??= progress;
+  }
+
+  /** Performs an operation on the task's durable values. Throws `not_found` if the lease is lost. */
+  async step({ kind, ...fields }: StepOperation): Promise<wire.Answer> {
+    if (kind === "load") return { steps: await this.#loadSteps() };
+    if (kind === "suspend" && this.isActive) this.#enter("suspending");
+    const { error, ...answer } = await this.#sendUntilItFits(kind, kind === "suspend" ? { ...fields, used: this.used } : fields);
+    if (this.#state === "suspending") this.#enter(answer.suspended ? "over" : "held");
+    if (this.#isLost && !answer.suspended) this.#owner.send({ kind: "abort", id: this.id, why: LOST });
+
+    if (isLeaseLost(error)) {
+      this.lose(LOST);
+      throw errorOf("not_found", LOST);
+    }
+    if (error) throw error;
+    if (kind === "saveStep") this.task.failedAttempts = 0;
+    return answer;
+  }
+
+  async #loadSteps(): Promise<wire.Step[]> {
+    const steps: wire.Step[] = [];
+    let page: { steps?: wire.Step[]; nextPageToken?: string } = {};
+    do {
+      page = await this.#owner.session.nodes.call("GetSteps", { uuid: this.task.uuid, pageToken: page.nextPageToken });
+      steps.push(...(page.steps ?? []));
+    } while (page.nextPageToken);
+    // A task that was canceled meanwhile has lost its values.
+    if (!steps.at(-1)?.value && !(await this.extend())) throw errorOf("not_found", LOST);
+    return steps;
+  }
+
+  /** Reports the first outcome. A completion is sent even if the lease seems lost, since it may still be valid. */
+  async end({ complete, fail, release = { hasBegun: true } }: Outcome, fallback?: wire.Fallback): Promise<void> {
+    if (!this.isActive) return;
+    this.#enter(complete && !complete.nextTask ? "completing" : "reporting");
+    let error: CorndogsError | undefined;
+    if (complete) error = await this.#complete(complete, fallback);
+    else if (!this.#isLost) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
+    this.#enter("over");
+    if (error && (!this.#isLost || isFull(error)))
+      this.#owner.log.warn(`${this}: the server did not confirm the outcome; the task may be delivered again: ${error.message}`);
+  }
+
+  async #complete(complete: wire.Complete, fallback: wire.Fallback | undefined): Promise<CorndogsError | undefined> {
+    const { error } = await this.#sendUntilItFits("complete", { ...complete, used: this.used });
+    if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
+    if (!error || error.code === "unavailable" || error.code === "not_found" || error.reason === "lease_lost") return error;
+
+    // After a permanent rejection, such as of an invalid next task, a retry would only repeat the finished work.
+    const retryAfter = TRANSIENT.includes(error.code) || error.reason === "gateway" ? undefined : -1;
+    if (await this.#fail({ message: truncate(error.message, 1024), retryAfter }, fallback)) return error;
+    this.#owner.log.error(`${this}: failed because the server rejected its completion: ${error.message}`);
+    return undefined;
+  }
+
+  #fail(fail: wire.Fail, { fallbackBackoff = {}, fallbackMaxAttempts }: wire.Fallback = {}): Promise<CorndogsError | undefined> {
+    return this.#report("fail", { ...fail, fallbackMaxAttempts, ...(!fail.retryAfter && { fallbackBackoff }) });
+  }
+
+  async #report(kind: "fail" | "release", fields: wire.Fail | wire.Release): Promise<CorndogsError | undefined> {
+    const { error, state } = await this.#sendUntilItFits(kind, { ...fields, used: this.used });
+    if (state === "dead") {
+      const failedAttempts = Number(this.task.failedAttempts ?? 0) + 1;
+      this.#owner.send({ kind: "dead", task: { ...this.task, currentState: state, lastError: fields.message, failedAttempts } });
+    }
+    return error;
+  }
+
+  /** A full queue or disk is not a failure of the handler. Gives up if the lease is lost or the grace period expires. */
+  async #sendUntilItFits(kind: wire.Operation["kind"], fields: object): Promise<Reply> {
+    const { settings, leaseS } = this.#owner.setup;
+    for (let pauseMs = FULL_FIRST_MS; ; pauseMs = Math.min(2 * pauseMs, FULL_MAX_MS)) {
+      const reply = await this.#send(kind, fields, now() + Math.max(settings.retryForMs, leaseS * 1000));
+      if (!reply.error || !isFull(reply.error)) return reply;
+      if (this.#state === "completing") this.#enter("reporting");
+      this.#owner.remind(reply.error.reason, `${this}: held until the server has capacity: ${reply.error.message}`);
+      await sleep((pauseMs * (1 + Math.random())) / 2);
+      if (this.#isLost || this.#owner.phase === "halted") return reply;
+    }
+  }
+
+  #send(kind: wire.Operation["kind"], fields: object, until: number): Promise<Reply> {
+    const { uuid, queue, currentState, attempt } = this.task;
+    const checksState = kind === "complete" || kind === "fail" || kind === "extend";
+    const request = checksState ? { uuid, queue, currentState, attempt, ...fields } : { uuid, attempt, ...fields };
+    // The frequent operations are idempotent without a key, which the server would have to store.
+    const isFrequent = kind === "extend" || kind === "saveStep" || (kind === "complete" && this.#state === "completing");
+    return this.#owner.session.act({ kind, request, task: this.task, key: isFrequent ? undefined : randomUUID() }, until);
+  }
+}

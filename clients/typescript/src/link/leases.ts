@@ -1,0 +1,158 @@
+/** The tasks that a worker holds, from their claim until the server has acknowledged their outcomes. */
+
+import { Latch, sleep } from "../abort.js";
+import type { Logger } from "../log.js";
+import type { Nodes } from "../nodes.js";
+import type * as wire from "../wire.js";
+import { Lease, type LeaseOwner, LOST } from "./lease.js";
+import { CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
+import { Session } from "./session.js";
+import type { Holder } from "./stream.js";
+
+/** Without prefetch, waiting tasks are released to other workers once the event loop has been blocked for this long. */
+const BLOCKED_MS = 2000;
+/** How long releasing tasks may take at the end of a shutdown. */
+const LAST_MS = 10_000;
+/** For this long after the process was suspended, arriving tasks may have been sent before the suspension. */
+const AFTER_STALL_MS = 1000;
+const REMIND_MS = 60_000;
+
+export class Leases implements Holder, LeaseOwner {
+  readonly setup: Setup;
+  readonly log: Logger;
+  readonly session: Session;
+  readonly send: (message: ToProgram) => void;
+  readonly counts = { held: 0, suspending: 0, reporting: 0, completing: 0, over: 0 };
+  phase: LeaseOwner["phase"] = "running";
+  readonly #byId = new Map<number, Lease>();
+  readonly #remindedAt = new Map<string, number>();
+  /** The number of tasks since the start, which is also the next id. */
+  #accepted = 0;
+  #demand = 0;
+  #idle = new Latch();
+  #pingedAt: number | undefined;
+  #awakeAt = now();
+  #stalledAt = -Infinity;
+
+  constructor(setup: Setup, nodes: Nodes, log: Logger, send: (message: ToProgram) => void) {
+    this.setup = setup;
+    this.log = log;
+    this.send = send;
+    this.session = new Session(setup, nodes, log, this);
+    const tickMs = Math.min(250, (setup.leaseS * 1000) / 12);
+    setInterval(() => this.#tick(tickMs), tickMs);
+  }
+
+  /** Unacknowledged outcomes reduce the demand, except for one round of completions: the next claim is sent with them. */
+  capacity(prefetch: number): number {
+    if (this.phase !== "running" || this.#demand === 0) return 0;
+    const round = this.setup.concurrency * this.setup.largestBatch + prefetch;
+    const wanted = this.#demand - this.#accepted - this.counts.reporting - Math.max(this.counts.completing - round, 0);
+    return Math.max(Math.min(wanted, MAX_HELD - this.#byId.size) + prefetch, 0);
+  }
+
+  held(): wire.Lease[] {
+    return [...new Map([...this.#byId.values()].map(({ task: { uuid, attempt } }) => [uuid, { uuid, attempt }])).values()];
+  }
+
+  async accept(tasks: wire.Task[], isLate: boolean): Promise<void> {
+    const [firstId, cells] = [this.#accepted, new BigInt64Array(new SharedArrayBuffer(8 * tasks.length))];
+    const leases = tasks.map((task, index) => new Lease(this, this.#accepted++, task, { cells, index }));
+    for (const lease of leases) this.#byId.set(lease.id, lease);
+
+    const { capabilities, legacy, nodes } = this.session;
+    if (this.phase !== "running") for (const lease of leases) lease.withdraw();
+    else if (this.#hasStalled(now()) || isLate)
+      await Promise.all(leases.map(async (one) => (await one.extend()) || one.withdraw()));
+    const mayLackCounts = capabilities.length === 0 && tasks.some((task) => Number(task.attempt) > 1 && !task.failedAttempts);
+    const countsFailures = !mayLackCounts || (await legacy.countsFailures(nodes.call.bind(nodes)));
+    this.send({ kind: "tasks", firstId, tasks, cells, countsFailures, isOrdered: capabilities.includes("ordered_queues") });
+  }
+
+  lose({ uuid, attempt }: wire.Lease): void {
+    for (const lease of this.#byId.values()) if (lease.task.uuid === uuid && lease.task.attempt === attempt) lease.lose(LOST);
+  }
+
+  forget(id: number): void {
+    this.#byId.delete(id);
+    this.session.wake();
+    if (this.phase !== "running" && this.#byId.size === 0) this.#idle.set();
+  }
+
+  remind(topic: string, message: string): void {
+    if (now() - (this.#remindedAt.get(topic) ?? -Infinity) < REMIND_MS) return;
+    this.#remindedAt.set(topic, now());
+    this.log.warn(message);
+  }
+
+  onMessage(message: ToLink): void {
+    if (message.kind === "end") {
+      for (const outcome of message.outcomes) void this.#byId.get(outcome.id)?.end(outcome, message.fallback);
+      this.#demand = message.demand ?? this.#demand;
+      this.session.wake();
+    } else if (message.kind === "limit") {
+      for (const id of message.ids) this.#byId.get(id)?.limit(message.limitMs, message.fallback);
+    } else if (message.kind === "report") Object.assign(this.#byId.get(message.id) ?? {}, message.report);
+    else if (message.kind === "pong") this.#pingedAt = undefined;
+    else if (message.kind === "step") void this.#step(message);
+  }
+
+  async #step({ id, call, task, operation }: Extract<ToLink, { kind: "step" }>): Promise<void> {
+    // The server accepts the step of an abandoned handler until another attempt has begun.
+    const lease = this.#byId.get(id) ?? new Lease(this, id, task, undefined);
+    const answer = await lease.step(operation).catch(({ code, message, reason }) => ({ refusal: { code, message, reason } }));
+    this.send({ kind: "answer", call, answer });
+  }
+
+  /** Detects that the process was suspended, as on a paused machine, for a significant part of a lease. */
+  #hasStalled(time: number): boolean {
+    if (time - this.#awakeAt > (this.setup.leaseS * 1000) / 3) this.#stalledAt = time;
+    this.#awakeAt = time;
+    return time - this.#stalledAt < AFTER_STALL_MS;
+  }
+
+  /** Runs the periodic checks, with one timer for all tasks. */
+  #tick(tickMs: number): void {
+    const time = now();
+    this.#hasStalled(time);
+    this.session.stream.tick(time);
+    for (const lease of this.#byId.values()) lease.tick(time, time + tickMs);
+
+    if (this.setup.prefetch > 0 || this.#byId.size === 0) return;
+    if (this.#pingedAt === undefined) this.send({ kind: "ping" });
+    this.#pingedAt ??= time;
+    // A blocked thread doesn't raise its demand, so these tasks are not replaced.
+    const [first] = time - this.#pingedAt < BLOCKED_MS ? [] : [...this.#byId.values()].filter((lease) => lease.withdraw());
+    const hint = this.setup.concurrency > 1 ? "; use `concurrency: 1` for CPU-bound handlers" : "";
+    if (first) this.remind("blocked", `${first}: released because the event loop was blocked${hint}`);
+  }
+
+  /** Waits for running tasks, releases the rest, and abandons handlers that don't stop. `hurried` ends the grace period. */
+  async shutDown(hurried: Promise<void>): Promise<void> {
+    const running = () => [...this.#byId.values()].filter(({ isActive }) => isActive);
+    const grace = sleep(this.setup.graceMs);
+    this.phase = "stopping";
+    for (const lease of this.#byId.values()) lease.withdraw();
+    this.log.info(`stopping: waiting up to ${this.setup.graceMs / 1000} s for running tasks: ${running().length}`);
+    this.send({ kind: "stopping" });
+    await this.session.drain();
+    await this.#untilIdleOr(grace, hurried);
+
+    this.phase = "halted";
+    for (const { id } of running()) this.send({ kind: "abort", id, why: "the worker is shutting down" });
+    await this.#untilIdleOr(sleep(CLEAN_UP_MS), hurried);
+    for (const lease of running()) {
+      this.log.warn(`${lease}: released while its handler is still running`);
+      void lease.end({});
+    }
+
+    await this.#untilIdleOr(sleep(LAST_MS));
+    for (const lease of this.#byId.values())
+      this.log.warn(`${lease}: cannot report the outcome to the server; the task will be delivered again`);
+  }
+
+  async #untilIdleOr(...others: Promise<void>[]): Promise<void> {
+    this.#idle = new Latch();
+    if (this.#byId.size > 0) await Promise.race([this.#idle.promise, ...others]);
+  }
+}

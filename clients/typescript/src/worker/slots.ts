@@ -1,0 +1,151 @@
+/**
+ * The scheduler for concurrency, prefetch and batches, in which a single task is a batch of one. It runs in the
+ * application's thread, so that a prefetched task starts without a round trip to the link thread.
+ */
+
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
+import { CLEAN_UP_MS, type Delivery, type HeldTask, nameOf } from "../link/messages.js";
+import { HandlerCall, type WorkerContext } from "./handler.js";
+import type { BatchRule } from "./registry.js";
+
+/** On an ordered queue, a lingering batch blocks the next tasks of its keys. */
+const ORDERED_LINGER_MS = 50;
+
+interface Batch {
+  tasks: HeldTask[];
+  readonly rule: BatchRule | undefined;
+  /** Set once the handler call has started. */
+  call?: HandlerCall;
+  /** Ends the lingering, or abandons the handler. */
+  timer?: NodeJS.Timeout;
+}
+
+export class Slots {
+  /** The handler calls that have not returned, including abandoned ones. */
+  readonly calls = new Set<HandlerCall>();
+  /** If set, no more tasks start. The link thread releases those that are waiting. */
+  isClosed = false;
+  readonly #context: WorkerContext;
+  readonly #concurrency: number;
+  readonly #rules: BatchRule[];
+  readonly #hasOnlyBatches: boolean;
+  readonly #byTask = new Map<number, Batch>();
+  /** The batches that accept more tasks: they are lingering, or due but not full. */
+  readonly #filling = new Map<BatchRule | undefined, Batch>();
+  readonly #due = new Set<Batch>();
+  readonly #running = new Set<Batch>();
+  #received = 0;
+  #waiting = 0;
+  #reported = 0;
+
+  constructor(context: WorkerContext, concurrency: number) {
+    const rules = context.handlers.batchRules();
+    this.#context = context;
+    this.#concurrency = concurrency;
+    this.#rules = rules.filter((rule) => rule !== undefined);
+    this.#hasOnlyBatches = !rules.includes(undefined);
+    this.#schedule();
+  }
+
+  /**
+   * Returns how many tasks the slots want since the start, without prefetch. A claim can't select a function, so a worker
+   * that also has other handlers asks for a whole batch only after its first task has arrived.
+   */
+  #demand(): number {
+    const free = this.#concurrency - this.#running.size;
+    const missing = (rule: BatchRule) =>
+      rule.size - (this.#filling.get(rule)?.tasks.length ?? (this.#hasOnlyBatches ? 0 : rule.size));
+    return this.#received + (free > 0 ? free - 1 + Math.max(1, ...this.#rules.map(missing)) : -this.#waiting);
+  }
+
+  add({ firstId, tasks, cells, countsFailures, isOrdered }: Delivery): void {
+    this.#received += tasks.length;
+    for (const [index, task] of tasks.entries()) {
+      if (!Atomics.load(cells, index)) continue;
+      // A task that has failed before runs alone, so that it can't fail its neighbors again.
+      const hasFailed = Number(countsFailures ? task.failedAttempts : Number(task.attempt) - 1) > 0;
+      const rule = hasFailed || this.#rules.length === 0 ? undefined : this.#context.handlers.lookUp(task)?.batch;
+      const batch = this.#filling.get(rule) ?? this.#open(rule, isOrdered);
+      this.#byTask.set(firstId + index, batch);
+      this.#waiting++;
+      if (batch.tasks.push({ id: firstId + index, task, cells, index }) < (rule?.size ?? 1)) continue;
+      this.#seal(batch);
+      this.#due.add(batch);
+    }
+    this.#schedule();
+  }
+
+  /** Aborts the signal of a running task, or removes a waiting one. */
+  abort(id: number, why: string, name?: string): void {
+    const batch = this.#byTask.get(id);
+    batch?.call?.abort(why, id, name);
+    if (name === "TimeoutError") this.abandonSoon(id, "its time limit");
+    if (!batch || batch.call || this.#running.has(batch)) return;
+
+    batch.tasks = batch.tasks.filter((held) => held.id !== id);
+    this.#byTask.delete(id);
+    this.#waiting--;
+    if (batch.tasks.length === 0) this.#seal(batch);
+    this.#schedule();
+  }
+
+  /** A handler can't be killed, but it must not occupy its slot indefinitely. */
+  abandonSoon(id: number, event: string): void {
+    const batch = this.#byTask.get(id);
+    if (!batch || batch.timer) return;
+    batch.timer = setTimeout(() => {
+      const name = nameOf((batch.tasks[0] as HeldTask).task);
+      this.#context.log.warn(`${name}: the handler is still running ${CLEAN_UP_MS / 1000} s after ${event}; reusing its slot`);
+      this.#running.delete(batch);
+      this.#schedule();
+    }, CLEAN_UP_MS).unref();
+  }
+
+  #open(rule: BatchRule | undefined, isOrdered: boolean): Batch {
+    const batch: Batch = { tasks: [], rule };
+    if (!rule) return batch;
+    const onDue = () => {
+      this.#due.add(batch);
+      this.#schedule();
+    };
+    batch.timer = setTimeout(onDue, Math.min(rule.lingerMs, isOrdered ? ORDERED_LINGER_MS : Infinity)).unref();
+    this.#filling.set(rule, batch);
+    return batch;
+  }
+
+  /** Makes a batch accept no more tasks. */
+  #seal(batch: Batch): void {
+    clearTimeout(batch.timer);
+    batch.timer = undefined;
+    if (this.#filling.get(batch.rule) === batch) this.#filling.delete(batch.rule);
+    if (batch.tasks.length === 0) this.#due.delete(batch);
+  }
+
+  /** Fills the free slots. The new demand shares a message with the outcomes of a call that has `ended`. */
+  #schedule(ended?: HandlerCall): void {
+    for (const batch of this.#due) {
+      if (this.#running.size >= this.#concurrency) break;
+      this.#seal(batch);
+      this.#due.delete(batch);
+      this.#running.add(batch);
+      this.#waiting -= batch.tasks.length;
+      // In its own turn, a synchronous handler delays neither the previous outcome nor, for long, the event loop.
+      setImmediate(() => this.isClosed || this.#run(batch));
+    }
+    const demand = this.#demand();
+    if (!ended && demand === this.#reported) return;
+    this.#reported = demand;
+    this.#context.send({ kind: "end", outcomes: ended?.outcomes ?? [], fallback: ended?.fallback, demand });
+  }
+
+  async #run(batch: Batch): Promise<void> {
+    batch.call = new HandlerCall(this.#context, batch.tasks);
+    this.calls.add(batch.call);
+    await batch.call.run();
+    this.calls.delete(batch.call);
+    clearTimeout(batch.timer);
+    for (const { id } of batch.tasks) this.#byTask.delete(id);
+    this.#running.delete(batch);
+    this.#schedule(batch.call);
+  }
+}
