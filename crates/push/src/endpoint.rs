@@ -35,6 +35,8 @@ pub struct EndpointSettings {
     pub header_file: Option<PathBuf>,
     /// A file with the signing keys.
     pub secret_file: Option<PathBuf>,
+    /// The statuses that mean [`Delivery::Unavailable`].
+    pub retry_on: Vec<u16>,
     /// The time limit from the start of a request to the end of its response.
     pub timeout: Duration,
 }
@@ -46,6 +48,7 @@ pub struct Endpoint {
     file_headers: Option<Arc<Reloadable<HeaderMap>>>,
     keys: Option<Arc<Reloadable<SigningKeys>>>,
     timeout: Duration,
+    retry_on: Vec<u16>,
     pool: Pool,
 }
 
@@ -73,6 +76,7 @@ impl Endpoint {
             file_headers: load("--header-file", settings.header_file, headers::parse_file)?,
             keys: load("--secret-file", settings.secret_file, SigningKeys::parse)?,
             timeout: settings.timeout,
+            retry_on: settings.retry_on,
             pool: Pool::new(settings.url.absolute.clone())?,
             url: settings.url,
         })
@@ -195,10 +199,11 @@ impl Endpoint {
     ) -> hyper::Result<Delivery> {
         let (head, mut frames) = response.into_parts();
         let mut body = Vec::new();
-        while body.len() <= MAX_BODY_BYTES {
+        // A streaming handler sends 200 before it has done its work, and stops if the connection closes.
+        while head.status.is_success() || body.len() <= MAX_BODY_BYTES {
             match frames.frame().await {
+                Some(Ok(_)) if body.len() > MAX_BODY_BYTES => {}
                 Some(Ok(frame)) => body.extend_from_slice(&frame.into_data().unwrap_or_default()),
-                // A streaming handler sends 200 before it has done its work.
                 Some(Err(error)) if head.status.is_success() => return Err(error),
                 Some(Err(_)) => break,
                 None => {
@@ -211,6 +216,7 @@ impl Endpoint {
             head.status,
             &head.headers,
             body,
+            &self.retry_on,
             now_s(),
         ))
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::header::{DATE, LOCATION, RETRY_AFTER};
 use hyper::{HeaderMap, StatusCode};
 
-/// How much of a response body is read. This is also the maximum size of a task's result.
+/// How much of a response body is kept. This is also the maximum size of a task's result.
 pub const MAX_BODY_BYTES: usize = 64 << 10;
 /// The longest failure message that the server accepts.
 const MAX_MESSAGE_BYTES: usize = 1024;
@@ -18,13 +18,11 @@ const MAX_RETRY_AFTER_S: i64 = 24 * 3600;
 pub enum Delivery {
     /// A 2xx response, with its body unless that exceeds [`MAX_BODY_BYTES`].
     Accepted(Option<Bytes>),
-    /// The endpoint asked for the task to be sent again later.
-    Throttled {
-        /// The status and the start of the body.
-        message: String,
-        /// The requested delay in seconds, at least 1.
-        retry_after: Option<i64>,
-    },
+    /// The endpoint asked for the task to be sent again later: the status with the start of the body, and the requested
+    /// delay in seconds, at least 1.
+    Throttled(String, Option<i64>),
+    /// Likewise, for a status that the operator has listed as an outage.
+    Unavailable(String, Option<i64>),
     /// No connection could be opened, so nothing was sent.
     Unreachable(String),
     /// Any other response, or none.
@@ -37,16 +35,20 @@ pub enum Delivery {
 }
 
 /// Classifies a response that arrived at `now_s`, in seconds since 1970.
-pub fn classify(status: StatusCode, headers: &HeaderMap, body: Vec<u8>, now_s: i64) -> Delivery {
+pub fn classify(
+    status: StatusCode,
+    headers: &HeaderMap,
+    body: Vec<u8>,
+    retry_on: &[u16],
+    now_s: i64,
+) -> Delivery {
     if status.is_success() {
         return Delivery::Accepted((body.len() <= MAX_BODY_BYTES).then(|| body.into()));
     }
     let message = describe(status, headers, &body);
     match (status.as_u16(), retry_after(headers, now_s)) {
-        (429, retry_after) | (503, retry_after @ Some(_)) => Delivery::Throttled {
-            message,
-            retry_after,
-        },
+        (429, delay) | (503, delay @ Some(_)) => Delivery::Throttled(message, delay),
+        (status, delay) if retry_on.contains(&status) => Delivery::Unavailable(message, delay),
         (status, _) => Delivery::Failed {
             message,
             status: Some(status),
@@ -108,7 +110,7 @@ mod tests {
 
     fn outcome(status: u16, headers: &str, body: &[u8]) -> Delivery {
         let headers = parse_file(headers.as_bytes()).unwrap_or_default();
-        classify(status.try_into().unwrap(), &headers, body.into(), 60)
+        classify(status.try_into().unwrap(), &headers, body.into(), &[], 60)
     }
 
     #[test]
@@ -127,10 +129,7 @@ mod tests {
             ),
             ("NaN", None),
         ] {
-            let expected = Delivery::Throttled {
-                message: "HTTP 429 Too Many Requests".into(),
-                retry_after: seconds,
-            };
+            let expected = Delivery::Throttled("HTTP 429 Too Many Requests".into(), seconds);
             assert_eq!(
                 outcome(429, &format!("Retry-After: {value}"), b""),
                 expected
@@ -142,7 +141,7 @@ mod tests {
     fn other_statuses_fail_unless_503_has_retry_after() {
         assert!(matches!(
             outcome(503, "Retry-After: 1", b""),
-            Delivery::Throttled { .. }
+            Delivery::Throttled(..)
         ));
         for (status, headers) in [
             (503, ""),

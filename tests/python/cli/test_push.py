@@ -118,7 +118,7 @@ def test_payloads_and_results_are_unchanged_and_share_a_connection(push: Push) -
     uuid = push.submit("--keep-result")
     second = push.next()
     assert second.client_address == first.client_address
-    second.hang_up(b"HTTP/1.1 200 OK\r\ncontent-length: 999999999\r\n\r\n" + bytes(65537))
+    second.respond(200, bytes(1 << 20))
     assert "more than 65536 bytes" in push.wait_for(uuid, "completed")["result_missing"]
 
 
@@ -154,6 +154,7 @@ def test_errors_redirects_and_broken_responses_fail_the_attempt(push: Push) -> N
         (b"HTTP/1.1 500 X\r\n\r\nno\n database", "HTTP 500 Internal Server Error: no database"),
         (b"HTTP/1.1 308 X\r\nlocation: /in/?key=hidden\r\n\r\n", "HTTP 308 Permanent Redirect to /in/ (redirects"),
         (b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf", "no complete HTTP response"),
+        (b"HTTP/1.1 200 OK\r\ncontent-length: 99999\r\n\r\n" + bytes(70_000), "no complete HTTP response"),
     ]:
         uuid = push.submit()
         push.next().hang_up(response)
@@ -177,6 +178,26 @@ def test_throttling_uses_no_attempt_and_pauses_a_limit(push: Push) -> None:
     assert task["not_before"] - task["update_time"] == 3600 * 10**9
     assert b"paused" in push.cli.run("task", "get", push.submit()).stdout
     assert push.log.read_text().count("warning: ") == 1
+
+
+def test_failing_endpoint_gets_single_requests_until_one_succeeds(push: Push) -> None:
+    push.listen()
+    push.work("-j", "2", "--probe-after", "2", "--retry-on", "401")
+    counted = push.submit()
+    push.next().respond(503)
+    push.wait_for(counted, "dead")
+    uncounted = push.submit()
+    push.next().respond(401, headers="retry-after: 3600\r\n")
+    assert push.wait_for(uncounted, "submitted")["task"]["failed_attempts"] == 0
+    push.wait_for_log("sending one at a time")
+
+    tasks = [push.submit() for _ in range(3)]
+    probe = push.next()
+    assert push.cli.task("task", "get", tasks[1])["current_state"] == "submitted"
+    probe.respond()
+    for concurrent in [push.next(), push.next()]:
+        concurrent.respond()
+    push.wait_for_log("accepts requests again")
 
 
 def test_nothing_is_claimed_while_the_endpoint_is_down(push: Push) -> None:
@@ -279,6 +300,8 @@ def test_invalid_options_are_usage_errors(server: Server) -> None:
         ("--header a:b -- true", "cannot be used with"),
         (f"{post} --secret-file /dev/null", "whsec_"),
         (f"{post} --dead-on 429", "always retries"),
+        (f"{post} --dead-on 502 --retry-on 502", "always retries"),
+        (f"{post} --queue-weight mail", "NAME=NUMBER"),
     ]:
         assert error in cli.run("work", *cli.address, *options.split(), address=[], code=USAGE).stderr.decode()
 

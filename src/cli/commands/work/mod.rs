@@ -1,15 +1,11 @@
 //! `corndogs work`: a worker whose handler is a program or an HTTP endpoint, in any language.
 
-mod attempt;
-mod guard;
 mod handler;
-mod operations;
-mod orphans;
-mod push;
-mod report;
-mod retrying_client;
+mod leases;
+mod legacy;
+mod session;
 mod shutdown;
-mod stderr;
+mod slots;
 mod worker;
 
 use std::ffi::OsString;
@@ -21,26 +17,27 @@ use corndogs_console::CommandError;
 use corndogs_console::notice::{make_output_nonblocking, print_note};
 
 use crate::cli::connection::client::{ClientFlags, parse_deadline};
+use crate::cli::flags::amounts::collect_units;
 use crate::cli::flags::request_fields::{claim_queues, parse_list_item};
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
 use crate::config::value::parse_duration;
 use crate::proto::v1alpha1::GetNextTaskRequest;
 use crate::systemd;
-pub use guard::{COMMAND as GUARD, GuardProcess};
-use handler::HandlerProgram;
-use push::{PushFlags, PushWorker, WorkStream};
-use retrying_client::RetryingClient;
+pub use handler::guard::{COMMAND as GUARD, GuardProcess};
+use handler::program::Program;
+use handler::push_flags::PushFlags;
+use leases::Leases;
+use session::{CLAIM_WAIT, Session};
 use shutdown::StopSignals;
-use worker::{CLAIM_WAIT, Worker};
 
 /// Start a worker that runs a program or calls a URL for each task
 ///
 /// The program can be written in any language. It receives the payload on stdin, and the other fields in environment
-/// variables: CORNDOGS_TASK_UUID, _QUEUE, _STATE, _ATTEMPT, _MAX_ATTEMPTS, _WORKER, _PRIORITY, _SUBMIT_TIME,
-/// _UNIQUE_KEY, _LAST_ERROR and _METADATA (JSON). Each metadata entry also has its own variable: tenant-id becomes
-/// CORNDOGS_METADATA_TENANT_ID. CORNDOGS_RUN and TRACEPARENT make tasks that the program submits part of the same run
-/// and trace.
+/// variables: CORNDOGS_TASK_UUID, _QUEUE, _STATE, _ATTEMPT, _FAILED_ATTEMPTS, _MAX_ATTEMPTS, _WORKER, _PRIORITY,
+/// _SUBMIT_TIME, _UNIQUE_KEY, _LAST_ERROR and _METADATA (JSON). Each metadata entry also has its own variable:
+/// tenant-id becomes CORNDOGS_METADATA_TENANT_ID. CORNDOGS_RUN and TRACEPARENT make tasks that the program submits part
+/// of the same run and trace.
 ///
 /// Exit code 0 completes the task. If the task keeps a result, the program's stdout is the result. With any other exit
 /// code, the task is retried after its backoff, and the end of stderr becomes its last_error.
@@ -61,12 +58,17 @@ use worker::{CLAIM_WAIT, Worker};
 #[derive(Debug, Args)]
 pub struct RunWorker {
     /// Queue to claim tasks from. Repeat the option for several queues; their order has no effect [default:
-    /// the server's default queue, unless --queues is given].
+    /// the server's default queue, unless --queues or --queue-weight is given].
     #[arg(short, long)]
     queue: Vec<String>,
     /// Additional queues to claim tasks from. Repeat the option, or separate queues with commas.
     #[arg(long, value_name = "QUEUE", value_delimiter = ',', value_parser = parse_list_item)]
     queues: Vec<String>,
+    /// Claim from this queue too, with a weight from 1 to 1000; other queues have the weight 1. Queues then get shares
+    /// of the claims in proportion to their weights, and priorities apply only within a queue. Repeat the option for
+    /// several queues.
+    #[arg(long, value_name = "NAME=N", value_parser = parse_weight)]
+    queue_weight: Vec<(String, i64)>,
     /// State to claim tasks from [default: the server's default state, usually submitted].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     current_state: String,
@@ -108,20 +110,26 @@ fn parse_lease(text: &str) -> Result<Duration, String> {
     }
 }
 
+fn parse_weight(text: &str) -> Result<(String, i64), &'static str> {
+    let pair = text.rsplit_once('=').filter(|(name, _)| !name.is_empty());
+    pair.and_then(|(name, weight)| Some((name.to_owned(), weight.parse().ok()?)))
+        .ok_or("must be NAME=NUMBER, such as mail=3")
+}
+
 impl RunWorker {
     /// Processes tasks until the worker is shut down.
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         if self.queue.iter().any(|name| name.contains(',')) {
             print_note(
-                "a comma in -q is part of the queue's name; for several queues, repeat -q or use --queues a,b (queues have no weights)",
+                "a comma in -q is part of the queue's name; for several queues, repeat -q or use --queues a,b (for weights, use --queue-weight a=3)",
             );
         }
         let signals = StopSignals::listen().map_err(|error| {
             CommandError::Failed(format!("cannot install signal handlers: {error}"))
         })?;
         make_output_nonblocking()?;
-        let server = RetryingClient::new(&self.client, self.jobs)?;
-        let claim = self.claim_request();
+        let (claim, address) = (self.claim_request()?, self.client.target()?);
+        let session = Session::new(self.client, claim.clone(), self.jobs.into())?;
         let push = self.push.load(self.time_limit)?;
         let queues: Vec<&str> = claim_queues(&claim).collect();
         print_note(&format!(
@@ -134,27 +142,20 @@ impl RunWorker {
         ));
         systemd::notify("READY=1");
         background::spawn(systemd::feed_watchdog());
-        let (completed, failed) = if let Some((endpoint, rules)) = push {
-            let stream = WorkStream::open(server, self.client, claim);
-            let worker = PushWorker::new(&endpoint, rules, stream, self.jobs.into(), self.lease);
-            worker.run(signals).await?
+
+        let mut leases = Leases::new(self.lease);
+        if let Some(push) = push {
+            worker::run(push, session, &mut leases, signals).await?;
         } else {
-            let program = HandlerProgram::new(self.command, self.client.target()?);
-            let worker = Worker::new(
-                server,
-                program,
-                claim,
-                self.lease,
-                self.grace,
-                self.time_limit,
-            );
-            worker.run(self.jobs, signals).await?
-        };
+            let program = Program::new(self.command, address, self.time_limit, self.grace);
+            worker::run(program, session, &mut leases, signals).await?;
+        }
+        let (completed, failed) = (leases.completed, leases.failed);
         Ok(CommandOutput::from_text(String::new())
             .with_note(&format!("stopped: {completed} completed, {failed} failed")))
     }
 
-    fn claim_request(&self) -> GetNextTaskRequest {
+    fn claim_request(&self) -> Result<GetNextTaskRequest, CommandError> {
         let name = self.worker.clone().unwrap_or_else(|| {
             let system = rustix::system::uname();
             let machine = system.nodename().to_string_lossy().into_owned();
@@ -167,14 +168,18 @@ impl RunWorker {
                 .chain(&self.queues),
         );
         let mut queues = self.queue.iter().cloned();
-        GetNextTaskRequest {
+        let queue_weights = collect_units("--queue-weight", self.queue_weight.clone())?;
+        let is_new = |name: &&String| !self.queue.contains(name) && !self.queues.contains(name);
+        let further = queue_weights.keys().filter(is_new).chain(&self.queues);
+        Ok(GetNextTaskRequest {
             queue: queues.next().unwrap_or_default(),
-            queues: queues.chain(self.queues.iter().cloned()).collect(),
+            queues: queues.chain(further.cloned()).collect(),
+            queue_weights,
             current_state: self.current_state.clone(),
             worker: name,
             override_timeout: self.lease.as_secs().cast_signed(),
             wait_ms: CLAIM_WAIT.as_millis() as i64,
             ..GetNextTaskRequest::default()
-        }
+        })
     }
 }

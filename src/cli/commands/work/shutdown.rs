@@ -16,9 +16,8 @@ pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// The level of shutdown that signals have requested.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutdownLevel {
-    Nothing,
     /// Graceful shutdown: the worker claims no more tasks.
     Stop,
     /// Forced shutdown: the worker also terminates its handlers.
@@ -65,13 +64,13 @@ impl StopSignals {
 }
 
 /// Logs the tasks that a graceful shutdown waits for.
-pub fn log_tasks_in_flight<'a>(uuids: impl ExactSizeIterator<Item = &'a str>) {
+pub fn log_tasks_in_flight(uuids: Vec<&str>) {
     let count = uuids.len();
     if count > 0 {
         print_note(&format!(
             "shutting down: no longer claiming tasks, and waiting for {count} in flight: {}; send a second signal to \
              release them unfinished",
-            uuids.take(10).collect::<Vec<_>>().join(", ")
+            uuids[..count.min(10)].join(", ")
         ));
     }
 }

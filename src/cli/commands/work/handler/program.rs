@@ -1,8 +1,8 @@
-//! A handler: a program that was started for one task, in a process group of its own.
+//! The handler that starts a program for each task, in a process group of its own.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ffi::OsString;
-use std::fmt;
 use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corndogs_clock::background;
+use corndogs_console::CommandError;
 use corndogs_server::api::convert::results::MAX_RESULT_BYTES;
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,11 +23,13 @@ use tokio::time::{sleep, timeout};
 use super::guard::GuardHandle;
 use super::orphans::{HandlerPids, RunningHandler};
 use super::report::{self, ReportDir, ReportFile};
-use super::stderr;
+use super::{Handler, Interrupt, failure, log, release, stderr};
 use crate::cli::connection::address::ADDRESS_ENV_VAR;
+use crate::cli::flags::task_ref::TaskRef;
 use crate::cli::flags::trace_context;
 use crate::cli::output::time_format::rfc3339;
-use crate::proto::v1alpha1::{FailTaskRequest, Task};
+use crate::proto::v1alpha1::work_act::Act;
+use crate::proto::v1alpha1::{CompleteTaskRequest, FailTaskRequest, ReleaseTaskRequest, Task};
 
 /// How long to wait for EOF on stderr after the program has exited, because another process may keep it open.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,28 +37,19 @@ const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The program that is run for each task.
-pub struct HandlerProgram {
+pub struct Program {
     words: Vec<OsString>,
     /// The address of the worker's server, so that the handler's own `corndogs` commands reach it.
     address: String,
-    pub started: HandlerPids,
+    time_limit: Option<Duration>,
+    grace: Duration,
+    started: HandlerPids,
     guarded: Arc<GuardHandle>,
     reports: ReportDir,
 }
 
-impl fmt::Display for HandlerProgram {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.words.first();
-        write!(
-            f,
-            "{}",
-            name.map(|name| name.to_string_lossy()).unwrap_or_default()
-        )
-    }
-}
-
 /// A running program.
-pub struct Handler {
+struct Process {
     child: Child,
     /// The process id of the program, which leads its group.
     group: Option<Pid>,
@@ -68,54 +63,76 @@ pub struct Handler {
     report: ReportFile,
 }
 
-/// The outcome of an attempt.
-pub enum HandlerOutcome {
-    Done {
-        /// The task's result. If there is none, `missing` may contain the reason.
-        result: Option<Bytes>,
-        missing: String,
-        report: FailTaskRequest,
-    },
-    Failed {
-        how: String,
-        message: String,
-        report: FailTaskRequest,
-    },
-    /// A forced shutdown terminated the handler, and the worker releases the task.
-    Stopped,
-    /// The lease is lost: another worker may have the task.
-    Lost,
+impl Handler for Program {
+    async fn run(&self, task: &Task, interrupt: Interrupt) -> Result<Act, CommandError> {
+        let mut process = self.spawn(task).map_err(|error| self.spawn_error(&error))?;
+        let (cause, stderr) = tokio::select! {
+            biased;
+            ended = process.wait() => match ended {
+                Ok(status) if status.success() => return Ok(process.completion(task).await),
+                Ok(status) => (status.to_string(), stderr::failure_message(&process.said.lock())),
+                Err(error) => (error.to_string(), String::new()),
+            },
+            Some(()) = OptionFuture::from(self.time_limit.map(sleep)) => {
+                process.terminate(self.grace).await;
+                ("the program exceeded its time limit".to_owned(), String::new())
+            }
+            _ = interrupt => {
+                process.terminate(self.grace).await;
+                let used = process.read_report(task).used;
+                return Ok(Act::Release(ReleaseTaskRequest { used, ..release(task, true) }));
+            }
+        };
+
+        log(task, &format!("attempt {} failed: {cause}", task.attempt));
+        let report = process.read_report(task);
+        Ok(Act::Fail(FailTaskRequest {
+            retry_after: report.retry_after,
+            used: report.used,
+            pause_limits: report.pause_limits,
+            not_tried: report.not_tried,
+            ..failure(task, if stderr.is_empty() { cause } else { stderr })
+        }))
+    }
+
+    async fn maintain(&self) -> Infallible {
+        self.started.reap_orphans().await
+    }
 }
 
-impl HandlerProgram {
-    pub fn new(words: Vec<OsString>, address: String) -> Self {
+impl Program {
+    pub fn new(
+        words: Vec<OsString>,
+        address: String,
+        time_limit: Option<Duration>,
+        grace: Duration,
+    ) -> Self {
         Self {
             words,
             address,
+            time_limit,
+            grace,
             started: HandlerPids::default(),
             guarded: Arc::default(),
             reports: ReportDir::new(),
         }
     }
 
-    /// Returns a hint about the likely cause if the program can't be started.
-    pub fn spawn_hint(&self) -> &'static str {
+    fn spawn_error(&self, error: &io::Error) -> CommandError {
         let name = self.words.first().map(|name| name.to_string_lossy());
-        match name.unwrap_or_default() {
-            name if std::path::Path::new(&*name).is_file() => {
+        let name = name.unwrap_or_default();
+        let hint = match &*name {
+            name if std::path::Path::new(name).is_file() => {
                 "; the interpreter in its shebang line does not exist, possibly because the file has Windows line \
                  endings"
             }
             name if name.contains(' ') => "; to run a shell command line, use sh -c '…'",
             _ => "",
-        }
+        };
+        CommandError::Failed(format!("cannot run {name}: {error}{hint}"))
     }
 
-    /// Starts the program for a task.
-    ///
-    /// # Errors
-    /// If the program can't be started.
-    pub fn spawn(&self, task: &Task) -> io::Result<Handler> {
+    fn spawn(&self, task: &Task) -> io::Result<Process> {
         let report = self.reports.file_for(task);
         let mut words = self.words.iter();
         let mut command = Command::new(words.next().ok_or(io::ErrorKind::InvalidInput)?);
@@ -161,7 +178,7 @@ impl HandlerProgram {
             .stdout
             .take()
             .map(|stdout| background::spawn(collect_stdout(stdout)));
-        Ok(Handler {
+        Ok(Process {
             group,
             _place: place,
             guarded: self.guarded.clone(),
@@ -174,10 +191,10 @@ impl HandlerProgram {
     }
 }
 
-impl Handler {
+impl Process {
     /// Waits until the program exits, then kills the processes that it left running, because another worker may soon
     /// claim the task.
-    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
         self.signal_group(Signal::KILL);
         // A process that left the group may keep stderr open.
@@ -186,7 +203,7 @@ impl Handler {
     }
 
     /// Terminates the whole process group: with SIGTERM, then with SIGKILL after the grace period.
-    pub async fn terminate(&mut self, grace: Duration) {
+    async fn terminate(&mut self, grace: Duration) {
         self.signal_group(Signal::TERM);
         let ended = async {
             _ = self.child.wait().await;
@@ -205,7 +222,7 @@ impl Handler {
 
     /// Returns the program's stdout as the task's result, or the reason why it can't be used. Call it after the program
     /// has exited.
-    pub async fn take_result(&mut self) -> (Option<Bytes>, String) {
+    async fn take_result(&mut self) -> (Option<Bytes>, String) {
         let Some(printed) = self.printed.take() else {
             return (None, String::new());
         };
@@ -222,17 +239,24 @@ impl Handler {
         }
     }
 
-    /// Reads the program's report. Call it after the program has exited.
-    ///
-    /// # Errors
-    /// If the report is unreadable or invalid.
-    pub fn read_report(&self) -> Result<FailTaskRequest, String> {
-        self.report.read()
+    async fn completion(&mut self, task: &Task) -> Act {
+        let report = self.read_report(task);
+        if report.retry_after != 0 || report.not_tried {
+            let text = "the program exited with code 0, so only `used` in its report is applied";
+            log(task, text);
+        }
+        let (result, result_missing) = self.take_result().await;
+        Act::Complete(CompleteTaskRequest {
+            result,
+            result_missing,
+            used: report.used,
+            ..TaskRef::from(task).into()
+        })
     }
 
-    /// The tail of the program's stderr, truncated to the length that a task can store.
-    pub fn stderr_tail(&self) -> String {
-        stderr::failure_message(&self.said.lock())
+    fn read_report(&self, task: &Task) -> FailTaskRequest {
+        let warn = |error: &String| log(task, &format!("ignoring the program's report: {error}"));
+        self.report.read().inspect_err(warn).unwrap_or_default()
     }
 
     /// Signals the whole group. The system does not reuse a group's id while a process is in it.
@@ -244,7 +268,7 @@ impl Handler {
     }
 }
 
-impl Drop for Handler {
+impl Drop for Process {
     fn drop(&mut self) {
         self.group
             .into_iter()
@@ -271,6 +295,7 @@ fn task_env_vars(task: &Task) -> BTreeMap<String, String> {
         ("QUEUE", task.queue.clone()),
         ("STATE", task.current_state.clone()),
         ("ATTEMPT", task.attempt.to_string()),
+        ("FAILED_ATTEMPTS", task.failed_attempts.to_string()),
         ("MAX_ATTEMPTS", task.max_attempts.to_string()),
         ("WORKER", task.worker.clone()),
         ("PRIORITY", task.priority.to_string()),
@@ -329,6 +354,6 @@ mod tests {
             assert_eq!(told[&format!("CORNDOGS_METADATA_{name}")], "a b");
         }
         assert_eq!(told["CORNDOGS_METADATA_USER_ID"], "7");
-        assert_eq!(told.len(), 14);
+        assert_eq!(told.len(), 15);
     }
 }

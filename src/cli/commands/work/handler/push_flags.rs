@@ -7,7 +7,8 @@ use clap::{Args, value_parser};
 use corndogs_console::CommandError;
 use corndogs_push::{Endpoint, EndpointSettings, EndpointUrl, Header};
 
-use super::outcome::OutcomeRules;
+use super::breaker::Breaker;
+use super::push::Push;
 use crate::cli::flags::request_fields::parse_list_item;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -34,6 +35,18 @@ pub struct PushFlags {
     /// HTTP statuses that move a task to the dead-letter queue without further attempts, separated by commas.
     #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = value_parser!(u16).range(300..600), conflicts_with = "command")]
     dead_on: Vec<u16>,
+    /// HTTP statuses that retry a task without using an attempt, as 429 does, separated by commas.
+    #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = value_parser!(u16).range(300..600), conflicts_with = "command")]
+    retry_on: Vec<u16>,
+    /// Circuit breaker: after this many tasks have failed without a success, send one request at a time, with pauses,
+    /// until one succeeds. 0 disables it.
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 10,
+        conflicts_with = "command"
+    )]
+    probe_after: u32,
     /// Limit to pause for a task's key when the endpoint throttles the task. Repeat the option for several limits.
     #[arg(long, value_name = "LIMIT", value_parser = parse_list_item, conflicts_with = "command")]
     pause_limit: Vec<String>,
@@ -44,30 +57,31 @@ fn parse_content_type(text: &str) -> Result<Header, String> {
 }
 
 impl PushFlags {
-    /// Returns the endpoint and the rules for its responses, or `None` without `--post`.
-    pub fn load(
-        self,
-        timeout: Option<Duration>,
-    ) -> Result<Option<(Endpoint, OutcomeRules)>, CommandError> {
+    /// Returns the handler, or `None` without `--post`.
+    pub fn load(self, timeout: Option<Duration>) -> Result<Option<Push>, CommandError> {
         let Some(url) = self.post else {
             return Ok(None);
         };
-        if self.dead_on.contains(&429) {
-            return Err(CommandError::Usage(
-                "--dead-on: status 429 always retries the task".into(),
-            ));
+        let mut retried = self.retry_on.iter().chain(&[429]);
+        if let Some(status) = retried.find(|status| self.dead_on.contains(status)) {
+            let error = format!("--dead-on: status {status} always retries the task");
+            return Err(CommandError::Usage(error));
         }
         let endpoint = Endpoint::new(EndpointSettings {
             url,
             headers: self.header.into_iter().chain(self.content_type).collect(),
             header_file: self.header_file,
             secret_file: self.secret_file,
+            retry_on: self.retry_on,
             timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
         });
-        let rules = OutcomeRules {
+        Ok(Some(Push {
+            endpoint: endpoint.map_err(CommandError::Usage)?,
             dead_on: self.dead_on,
             pause_limits: self.pause_limit,
-        };
-        Ok(Some((endpoint.map_err(CommandError::Usage)?, rules)))
+            breaker: Breaker::new(self.probe_after).into(),
+            is_reachable: false.into(),
+            next_throttle_log: Duration::ZERO.into(),
+        }))
     }
 }

@@ -1,0 +1,325 @@
+//! The worker's leases and unacknowledged operations, which outlive a broken connection.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corndogs_console::rpc_error::format_status;
+use tokio::sync::oneshot;
+use tonic::{Code, Status};
+
+use super::handler::stderr::failure_message;
+use super::handler::{Interrupt, failure, log};
+use crate::cli::flags::task_ref::TaskRef;
+use crate::proto::v1alpha1::work_act::Act;
+use crate::proto::v1alpha1::{ExtendTaskRequest, FailTaskRequest, Task, WorkAnswer, WorkLease};
+
+/// The maximum interval between calls of `maintain`. The shortest lease is one second.
+pub const TICK: Duration = Duration::from_millis(100);
+/// The delay before an operation is sent again, if the server lacked the capacity for it.
+const RESEND_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum State {
+    /// The lease may be old, so the task starts only after a heartbeat.
+    Unconfirmed,
+    Ready,
+    Running,
+    /// The outcome is not acknowledged yet. Only that acknowledgment ends this state.
+    Reporting,
+}
+
+struct Lease {
+    task: Rc<Task>,
+    state: State,
+    /// Dropping it interrupts the handler.
+    interrupt: Option<oneshot::Sender<Infallible>>,
+    expires_at: Duration,
+    /// `None` while a heartbeat is unacknowledged.
+    heartbeat_at: Option<Duration>,
+}
+
+pub struct Operation {
+    pub task: Rc<Task>,
+    pub act: Act,
+    send_at: Duration,
+    is_sent: bool,
+    /// Whether an earlier try may have taken effect.
+    is_resent: bool,
+}
+
+#[derive(Default)]
+pub struct Leases {
+    duration: Duration,
+    held: BTreeMap<(String, i64), Lease>,
+    operations: BTreeMap<i64, Box<Operation>>,
+    last_id: i64,
+    pub completed: u64,
+    pub failed: u64,
+}
+
+fn key(task: &Task) -> (String, i64) {
+    (task.uuid.clone(), task.attempt)
+}
+
+impl Leases {
+    pub fn new(duration: Duration) -> Self {
+        Self {
+            duration,
+            ..Self::default()
+        }
+    }
+
+    pub fn hold(&mut self, task: Task, now: Duration, may_be_old: bool) {
+        let (state, heartbeat_at) = match may_be_old {
+            true => (State::Unconfirmed, Some(now)),
+            false => (State::Ready, Some(now + self.duration / 3)),
+        };
+        self.held.entry(key(&task)).or_insert(Lease {
+            task: Rc::new(task),
+            state,
+            interrupt: None,
+            expires_at: now + self.duration,
+            heartbeat_at,
+        });
+    }
+
+    pub fn start_ready(&mut self) -> Vec<(Rc<Task>, Interrupt)> {
+        let start = |lease: &mut Lease| {
+            let (sender, interrupt) = oneshot::channel();
+            (lease.state, lease.interrupt) = (State::Running, Some(sender));
+            (lease.task.clone(), interrupt)
+        };
+        let leases = self.held.values_mut();
+        leases
+            .filter(|lease| lease.state == State::Ready)
+            .map(start)
+            .collect()
+    }
+
+    /// Queues the operation that ends an attempt, unless its lease is lost.
+    pub fn finish(&mut self, task: &Rc<Task>, act: Act) {
+        if let Some(lease) = self.held.get_mut(&key(task)) {
+            lease.state = State::Reporting;
+            self.queue(task.clone(), act, Duration::ZERO);
+        }
+    }
+
+    /// Heartbeats continue until the handlers have ended.
+    pub fn interrupt_all(&mut self) {
+        for lease in self.held.values_mut() {
+            lease.interrupt = None;
+        }
+    }
+
+    pub fn lose(&mut self, key: &(String, i64)) {
+        if let Some(lease) = self.held.get(key)
+            && lease.state != State::Reporting
+        {
+            let text = "the task was canceled or its lease was lost; aborting the attempt";
+            log(&lease.task, text);
+            self.held.remove(key);
+        }
+    }
+
+    fn queue(&mut self, task: Rc<Task>, act: Act, send_at: Duration) {
+        let operation = Operation {
+            task,
+            act,
+            send_at,
+            is_sent: false,
+            is_resent: false,
+        };
+        self.last_id += 1;
+        self.operations.insert(self.last_id, Box::new(operation));
+    }
+
+    /// Gives up the leases that would expire before the next tick, and queues the heartbeats that are due.
+    pub fn maintain(&mut self, now: Duration) {
+        let (mut due, mut expired) = (Vec::new(), Vec::new());
+        for (key, lease) in &mut self.held {
+            if lease.expires_at <= now + TICK && lease.state != State::Reporting {
+                expired.push(key.clone());
+            } else if lease.heartbeat_at.take_if(|at| *at <= now).is_some() {
+                due.push(lease.task.clone());
+            }
+        }
+        expired.iter().for_each(|key| self.lose(key));
+        for task in due {
+            let extend = ExtendTaskRequest {
+                timeout: self.duration.as_secs().cast_signed(),
+                ..TaskRef::from(&*task).into()
+            };
+            self.queue(task, Act::Extend(extend), now);
+        }
+    }
+
+    /// Applies the server's response to an operation.
+    pub fn acknowledge(&mut self, answer: &WorkAnswer, now: Duration) {
+        let Some(operation) = self.operations.remove(&answer.id) else {
+            return;
+        };
+        let (task, code) = (operation.task, Code::from(answer.code));
+        let error = || format_status(&Status::new(code, answer.message.as_str()));
+        match (code, operation.act) {
+            (_, act) if is_postponed(answer) => return self.queue(task, act, now + RESEND_DELAY),
+            (Code::Ok, Act::Extend(_)) => return self.renew(&task, operation.send_at),
+            (_, Act::Extend(_)) => return self.lose(&key(&task)),
+            (Code::Ok, Act::Complete(_)) => self.completed += 1,
+            (Code::Ok, Act::Fail(fail)) => self.failed += u64::from(!fail.not_tried),
+            (Code::Ok, _) => {}
+            (Code::NotFound | Code::FailedPrecondition, _) if operation.is_resent => {}
+            (_, act) => match amend(act, &task, answer, &error()) {
+                Some(act) => return self.queue(task, act, now),
+                None => log(&task, &format!("the outcome was not recorded: {}", error())),
+            },
+        }
+        self.held.remove(&key(&task));
+    }
+
+    fn renew(&mut self, task: &Task, since: Duration) {
+        if let Some(lease) = self.held.get_mut(&key(task)) {
+            lease.expires_at = since + self.duration;
+            lease.heartbeat_at = Some(since + self.duration / 3);
+            if lease.state == State::Unconfirmed {
+                lease.state = State::Ready;
+            }
+        }
+    }
+
+    /// Offers each operation that is due to `send`, which returns whether it was sent.
+    pub fn send_due(&mut self, now: Duration, mut send: impl FnMut(i64, &Operation) -> bool) {
+        for (id, operation) in &mut self.operations {
+            if !operation.is_sent && operation.send_at <= now {
+                operation.is_sent = send(*id, operation);
+            }
+        }
+    }
+
+    /// Prepares for a new connection, and returns the leases that the server must not deliver again. Their heartbeats
+    /// become due, which also makes any server respond, and thus reveal its capabilities.
+    pub fn restart(&mut self) -> Vec<WorkLease> {
+        self.operations.retain(|_, operation| {
+            operation.is_resent |= std::mem::take(&mut operation.is_sent);
+            !matches!(operation.act, Act::Extend(_))
+        });
+        let list = |lease: &mut Lease| {
+            lease.heartbeat_at = Some(Duration::ZERO);
+            let (uuid, attempt) = key(&lease.task);
+            WorkLease { uuid, attempt }
+        };
+        self.held.values_mut().map(list).collect()
+    }
+
+    /// The uuids of the tasks in a state.
+    pub fn uuids(&self, state: State) -> impl Iterator<Item = &str> {
+        let leases = self.held.values().filter(move |lease| lease.state == state);
+        leases.map(|lease| lease.task.uuid.as_str())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+}
+
+/// Whether the same node may accept a rejected operation later.
+pub fn is_postponed(answer: &WorkAnswer) -> bool {
+    match answer.reason.as_str() {
+        "disk_full" => true,
+        "message_too_large" => false,
+        _ => Code::from(answer.code) == Code::ResourceExhausted,
+    }
+}
+
+/// Removes the likely cause from an outcome that was rejected as invalid or too large, because the work has been done.
+fn amend(mut act: Act, task: &Task, answer: &WorkAnswer, error: &str) -> Option<Act> {
+    let is_too_large = answer.reason == "message_too_large";
+    match &mut act {
+        _ if !is_too_large && Code::from(answer.code) != Code::InvalidArgument => return None,
+        Act::Complete(complete) if is_too_large && complete.result.is_some() => {
+            let bytes = complete.result.take()?.len();
+            complete.result_missing =
+                format!("the server's --max-message is too small for a result of {bytes} bytes");
+            return Some(act);
+        }
+        Act::Complete(complete) if !complete.used.is_empty() => complete.used.clear(),
+        Act::Complete(_) => {
+            let message = format!("the server rejected the completion: {error}");
+            log(task, &message);
+            return Some(Act::Fail(FailTaskRequest {
+                retry_after: -1,
+                ..failure(task, failure_message(message.as_bytes()))
+            }));
+        }
+        Act::Release(release) if !release.used.is_empty() => release.used.clear(),
+        Act::Fail(fail) if !fail.used.is_empty() => fail.used.clear(),
+        Act::Fail(fail) if !fail.pause_limits.is_empty() => {
+            log(task, &format!("not pausing any limit: {error}"));
+            fail.pause_limits.clear();
+            return Some(act);
+        }
+        Act::Fail(fail) if fail.retry_after != 0 => *fail = failure(task, fail.message.clone()),
+        _ => return None,
+    }
+    log(task, &format!("ignoring the program's report: {error}"));
+    Some(act)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn started() -> (Leases, Rc<Task>, Interrupt) {
+        let mut leases = Leases::new(30 * SECOND);
+        leases.hold(Task::default(), Duration::ZERO, false);
+        let (task, interrupt) = leases.start_ready().remove(0);
+        (leases, task, interrupt)
+    }
+
+    fn answer(id: i64, code: Code, reason: &str) -> WorkAnswer {
+        WorkAnswer {
+            id,
+            code: code.into(),
+            reason: reason.into(),
+            ..WorkAnswer::default()
+        }
+    }
+
+    fn sent(leases: &mut Leases, seconds: u32) -> Vec<Act> {
+        let mut acts = Vec::new();
+        leases.maintain(seconds * SECOND);
+        leases.send_due(seconds * SECOND, |_, operation| {
+            acts.push(operation.act.clone());
+            true
+        });
+        acts
+    }
+
+    #[test]
+    fn handler_is_interrupted_one_lease_after_the_last_acknowledged_heartbeat() {
+        let (mut leases, task, mut interrupt) = started();
+        leases.lose(&(task.uuid.clone(), task.attempt + 1));
+        leases.maintain(10 * SECOND);
+        leases.acknowledge(&answer(1, Code::Ok, ""), 11 * SECOND);
+        assert_eq!((11..40).flat_map(|at| sent(&mut leases, at)).count(), 1);
+        assert!((&mut interrupt).now_or_never().is_none());
+        leases.maintain(40 * SECOND);
+        assert!(interrupt.now_or_never().is_some() && leases.restart().is_empty());
+    }
+
+    #[test]
+    fn completion_waits_for_disk_space_with_heartbeats_and_a_rejection_makes_the_task_dead() {
+        let (mut leases, task, _) = started();
+        leases.finish(&task, Act::Complete(Default::default()));
+        leases.acknowledge(&answer(1, Code::Unavailable, "disk_full"), 10 * SECOND);
+        assert!(matches!(sent(&mut leases, 10)[..], [Act::Extend(_)]));
+        assert!(matches!(sent(&mut leases, 11)[..], [Act::Complete(_)]));
+        leases.acknowledge(&answer(2, Code::InvalidArgument, ""), 11 * SECOND);
+        assert!(matches!(&sent(&mut leases, 11)[..], [Act::Fail(fail)] if fail.retry_after == -1));
+    }
+}

@@ -1,0 +1,153 @@
+//! The calls of a worker. Individual calls return the response that the stream would have sent.
+
+use std::time::Duration;
+
+use corndogs_console::CommandError;
+use corndogs_console::rpc_error::is_outcome_unknown;
+use futures::stream::{self, LocalBoxStream};
+use futures::{StreamExt, TryStreamExt};
+use tokio::sync::mpsc::{self, UnboundedSender};
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Code, Request, Response, Status};
+
+use crate::cli::commands::work::legacy;
+use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
+use crate::clock;
+use crate::proto::v1alpha1::work_act::Act;
+use crate::proto::v1alpha1::{GetNextTasksRequest, WorkAnswer, WorkRequest, WorkResponse};
+
+/// How long a claim waits at the server before it is sent again.
+pub const CLAIM_WAIT: Duration = Duration::from_secs(20);
+/// The delay after an empty claim, in case the server responded without waiting.
+const EMPTY_CLAIM_DELAY: Duration = Duration::from_millis(100);
+
+pub type Responses = LocalBoxStream<'static, Result<WorkResponse, Status>>;
+
+#[derive(Clone)]
+pub struct Client {
+    service: TaskService,
+    /// They describe this worker in `corndogs worker list`.
+    headers: MetadataMap,
+    deadline: Duration,
+}
+
+impl Client {
+    /// Connects on the first call, so the server need not be running yet.
+    pub fn new(flags: &ClientFlags, slots: usize) -> Result<Self, CommandError> {
+        let mut headers = MetadataMap::new();
+        let version = concat!("cli/", env!("CARGO_PKG_VERSION"));
+        headers.insert("corndogs-client", MetadataValue::from_static(version));
+        headers.insert("corndogs-slots", slots.into());
+        headers.insert("corndogs-instance", clock::random_u64().into());
+        Ok(Self {
+            service: TaskService::from_channel(flags.connect_lazily()?.0),
+            headers,
+            deadline: flags.deadline,
+        })
+    }
+
+    /// A new connection rereads the credentials, and lets a load balancer choose another node. If a credential file is
+    /// invalid at the moment, the previous connection still has its last valid version.
+    pub fn reconnect(&mut self, flags: &ClientFlags) {
+        if let Ok((channel, _)) = flags.connect_lazily() {
+            self.service = TaskService::from_channel(channel);
+        }
+    }
+
+    /// The channel's length is bounded by the number of unacknowledged operations.
+    pub fn open_stream(mut self) -> (UnboundedSender<WorkRequest>, Responses) {
+        let (requests, receiver) = mpsc::unbounded_channel();
+        let mut request = Request::new(UnboundedReceiverStream::new(receiver));
+        *request.metadata_mut() = self.headers;
+        let opened = async move { self.service.work(request).await.map(Response::into_inner) };
+        let end = stream::iter([Err(Status::unavailable("the node closed the stream"))]);
+        let responses = stream::once(opened).try_flatten().chain(end);
+        (requests, responses.boxed_local())
+    }
+
+    pub async fn claim(
+        mut self,
+        claim: GetNextTasksRequest,
+        key: String,
+    ) -> Result<WorkResponse, Status> {
+        if let Ok(key) = key.parse() {
+            self.headers.insert("idempotency-key", key);
+        }
+        self.deadline = self.deadline.saturating_add(CLAIM_WAIT);
+        let claimed = self.call(claim, TaskService::get_next_tasks).await?;
+        if claimed.tasks.is_empty() {
+            sleep(EMPTY_CLAIM_DELAY).await;
+        }
+        Ok(WorkResponse {
+            tasks: claimed.tasks,
+            capabilities: claimed.capabilities,
+            ..WorkResponse::default()
+        })
+    }
+
+    pub async fn apply(self, id: i64, act: Act) -> Result<WorkResponse, Status> {
+        let mut answer = WorkAnswer {
+            id,
+            ..WorkAnswer::default()
+        };
+        match self.call_operation(act).await {
+            Ok(Some(warnings)) => answer.warnings = warnings,
+            Ok(None) => {
+                (answer.code, answer.message) = (Code::NotFound.into(), "no matching task".into())
+            }
+            Err(status) if is_outcome_unknown(&status) => return Err(status),
+            Err(status) => {
+                (answer.code, answer.message) = (status.code().into(), status.message().into());
+                answer.reason = reason(&status).into();
+            }
+        }
+        Ok(WorkResponse {
+            answers: vec![answer],
+            ..WorkResponse::default()
+        })
+    }
+
+    /// Returns the server's warnings, or `None` if no task matched.
+    async fn call_operation(self, act: Act) -> Result<Option<Vec<String>>, Status> {
+        let (task, warnings) = match act {
+            Act::Complete(act) => {
+                let response = self.call(act, TaskService::complete_task).await?;
+                (response.task, response.warnings)
+            }
+            Act::Fail(act) => {
+                let response = self.call(act, TaskService::fail_task).await?;
+                (response.task, response.warnings)
+            }
+            Act::Release(act) => {
+                let response = self.call(act, TaskService::release_task).await?;
+                (response.task, response.warnings)
+            }
+            Act::Extend(act) => (self.call(act, TaskService::extend_task).await?.task, vec![]),
+            Act::Update(act) => (self.call(act, TaskService::update_task).await?.task, vec![]),
+            _ => return Err(Status::internal("unexpected worker operation")),
+        };
+        Ok(task.map(|_| warnings))
+    }
+
+    async fn call<Q, R>(
+        mut self,
+        message: Q,
+        rpc: impl AsyncFnOnce(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
+    ) -> Result<R, Status> {
+        let mut request = Request::new(message);
+        *request.metadata_mut() = self.headers;
+        request.set_timeout(self.deadline);
+        match timeout(self.deadline, rpc(&mut self.service, request)).await {
+            Ok(response) => response.map(Response::into_inner),
+            Err(_) => Err(Status::deadline_exceeded("no response before the deadline")),
+        }
+    }
+}
+
+pub fn reason(status: &Status) -> &str {
+    let reason = status.metadata().get("corndogs-reason");
+    let reason = reason.and_then(|reason| reason.to_str().ok());
+    legacy::reason(reason.unwrap_or_default(), status.message())
+}
