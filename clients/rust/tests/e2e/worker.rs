@@ -210,12 +210,14 @@ async fn a_permanently_rejected_outcome_makes_the_task_dead() {
     let worker = Worker::new(client.clone(), "work").retry_delay(Duration::ZERO);
     let summary = work_off(&client, worker, |job: Job| async move {
         Ok(match job.task().attempt {
-            1 => Outcome::Next(Submit::json("q".repeat(256), &1)),
+            // A missing dependency is an ordinary failure, and not a lost lease.
+            1 => Outcome::Next(Submit::json("next", &1).after([Uuid::new_v4()])),
+            2 => Outcome::Next(Submit::json("q".repeat(256), &1)),
             _ => Outcome::Done,
         })
     })
     .await;
-    assert_eq!((summary.given_back, summary.dead), (0, 1));
+    assert_eq!((summary.given_back, summary.dead), (1, 1));
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ impl Session {
         };
         answer.ok().map(|answer| match Code::from(answer.code) {
             Code::Ok => Ok(answer),
-            Code::NotFound => Err(Error::NotFound),
+            Code::NotFound if answer.reason != "dependency_not_found" => Err(Error::NotFound),
             code => Err(rejection(code, answer.message, &answer.reason).into()),
         })
     }
