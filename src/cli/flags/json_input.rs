@@ -1,5 +1,6 @@
 //! Parses requests in JSON, as users and scripts write them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead, Read};
@@ -14,6 +15,7 @@ use corndogs_server::api::wire::json::{self, TimeFieldKind};
 use prost::Message;
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::request_fields::{FUNCTION_KEY, parse_future_time_at};
@@ -39,8 +41,46 @@ pub fn from_json<M: Message + Default>(text: &str) -> Result<M, String> {
 
 /// Like `from_json`, but relative times such as `10m` count from `now_ns`.
 pub fn from_json_at<M: Message + Default>(text: &str, now_ns: i64) -> Result<M, String> {
-    let value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    from_value(value, now_ns)
+    let json = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    from_value(parse_object(json, parse_request_field)?, now_ns)
+}
+
+/// Parses each field of an object with `parse_field`, and any other value as usual.
+fn parse_object(
+    json: &RawValue,
+    parse_field: fn(&str, &RawValue) -> Result<Value, String>,
+) -> Result<Value, String> {
+    let Ok(fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json.get()) else {
+        return parse_value(json);
+    };
+    let fields = fields.into_iter();
+    fields
+        .map(|(name, json)| parse_field(&name, json).map(|value| (name, value)))
+        .collect()
+}
+
+fn parse_request_field(name: &str, json: &RawValue) -> Result<Value, String> {
+    match name {
+        "next_task" | "nextTask" => parse_object(json, parse_task_field),
+        _ => parse_task_field(name, json),
+    }
+}
+
+/// A payload or result in JSON keeps its text, because parsing it would round numbers and sort keys.
+fn parse_task_field(name: &str, json: &RawValue) -> Result<Value, String> {
+    match matches!(name, "payload" | "result") && json.get().starts_with(['{', '[']) {
+        true => Ok(STANDARD.encode(json.get()).into()),
+        false => parse_value(json),
+    }
+}
+
+fn parse_value(json: &RawValue) -> Result<Value, String> {
+    serde_json::from_str(json.get()).map_err(|error| without_location(&error))
+}
+
+fn without_location(error: &serde_json::Error) -> String {
+    let why = error.to_string();
+    why.split(" at line ").next().unwrap_or_default().to_owned()
 }
 
 /// Parses a request as the HTTP API does: field names may be in snake case or camel case, and numbers may be strings.
@@ -104,9 +144,8 @@ pub fn read_requests_from<M: Message + Default>(path: &Path) -> Result<Vec<M>, C
 }
 
 fn to_command_error(error: &serde_json::Error) -> CommandError {
-    let (line, why) = (error.line(), error.to_string());
-    let why = why.split(" at line ").next().unwrap_or_default();
-    match why {
+    let (line, why) = (error.line(), without_location(error));
+    match why.as_str() {
         TOO_MANY_ERROR => CommandError::Failed(format!(
             "stdin: one call accepts at most {MAX_BATCH_TASKS} tasks\nhint: split the input into several calls with \
              `split -l {MAX_BATCH_TASKS} --filter='corndogs …'`"
@@ -153,18 +192,19 @@ impl<'de, M: Message + Default> Visitor<'de> for RequestCollector<'_, M> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
         let mut object = Map::new();
-        while let Some((name, value)) = map.next_entry::<String, Value>()? {
+        while let Some((name, json)) = map.next_entry::<String, Box<RawValue>>()? {
             if object.contains_key(&name) {
                 return Err(A::Error::custom(format!("{name}: is given more than once")));
             }
+            let value = parse_request_field(&name, &json).map_err(A::Error::custom)?;
             object.insert(name, value);
         }
         self.add(Value::Object(object))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
-        while let Some(item) = items.next_element()? {
-            self.add(item)?;
+        while let Some(item) = items.next_element::<Box<RawValue>>()? {
+            self.add(parse_object(&item, parse_request_field).map_err(A::Error::custom)?)?;
         }
         Ok(())
     }
@@ -246,20 +286,6 @@ fn normalize_function(request: &mut Map<String, Value>) -> Result<(), String> {
     Ok(())
 }
 
-/// The parser converts an integer that exceeds 64 bits to floating point.
-fn has_rounded_integer(json: &Value) -> bool {
-    match json {
-        Value::Object(fields) => fields.values().any(has_rounded_integer),
-        Value::Array(items) => items.iter().any(has_rounded_integer),
-        _ => {
-            json.is_f64()
-                && json
-                    .as_f64()
-                    .is_some_and(|number| number.abs() >= 2f64.powi(63))
-        }
-    }
-}
-
 /// Stores a payload or a result in its field as base64, in whichever form it was given.
 fn normalize_bytes_field(request: &mut Map<String, Value>, field: &str) -> Result<(), String> {
     let mut take = |snake: &str, camel: &str| {
@@ -274,14 +300,6 @@ fn normalize_bytes_field(request: &mut Map<String, Value>, field: &str) -> Resul
                 "{field}: {word:?} looks like text, but this field is decoded as base64; use {field}_text for text, \
                  or {field}_base64 for base64"
             ));
-        }
-        (None, None, Some(json @ (Value::Object(_) | Value::Array(_)))) => {
-            if has_rounded_integer(json) {
-                return Err(format!(
-                    "{field}: a number exceeds 64 bits and would be rounded; pass the JSON as a string in {field}_text"
-                ));
-            }
-            STANDARD.encode(json.to_string()).into()
         }
         (None, None, given) => {
             if let Some(Value::String(word)) = given
@@ -341,6 +359,20 @@ mod tests {
         assert_eq!(&*read.next_task.unwrap().payload, b"x");
         let done = from_json::<CompleteTaskRequest>(r#"{"uuid":"u","result_text":"yes"}"#);
         assert_eq!(done.unwrap().result.as_deref(), Some(&b"yes"[..]));
+    }
+
+    #[test]
+    fn json_payloads_and_results_keep_their_text() {
+        let json = r#"{"z": -97.64560034263705, "a": [12345678901234567.89, 18446744073709551617, 1e999]}"#;
+        let one = format!(r#"{{"result": {json} , "next_task": {{"payload": {json}}}}}"#);
+        let mut all: Vec<CompleteTaskRequest> =
+            read_requests(format!("{one}\n[{one}]").as_bytes()).unwrap();
+        all.push(from_json(&one).unwrap());
+        assert_eq!(all.len(), 3);
+        for request in all {
+            assert_eq!(request.result.unwrap(), json);
+            assert_eq!(request.next_task.unwrap().payload, json);
+        }
     }
 
     #[test]

@@ -316,3 +316,31 @@ async fn from_submit_to_claim_while_many_wait() {
         sum_of(&cluster, "corndogs_wait_empty_turns_total").await
     );
 }
+
+#[tokio::test]
+async fn declined_task_wakes_another_worker_on_any_node_before_its_delay_ends() {
+    let cluster = Cluster::start_with_stable_leader(3).await;
+    let mut api = cluster.api(cluster.leader().await);
+    for id in cluster.ids() {
+        // On a slow machine, the delay may end first.
+        wait_until("a claim gets the task early", async || {
+            api.submit(submit("task")).await.unwrap();
+            let old = GetNextTaskRequest {
+                worker: "old".into(),
+                ..claim(0)
+            };
+            let task = api.claim(old).await.unwrap().unwrap();
+            let new = waiters(&cluster, id, 1).await.remove(0);
+            let release = ReleaseTaskRequest {
+                uuid: task.uuid,
+                attempt: task.attempt,
+                cause: ReleaseCause::UnknownFunction.into(),
+                ..Default::default()
+            };
+            let released = api.client.release_task(release).await.unwrap().into_inner();
+            let claimed = new.await.unwrap().unwrap().unwrap();
+            (claimed.update_time < released.task.unwrap().not_before).then_some(())
+        })
+        .await;
+    }
+}

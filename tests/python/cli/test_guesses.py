@@ -200,8 +200,12 @@ def test_a_submit_shows_its_unfinished_dependencies(sh):
 
 def test_json_payloads_of_a_batch_keep_their_integers(sh, tmp_path):
     jobs = tmp_path / "jobs"
-    jobs.write_text('{"payload": [18446744073709551615]}')
+    jobs.write_text('{"payload": [18446744073709551617]}')
     sh(f"task submit --file {jobs}")
-    assert "[18446744073709551615]" in sh.text("task list --with-payload")
-    jobs.write_text('{"payload": {"ids": [18446744073709551617]}}')
-    assert "would be rounded" in sh.text(f"task submit --file {jobs}", code=USAGE)
+    assert "[18446744073709551617]" in sh.text("task list --with-payload")
+
+
+def test_limit_by_run_without_a_period_warns(sh):
+    assert "--per 365d" in sh.text("limit set a --by run --unit tokens --amount 9")
+    assert "--per 365d" not in sh.text("limit set b --by run --unit tokens --amount 9 --per 1d")
+    assert "--per 365d" not in sh.text("limit set b --by run --amount 10")

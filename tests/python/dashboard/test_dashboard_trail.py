@@ -78,7 +78,7 @@ def test_audit_log_can_be_searched(start, open_page):
     expect(rows).to_have_count(2)
 
 
-def test_retry_backoff_is_configurable(start, open_page):
+def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):
     server = start()
     page = open_page(server, "queue/mail")
     limits = page.get_by_role("region", name="Limits")
@@ -87,6 +87,11 @@ def test_retry_backoff_is_configurable(start, open_page):
         field = limits.get_by_label(f"New value: {label}")
         field.fill(number)
         field.locator("xpath=..").get_by_role("button").click()
+
+    put("Rate limit (tasks per period)", "70")
+    put("Rate limit period (seconds)", "90")
+    expect(limits.get_by_role("row").filter(has_text="Rate limit period")).to_contain_text("90")
+    assert call(server, "GetQueue", {"queue": "mail"})["settings"]["rateLimit"] == {"amount": "70", "per": "90"}
 
     expect(page.get_by_text("tasks are retried immediately")).to_be_visible()
     expect(limits.get_by_label("New value: Maximum retry delay (seconds)")).to_be_disabled()

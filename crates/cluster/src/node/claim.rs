@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
 
-use super::wait::{WaitTime, lanes_of};
+use super::wait::{Ticket, WaitTime};
 use super::{Node, NodeError};
 use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
@@ -16,7 +16,6 @@ use crate::queue::read::claims;
 use crate::queue::rules::idempotency_records;
 use crate::raft::network::wait_stream::FollowerClaims;
 use crate::store::View;
-use crate::store::claim_wakeups::Lane;
 use crate::store::waiters::Waiter;
 
 /// The delay before a rejected attempt is retried.
@@ -58,11 +57,12 @@ impl Node {
         waited: &'a WaitTime,
     ) -> BoxFuture<'a, Result<Outcome, NodeError>> {
         Box::pin(async move {
-            match claim_of(&kind).filter(|_| !wait.is_zero()).map(lanes_of) {
+            match claim_of(&kind).filter(|_| !wait.is_zero()) {
                 None => self.claim_now(kind, key).await,
                 // Boxed, to keep the future small for claims that don't wait.
-                Some(lanes) => {
-                    Box::pin(self.claim_from_lanes(lanes, kind, key, wait, waited)).await
+                Some(claim) => {
+                    let ticket = self.waits.tickets.issue(claim);
+                    Box::pin(self.claim_from_lanes(ticket, kind, key, wait, waited)).await
                 }
             }
         })
@@ -71,7 +71,7 @@ impl Node {
     /// Claims from one of the lanes, and waits if no task is available.
     async fn claim_from_lanes(
         &self,
-        lanes: Vec<Lane>,
+        ticket: Ticket,
         kind: Kind,
         key: Option<RequestKey>,
         wait: Duration,
@@ -93,7 +93,7 @@ impl Node {
                 Some(()) = answered => (),
             }
         };
-        let claimed = self.claim_or_wait(lanes, over, waited, |turn| {
+        let claimed = self.claim_or_wait(ticket, over, waited, |turn| {
             let (node, kind, key) = (
                 self.clone(),
                 kind.clone(),
@@ -127,7 +127,7 @@ impl Node {
     /// Retries until the claim gets a task from one of the lanes, or `over` completes.
     async fn claim_or_wait<Tried>(
         &self,
-        lanes: Vec<Lane>,
+        ticket: Ticket,
         over: impl Future<Output = ()>,
         waited: &WaitTime,
         attempt: impl Fn(ClaimAttempt) -> Tried,
@@ -136,9 +136,7 @@ impl Node {
         Tried: Future<Output = Result<Outcome, NodeError>>,
     {
         let mut over = pin!(over);
-        let ticket = self.waits.tickets.issue(lanes);
-        // If other claims are already waiting, this one queues behind them without an attempt.
-        if !ticket.is_behind_others() {
+        if self.tries_first(&ticket)? {
             let outcome = attempt(ClaimAttempt::First).await?;
             if !outcome.is_empty() {
                 return Ok(outcome);
@@ -184,9 +182,12 @@ impl Node {
         batch: durable::ClaimTasks,
         stop: impl Future<Output = ()>,
     ) -> Result<(), NodeError> {
-        let lanes = batch.next.as_ref().map(lanes_of).unwrap_or_default();
-        let ticket = self.waits.tickets.issue(lanes);
-        if !ticket.is_behind_others() {
+        let empty = durable::Claim::default();
+        let ticket = self
+            .waits
+            .tickets
+            .issue(batch.next.as_ref().unwrap_or(&empty));
+        if self.tries_first(&ticket)? {
             let claimed = self.claim_now(Kind::ClaimTasks(batch.clone()), None);
             if !claimed.await?.is_empty() {
                 return Ok(());
@@ -211,6 +212,15 @@ impl Node {
             }
             self.waits.empty_turns.increment(1);
         }
+    }
+
+    /// A claim queues behind other waiting claims without an attempt, unless they may have declined a task that it can take.
+    fn tries_first(&self, ticket: &Ticket) -> Result<bool, NodeError> {
+        if !ticket.is_behind_others() {
+            return Ok(true);
+        }
+        let now = self.clock.now();
+        self.read_local(|view| claims::finds_declined(view, ticket.claim(), now))
     }
 
     /// Keeps a follower's claims in this node's wait lists.

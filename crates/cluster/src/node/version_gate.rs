@@ -9,7 +9,22 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 6] = [
+const REQUIREMENTS: [Requirement; 9] = [
+    (
+        |kind| matches!(kind, Kind::Release(_)),
+        version::RELEASES,
+        "releasing a task requires cluster version 6; finish the upgrade of all nodes and retry",
+    ),
+    (
+        uses_retry_fallback,
+        version::RETRY_FALLBACKS,
+        "fallback_backoff and fallback_max_attempts require cluster version 6; finish the upgrade of all nodes and retry",
+    ),
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.rate_limit.is_some()),
+        version::QUEUE_RATE_LIMITS,
+        "rate_limit requires cluster version 6; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_limit_options,
         version::LIMIT_OPTIONS,
@@ -77,6 +92,10 @@ fn uses_limit_options(kind: &Kind) -> bool {
         Kind::SetQueue(set) => set.max_waiting_per_group.is_some_and(|tasks| tasks > 0),
         _ => false,
     }
+}
+
+fn uses_retry_fallback(kind: &Kind) -> bool {
+    matches!(kind, Kind::Fail(fail) if fail.fallback_backoff.is_some() || fail.fallback_max_attempts > 0)
 }
 
 fn uses_steps(kind: &Kind) -> bool {

@@ -11,7 +11,7 @@ use crate::store::error::{Result, StoreError};
 use crate::store::leaky_bucket::{DrainRate, TOLERANCE_NS};
 use crate::store::ledger::controls::UsageScope;
 use crate::store::ledger::keyed_limits::{Limit, NS_PER_S};
-use crate::store::rows::{Costs, DEAD, ExpiringKey, ExpiringRow, Name, group_key};
+use crate::store::rows::{Costs, DEAD, ExpiringKey, ExpiringRow, Name, Task, group_key};
 use crate::store::{Change, View};
 
 /// When deciding how many workers to start, limits with at most this `per` count as unspent: their capacity is released
@@ -98,10 +98,37 @@ impl Capacity {
 /// If reading the view fails.
 pub fn at_key(
     view: &(impl View + ?Sized),
+    lane: (&Name, &str),
+    key: &str,
+    costs: Option<&Costs>,
+    now_ns: i64,
+) -> Result<Capacity> {
+    at_key_except(view, lane, key, costs, now_ns, 0)
+}
+
+/// Whether all keys of a delayed task would have capacity for it if its delay ended now.
+///
+/// # Errors
+/// If reading the view fails.
+pub fn admits_early(view: &(impl View + ?Sized), task: &Task, now_ns: i64) -> Result<bool> {
+    let lane = (&task.queue, &*task.current_state);
+    let own_retries = task.waits_for_retry().into();
+    for key in (0..).map_while(|depth| group_key::prefix(&task.extras.group, depth)) {
+        if !at_key_except(view, lane, key, task.costs(), now_ns, own_retries)?.is_available() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// A pending retry blocks its ordering key, but not itself: `own_retries` are not counted.
+fn at_key_except(
+    view: &(impl View + ?Sized),
     (queue, state): (&Name, &str),
     key: &str,
     costs: Option<&Costs>,
     now_ns: i64,
+    own_retries: u64,
 ) -> Result<Capacity> {
     let controls = view.controls();
     let depth = group_key::depth(key);
@@ -129,7 +156,8 @@ pub fn at_key(
             .usage()
             .get(&UsageScope::Order(queue.clone()), key);
         let is_stopped = control.settings.dead_stops_order && others.dead > 0 && *state != *DEAD;
-        room = room.intersect(match others.in_flight + others.retries > 0 || is_stopped {
+        let is_busy = others.in_flight > 0 || others.retries > own_retries;
+        room = room.intersect(match is_busy || is_stopped {
             true => Capacity::EXHAUSTED,
             false => Capacity::for_tasks(1),
         });

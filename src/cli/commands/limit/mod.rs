@@ -157,6 +157,7 @@ impl SetLimit {
         let response = changed.map_err(add_key_hint)?;
         let answer = self.client.render(&response, format_settings)?;
         warnings::check_options_applied(&limit, &response)?;
+        warnings::warn_about_run_without_period(&limit, &response);
         warnings::warn_about_overrides(&limit);
         warnings::warn_about_removed_queues(&limit, &previous.unwrap_or_default());
         let has_none = |limit: &Limit| {

@@ -19,6 +19,15 @@ pub fn warn_about_key_path(by: &[String]) {
     }
 }
 
+pub fn warn_about_run_without_period(requested: &Limit, saved: &GetLimitsResponse) {
+    let is_by_run = requested.by.iter().any(|key| key == "run");
+    if is_by_run && saved.limits.iter().any(|limit| limit.per == 0) {
+        print_note(
+            "without --per, only a run's tasks in flight count; for a total budget per run, create the limit with a long period, such as --per 365d",
+        );
+    }
+}
+
 pub fn warn_about_overrides(requested: &Limit) {
     let overrides = || requested.amounts.iter();
     if let Some((key, _)) = overrides().find(|(key, amount)| key.contains('*') && **amount >= 0) {

@@ -3,6 +3,7 @@
 mod counts;
 mod display;
 mod get;
+mod legacy_rate_limit;
 mod list;
 mod purge;
 mod rate_limit;

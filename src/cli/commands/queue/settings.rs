@@ -6,7 +6,7 @@ use corndogs_console::notice::print_note;
 use serde::Serialize;
 
 use super::display::format_settings;
-use super::rate_limit::{self, RateLimit};
+use super::{legacy_rate_limit, rate_limit};
 use crate::cli::commands::limit::add_key_hint;
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
@@ -18,7 +18,8 @@ use crate::cli::output::name_hints;
 use crate::cli::output::text_format::format_section;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
-    GetQueueRequest, Limit, QueueSettings, RetryBackoff, SetQueueRequest,
+    GetQueueRequest, GetQueueResponse, Limit, QueueSettings, RateLimit, RetryBackoff,
+    SetQueueRequest,
 };
 
 /// The basis of a queue's first backoff. It spells out the server's defaults, so that a command that is repeated with its
@@ -38,8 +39,8 @@ const NEW_BACKOFF: RetryBackoff = RetryBackoff {
 pub struct SetQueue {
     /// The queue's name.
     queue: String,
-    /// The rate limit: how many tasks may start per period, such as 10/s, 100/min or 5000/h; off removes it. For a period other than a second, this
-    /// creates a limit named QUEUE-rate-limit.
+    /// The rate limit: how many tasks may start in any period, such as 10/s, 100/min or 5000/h; off removes it. It is stored
+    /// as a limit named QUEUE-rate-limit.
     #[arg(long, value_name = "N/PERIOD", value_parser = rate_limit::parse, conflicts_with = "max_claims_per_s")]
     rate_limit: Option<RateLimit>,
     /// The concurrency limit: the maximum number of tasks that are processed concurrently.
@@ -64,7 +65,7 @@ pub struct SetQueue {
     /// Make a dead task block later tasks with its ordering key until it is requeued or purged; =false lets them proceed.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     dead_stops_order: Option<bool>,
-    /// The maximum number of claims per second. Unlike --rate-limit, it leaves a rate limit with another period in force.
+    /// The average number of claims per second. Unlike --rate-limit, it allows bursts, and leaves a rate limit with another period in force.
     #[arg(long, value_name = "CLAIMS")]
     max_claims_per_s: Option<i64>,
     /// The maximum number of waiting and delayed tasks; further submits are rejected (backpressure). Dead tasks do not count.
@@ -106,7 +107,7 @@ impl SetQueue {
             max_in_flight_per_group: self.max_in_flight_per_group,
             max_claims_per_s: self
                 .rate_limit
-                .map(RateLimit::claims_per_second)
+                .map(rate_limit::claims_per_second)
                 .or(self.max_claims_per_s),
             max_waiting: self.max_waiting,
             max_waiting_per_group: self.max_waiting_per_group,
@@ -121,12 +122,9 @@ impl SetQueue {
             dead_stops_order: self.dead_stops_order,
             ..SetQueueRequest::default()
         };
-        let queue = request.queue.clone();
-        let set_queue =
-            async |limits: &[Limit]| update_settings(request, limits, &self.client).await;
         match self.rate_limit {
-            Some(rate) => rate.apply(&self.client, &queue, set_queue).await,
-            None => set_queue(&[]).await,
+            Some(rate) => update_with_rate_limit(request, rate, &self.client).await,
+            None => update_settings(request, &[], &self.client).await,
         }
     }
 
@@ -135,11 +133,7 @@ impl SetQueue {
         if !self.retry_backoff.is_given() {
             return Ok(None);
         }
-        let request = GetQueueRequest {
-            queue: self.queue.clone(),
-            ..GetQueueRequest::default()
-        };
-        let queue = self.client.client.read(request, TaskService::get_queue);
+        let queue = get_queue(&self.client, &self.queue);
         let old = queue
             .await?
             .settings
@@ -216,6 +210,30 @@ struct SavedSettings<'a> {
     /// The named limit that `--rate-limit` has set.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     limits: &'a [Limit],
+}
+
+async fn get_queue(client: &MutationFlags, queue: &str) -> Result<GetQueueResponse, CommandError> {
+    let request = GetQueueRequest {
+        queue: queue.to_owned(),
+        ..GetQueueRequest::default()
+    };
+    client.client.read(request, TaskService::get_queue).await
+}
+
+async fn update_with_rate_limit(
+    mut request: SetQueueRequest,
+    rate: RateLimit,
+    client: &MutationFlags,
+) -> Result<CommandOutput, CommandError> {
+    let queue = request.queue.clone();
+    if !get_queue(client, &queue).await?.accepts_rate_limit {
+        let set_queue = async |limits: &[Limit]| update_settings(request, limits, client).await;
+        return legacy_rate_limit::apply(client, &queue, rate, set_queue).await;
+    }
+    let rate = Some(rate).filter(|rate| rate.amount > 0);
+    request.rate_limit = Some(rate.unwrap_or_default());
+    let limit = rate.map(|rate| rate_limit::named_limit(&queue, rate));
+    update_settings(request, limit.as_slice(), client).await
 }
 
 async fn update_settings(

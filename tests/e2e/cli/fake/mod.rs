@@ -165,7 +165,10 @@ impl CorndogsService for FakeServer {
     ) -> RpcResult<GetNextTaskResponse> {
         let kept = queues::claim(&request.get_ref().queue);
         let task = kept.unwrap_or_else(|| claimed_task(request.get_ref()));
-        Ok(Response::new(GetNextTaskResponse { task }))
+        Ok(Response::new(GetNextTaskResponse {
+            task,
+            ..Default::default()
+        }))
     }
 
     async fn update_task(
@@ -400,7 +403,10 @@ impl CorndogsService for FakeServer {
         let tasks = (0..request.max_tasks)
             .filter_map(|_| task.clone())
             .collect();
-        Ok(Response::new(GetNextTasksResponse { tasks }))
+        Ok(Response::new(GetNextTasksResponse {
+            tasks,
+            ..Default::default()
+        }))
     }
 
     async fn complete_tasks(
@@ -484,6 +490,7 @@ impl CorndogsService for FakeServer {
             paused_until: request.pause_for * 1_000_000_000,
             pause_reason: request.pause_reason.unwrap_or_default(),
             max_waiting_per_group: request.max_waiting_per_group.unwrap_or_default(),
+            rate_limit: None,
         };
         let settings = Some(settings);
         Ok(Response::new(SetQueueResponse { settings }))
@@ -536,6 +543,10 @@ impl CorndogsService for FakeServer {
     }
 
     async fn suspend_task(&self, _: Request<SuspendTaskRequest>) -> RpcResult<SuspendTaskResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn release_task(&self, _: Request<ReleaseTaskRequest>) -> RpcResult<ReleaseTaskResponse> {
         Err(Status::unimplemented("as on a released server"))
     }
 

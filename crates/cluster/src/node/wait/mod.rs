@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use metrics::{Counter, Histogram, counter, histogram};
 
+mod declined;
 mod dispatcher;
 mod early_wakeup;
 mod lane_capacity;
@@ -40,7 +41,7 @@ use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
 use crate::store::Store;
 use dispatcher::Dispatcher;
-pub use notice::lanes_of;
+pub use tickets::Ticket;
 use tickets::Tickets;
 pub use wait_time::WaitTime;
 
@@ -68,6 +69,11 @@ impl WaitingClaims {
         let following =
             leader_link::run(tickets.clone(), leader.clone(), raft.clone(), peers.clone());
         background::spawn(following);
+        background::spawn(declined::wake_claims(
+            tickets.clone(),
+            store.clone(),
+            clock.clone(),
+        ));
         background::spawn(watch_health(tickets.clone(), health.clone()));
         Self {
             tickets,

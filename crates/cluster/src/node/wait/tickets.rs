@@ -1,16 +1,18 @@
 //! The claims that wait on this node, regardless of which node is the leader.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
-use super::notice::WaitNotice;
+use super::notice::{WaitNotice, lanes_of};
 use crate::clock::Clock;
 use crate::node::error::NodeError;
 use crate::node::health::HealthState;
+use crate::proto::durable::Claim;
 use crate::store::claim_wakeups::Lane;
+use crate::store::rows::Name;
 
 /// The maximum number of waiting claims on this node. Further claims are rejected.
 const MAX_WAITING: usize = 100_000;
@@ -38,7 +40,7 @@ struct Inner {
 struct TicketTable {
     last_ticket: u64,
     last_since_ns: i64,
-    waiting: HashMap<u64, WaitingClaim>,
+    waiting: BTreeMap<u64, WaitingClaim>,
     /// The number of waiting claims for each lane.
     lanes: HashMap<Lane, usize>,
     places: usize,
@@ -49,6 +51,7 @@ struct TicketTable {
 struct WaitingClaim {
     since_ns: i64,
     lanes: Arc<[Lane]>,
+    claim: Arc<Claim>,
     /// `None` while the claim holds a wakeup.
     call: Option<WakeClaim>,
 }
@@ -67,7 +70,8 @@ impl Tickets {
     }
 
     /// Issues a ticket for a new claim that may have to wait, ordered after all earlier ones.
-    pub fn issue(&self, lanes: Vec<Lane>) -> Ticket {
+    pub fn issue(&self, claim: &Claim) -> Ticket {
+        let (lanes, claim) = (lanes_of(claim), Arc::new(claim.clone()));
         let mut table = self.inner.table.lock();
         table.last_ticket += 1;
         // This node's clock may be set back a little when it follows the leader's.
@@ -78,12 +82,29 @@ impl Tickets {
             number: table.last_ticket,
             since_ns: table.last_since_ns,
             lanes: lanes.into(),
+            claim,
         }
     }
 
     /// How many claims wait.
     pub fn count(&self) -> usize {
         self.inner.table.lock().waiting.len()
+    }
+
+    /// Up to `limit` claims after a ticket that wait for one of these queues, with their tickets.
+    pub fn waiting_in(
+        &self,
+        queues: &HashSet<Name>,
+        after: u64,
+        limit: usize,
+    ) -> Vec<(u64, Arc<Claim>)> {
+        let table = self.inner.table.lock();
+        let later = table.waiting.range(after + 1..);
+        later
+            .filter(|(_, waiting)| waiting.lanes.iter().any(|lane| queues.contains(&lane.0)))
+            .map(|(ticket, waiting)| (*ticket, waiting.claim.clone()))
+            .take(limit)
+            .collect()
     }
 
     /// Rejects all waiting claims, because the node now rejects writes.
@@ -151,9 +172,15 @@ pub struct Ticket {
     number: u64,
     since_ns: i64,
     lanes: Arc<[Lane]>,
+    claim: Arc<Claim>,
 }
 
 impl Ticket {
+    /// The claim.
+    pub fn claim(&self) -> &Claim {
+        &self.claim
+    }
+
     /// Whether earlier claims on this node are waiting for one of this claim's lanes.
     pub fn is_behind_others(&self) -> bool {
         let table = self.tickets.inner.table.lock();
@@ -191,6 +218,7 @@ impl Ticket {
             let waiting = WaitingClaim {
                 since_ns: self.since_ns,
                 lanes: self.lanes.clone(),
+                claim: self.claim.clone(),
                 call: Some(call),
             };
             table.waiting.insert(self.number, waiting);

@@ -34,7 +34,7 @@ pub fn find_by_uuid(
 /// # Errors
 /// If the task doesn't exist, which means that the index is corrupt.
 pub(crate) fn load_indexed(
-    view: &impl View,
+    view: &(impl View + ?Sized),
     index: &str,
     uuid: Uuid,
 ) -> Result<Arc<Task>, StoreError> {
@@ -176,4 +176,21 @@ pub(crate) fn find_already_failed(
     let was_outdated = |task: &Arc<Task>| task.extras.follower.is_some() && has_failed(task);
     let ended = view.archived(uuid)?.filter(was_outdated);
     Ok(ended.map(TaskRow::Archived))
+}
+
+/// Returns the task if the target's attempt has already released it and it has not been claimed since, which means that
+/// the command is a retry.
+pub(crate) fn find_already_released(
+    view: &impl View,
+    target: Option<&Target>,
+) -> Result<Option<TaskRow>, StoreError> {
+    let Some((target, uuid)) = parse_with_attempt(target) else {
+        return Ok(None);
+    };
+    Ok(find_by_uuid(view, uuid)?.filter(|task| {
+        let transitions = task.history.newest_first();
+        let mut of_attempt = transitions.take_while(|one| one.attempt == target.attempt);
+        is_authorized(view, target, task)
+            && of_attempt.any(|one| one.kind == TransitionKind::Released)
+    }))
 }

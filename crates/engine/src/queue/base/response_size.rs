@@ -110,6 +110,9 @@ fn added_fields_len(task: &Task) -> usize {
         follower: _,
         joins: _,
         is_in_order: _,
+        unstarted_attempts: _,
+        has_unlimited_attempts: _,
+        declined: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])

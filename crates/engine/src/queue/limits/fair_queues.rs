@@ -1,6 +1,7 @@
 //! Fair scheduling between fair queues: within a claim, and for a limit that they share.
 //!
 //! Within a claim, the least recently served queue is next, unless another one has had less of a limit that both share.
+//! A claim's own weights replace that rule.
 //!
 //! Queues with separate workers compete only for a shared limit's last capacity. The state machine doesn't know which
 //! workers are waiting, so the queue that has had more *offers* that capacity to the other, and takes it if the offer is
@@ -9,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::queue_weights::QueueWeights;
 use super::{fair_groups, queue_limits};
 use crate::now::Now;
 use crate::proto::durable::Turn;
@@ -45,9 +47,14 @@ pub(crate) fn select(
     view: &impl View,
     now: Now,
     mut candidates: Vec<Arc<Task>>,
+    weights: Option<&QueueWeights<'_>>,
 ) -> Result<Selection> {
     let (mut selection, mut shares) = (Selection::default(), Shares::new());
-    while let Some((task, served_ns)) = preferred(view, now, &candidates)? {
+    let next = |candidates: &[Arc<Task>]| match weights {
+        Some(weights) => preferred(view, now, weights.next(view, candidates)?),
+        None => preferred(view, now, candidates),
+    };
+    while let Some((task, served_ns)) = next(&candidates)? {
         let mut rivals = rivals(view, now, &task)?;
         rivals.retain(|rival| candidates.iter().all(|other| *other.queue != *rival.queue));
         let yields = rivals.iter().any(|rival| rival.has_precedence(now));
@@ -65,6 +72,9 @@ pub(crate) fn select(
         if !yields {
             selection.changes = fair_groups::charge_claim(view, &task, served_ns)?;
             selection.changes.extend(charge_shares(view, now, &task)?);
+            if let Some(weights) = weights {
+                selection.changes.extend(weights.charge(view, &task.queue)?);
+            }
             selection.task = Some(task);
             break;
         }

@@ -8,6 +8,8 @@ pub(super) mod grouping;
 pub(super) mod oversized;
 pub(super) mod pause_limit;
 pub mod queue_limits;
+pub(super) mod queue_weights;
+pub mod rate_limit;
 pub(super) mod regroup;
 pub(super) mod set_limit;
 pub(super) mod set_queue;

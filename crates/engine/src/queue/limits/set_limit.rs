@@ -11,7 +11,7 @@ use crate::queue::base::document;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::{Outcome, Rejection};
 use crate::store::controls::{Controls, grouping_keys};
-use crate::store::keyed_limits::{Limit, MAX_OVERRIDES, MAX_TIERS};
+use crate::store::keyed_limits::{Limit, Limits, MAX_OVERRIDES, MAX_TIERS};
 use crate::store::reserved::{LIMITS, SETTINGS};
 use crate::store::rows::{Name, group_key};
 use crate::store::{Change, StoreError, View};
@@ -169,6 +169,11 @@ fn too_many(what: &str, limit: usize) -> Rejection {
         what: what.into(),
         limit: limit as u64,
     }
+}
+
+/// Whether one more limit without keys can be created for a queue.
+pub(super) fn can_add(limits: &Limits, queue: &str) -> bool {
+    limits.len() < MAX_LIMITS && limits.for_queue(queue).count() < MAX_LIMITS_PER_QUEUE
 }
 
 /// Checks that a queue can have one more limit with these keys.

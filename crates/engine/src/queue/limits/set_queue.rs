@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use super::pause_limit;
 use super::set_limit::check_settings;
+use super::{pause_limit, rate_limit};
 use crate::now::Now;
 use crate::proto::durable::{QueueSettings, Regrouping, SetQueue};
 use crate::queue::base::document;
@@ -21,7 +21,7 @@ use crate::version;
 /// The maximum number of queues with settings. All settings are kept in memory.
 const MAX_QUEUES: usize = 10_000;
 
-pub(crate) fn step(view: &impl View, now: Now, set: SetQueue) -> Result<Step, StoreError> {
+pub(crate) fn step(view: &impl View, now: Now, mut set: SetQueue) -> Result<Step, StoreError> {
     let controls = view.controls();
     let before = controls.get(&set.queue).map(|control| &control.settings);
     if before.is_none() && controls.len() >= MAX_QUEUES {
@@ -31,12 +31,19 @@ pub(crate) fn step(view: &impl View, now: Now, set: SetQueue) -> Result<Step, St
     }
     let queue = set.queue.clone();
     let before = before.cloned().unwrap_or_default();
+    let rate = rate_limit::take_request(view, &before, &mut set);
     let after = merge_settings(before.clone(), now, strip_unsupported_fields(view, set));
     let after = match check_grouping(view, &queue, &before, after) {
         Ok(after) => after,
         Err(refusal) => return Ok(reject(refusal)),
     };
     let mut changes = Vec::new();
+    if let Some(rate) = rate {
+        match rate_limit::step(view, &queue, rate)? {
+            (Outcome::Refused(rejection), _) => return Ok(reject(rejection)),
+            (_, of_limit) => changes = of_limit,
+        }
+    }
     // The rate limiter's state is deleted first, because it can't exist without the settings.
     if after.max_claims_per_s == 0 {
         changes.extend(document_change(view, PACES, &queue, None));

@@ -4,6 +4,7 @@ use crate::now::Now;
 use crate::proto::durable::Claim;
 use crate::queue::cascade;
 use crate::queue::limits::{fair_queues, group_review, oversized, queue_limits};
+use crate::queue::rules::declined;
 use crate::queue::tasks::claim;
 use crate::store::rows::Timer;
 use crate::store::{StoreError, View};
@@ -125,5 +126,22 @@ pub fn would_find_nothing(
             return Ok(false);
         }
     }
-    Ok(true)
+    Ok(!finds_declined(view, claim, now)?)
+}
+
+/// Whether a claim can take a task that other workers have declined. [`claimable`] doesn't count such tasks.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn finds_declined(
+    view: &(impl View + ?Sized),
+    claim: &Claim,
+    now: Now,
+) -> Result<bool, StoreError> {
+    for queue in claim::requested_queues(claim) {
+        if declined::find_for(view, now, claim, queue)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -9,8 +9,9 @@ use super::attention::{self, Activity, AttentionFlags, TaskCounts};
 use super::delay_analysis::{self, DelayAnalysis, LATE_AFTER_NS};
 use super::lane_heads;
 use super::queue_stats::{EventTotals, oldest_submit_time};
-use crate::proto::durable::QueueSettings;
+use crate::proto::durable::{QueueSettings, RateLimit};
 use crate::queue::base::interned_names;
+use crate::queue::limits::rate_limit;
 use crate::store::counts::{BlockedCounts, Queues};
 use crate::store::rows::Name;
 use crate::store::stats::{Event, Resolution, SubjectKind, Window};
@@ -86,6 +87,8 @@ pub struct QueueSummary {
     pub waiting_states: Vec<Name>,
     /// Its settings.
     pub settings: Option<QueueSettings>,
+    /// Its rate limit.
+    pub rate_limit: Option<RateLimit>,
     /// If its tasks have waited for a minute or longer: when they started waiting, and the analysis of the delay.
     pub late: Option<(i64, DelayAnalysis)>,
 }
@@ -203,6 +206,7 @@ impl OverviewSnapshot {
             may_be_older: false,
             waiting_states: Vec::new(),
             settings: None,
+            rate_limit: None,
             late: None,
         });
         overview.queues = chosen.collect();
@@ -247,7 +251,10 @@ impl Overview {
         let is_long_ago = |at_ns: i64| now_ns.saturating_sub(at_ns) >= LATE_AFTER_NS;
         for queue in &mut self.queues {
             let control = view.controls().get(&queue.name);
-            queue.settings = control.map(|control| control.settings.clone());
+            queue.rate_limit = rate_limit::of(view, &queue.name);
+            let settings = control.map(|control| control.settings.clone());
+            queue.settings =
+                settings.or_else(|| queue.rate_limit.map(|_| QueueSettings::default()));
             let Some(counts) = view.counts().queue(&queue.name) else {
                 continue;
             };

@@ -2,8 +2,9 @@
 
 pub(super) mod archive;
 pub(super) mod backoff;
+pub(super) mod declined;
 pub mod idempotency_records;
-pub(super) mod release;
+pub mod release;
 pub(super) mod stored_outcome;
 pub mod transition;
 pub(super) mod unique_keys;

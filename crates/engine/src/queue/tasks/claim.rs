@@ -8,9 +8,10 @@ use crate::proto::durable::Claim;
 use crate::queue::base::interned_names;
 use crate::queue::base::step::Step;
 use crate::queue::limits::fair_queues::{self, Selection};
+use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, oversized, queue_limits};
 use crate::queue::maintenance::start_deadline;
-use crate::queue::rules::transition;
+use crate::queue::rules::{declined, transition};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -20,11 +21,13 @@ pub(crate) fn step(view: &impl View, now: Now, claim: Claim) -> Result<Step, Sto
     let Some(before) = selection.task else {
         return Ok((Outcome::Task(None), selection.changes));
     };
+    let (before, undelayed) = declined::end_delay(before);
     let after = Arc::new(to_claimed(view, now, &claim, &before));
     let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
     let spent = queue_limits::consume_token(view, &before.queue, now);
     let by_limits = consumption::charge_claim(view, &before)?;
-    let mut changes = vec![Change::Replace { before, after }];
+    let mut changes = Vec::from_iter(undelayed);
+    changes.push(Change::Replace { before, after });
     changes.extend(spent);
     changes.extend(by_limits);
     changes.extend(selection.changes);
@@ -56,9 +59,24 @@ pub(crate) fn set_aside_oversized(
 fn select(view: &impl View, now: Now, claim: &Claim) -> Result<Selection, StoreError> {
     let mut candidates = Vec::new();
     for queue in requested_queues(claim) {
-        candidates.extend(next_claimable_in(view, now, queue, &claim.current_state)?);
+        candidates.extend(candidate_in(view, now, claim, queue)?);
     }
-    fair_queues::select(view, now, candidates)
+    let weights = QueueWeights::of(view, claim, requested_queues(claim));
+    fair_queues::select(view, now, candidates, weights.as_ref())
+}
+
+/// Returns a queue's next task for this claim: a claimable one, or one that only other workers have declined.
+pub(crate) fn candidate_in(
+    view: &impl View,
+    now: Now,
+    claim: &Claim,
+    queue: &str,
+) -> Result<Option<Arc<Task>>, StoreError> {
+    let claimable = next_claimable_in(view, now, queue, &claim.current_state)?;
+    let both = claimable
+        .into_iter()
+        .chain(declined::find_for(view, now, claim, queue)?);
+    Ok(both.min_by_key(|task| task.claim_order()))
 }
 
 /// Returns the task that a claim of this queue and state would get now, if the queue's limits allow a claim.
@@ -113,6 +131,7 @@ pub(crate) fn to_claimed(view: &impl View, now: Now, claim: &Claim, before: &Tas
 fn claimed_extras(claim: &Claim, before: &Task) -> SharedExtras {
     // The previous attempt's actual cost doesn't apply to this attempt.
     let extras = consumption::with_used_costs(&before.extras, BTreeMap::new());
+    let extras = declined::with_claimer(extras, before.attempt, claim.worker_id);
     if *extras.session == *claim.session {
         return extras;
     }

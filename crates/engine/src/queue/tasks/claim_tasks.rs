@@ -7,7 +7,9 @@ use super::claim;
 use crate::now::Now;
 use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::counted_bytes;
+use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, fair_queues, oversized, queue_limits};
+use crate::queue::rules::declined;
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::Task;
 use crate::store::{Change, StoreError, ViewMut};
@@ -24,11 +26,13 @@ pub(crate) fn apply(
     };
     let max_tasks = usize::try_from(batch.max_tasks).unwrap_or(usize::MAX);
     let mut next = Candidates::new(store, now, claim)?;
+    let weights = QueueWeights::of(store, claim, claim::requested_queues(claim));
     let mut rows = Vec::new();
     let mut bytes = 0;
     let version = store.header().version;
     while rows.len() < max_tasks {
-        let selection = fair_queues::select(store, now, next.firsts.values().cloned().collect())?;
+        let candidates = next.firsts.values().cloned().collect();
+        let selection = fair_queues::select(store, now, candidates, weights.as_ref())?;
         let Some(before) = selection.task else {
             selection
                 .changes
@@ -36,6 +40,7 @@ pub(crate) fn apply(
                 .try_for_each(|change| store.record(change))?;
             break;
         };
+        let (before, undelayed) = declined::end_delay(before);
         let after = Arc::new(claim::to_claimed(store, now, claim, &before));
         bytes += counted_bytes(version, &after);
         if bytes > batch.max_bytes && !rows.is_empty() {
@@ -44,6 +49,7 @@ pub(crate) fn apply(
         rows.push(TaskRow::Live(after.clone()));
         let spent = queue_limits::consume_token(store, &before.queue, now);
         let by_limits = consumption::charge_claim(store, &before)?;
+        undelayed.map_or(Ok(()), |change| store.record(change))?;
         store.record(Change::Replace {
             before: before.clone(),
             after,
@@ -86,7 +92,7 @@ impl<'a> Candidates<'a> {
             now,
             &mut self.movable,
         )?;
-        match claim::next_claimable_in(store, now, queue, &self.claim.current_state)? {
+        match claim::candidate_in(store, now, self.claim, queue)? {
             Some(task) => drop(self.firsts.insert(queue, task)),
             None => drop(self.firsts.remove(queue)),
         }

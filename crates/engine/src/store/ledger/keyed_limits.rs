@@ -127,6 +127,7 @@ impl Limit {
 
     fn eq_ignoring_overrides(&self, other: &Self) -> bool {
         self.kept.amount == other.kept.amount
+            && self.kept.per_s == other.kept.per_s
             && self.kept.number == other.kept.number
             && self.kept.queues == other.kept.queues
             && self.kept.is_smooth == other.kept.is_smooth

@@ -12,7 +12,7 @@ use crate::store::reserved::SEPARATOR;
 use crate::store::rows::schema::Live;
 use crate::store::rows::{
     Bucket, BucketKey, DEAD, ExpiringRow, Expiry, Footprint, IndexEntry, Link, LinkKey, Name,
-    Position, RowSizes, Task,
+    Position, RowSizes, Task, Timer,
 };
 use crate::store::view::{View, ViewMut};
 use crate::traces;
@@ -324,8 +324,13 @@ impl StoreState {
             if let Some(entry) = after {
                 self.tables.set(entry, uuid);
             }
-            if let Some(IndexEntry::Ready { queue, state, .. }) = after {
-                self.notes.wake_lane(queue, state);
+            match after {
+                Some(IndexEntry::Ready { queue, state, .. }) => self.notes.wake_lane(queue, state),
+                Some(IndexEntry::Timer {
+                    timer: Timer::Declined,
+                    ..
+                }) => self.declines.notify(&()),
+                _ => {}
             }
         }
     }

@@ -71,6 +71,8 @@ pub struct StoreState {
     pub(in crate::store) ends: Waiters<Uuid>,
     /// Callers waiting for a run to finish.
     pub(in crate::store) run_ends: Waiters<Name>,
+    /// Callers waiting for a worker to decline any task.
+    pub(in crate::store) declines: Waiters<()>,
     pub(in crate::store) watched: WatchedSessions,
     /// Collects ended spans for tracing.
     pub(in crate::store) traced: SpanCollector,
@@ -134,6 +136,7 @@ impl StoreState {
             awaited: Waiters::default(),
             ends: Waiters::default(),
             run_ends: Waiters::default(),
+            declines: Waiters::default(),
             watched: WatchedSessions::default(),
             traced: SpanCollector::default(),
             troubled: FailedTaskTracker::default(),
@@ -254,6 +257,11 @@ impl StoreState {
     /// Waits until a task has ended or is dead.
     pub fn await_end(&mut self, uuid: Uuid) -> Waiter {
         self.ends.subscribe(uuid)
+    }
+
+    /// Waits until a worker declines a task.
+    pub fn await_decline(&mut self) -> Waiter {
+        self.declines.subscribe(())
     }
 
     /// Waits until a run has no unfinished tasks.

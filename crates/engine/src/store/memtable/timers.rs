@@ -95,7 +95,12 @@ impl Timers {
         };
         let mut found: Vec<(Deadline, Uuid)> = Vec::new();
         if let Some(queue) = range.queue {
-            while found.len() < range.limit
+            let may_have_timers = self.bounds[timer as usize]
+                .borrow()
+                .by_queue
+                .contains_key(queue);
+            while may_have_timers
+                && found.len() < range.limit
                 && let Some(timer) = next(queue, found.last().map(|last| last.0).or(range.after))?
             {
                 found.push(timer);

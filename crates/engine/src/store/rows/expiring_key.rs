@@ -11,6 +11,9 @@ const RUN: &str = "\u{1f}\u{1e}";
 const LIMIT: &str = "\u{1f}\u{1d}";
 const VIRTUAL_TIME: &str = "\u{1f}\u{1c}";
 const STEP: &str = "\u{1f}\u{18}";
+const DECLINES: &str = "\u{1f}\u{17}";
+/// Distinguishes a digest of queue weights from a queue name.
+const WEIGHTS_MARK: char = '\u{1e}';
 /// Distinguishes a limit's number from a queue name, which contains no control characters.
 const LIMIT_MARK: char = '\u{1d}';
 
@@ -35,6 +38,8 @@ pub enum ExpiringKey<'a> {
     VirtualTime(VirtualClock<'a>),
     /// A durable step, by its task's `seq` and its name.
     Step(u64, &'a str),
+    /// The classes of tasks that a worker has declined, by worker and queue.
+    Declines(u64, &'a str),
 }
 
 /// Identifies a virtual time.
@@ -48,6 +53,8 @@ pub enum VirtualClock<'a> {
     Limit(u64),
     /// A limit's number, and one of its queues.
     Share(u64, &'a str),
+    /// The claims whose queues and weights have this digest.
+    Weights(u64),
 }
 
 impl<'a> ExpiringKey<'a> {
@@ -67,6 +74,10 @@ impl<'a> ExpiringKey<'a> {
             Some((STEP, rest)) => {
                 let (seq, step) = rest.split_once(':')?;
                 Self::Step(u64::from_str_radix(seq, 16).ok()?, step)
+            }
+            Some((DECLINES, rest)) => {
+                let (worker, queue) = rest.split_once(':')?;
+                Self::Declines(worker.parse().ok()?, queue)
             }
             _ => match name.split_once(SEPARATOR) {
                 Some((caller, key)) => Self::Response(caller, key),
@@ -90,6 +101,9 @@ impl<'a> ExpiringKey<'a> {
 }
 
 fn parse_clock(name: &str) -> VirtualClock<'_> {
+    if let Some(Ok(digest)) = name.strip_prefix(WEIGHTS_MARK).map(str::parse) {
+        return VirtualClock::Weights(digest);
+    }
     let parts = name.split_once(SEPARATOR);
     let (outer, inner) = parts.map_or((name, None), |(outer, inner)| (outer, Some(inner)));
     let number = outer.strip_prefix(LIMIT_MARK);
@@ -103,7 +117,7 @@ fn parse_clock(name: &str) -> VirtualClock<'_> {
 
 impl fmt::Display for ExpiringKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use VirtualClock::{Group, Limit, Queue, Share};
+        use VirtualClock::{Group, Limit, Queue, Share, Weights};
         match *self {
             Self::Response(caller, key) => write!(f, "{caller}{SEPARATOR}{key}"),
             Self::GlobalResponse(key) => f.write_str(key),
@@ -116,11 +130,13 @@ impl fmt::Display for ExpiringKey<'_> {
                 Queue(queue) => write!(f, "{VIRTUAL_TIME}{queue}"),
                 Group(queue, group) => write!(f, "{VIRTUAL_TIME}{queue}{SEPARATOR}{group}"),
                 Limit(number) => write!(f, "{VIRTUAL_TIME}{LIMIT_MARK}{number}"),
+                Weights(digest) => write!(f, "{VIRTUAL_TIME}{WEIGHTS_MARK}{digest}"),
                 Share(number, queue) => {
                     write!(f, "{VIRTUAL_TIME}{LIMIT_MARK}{number}{SEPARATOR}{queue}")
                 }
             },
             Self::Step(seq, step) => write!(f, "{STEP}{seq:016x}:{step}"),
+            Self::Declines(worker, queue) => write!(f, "{DECLINES}{worker}:{queue}"),
         }
     }
 }
@@ -148,6 +164,8 @@ mod tests {
             (VirtualTime(Group("q", "g")), "\x1f\x1cq\x1fg"),
             (VirtualTime(Limit(26)), "\x1f\x1c\x1d26"),
             (VirtualTime(Share(26, "q")), "\x1f\x1c\x1d26\x1fq"),
+            (VirtualTime(Weights(26)), "\x1f\x1c\x1e26"),
+            (Declines(26, "q:1"), "\x1f\x1726:q:1"),
             (Step(26, "s:1"), "\x1f\x18000000000000001a:s:1"),
         ] {
             assert_eq!(&*key.name(), stored);

@@ -114,6 +114,12 @@ rare_fields! {
     Steps steps: Option<Box<StepTotals>>;
     /// The waits that its end resolves, if it is a child task.
     Parents parents: Vec<ParentLink>;
+    /// For a task with a start deadline: how many of its first attempts were released before they began.
+    UnstartedAttempts unstarted_attempts: i64;
+    /// Whether its submit explicitly chose unlimited attempts, which a worker's fallback must not override.
+    UnlimitedAttempts has_unlimited_attempts: bool;
+    /// The latest release by a worker that could not run the task.
+    Declined declined: Option<Box<Declined>>;
 }
 
 impl Extras {
@@ -219,6 +225,28 @@ pub struct Costs {
     pub most: BTreeMap<String, u64>,
     /// The actual cost of the last attempt, for the units that its worker reported.
     pub used: BTreeMap<String, u64>,
+}
+
+/// The latest of a series of attempts that workers declined.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Declined {
+    /// The declined attempt.
+    pub attempt: i64,
+    /// The class of tasks that were declined for the same reason; below [`Declined::CLASSES`].
+    pub class: u8,
+    /// When the attempt was declined, steady time.
+    pub at_ns: i64,
+    /// The delay that began then.
+    pub delay_ns: i64,
+    /// How long workers have been declining the task.
+    pub waited_ns: i64,
+    /// The worker that has claimed the task since.
+    pub claimed_by: u64,
+}
+
+impl Declined {
+    /// The number of classes.
+    pub const CLASSES: u8 = 128;
 }
 
 /// The exception behind a failed attempt.

@@ -8,11 +8,12 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::key::{RowKey, key_of_fields};
 use super::name::Name;
 use super::table::Table;
-use super::task::{DEAD, Task};
+use super::task::{DEAD, Task, TaskCondition};
 use crate::now::Now;
 
 /// The order in which the tasks of one queue and state are claimed.
@@ -58,11 +59,19 @@ pub enum Timer {
     Timeout,
     /// The task expires because it was not claimed in time.
     Expiry,
+    /// Never fires: lists the delayed tasks that other workers may claim early, by [`declined_position`].
+    Declined,
 }
 
 impl Timer {
     /// All kinds.
-    pub const ALL: [Self; 4] = [Self::NotBefore, Self::Backoff, Self::Timeout, Self::Expiry];
+    pub const ALL: [Self; 5] = [
+        Self::NotBefore,
+        Self::Backoff,
+        Self::Timeout,
+        Self::Expiry,
+        Self::Declined,
+    ];
     /// The timers of delayed tasks.
     pub const DELAYS: [Self; 2] = [Self::NotBefore, Self::Backoff];
 
@@ -70,16 +79,29 @@ impl Timer {
     pub fn now_ns(self, now: Now) -> i64 {
         match self {
             Self::NotBefore => now.wall_ns,
-            Self::Backoff | Self::Timeout | Self::Expiry => now.steady_ns,
+            Self::Backoff | Self::Timeout | Self::Expiry | Self::Declined => now.steady_ns,
         }
     }
 
     /// The name of its lane in the checkpoint.
     pub fn lane(self) -> &'static Name {
-        static LANES: LazyLock<[Name; 4]> =
-            LazyLock::new(|| ["not_before", "backoff", "timeout", "expiry"].map(Name::from));
+        static LANES: LazyLock<[Name; 5]> = LazyLock::new(|| {
+            ["not_before", "backoff", "timeout", "expiry", "declined"].map(Name::from)
+        });
         &LANES[self as usize]
     }
+}
+
+/// The position of a declined task in its queue: by state (23 bits of a hash), class (8 bits) and priority (32 bits).
+pub fn declined_position(state: &str, class: u8, priority: i64) -> i64 {
+    let state = (xxh3_64(state.as_bytes()) >> 41).cast_signed();
+    let rank = i64::from(i32::MAX) - priority.clamp(i32::MIN.into(), i32::MAX.into());
+    (state << 40) | (i64::from(class) << 32) | rank
+}
+
+/// The class in a [`declined_position`].
+pub fn declined_class(position: i64) -> u8 {
+    position.to_le_bytes()[4]
 }
 
 /// The sort key of the entries in an index's lanes.
@@ -183,7 +205,7 @@ impl TaskList<'_> {
 }
 
 /// The maximum number of index entries per task.
-pub const MAX_INDEX_ENTRIES: usize = 6;
+pub const MAX_INDEX_ENTRIES: usize = 7;
 
 impl Task {
     /// The task's position in the claim order of its queue and state.
@@ -219,9 +241,10 @@ impl Task {
         self.is_delayed.then_some((timer, Deadline { at_ns, seq }))
     }
 
-    /// When the task expires if it is still unclaimed; `None` if it has been claimed or may wait indefinitely.
+    /// When the task expires if it is still unclaimed; `None` if it may have been started, or may wait indefinitely.
     pub fn start_deadline(&self) -> Option<Deadline> {
-        let may_start = self.attempt == 0 && self.blocked_join().is_none();
+        let may_start =
+            self.attempt == self.extras.unstarted_attempts && self.blocked_join().is_none();
         let start_by = self.extras.start_by.filter(|_| may_start)?;
         Some(Deadline {
             at_ns: start_by.steady_ns,
@@ -229,12 +252,25 @@ impl Task {
         })
     }
 
-    /// The task's running timers: its delay, its timeout and its expiry.
-    pub fn timers(&self) -> [Option<(Timer, Deadline)>; 3] {
+    /// The task's place among the declined tasks; `None` unless a decline has caused its current delay.
+    fn declined_place(&self) -> Option<Deadline> {
+        let declined = self.extras.declined.as_ref()?;
+        let is_current = declined.attempt == self.attempt
+            && self.condition() == TaskCondition::Delayed
+            && self.timed_from.steady_ns == declined.at_ns.saturating_add(declined.delay_ns);
+        is_current.then(|| Deadline {
+            at_ns: declined_position(&self.current_state, declined.class, self.priority),
+            seq: self.seq,
+        })
+    }
+
+    /// The task's entries in the index of timers.
+    pub fn timers(&self) -> [Option<(Timer, Deadline)>; 4] {
         [
             self.delay_timer(),
             self.deadline().map(|due| (Timer::Timeout, due)),
             self.start_deadline().map(|due| (Timer::Expiry, due)),
+            self.declined_place().map(|place| (Timer::Declined, place)),
         ]
     }
 
@@ -257,7 +293,7 @@ impl Task {
         });
         let queue = &self.queue;
         let entry = |(timer, due)| IndexEntry::Timer { queue, timer, due };
-        let [delay, timeout, expiry] = self.timers().map(|timer| timer.map(entry));
-        [ready, unique, leased, delay, timeout, expiry]
+        let [delay, timeout, expiry, declined] = self.timers().map(|timer| timer.map(entry));
+        [ready, unique, leased, delay, timeout, expiry, declined]
     }
 }

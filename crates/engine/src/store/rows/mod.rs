@@ -42,7 +42,8 @@ pub use encoding::HashedBytes;
 pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
 pub use expiring_key::{ExpiringKey, VirtualClock};
 pub use extras::{
-    Backoff, Costs, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress, SharedExtras,
+    Backoff, Costs, Declined, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress,
+    SharedExtras,
 };
 pub use header::{Header, Position, StoredHeader, Totals};
 pub use history::{History, MIN_RETAINED_TRANSITIONS, Transition, TransitionKind};

@@ -284,7 +284,8 @@ fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now
             .iter()
             .map(|minute| saturating_i64(minute.1))
             .collect(),
-        settings: settings.map(|kept| settings::settings_to_proto(&queue.name, kept, now)),
+        settings: settings
+            .map(|kept| settings::settings_to_proto(&queue.name, kept, queue.rate_limit, now)),
         late: delay.text.clone(),
         trend: delay_message::trend(queue, now_ns),
         workers: workers.or(roster.is_complete().then_some(0)),

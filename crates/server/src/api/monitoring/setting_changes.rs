@@ -27,15 +27,7 @@ pub async fn set_queue(
     mut context: CommandContext,
 ) -> Changed<SetQueueResponse> {
     record(backend, &mut context, |view| {
-        let kept = view
-            .controls()
-            .get(&request.queue)
-            .map(|it| it.settings.clone());
-        let old = settings::settings_to_proto(
-            &request.queue,
-            &kept.unwrap_or_default(),
-            view.header().now,
-        );
+        let old = settings::current_settings(view, &request.queue);
         Ok((changed_fields(json!(old), &json!(request)), Vec::new()))
     })
     .await?;

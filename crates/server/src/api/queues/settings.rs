@@ -1,6 +1,6 @@
 //! Calls for queue settings: translates requests into commands, and settings into responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tonic::Status;
@@ -19,7 +19,7 @@ use crate::now::Now;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
-use crate::queue::limits::queue_limits as engine_limits;
+use crate::queue::limits::{queue_limits as engine_limits, rate_limit};
 use crate::store::View;
 use crate::store::controls::MAX_WEIGHTS;
 
@@ -38,10 +38,15 @@ pub async fn set(
     terms: CommandContext,
 ) -> Result<(api::SetQueueResponse, i64), Status> {
     let change = translate_set(request)?;
-    let queue = change.queue.clone();
+    let (queue, requested) = (change.queue.clone(), change.rate_limit);
     let outcome = backend.execute(Kind::SetQueue(change), terms).await?;
     let now = backend.node.clock().now();
-    let settings = Some(settings_from_outcome(&queue, outcome, now)?);
+    let current = |view: &dyn View| Ok(rate_limit::of(view, &queue));
+    let rate = requested.or(backend.node.read_local(current).map_err(to_status)?);
+    let settings = Some(api::QueueSettings {
+        rate_limit: rate_to_proto(rate),
+        ..settings_from_outcome(&queue, outcome, now)?
+    });
     Ok((api::SetQueueResponse { settings }, 1))
 }
 
@@ -140,6 +145,24 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         weights: parse_weights(request.weights)?,
         order_by: parse_order_by(request.order_by)?,
         dead_stops_order: request.dead_stops_order,
+        rate_limit: request.rate_limit.map(parse_rate).transpose()?,
+    })
+}
+
+fn parse_rate(api::RateLimit { amount, per }: api::RateLimit) -> CheckResult<durable::RateLimit> {
+    validate_range("rate_limit.amount", amount, MAX_LIMIT)?;
+    validate::range("rate_limit.per", amount.min(1)..=validate::MAX_RETRY_S, per)?;
+    Ok(durable::RateLimit {
+        amount: amount.unsigned_abs(),
+        per_s: per,
+    })
+}
+
+fn rate_to_proto(rate: Option<durable::RateLimit>) -> Option<api::RateLimit> {
+    let rate = rate.filter(|rate| rate.amount > 0)?;
+    Some(api::RateLimit {
+        amount: saturating_i64(rate.amount),
+        per: rate.per_s,
     })
 }
 
@@ -202,15 +225,24 @@ pub fn settings_from_outcome(
     now: Now,
 ) -> Result<api::QueueSettings, Status> {
     match outcome {
-        Outcome::Queue(kept) => Ok(settings_to_proto(queue, &kept, now)),
+        Outcome::Queue(kept) => Ok(settings_to_proto(queue, &kept, None, now)),
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
 }
 
+/// A queue's current settings, including its rate limit.
+pub(crate) fn current_settings(view: &dyn View, queue: &str) -> api::QueueSettings {
+    let defaults = durable::QueueSettings::default();
+    let control = view.controls().get(queue);
+    let kept = control.map_or(&defaults, |control| &control.settings);
+    settings_to_proto(queue, kept, rate_limit::of(view, queue), view.header().now)
+}
+
 pub(crate) fn settings_to_proto(
     queue: &str,
     kept: &durable::QueueSettings,
+    rate: Option<durable::RateLimit>,
     now: Now,
 ) -> api::QueueSettings {
     api::QueueSettings {
@@ -238,6 +270,7 @@ pub(crate) fn settings_to_proto(
             until_ns => now.wall_at(until_ns),
         },
         pause_reason: kept.pause_reason.clone(),
+        rate_limit: rate_to_proto(rate),
     }
 }
 
@@ -268,12 +301,13 @@ pub fn describe_queue(
         false => groups::list_groups(view, request),
     };
     api::GetQueueResponse {
-        settings: Some(settings_to_proto(queue, &kept, view.header().now)),
+        settings: Some(current_settings(view, queue)),
         figures: Some(figures),
         groups,
         has_more_groups,
         retention: kept.retention_s,
         trimmed_retention: 0,
+        accepts_rate_limit: rate_limit::can_set(view, queue),
     }
 }
 
@@ -308,14 +342,25 @@ pub fn list_page(
     limit: usize,
     caller: &Caller,
 ) -> api::ListQueueSettingsResponse {
-    let after = view.controls().iter_after(after);
-    let mut after = after.filter(|(queue, _)| caller.has_role(READ, RoleScope::Queue(queue)));
-    let queues = after.by_ref().take(limit);
-    let now = view.header().now;
-    let queues = queues.map(|(queue, control)| settings_to_proto(queue, &control.settings, now));
+    let may_read = |queue: &&str| caller.has_role(READ, RoleScope::Queue(queue));
+    let stored = view.controls().iter_after(after).map(|(queue, _)| &**queue);
+    let mut names: BTreeSet<&str> = stored
+        .filter(may_read)
+        .take(limit.saturating_add(1))
+        .collect();
+    // A queue whose only setting is a rate limit has no stored settings.
+    let limited = view
+        .controls()
+        .limits()
+        .iter()
+        .filter_map(|limit| limit.kept.queues.first());
+    let limited = limited.map(String::as_str).filter(may_read);
+    names.extend(limited.filter(|queue| *queue > after && rate_limit::of(view, queue).is_some()));
+
+    let page = names.iter().take(limit);
     api::ListQueueSettingsResponse {
-        queues: queues.collect(),
-        more: after.next().is_some(),
+        queues: page.map(|queue| current_settings(view, queue)).collect(),
+        more: names.len() > limit,
     }
 }
 
@@ -333,7 +378,14 @@ mod tests {
         };
         assert!(translate_set(api::SetQueueRequest::default()).is_err());
         assert!(named(api::SetQueueRequest::default()).is_ok());
+        let with_rate = |amount, per| api::SetQueueRequest {
+            rate_limit: Some(api::RateLimit { amount, per }),
+            ..Default::default()
+        };
+        assert!(named(with_rate(0, 0)).is_ok());
         let refused = [
+            with_rate(-1, 1),
+            with_rate(1, 0),
             api::SetQueueRequest {
                 max_in_flight: Some(-1),
                 ..Default::default()

@@ -1,10 +1,12 @@
 //! Random histories of limits, fair scheduling and ordering. After each command, an independent oracle checks the claimed tasks,
 //! and the reference rules and the store's trees must agree. At the end, all queues must drain and all usage must be released.
 
+mod declined;
 mod fairness;
 mod limit_options;
 mod operations;
 mod oracle;
+mod queue_weights;
 mod rng;
 mod scenario;
 mod waiting_claims;

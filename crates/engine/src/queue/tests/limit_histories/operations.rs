@@ -7,8 +7,8 @@ use super::rng::SeededRng;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
     Bulk, Cancel, CancelAll, Claim, ClaimTasks, Complete, CompleteTasks, Fail, Filter, Forget,
-    OrderBy, PauseLimit, Requeue, SetLimit, SetQueue, Submit, Target, TimeOut, UniqueMode, Update,
-    bulk,
+    OrderBy, PauseLimit, Release, ReleaseCause, Requeue, SetLimit, SetQueue, Submit, Target,
+    TimeOut, UniqueMode, Update, bulk,
 };
 use crate::queue::tests::{bytes_of, submit};
 use crate::store::rows::Task;
@@ -133,8 +133,44 @@ fn complete(chance: &mut SeededRng, task: &Task) -> Complete {
     }
 }
 
+pub fn decline(task: &Task, worker_id: u64, cause: ReleaseCause, message: &str) -> Kind {
+    Kind::Release(Release {
+        target: target(task),
+        cause: cause.into(),
+        message: message.into(),
+        worker_id,
+        ..Release::default()
+    })
+}
+
 /// A random worker or client command.
 pub fn random_task_command(chance: &mut SeededRng, store: &MemoryStore, name: &str) -> Kind {
+    let mut kind = released_task_command(chance, store, name);
+    if !store.has(crate::version::DECLINED_TASKS) {
+        return kind;
+    }
+    if let Kind::Claim(claim)
+    | Kind::ClaimTasks(ClaimTasks {
+        next: Some(claim), ..
+    }) = &mut kind
+    {
+        claim.worker_id = 1 + chance.below(6);
+        if chance.one_in(3) {
+            claim.queue_weights.insert("a".into(), 3);
+        }
+    }
+    match some(chance, store, Task::is_in_flight).filter(|_| chance.one_in(6)) {
+        Some(held) => decline(
+            &held,
+            1,
+            ReleaseCause::UnknownFunction,
+            chance.pick(&["f", "g"]),
+        ),
+        None => kind,
+    }
+}
+
+fn released_task_command(chance: &mut SeededRng, store: &MemoryStore, name: &str) -> Kind {
     let held = some(chance, store, Task::is_in_flight);
     let any = some(chance, store, |_| true);
     match (chance.below(20), held, any) {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::operations;
 use crate::now::Now;
 use crate::proto::durable::command::Kind;
-use crate::proto::durable::{ClaimTasks, Complete, SetLimit, SetQueue, Submit, Target};
+use crate::proto::durable::{Claim, ClaimTasks, Complete, SetLimit, SetQueue, Submit, Target};
 use crate::queue::Outcome;
 use crate::queue::read::claims::would_find_nothing;
 use crate::queue::read::wait_reasons::{WaitReasons, explain};
@@ -109,7 +109,10 @@ impl Scenario {
 
     /// Claims as a node does: without a log entry if a read finds nothing.
     pub fn claim(&mut self, queues: &str, max_tasks: u32) -> Vec<Arc<Task>> {
-        let claim = operations::claim(names(queues), "submitted");
+        self.claim_with(operations::claim(names(queues), "submitted"), max_tasks)
+    }
+
+    pub fn claim_with(&mut self, claim: Claim, max_tasks: u32) -> Vec<Arc<Task>> {
         if would_find_nothing(&*self.both.store().lock(), &claim, self.both.now).unwrap() {
             return Vec::new();
         }

@@ -29,6 +29,8 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         worker: args.take_key("worker").unwrap_or_default().into(),
         session: args.take_key("session").unwrap_or_default().into(),
         queues,
+        queue_weights: take_pairs(args, "weights")?,
+        worker_id: read_number(args, "worker_id")?.try_into()?,
     })
 }
 
@@ -66,9 +68,19 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
             keys: read_names(keys),
         }),
         dead_stops_order: yes_or_no(args.take_key("dead_stops")),
+        rate_limit: args.take_key("rate").map(read_rate).transpose()?,
         pause_s: read_number(args, "for")?,
         pause_reason: args.take_key("reason").map(Into::into),
         queue,
+    })
+}
+
+/// Parses `AMOUNT/SECONDS`.
+fn read_rate(text: &str) -> Result<durable::RateLimit> {
+    let (amount, per_s) = text.split_once('/').ok_or("no period")?;
+    Ok(durable::RateLimit {
+        amount: amount.parse()?,
+        per_s: per_s.parse()?,
     })
 }
 

@@ -34,8 +34,8 @@ use crate::store::rows::{Position, Task};
 use crate::store::stats::{Resolution, SubjectKind as Whose, Window};
 use crate::store::{MemoryStore, View, reserved};
 use args::{
-    read_claim, read_deadline, read_key, read_number, read_payload, read_queues, read_settings,
-    read_submit, read_time,
+    read_backoff, read_claim, read_deadline, read_key, read_number, read_payload, read_queues,
+    read_settings, read_submit, read_time,
 };
 use limits::{read_names, take_pairs};
 use output::{
@@ -128,15 +128,18 @@ scripts!(
     queue_max_waiting,
     queue_order,
     queue_pause,
+    queue_rate_limit,
     queue_retention,
     queue_retries,
     queue_settings,
     queues,
     raise_version,
+    release,
     results,
     runs,
     runs_shared,
     retries,
+    retry_fallback,
     schedule,
     schedule_ticks,
     set_clock,
@@ -423,6 +426,21 @@ impl Script {
                 not_tried: args.take_key("tried") == Some("no"),
                 used: take_pairs(args, "used")?,
                 pause_limits: read_names(args.take_key("pause_limits").unwrap_or_default()),
+                fallback_backoff: args.take_key("backoff").map(read_backoff).transpose()?,
+                fallback_max_attempts: read_number(args, "max_attempts")?,
+            }),
+            "release" => Kind::Release(durable::Release {
+                target: Some(self.read_target(args)?),
+                has_begun: args.take_key("begun") == Some("yes"),
+                used: take_pairs(args, "used")?,
+                cause: i32::from(match args.take_key("cause") {
+                    None => durable::ReleaseCause::Unfinished,
+                    Some("function") => durable::ReleaseCause::UnknownFunction,
+                    Some("arguments") => durable::ReleaseCause::InvalidArguments,
+                    Some(cause) => return Err(format!("no such cause: {cause}").into()),
+                }),
+                message: args.take_key("message").unwrap_or_default().into(),
+                worker_id: read_number(args, "worker_id")?.try_into()?,
             }),
             "update" => {
                 let auto = args.take_key("auto");

@@ -17,7 +17,8 @@ function Archive({ archive: { tasks, bytes, maxBytes, reachS, isTrimmed } = {} }
 const chips = settings => [
   [settings.maxInFlight, value => `≤ ${count(value)} in flight`],
   [settings.maxInFlightPerGroup, value => `≤ ${count(value)} per ${settings.groupBy || "group"}`],
-  [settings.maxClaimsPerS, value => `≤ ${count(value)}/s`],
+  [settings.rateLimit?.amount, value => `≤ ${count(value)} per ${duration(number(settings.rateLimit.per) * 1000)}`],
+  [!settings.rateLimit && settings.maxClaimsPerS, value => `≤ ${count(value)}/s`],
   [settings.maxWaiting, value => `≤ ${count(value)} waiting`],
   [settings.maxWaitingPerGroup, value => `≤ ${count(value)} waiting per ${settings.groupBy}`],
 ].filter(([value]) => number(value)).map(([value, say]) => say(value));

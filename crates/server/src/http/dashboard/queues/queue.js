@@ -16,7 +16,9 @@ import { Groups } from "./groups.js";
 const LIMITS = [
   // The field, its label, the text shown when it is unset, and the statistic that it limits.
   ["maxInFlight", "Concurrency limit (tasks in flight)", "unlimited", "inFlight"],
-  ["maxClaimsPerS", "Rate limit (claims per second)", "unlimited", "claimsUsed"],
+  ["rateLimit.amount", "Rate limit (tasks per period)", "unlimited"],
+  ["rateLimit.per", "Rate limit period (seconds)", "1"],
+  ["maxClaimsPerS", "Average claims per second (allows bursts)", "unlimited", "claimsUsed"],
   ["maxWaiting", "Maximum waiting tasks", "unlimited", "waiting"],
   ["maxInFlightPerGroup", "Concurrency limit per group", "unlimited"],
   ["maxWaitingPerGroup", "Maximum waiting per group", "unlimited"],
@@ -30,16 +32,24 @@ const LIMITS = [
   ["defaultRetryBackoff.jitterPercent", "Jitter (%)", "0"],
 ];
 
+// For each setting with several parts: the part that enables it, its description, and the defaults of the others.
+const COMPOUND = {
+  defaultRetryBackoff: ["initial", "an initial delay"],
+  rateLimit: ["amount", "a rate limit", { per: 1 }],
+};
+
 function Limit({ queue, name, label, none, settings, stats, used, done, disabled }) {
   const [typed, setTyped] = useState({ text: "" });
   const [field, part] = name.split(".");
   const limit = number(part ? settings[field]?.[part] : settings[field]);
-  const set = () => call("SetQueue", { queue, [field]: part ? { ...((part !== "initial" || number(typed.text)) && settings[field]), [part]: typed.text } : typed.text });
+  const [main, required = "groups", defaults] = COMPOUND[field] ?? [];
+  const others = (part !== main || number(typed.text)) && { ...defaults, ...settings[field] };
+  const set = () => call("SetQueue", { queue, [field]: part ? { ...others, [part]: typed.text } : typed.text });
   // The browser reports an empty value for input that is not a number.
   const type = ({ target }) => setTyped({ text: target.value, isNumber: target.value !== "" && target.validity.valid, why: target.validationMessage });
-  const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== "initial" && !settings[field];
+  const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== main && !settings[field];
   return html`<tr><td>${label}</td>
-    <td class="n">${limit ? count(limit) : none}${isIdle && (part ? " (requires an initial delay)" : " (requires groups)")}</td>
+    <td class="n">${limit ? count(limit) : none}${isIdle && ` (requires ${required})`}</td>
     <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${count(stats[used])}`}</td>
     <td><input type="number" min="0" aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
       ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
