@@ -41,5 +41,6 @@ class Registry:
                 f"the task does not specify a function; set {FUNCTION}=NAME in its metadata (for this queue, {self.name} has: {names})"
             )
         raise LookupError(
-            f"{self.name} has no function {name} (functions for this queue: {names}); if it was renamed, add aliases=[{name!r}]"
+            f"{self.name} has no function {name} (functions for this queue: {names}); "
+            f"this worker may be outdated, or if the function was renamed, add aliases=[{name!r}]"
         )

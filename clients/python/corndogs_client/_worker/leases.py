@@ -7,6 +7,7 @@ import asyncio
 import math
 from collections.abc import Coroutine
 from datetime import timedelta
+from functools import partial
 from typing import Any, Protocol
 
 from .. import _legacy, errors
@@ -22,6 +23,7 @@ from .held_task import HeldTask, Lease, State
 from .reporter import Reporter
 from .session import Session
 from .slots import Slots
+from .stream import Response
 
 log = logs.logger()
 
@@ -156,26 +158,40 @@ class Leases:
 
     def ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         act = held.timeout_failure or act
-        is_done = act is not None and act.HasField("complete")
-        self._spawn(self._finish(held, act, is_done))
         # A next task may have to wait for capacity in its queue.
-        self.slots.end(
-            held, act is not None and is_done and not held.is_lost and not act.complete.HasField("next_task")
-        )
+        is_plain = act is not None and act.HasField("complete") and not act.complete.HasField("next_task")
+        is_plain = is_plain and held.lease is Lease.HELD
+        if act is not None and is_plain and not held.used() and not self.session.stream.closed:
+            # The usual case avoids the cost of an asyncio task.
+            sent = self.session.stream.act(held, act, self._client._nodes.retry_for_s)
+            sent.add_done_callback(partial(self._confirm, held, act))
+        else:
+            self._spawn(self._finish(held, act))
+        self.slots.end(held, is_plain)
 
-    async def _finish(self, held: HeldTask, act: pb.WorkAct | None, is_done: bool) -> None:
+    def _confirm(self, held: HeldTask, act: pb.WorkAct, sent: Response) -> None:
+        if sent.exception() or (answer := sent.result()) is None or answer.code or answer.warnings:
+            self._spawn(self._finish(held, act, sent))
+        else:
+            self._forget(held)
+
+    async def _finish(self, held: HeldTask, act: pb.WorkAct | None, sent: Response | None = None) -> None:
+        is_done = act is not None and act.HasField("complete")
         try:
             if held.timeout_report is not None:
                 await held.timeout_report
             # Finished work is sent even without a lease: the server decides by the attempt whether it counts.
             elif held.lease is not Lease.SETTLED and (is_done or not held.is_lost):
-                await self.reporter.report(held, act)
+                await self.reporter.report(held, act, sent)
         except Exception:
             log.exception("%s: processing failed unexpectedly", held)
         finally:
-            del self._held[held.task.uuid, held.task.attempt]
-            self.slots.remove(held)
-            self.session.notify_free()
+            self._forget(held)
+
+    def _forget(self, held: HeldTask) -> None:
+        del self._held[held.task.uuid, held.task.attempt]
+        self.slots.remove(held)
+        self.session.notify_free()
 
     def check(self, now: float, stalled_s: float) -> None:
         """Enforces all deadlines, and sends heartbeats. Must be called every `tick_s`."""

@@ -11,6 +11,7 @@ from .._runtime.log_throttle import LogThrottle
 from . import outcomes
 from .held_task import HeldTask, Lease, State
 from .session import Session
+from .stream import Response
 
 log = logs.logger()
 
@@ -39,17 +40,17 @@ class Reporter:
         self.full_notice = LogThrottle(_REMIND_S)
         self._session = session
 
-    async def deliver(self, held: HeldTask, act: pb.WorkAct) -> pb.WorkAnswer | None:
+    async def deliver(self, held: HeldTask, act: pb.WorkAct, sent: Response | None = None) -> pb.WorkAnswer | None:
         """Sends an operation, and resends it while the rejection is temporary, until the worker stops."""
         pause_s = _FIRST_PAUSE_S
         while True:
             try:
-                return await self._session.send(held, act)
+                return await self._session.send(held, act, sent=sent)
             except errors.CorndogsError as error:
                 if self.grace_over.is_set() or not self._should_resend(held, act, error):
                     raise
             await wait_first(asyncio.sleep(random.uniform(0.5, 1) * pause_s), self.grace_over.wait())
-            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+            sent, pause_s = None, min(2 * pause_s, _MAX_PAUSE_S)
 
     def _should_resend(self, held: HeldTask, act: pb.WorkAct, error: errors.CorndogsError) -> bool:
         if _is_full(error, act):
@@ -72,12 +73,12 @@ class Reporter:
             return True
         return False
 
-    async def report(self, held: HeldTask, act: pb.WorkAct | None) -> None:
+    async def report(self, held: HeldTask, act: pb.WorkAct | None, sent: Response | None = None) -> None:
         """Reports a task's outcome. None releases the task."""
         name = held.task.uuid
         if act is None:
             if held.began:
-                log.info("task %s: released unfinished because the worker is shutting down", name)
+                log.info("task %s: releasing it unfinished because the worker is shutting down", name)
             act = pb.WorkAct(
                 release=pb.ReleaseTaskRequest(uuid=name, attempt=held.task.attempt, has_begun=held.began > 0)
             )
@@ -88,7 +89,7 @@ class Reporter:
             act.complete.queue = act.complete.current_state = ""
 
         try:
-            if not await self.deliver(held, act) and not act.HasField("release"):
+            if not await self.deliver(held, act, sent) and not act.HasField("release"):
                 log.warning("task %s: no longer exists; abandoning the attempt", name)
         except errors.LeaseLost as error:
             log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)

@@ -11,7 +11,7 @@ from .._status import Code
 from .._transport.nodes import Nodes
 from .held_task import HeldTask
 from .polling import Poller
-from .stream import Holder, Server, Stream
+from .stream import Holder, Response, Server, Stream
 
 log = logs.logger()
 
@@ -36,15 +36,19 @@ class Session:
         self.stream.wake_writer.set()
         self.freed.set()
 
-    async def send(self, held: HeldTask, act: pb.WorkAct, timeout_s: float | None = None) -> pb.WorkAnswer | None:
-        """Sends an operation on a task. Returns None if the task is gone; raises an error from the errors module."""
+    async def send(
+        self, held: HeldTask, act: pb.WorkAct, timeout_s: float | None = None, sent: Response | None = None
+    ) -> pb.WorkAnswer | None:
+        """Sends an operation, unless it is `sent`. Returns None if the task is gone, and raises other rejections."""
         server = self.server
         timeout_s = server.nodes.retry_for_s if timeout_s is None else timeout_s
         if act.complete.further_tasks and not await server.legacy.supports("further_tasks", server.capabilities):
             # Some older servers would silently drop the tasks.
             raise errors.CorndogsError(_TOO_OLD, Code.UNIMPLEMENTED)
 
-        answer = None if self.stream.closed else await self.stream.act(held, act, timeout_s)
+        if sent is None and not self.stream.closed:
+            sent = self.stream.act(held, act, timeout_s)
+        answer = None if sent is None else await sent
         if answer is None:
             answer = await self._call(held, act, timeout_s)
         for warning in answer.warnings:

@@ -105,7 +105,7 @@ class Slots:
     def start_queued(self) -> None:
         """Assigns the free slots."""
         # Tasks can end as they start, and thousands in a row would overflow the stack.
-        if self._is_starting:
+        if self._is_starting or not self._queued:
             return
         self._is_starting = True
         try:

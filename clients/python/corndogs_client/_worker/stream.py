@@ -39,6 +39,9 @@ _MAX_OPERATIONS = 1000
 _MAX_MESSAGE_BYTES = 3 << 20
 _NO_RESPONSE = "timed out waiting for a response on the worker stream"
 
+Response = asyncio.Future["pb.WorkAnswer | None"]
+"""None if the operation must be sent as a unary call instead. Fails with Unavailable on a timeout."""
+
 
 class _PendingOperation:
     """An operation that is waiting for its response."""
@@ -48,7 +51,7 @@ class _PendingOperation:
         self.act = act
         self.until = until
         self.rejections = 0
-        self.answer: asyncio.Future[pb.WorkAnswer | None] = asyncio.get_running_loop().create_future()
+        self.answer: Response = asyncio.get_running_loop().create_future()
 
 
 class Holder(Protocol):
@@ -143,6 +146,10 @@ class Stream:
                     continue
                 tries = 0 if brought else tries + 1
                 await asyncio.sleep(delay_s + self._nodes.failed(connection, why, tries, is_refusal))
+        except asyncio.CancelledError:
+            # The worker has ended, so its operations must not continue as calls.
+            self._pending.clear()
+            raise
         finally:
             self.closed = True
             self._fall_back_to_calls()
@@ -271,8 +278,9 @@ class Stream:
         """Disconnects from an unresponsive node, and fails overdue operations. Must be called periodically."""
         if self._connection is not None and now - self._last_received_at > _SILENCE_S:
             self._connection.cancel("the node stopped responding")
-        for pending in self._pending.values():
+        for number, pending in list(self._pending.items()):
             if now > pending.until and not pending.answer.done():
+                del self._pending[number]
                 pending.answer.set_exception(errors.Unavailable(_NO_RESPONSE, Code.DEADLINE_EXCEEDED))
 
     def drain(self) -> None:
@@ -280,14 +288,9 @@ class Stream:
         self._draining = True
         self.wake_writer.set()
 
-    async def act(self, held: HeldTask, act: pb.WorkAct, timeout_s: float) -> pb.WorkAnswer | None:
-        """Sends an operation. Returns None if it must be sent as a unary call instead. Raises Unavailable on a
-        timeout.
-        """
+    def act(self, held: HeldTask, act: pb.WorkAct, timeout_s: float) -> Response:
+        """Sends an operation."""
         act.id = next(self._ids)
         pending = self._pending[act.id] = _PendingOperation(held, act, event_loops.now() + timeout_s)
         self._enqueue(pending)
-        try:
-            return await pending.answer
-        finally:
-            self._pending.pop(act.id, None)
+        return pending.answer
