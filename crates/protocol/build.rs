@@ -132,7 +132,10 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
             "#[serde(serialize_with = \"crate::proto::base64_json::optional\")]",
         )
         .field_attribute(".corndogs.v1alpha1.Step.value", BASE64_ATTRIBUTE)
-        // The command line never prints this.
+        // The command line never prints these.
+        .field_attribute("GetNextTaskResponse.capabilities", "#[serde(skip)]")
+        .field_attribute("GetNextTasksResponse.capabilities", "#[serde(skip)]")
+        .field_attribute("CompleteTaskResponse.reason", "#[serde(skip)]")
         .field_attribute("UpdateTasksRequest.payload", "#[serde(skip)]")
         .compile_fds(public)?;
     Ok(())

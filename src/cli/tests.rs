@@ -23,7 +23,10 @@ fn responses_in_json_have_every_field() {
     let with_task = format!(r#"{{"task":{EMPTY_TASK}}}"#);
     for shown in [
         json(&GetTaskStateByIdResponse { task: task() }),
-        json(&GetNextTaskResponse { task: task() }),
+        json(&GetNextTaskResponse {
+            task: task(),
+            capabilities: vec!["release".into()],
+        }),
         json(&UpdateTaskResponse { task: task() }),
         json(&CancelTaskResponse { task: task() }),
         json(&ExtendTaskResponse { task: task() }),
@@ -47,7 +50,13 @@ fn responses_in_json_have_every_field() {
     let tasks = || vec![Task::default()];
     let with_tasks = format!(r#"{{"tasks":[{EMPTY_TASK}]}}"#);
     assert_eq!(json(&SubmitTasksResponse { tasks: tasks() }), with_tasks);
-    assert_eq!(json(&GetNextTasksResponse { tasks: tasks() }), with_tasks);
+    assert_eq!(
+        json(&GetNextTasksResponse {
+            tasks: tasks(),
+            capabilities: vec!["release".into()]
+        }),
+        with_tasks
+    );
     assert_eq!(
         json(&CleanUpTimedOutResponse::default()),
         r#"{"timed_out":0}"#

@@ -24,6 +24,8 @@ pub struct Worker {
     pub is_drained: bool,
     pub is_leaving: bool,
     pub takes_further_tasks: bool,
+    /// Each list that the server has announced.
+    pub capabilities: Vec<Vec<String>>,
 }
 
 /// The first message of a session that still holds these tasks. Leases last for a minute.
@@ -87,6 +89,7 @@ impl Worker {
             is_drained: false,
             is_leaving: false,
             takes_further_tasks: false,
+            capabilities: Vec::new(),
         })
     }
 
@@ -118,6 +121,9 @@ impl Worker {
         self.is_drained |= response.is_drained;
         self.is_leaving |= response.is_leaving;
         self.takes_further_tasks |= response.takes_further_tasks;
+        if !response.capabilities.is_empty() {
+            self.capabilities.push(response.capabilities);
+        }
     }
 
     /// Does acts in one message, and returns their answers in order.

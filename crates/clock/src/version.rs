@@ -93,6 +93,11 @@ gates! {
     6 REMOVALS "The state records removed nodes, so that they cannot add themselves again."
     6 PAYLOAD_BUDGETS "A step that handles many tasks ends early if their payloads are large."
     6 SHARED_PAYLOADS "Idempotency records and snapshots refer to large payloads instead of containing them."
+    6 RELEASES "A worker can end a lease without a failure, and a task that it never started can still expire."
+    6 RETRY_FALLBACKS "A failure can supply the backoff and the maximum attempts of a task that has none."
+    6 DECLINED_TASKS "A task that one worker cannot run is offered to other workers."
+    6 QUEUE_WEIGHTS "A claim can weight its queues."
+    6 QUEUE_RATE_LIMITS "A queue's settings include a rate limit with a sliding window."
 }
 
 /// Enables the test version in debug builds.

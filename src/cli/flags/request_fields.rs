@@ -241,6 +241,7 @@ impl ClaimFlags {
             worker: self.worker,
             wait_ms: self.wait_ms,
             queues: self.queues,
+            ..Default::default()
         };
         (request, wait)
     }

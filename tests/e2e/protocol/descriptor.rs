@@ -212,7 +212,7 @@ const CALLS: &str = "SubmitTask GetTaskStateByID GetNextTask UpdateTask Complete
                      GetTask GetTaskHistory GetParts GetRun ListRuns CancelRun ListTasks ListDeadCauses ListCauses CancelTasks RequeueTasks UpdateTasks \
                      GetOverview GetQueueFigures GetWorkers GetHistory \
                      SetQueue GetQueue ListQueueSettings SetLimit GetLimits PauseLimit \
-                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers";
+                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers ReleaseTask";
 
 /// The messages and fields that came with cluster version 5.
 const VERSION_5_FIELDS: &str = "
@@ -263,6 +263,25 @@ ListConnectedWorkersRequest: queue 1, search 2, with_disconnected 3 bool, page_s
 ListConnectedWorkersResponse: workers 1 repeated ConnectedWorker, next_page_token 2, connected 3 int64, slots 4 int64, running 5 int64, missing_nodes 6 repeated uint64, is_truncated 7 bool, read_at 8 int64
 ConnectedWorker: name 1, instance 2, client 3, address 4, queues 5 repeated string, states 6 repeated string, slots 7 int64, status 8, is_polling 9 bool, node_id 10 uint64, since 11 int64, last_seen 12 int64, running 13 int64, tasks 14 repeated RunningTask
 RunningTask: uuid 1, queue 2, function 3, attempt 4 int64, claim_time 5 int64, usual_us 6 int64, is_overdue 7 bool
+";
+
+/// The messages and fields that came with cluster version 6.
+const VERSION_6_FIELDS: &str = "
+GetNextTaskRequest: queue_weights 9 map string int64
+GetNextTaskResponse: capabilities 2 repeated string
+GetNextTasksResponse: capabilities 2 repeated string
+CompleteTaskResponse: reason 6
+SubmitResult: reason 5
+FailTaskRequest: fallback_backoff 11 RetryBackoff, fallback_max_attempts 12 int64
+ReleaseTaskRequest: uuid 1, attempt 2 int64, has_begun 3 bool, used 4 map string int64, cause 5 ReleaseCause, message 6
+ReleaseTaskResponse: task 1 Task, warnings 2 repeated string
+WorkAct: release 11 ReleaseTaskRequest
+WorkResponse: capabilities 7 repeated string
+WorkAnswer: reason 8, state 9
+RateLimit: amount 1 int64, per 2 int64
+QueueSettings: rate_limit 20 RateLimit
+SetQueueRequest: rate_limit 20 RateLimit
+GetQueueResponse: accepts_rate_limit 7 bool
 ";
 
 const SCHEDULE_CALLS: &str = "PutSchedule GetSchedule ListSchedules DeleteSchedule RunSchedule";
@@ -383,7 +402,10 @@ fn every_field_has_its_number_and_type() {
     expected.extend(self::expected(QUEUE_MESSAGES));
     expected.extend(self::expected(LIMIT_MESSAGES));
     expected.extend(self::expected(INCIDENT_MESSAGES));
-    for (message, fields) in self::expected(VERSION_5_FIELDS) {
+    for (message, fields) in [VERSION_5_FIELDS, VERSION_6_FIELDS]
+        .into_iter()
+        .flat_map(self::expected)
+    {
         expected.entry(message).or_default().extend(fields);
     }
     for (message, fields) in &expected {

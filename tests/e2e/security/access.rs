@@ -243,6 +243,15 @@ async fn a_retry_shows_no_task_of_another_queue() {
         attempt: 1,
         ..Default::default()
     };
+    let release = ReleaseTaskRequest {
+        uuid: other.uuid.clone(),
+        attempt: 1,
+        ..Default::default()
+    };
+    assert_denied(
+        client.release_task(by("mailer", release)).await,
+        &["\"mailbox\""],
+    );
     client.fail_task(by("ops", fail("mailbox"))).await.unwrap();
     let answer = client.fail_task(by("mailer", fail("mail"))).await;
     assert_denied(answer, &["\"mailbox\""]);

@@ -178,6 +178,7 @@ async fn an_unknown_task_is_answered_as_for_everybody() {
     finds_nothing!(update_task, UpdateTaskRequest {});
     finds_nothing!(cancel_task, CancelTaskRequest { attempt: 1 });
     finds_nothing!(fail_task, FailTaskRequest {});
+    finds_nothing!(release_task, ReleaseTaskRequest { attempt: 1 });
     finds_nothing!(extend_task, ExtendTaskRequest {});
     let mut worker = Worker::open_with_metadata(&api, by("mail", ()), first("mail"))
         .await

@@ -125,7 +125,9 @@ async fn assert_takes_what_ends_tasks(api: &mut Api) {
         next_task: Some(submit(bytes)),
         ..completion(&held[1])
     };
-    assert_eq!(code(&api.complete(next(1001)).await), Code::Unavailable);
+    let full = api.complete(next(1001)).await.unwrap_err();
+    assert_eq!(full.code(), Code::Unavailable);
+    assert_eq!(full.metadata().get("corndogs-reason").unwrap(), "disk_full");
     assert!(api.complete(next(1000)).await.unwrap().is_some());
     assert!(api.complete(completion(&held[2])).await.unwrap().is_some());
     let fail = FailTaskRequest {
@@ -141,6 +143,14 @@ async fn assert_takes_what_ends_tasks(api: &mut Api) {
         ..Default::default()
     };
     assert!(api.extend(extend).await.unwrap().is_some());
+    let release = ReleaseTaskRequest {
+        uuid: held[5].uuid.clone(),
+        attempt: held[5].attempt,
+        message: "long".repeat(100),
+        ..Default::default()
+    };
+    let released = api.client.release_task(release).await.unwrap();
+    assert!(released.into_inner().task.is_some());
     let cancel = CancelTaskRequest {
         uuid: held[5].uuid.clone(),
         ..Default::default()

@@ -190,14 +190,20 @@ async fn an_answer_takes_at_most_four_mib() {
         let tasks = api.claim_tasks(claim(""), 1000).await.unwrap();
         assert_eq!(tasks.len(), expected);
         found += tasks.len();
-        let answer = GetNextTasksResponse { tasks };
+        let answer = GetNextTasksResponse {
+            tasks,
+            ..Default::default()
+        };
         assert!(answer.encoded_len() <= ANSWER_BYTES);
     }
     assert_eq!(found, 8);
     // Small tasks fill the response, up to less than one task's size.
     api.submit_tasks(vec![of(8 << 10); 700]).await.unwrap();
     let tasks = api.claim_tasks(claim(""), 1000).await.unwrap();
-    let answer = GetNextTasksResponse { tasks };
+    let answer = GetNextTasksResponse {
+        tasks,
+        ..Default::default()
+    };
     let bytes = answer.encoded_len();
     assert!(
         (ANSWER_BYTES - (9 << 10)..=ANSWER_BYTES).contains(&bytes),
@@ -229,7 +235,10 @@ async fn tasks_with_all_fields_keep_to_it_too() {
         let tasks = api.claim_tasks(claim(""), 1000).await.unwrap();
         assert!(!tasks.is_empty());
         found += tasks.len();
-        let answer = GetNextTasksResponse { tasks };
+        let answer = GetNextTasksResponse {
+            tasks,
+            ..Default::default()
+        };
         assert!(answer.encoded_len() <= ANSWER_BYTES);
     }
 }

@@ -114,7 +114,7 @@ fn advances_task(kind: &Kind) -> bool {
 
 fn has_long_error(kind: &Kind) -> bool {
     let Kind::Fail(fail) = kind else {
-        return false;
+        return matches!(kind, Kind::Release(release) if release.message.len() > SHORT_ERROR_BYTES);
     };
     fail.message.len() > SHORT_ERROR_BYTES
         || fail
@@ -126,13 +126,17 @@ fn has_long_error(kind: &Kind) -> bool {
 /// Removes what would make a failing backlog outgrow the disk. The failures themselves must be accepted.
 pub fn shorten_errors(commands: &mut [Command]) {
     for command in commands {
-        if let Some(Kind::Fail(fail)) = &mut command.kind {
-            fail.message
-                .truncate(fail.message.floor_char_boundary(SHORT_ERROR_BYTES));
-            if let Some(details) = &mut fail.error_details {
-                details.stack_trace.clear();
+        let message = match &mut command.kind {
+            Some(Kind::Fail(fail)) => {
+                if let Some(details) = &mut fail.error_details {
+                    details.stack_trace.clear();
+                }
+                &mut fail.message
             }
-        }
+            Some(Kind::Release(release)) => &mut release.message,
+            _ => continue,
+        };
+        message.truncate(message.floor_char_boundary(SHORT_ERROR_BYTES));
     }
 }
 

@@ -119,7 +119,11 @@ fn apply_command<S: ViewMut>(
 fn may_end_other_tasks(kind: &Kind) -> bool {
     matches!(
         kind,
-        Kind::Submit(_) | Kind::SubmitTasks(_) | Kind::Complete(_) | Kind::Fail(_)
+        Kind::Submit(_)
+            | Kind::SubmitTasks(_)
+            | Kind::Complete(_)
+            | Kind::Fail(_)
+            | Kind::Release(_)
     )
 }
 
@@ -130,6 +134,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     }
     let view = &*store;
     let has_steps = view.has(crate::version::STEPS);
+    let has_releases = view.has(crate::version::RELEASES);
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let submitted = match &kind {
         Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),
@@ -178,7 +183,8 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::SaveStep(save)) if has_steps => steps::save::save(view, now, save),
         Some(Kind::Signal(signal)) if has_steps => steps::save::signal(view, now, signal),
         Some(Kind::Suspend(suspend)) if has_steps => tasks::suspend::step(view, now, suspend),
-        Some(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)) | None => {
+        Some(Kind::Release(release)) if has_releases => tasks::release::step(view, now, release),
+        Some(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_) | Kind::Release(_)) | None => {
             Ok(base::step::reject(Rejection::Malformed {
                 reason: "this version does not support its kind",
             }))

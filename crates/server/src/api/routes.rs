@@ -140,6 +140,8 @@ calls! {
         FailTask: run_audited(lifecycle::fail),
             FailTaskRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, &r.queue, r.attempt),
             audit: |r, act| act.is_operator_change(r.attempt).then(|| summarize_request(r));
+        ReleaseTask: delegate(lifecycle::release),
+            ReleaseTaskRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, "", r.attempt);
         CancelTask: run_audited(lifecycle::cancel),
             CancelTaskRequest: |r, needs| needs.require_on_task(CANCEL, &r.uuid, &r.queue, r.attempt),
             audit: |r, act| act.is_operator_change(r.attempt).then(|| summarize_request(r));

@@ -12,6 +12,7 @@ use tonic::codegen::StdError;
 use super::connection_limiter::{CallInFlight, ConnectionState};
 use super::memory_budget::{ClientBytes, ReservationGuard};
 use crate::access::ClientInfo;
+use crate::api::wire::reason::add_default_reason;
 use crate::api::wire::request_limits::protobuf::RequestChecker;
 
 /// The memory that a call uses besides its message: headers, entries in HTTP/2's tables, and buffers.
@@ -247,7 +248,12 @@ impl Body for ResponseBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
-        let frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
+        let mut frame = ready!(Pin::new(&mut this.body).poll_frame(cx));
+        if let Some(Ok(frame)) = &mut frame
+            && let Some(trailers) = frame.trailers_mut()
+        {
+            add_default_reason(trailers);
+        }
         let conn = this.call.conn();
         Poll::Ready(
             frame.map(|frame| {

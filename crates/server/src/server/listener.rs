@@ -29,6 +29,7 @@ use super::handshake_failures::HandshakeFailures;
 use super::log_throttle::LogThrottle;
 use super::monitored_connection::MonitoredConnection;
 use crate::access::{ClientInfo, ListenerPolicy as Rights};
+use crate::api::wire::reason::add_default_reason;
 use crate::background;
 use crate::connection::Connection;
 use crate::net::{TcpListener, TcpStream};
@@ -339,5 +340,7 @@ async fn handle_request(
             false => answered.as_mut().poll(cx),
         },
     );
-    Ok(answer.await?.map(|body| ResponseBody::new(body, call)))
+    let mut response = answer.await?;
+    add_default_reason(response.headers_mut());
+    Ok(response.map(|body| ResponseBody::new(body, call)))
 }

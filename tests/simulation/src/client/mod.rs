@@ -1,4 +1,4 @@
-//! Clients that submit, claim, complete, let leases expire and read, and record the responses (`history`).
+//! Clients that submit, claim, complete, release, let leases expire and read, and record the responses (`history`).
 
 use std::error::Error;
 use std::time::Duration;
@@ -252,6 +252,29 @@ impl Caller {
         }
     }
 
+    async fn release(&mut self, task: &Task) {
+        let has_begun = self.chance.random_bool(0.5);
+        with_history(|told| told.record_possible_release(task, has_begun));
+        // A newer payload would supersede a declined task.
+        let declines = task.unique_key.is_empty() && self.chance.random_bool(0.5);
+        let cause = match declines {
+            true => ReleaseCause::UnknownFunction,
+            false => ReleaseCause::Unfinished,
+        };
+        let request = ReleaseTaskRequest {
+            uuid: task.uuid.clone(),
+            attempt: task.attempt,
+            has_begun,
+            cause: cause.into(),
+            ..Default::default()
+        };
+        let release = async |client: &mut Client, request| client.release_task(request).await;
+        let response = self.call("release", request, release).await;
+        if let Some(released) = response.and_then(|response| response.into_inner().task) {
+            history::check_release(task, has_begun, &released);
+        }
+    }
+
     /// Checks that any node shows what any client was told.
     async fn read_and_check(&mut self, node: usize) {
         let known = with_history(|told| told.acknowledged.clone());
@@ -311,7 +334,10 @@ impl Caller {
                             7..9 => self.pause(800..3000).await,
                             _ => continue,
                         }
-                        self.complete(&task).await;
+                        match self.random_below(8) {
+                            0 => self.release(&task).await,
+                            _ => self.complete(&task).await,
+                        }
                     }
                 }
             }

@@ -35,25 +35,24 @@ pub(crate) fn expire_due(
                 before,
                 after: Arc::new(after),
             },
-            None => {
-                let after = to_archived(
-                    now,
-                    &before,
-                    TransitionKind::Expired,
-                    interned_names::expired(),
-                );
-                let after = Arc::new(after);
-                Change::Cancel { before, after }
-            }
+            None => expire(now, before),
         });
     }
     Ok((changes, more))
 }
 
+/// Returns the change that archives a task as expired.
+pub(crate) fn expire(now: Now, before: Arc<Task>) -> Change {
+    let state = interned_names::expired();
+    let after = Arc::new(to_archived(now, &before, TransitionKind::Expired, state));
+    Change::Cancel { before, after }
+}
+
 /// Postpones the start deadline of a task that is still delayed because the wall time reaches its `not_before` later
 /// than predicted. The task thus still gets its full time to be started.
 fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task> {
-    if before.condition() != TaskCondition::Delayed || !view.has(version::DEADLINES_FOLLOW_DELAYS) {
+    let awaits_not_before = before.condition() == TaskCondition::Delayed && before.attempt == 0;
+    if !awaits_not_before || !view.has(version::DEADLINES_FOLLOW_DELAYS) {
         return None;
     }
     let mut after = before.clone();

@@ -31,7 +31,9 @@ pub fn entries(task: &Task) -> (Vec<HistoryEntry>, u64) {
     for (number, transition) in (1..=newest).rev().zip(task.history.newest_first()) {
         let from = transition.from.clone();
         let error = match transition.kind {
-            TransitionKind::Failed => find_text(&task.extras.errors, &transition.attempt),
+            TransitionKind::Failed | TransitionKind::Released => {
+                find_text(&task.extras.errors, &transition.attempt)
+            }
             _ => Name::default(),
         };
         shown.push(HistoryEntry {

@@ -1,9 +1,11 @@
-//! Releases a task whose lease has timed out, or whose worker has reported a failure.
+//! Releases a task whose lease has timed out, or whose worker has ended it.
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{backoff, transition};
 use crate::now::Now;
 use crate::queue::base::interned_names;
-use crate::store::rows::{CachedHash, Task, TransitionKind};
+use crate::store::rows::{Backoff, CachedHash, Task, TransitionKind};
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -16,8 +18,47 @@ pub(crate) enum Retry {
     /// After the given number of seconds, or after the task's backoff if that is 0. The attempt doesn't count as a
     /// failure.
     Untried(i64),
+    /// Immediately. The attempt doesn't count as a failure.
+    Immediately,
     /// Never: the task moves to the state `dead`.
     Never,
+}
+
+/// The backoff and the maximum attempts that apply to a failure.
+pub(crate) struct RetryPolicy {
+    pub backoff: Option<Backoff>,
+    /// 0 means unlimited.
+    pub max_attempts: i64,
+}
+
+impl RetryPolicy {
+    pub fn of(task: &Task) -> Self {
+        Self {
+            backoff: task.extras.backoff,
+            max_attempts: task.max_attempts,
+        }
+    }
+
+    /// Returns the retry delay after this many failures, in nanoseconds, or `None` if there is no delay.
+    pub fn delay_ns(&self, task: &Task, retry: &Retry, failures: i64) -> Option<i64> {
+        match retry {
+            Retry::Never | Retry::Immediately => None,
+            Retry::AfterSeconds(seconds) | Retry::Untried(seconds @ 1..) => {
+                Some(seconds.saturating_mul(NS_PER_S))
+            }
+            Retry::ByBackoff | Retry::Untried(_) => Some(backoff::delay_ns(
+                &self.backoff?,
+                task.uuid,
+                failures.max(1),
+            )),
+        }
+    }
+}
+
+/// Identifies a worker by the first of its names that is not empty; 0 if there is none.
+pub fn worker_id<const N: usize>(names: [&str; N]) -> u64 {
+    let name = names.into_iter().find(|name| !name.is_empty());
+    name.map_or(0, |name| xxh3_64(name.as_bytes()).max(1))
 }
 
 /// Returns the row after the lease has ended. The task returns to the state that it was claimed from, or moves to
@@ -26,18 +67,29 @@ pub(crate) enum Retry {
 ///
 /// A waiting task that times out moves to its auto target state. A task that was claimed from `dead` returns there.
 pub(crate) fn to_released(now: Now, before: &Task, kind: TransitionKind, retry: &Retry) -> Task {
+    to_released_by(now, before, kind, retry, &RetryPolicy::of(before))
+}
+
+/// Like [`to_released`], with a policy in place of the task's own.
+pub(crate) fn to_released_by(
+    now: Now,
+    before: &Task,
+    kind: TransitionKind,
+    retry: &Retry,
+    policy: &RetryPolicy,
+) -> Task {
     let back = before.auto_target_state.clone();
     let is_failure = before.is_in_flight() && back != interned_names::dead();
-    let counts = is_failure && !matches!(retry, Retry::Untried(_));
+    let counts = is_failure && !matches!(retry, Retry::Untried(_) | Retry::Immediately);
     let failures = before.extras.failures.saturating_add(counts.into());
-    let is_used_up = counts && before.max_attempts > 0 && failures >= before.max_attempts;
+    let is_used_up = counts && policy.max_attempts > 0 && failures >= policy.max_attempts;
     let is_last = is_failure && (is_used_up || matches!(retry, Retry::Never));
     let (current_state, auto_target_state) = match is_last {
         true => (interned_names::dead(), back),
         false => (back, before.current_state.clone()),
     };
     let wait_ns = match is_failure && !is_last {
-        true => retry_delay_ns(before, retry, failures.max(1)),
+        true => policy.delay_ns(before, retry, failures),
         false => None,
     };
     let later = wait_ns.map(|wait_ns| Now {
@@ -96,16 +148,8 @@ pub(crate) fn with_error(mut task: Task, message: &str) -> Task {
     task
 }
 
-/// Returns the retry delay after this many failures, in nanoseconds, or `None` if there is no delay.
-fn retry_delay_ns(before: &Task, retry: &Retry, failures: i64) -> Option<i64> {
-    match retry {
-        Retry::Never => None,
-        Retry::AfterSeconds(seconds) | Retry::Untried(seconds @ 1..) => {
-            Some(seconds.saturating_mul(NS_PER_S))
-        }
-        Retry::ByBackoff | Retry::Untried(_) => {
-            let backoff = before.extras.backoff?;
-            Some(backoff::delay_ns(&backoff, before.uuid, failures))
-        }
-    }
+/// The usage of an attempt that costs nothing. An omitted unit would be charged at its declared cost.
+pub(crate) fn zero_usage(task: &Task) -> impl Iterator<Item = (String, u64)> {
+    let units = task.costs().map(|costs| costs.most.keys());
+    units.into_iter().flatten().map(|unit| (unit.clone(), 0))
 }

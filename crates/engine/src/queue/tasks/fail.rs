@@ -7,10 +7,11 @@ use crate::proto::durable::Fail;
 use crate::queue::base::lookup::{Lookup, find_already_failed, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::limits::{consumption, pause_limit};
-use crate::queue::rules::release::{Retry, to_released, with_error};
+use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error, zero_usage};
 use crate::queue::rules::transition;
 use crate::queue::{Outcome, TaskRow};
-use crate::store::rows::{ErrorDetails, TransitionKind};
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::rows::{ErrorDetails, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -30,7 +31,8 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         0 => Retry::ByBackoff,
         seconds => Retry::AfterSeconds(seconds),
     };
-    let after = to_released(now, &before, TransitionKind::Failed, &retry);
+    let policy = retry_policy(view, &before, &fail);
+    let after = to_released_by(now, &before, TransitionKind::Failed, &retry, &policy);
     let mut after = with_error(after, &fail.message);
     if let Some(details) = fail.error_details
         && view.has(version::FAILURE_CAUSES)
@@ -45,12 +47,17 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     let (mut used, mut changes) = (fail.used, Vec::new());
     if view.has(version::LIMITS) {
         if fail.not_tried {
-            let units = before.costs().map(|costs| costs.most.keys());
-            let nothing = units.into_iter().flatten().map(|unit| (unit.clone(), 0));
-            used = nothing.chain(used).collect();
+            used = zero_usage(&before).chain(used).collect();
         }
         after.extras = consumption::with_used_costs(&after.extras, used);
-        let (limits, pause_s) = (&fail.pause_limits, fail.retry_after_s);
+        let pause_s = match fail.retry_after_s {
+            0 if view.has(version::RETRY_FALLBACKS) && fail.fallback_backoff.is_some() => {
+                let delay_ns = policy.delay_ns(&before, &retry, after.extras.failures);
+                (delay_ns.unwrap_or(0) / NS_PER_S).max(1)
+            }
+            seconds => seconds,
+        };
+        let limits = &fail.pause_limits;
         changes = pause_limit::pause_for_task(view, now, &before, limits, pause_s, &fail.message)?;
     }
     let after = Arc::new(transition::with_operator(view, after, &fail.operator));
@@ -58,4 +65,16 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     // Recorded after the pauses, because ending the attempt charges the same limits.
     changes.push(Change::Fail { before, after });
     Ok((outcome, changes))
+}
+
+/// The task's own policy, completed by the worker's fallbacks.
+fn retry_policy(view: &impl View, task: &Task, fail: &Fail) -> RetryPolicy {
+    let mut policy = RetryPolicy::of(task);
+    if view.has(version::RETRY_FALLBACKS) {
+        policy.backoff = policy.backoff.or(fail.fallback_backoff.map(Into::into));
+        if policy.max_attempts == 0 && !task.extras.has_unlimited_attempts {
+            policy.max_attempts = fail.fallback_max_attempts;
+        }
+    }
+    policy
 }

@@ -8,6 +8,7 @@ pub(super) mod complete;
 pub(super) mod complete_tasks;
 pub(super) mod extend;
 pub(super) mod fail;
+pub(super) mod release;
 pub(super) mod submit;
 pub(super) mod submit_planner;
 pub(super) mod submit_tasks;

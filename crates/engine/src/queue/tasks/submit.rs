@@ -150,6 +150,7 @@ pub(crate) fn plan_with_default_run(
         given_timeout_s,
         ..new_task(view, now, uuid, submit, request_digest)
     };
+    mark_unlimited_attempts(view, &mut task, queues_attempts);
     let mut first: Vec<Change> = taken.into_iter().collect();
     if let Err(refusal) = named.link(view, &mut task, ending, &mut first)? {
         return Ok(SubmitPlan::Refused(refusal));
@@ -253,6 +254,15 @@ fn apply_retry_defaults(
     let backoff = control.settings.default_backoff;
     if backoff.is_some() && queues_backoff.unwrap_or(submit.backoff.is_none()) {
         submit.backoff = backoff;
+    }
+}
+
+fn mark_unlimited_attempts(view: &impl View, task: &mut Task, queues_attempts: Option<bool>) {
+    let is_explicit = queues_attempts == Some(false);
+    if is_explicit && task.max_attempts == 0 && view.has(version::RETRY_FALLBACKS) {
+        task.extras = task
+            .extras
+            .with(|extras| extras.has_unlimited_attempts = true);
     }
 }
 

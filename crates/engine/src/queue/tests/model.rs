@@ -216,6 +216,8 @@ impl Model {
                 panic!("steps have their own model")
             }
             Kind::Fail(fail) => self.fail(fail),
+            Kind::Release(_) if self.version < 6 => ModelResponse::Malformed,
+            Kind::Release(release) => self.release(release),
             Kind::Extend(extend) => self.extend(extend),
             Kind::SubmitTasks(batch) => self.submit_tasks(batch),
             Kind::ClaimTasks(batch) => self.claim_tasks(batch),
@@ -435,6 +437,7 @@ impl Model {
             group: self.group_of(submit),
             keeps_result: submit.keeps_result && self.has_results(),
             start_by: self.start_by(submit, starts),
+            unstarted: 0,
             run: match self.has_results() {
                 true => submit.run.clone(),
                 false => String::new(),

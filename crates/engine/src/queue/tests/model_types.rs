@@ -51,6 +51,8 @@ pub struct Row {
     pub keeps_result: bool,
     /// The deadline for starting the task, on the wall clock and the steady clock.
     pub start_by: Option<[i64; 2]>,
+    /// With such a deadline: how many of the first attempts never began.
+    pub unstarted: i64,
     pub run: String,
     /// The unique key that another task took while this one was dead, or that this task acquires once it is unblocked.
     pub lost_key: String,
@@ -274,6 +276,7 @@ impl From<&Task> for Row {
             group: extras.group.to_string(),
             keeps_result: extras.keeps_result,
             start_by: extras.start_by.map(|by| [by.wall_ns, by.steady_ns]),
+            unstarted: extras.unstarted_attempts,
             run: extras.run.to_string(),
             lost_key: extras.lost_key.to_string(),
             behind: extras.behind.as_ref().map(|behind| behind.uuid),

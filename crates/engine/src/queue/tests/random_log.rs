@@ -28,6 +28,8 @@ pub enum Operation {
     Cancel(TargetSpec),
     Extend(TargetSpec, i64),
     Fail(TargetSpec, i64, &'static str),
+    /// With whether the handler has begun.
+    Release(TargetSpec, bool),
     SubmitTasks(Vec<SubmitSpec>),
     ClaimTasks(ClaimTasks),
     CompleteTasks(Vec<(TargetSpec, Option<SubmitSpec>)>),
@@ -237,6 +239,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
                 worker: worker.into(),
                 // Some claims come from a worker's stream, and leave their session in the row and in an index.
                 session: worker.into(),
+                ..Claim::default()
             },
         )
 }
@@ -312,6 +315,7 @@ pub fn act() -> impl Strategy<Value = Operation> {
         1 => (aim(), timeout()).prop_map(|(aim, timeout_s)| Operation::Extend(aim, timeout_s)),
         3 => (aim(), prop_oneof![4 => Just(0i64), 1 => -2..4i64], prop::sample::select(vec!["", "why", "not covered by this test"]))
             .prop_map(|(aim, retry_after_s, message)| Operation::Fail(aim, retry_after_s, message)),
+        2 => (aim(), any::<bool>()).prop_map(|(aim, has_begun)| Operation::Release(aim, has_begun)),
         2 => prop::collection::vec(draft(), 0..4).prop_map(Operation::SubmitTasks),
         2 => claim_tasks().prop_map(Operation::ClaimTasks),
         2 => prop::collection::vec(completion(), 0..4).prop_map(Operation::CompleteTasks),

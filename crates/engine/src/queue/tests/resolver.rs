@@ -8,8 +8,8 @@ use super::{bytes_of, uuid_of};
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
     Bulk, BulkCursor, Cancel, Complete, CompleteTasks, Deadline, DeleteSchedule, Extend, Fail,
-    Forget, Found, PurgeArchive, PutSchedule, Ripen, RunSchedule, Schedule, Submit, SubmitTasks,
-    Target, Tick, TimeOut, Update,
+    Forget, Found, PurgeArchive, PutSchedule, Release, Ripen, RunSchedule, Schedule, Submit,
+    SubmitTasks, Target, Tick, TimeOut, Update,
 };
 
 const NS_PER_S: i64 = 1_000_000_000;
@@ -61,6 +61,11 @@ impl Resolver {
                 // This field takes effect only in later cluster versions.
                 not_tried: message == "not covered by this test",
                 ..Fail::default()
+            }),
+            Operation::Release(aim, has_begun) => Kind::Release(Release {
+                target: Some(target(model, aim)),
+                has_begun,
+                ..Release::default()
             }),
             Operation::SubmitTasks(drafts) => {
                 let tasks = drafts.into_iter().map(|draft| self.submit(model, draft));

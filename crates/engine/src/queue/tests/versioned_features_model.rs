@@ -4,8 +4,8 @@
 use uuid::Uuid;
 
 use super::model::{Entry, Model};
-use super::model_types::Row;
-use crate::proto::durable::{Complete, Filter, Submit, UniqueMode};
+use super::model_types::{ModelResponse, Row};
+use crate::proto::durable::{Complete, Filter, Release, Submit, UniqueMode};
 
 const NS_PER_S: i64 = 1_000_000_000;
 const HOUR_NS: i64 = 3600 * NS_PER_S;
@@ -215,17 +215,50 @@ impl Model {
         }
     }
 
+    pub fn release(&mut self, release: &Release) -> ModelResponse {
+        let at = match self.find(release.target.as_ref()) {
+            Ok(Some(at)) if self.tasks[at].row.is_held() => at,
+            Ok(_) => return self.released_before(release),
+            Err(refused) => return refused,
+        };
+        let before = self.tasks[at].row.clone();
+        let row = &mut self.tasks[at].row;
+        // A task that no worker holds goes back without a failure.
+        row.held_since = 0;
+        row.go_back(self.clock, self.steady, 0, false);
+        let is_unstarted = !release.has_begun && row.unstarted + 1 == row.attempt;
+        let start_by = row.start_by.filter(|_| is_unstarted);
+        row.unstarted += i64::from(start_by.is_some());
+        self.note_held(at, "released", &before);
+        if start_by.is_some_and(|start_by| start_by[1] <= self.steady) {
+            return ModelResponse::Task(Some(self.archive(at, "expired")));
+        }
+        ModelResponse::Task(Some(self.tasks[at].row.clone()))
+    }
+
+    fn released_before(&self, release: &Release) -> ModelResponse {
+        let target = release.target.as_ref().unwrap();
+        let task = self.tasks.iter().find(|entry| {
+            let mut history = entry.history.iter();
+            entry.row.uuid.as_bytes()[..] == target.uuid
+                && entry.row.attempt == target.attempt
+                && history.any(|moment| moment.1 == "released" && moment.5 == target.attempt)
+        });
+        ModelResponse::Task(task.map(|entry| entry.row.clone()))
+    }
+
     /// Expires the tasks that no worker started in time.
     pub fn expire_unstarted(&mut self) {
         for at in 0..self.tasks.len() {
             let entry = &self.tasks[at];
             let may_start = entry.archived.is_none() && !entry.row.is_held_back();
-            let may_start = may_start && entry.row.attempt == 0;
+            let may_start = may_start && entry.row.attempt == entry.row.unstarted;
             let start_by = entry.row.start_by.filter(|_| may_start);
             let Some([wall, _]) = start_by.filter(|start_by| start_by[1] <= self.steady) else {
                 continue;
             };
-            let waits_longer = entry.row.delayed && entry.row.behind.is_none();
+            let waits_longer =
+                entry.row.delayed && entry.row.behind.is_none() && entry.row.attempt == 0;
             match waits_longer && self.version >= 4 {
                 true => {
                     let steady = self.steady + (wall - self.clock).max(1);

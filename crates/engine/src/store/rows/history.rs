@@ -41,6 +41,8 @@ pub enum TransitionKind {
     Expired,
     /// Its worker suspended it until named values exist.
     Suspended,
+    /// Its worker ended the lease without using an attempt.
+    Released,
 }
 
 impl TransitionKind {
@@ -56,6 +58,7 @@ impl TransitionKind {
             Self::Requeued => "requeued",
             Self::Expired => "expired",
             Self::Suspended => "suspended",
+            Self::Released => "released",
         }
     }
 }

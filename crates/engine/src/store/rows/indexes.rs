@@ -253,7 +253,7 @@ impl Task {
     }
 
     /// The task's place among the declined tasks; `None` unless a decline has caused its current delay.
-    fn declined_place(&self) -> Option<Deadline> {
+    pub fn declined_place(&self) -> Option<Deadline> {
         let declined = self.extras.declined.as_ref()?;
         let is_current = declined.attempt == self.attempt
             && self.condition() == TaskCondition::Delayed

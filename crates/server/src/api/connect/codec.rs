@@ -9,7 +9,8 @@ use tonic::Status;
 
 use super::format::MessageFormat;
 use super::generated_json;
-use crate::api::wire::json::deserialize_message;
+use crate::api::wire::json::{deserialize_message, is_valid_apart_from_unknown_fields};
+use crate::api::wire::reason::Reason;
 use crate::api::wire::request_limits::RequestLimits;
 use crate::blocking::SerialWorker;
 use crate::reload::BYTE_ORDER_MARK;
@@ -106,7 +107,12 @@ fn from_json(
         return Ok(message.into());
     }
     let mut json = serde_json::Deserializer::from_slice(text);
-    let message = deserialize_message(method.input(), &mut json).map_err(invalid)?;
+    let message = deserialize_message(method.input(), &mut json).map_err(|error| {
+        match is_valid_apart_from_unknown_fields(method.input(), text) {
+            true => Reason::UnknownField.attach(invalid(error)),
+            false => invalid(error),
+        }
+    })?;
     json.end().map_err(invalid)?;
     Ok(message.encode_to_vec().into())
 }

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use http_body_util::Full;
-use serde_json::json;
+use serde_json::{Value, json};
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderName, HeaderValue, Response, StatusCode, header};
-use tonic::{Code, Status};
 
 use super::format::MessageFormat;
-use crate::api::wire::status::CODE_NAMES;
+use crate::api::wire::reason::{REASON_HEADER, code_name, reason_of};
 
 /// The HTTP status for each gRPC code, as specified by the Connect protocol.
 const HTTP_STATUS_BY_CODE: [u16; 17] = [
@@ -18,7 +18,7 @@ const HTTP_STATUS_BY_CODE: [u16; 17] = [
 /// Builds a Connect error response.
 pub fn error_response(status: &Status) -> Response<Body> {
     let at = status.code() as usize;
-    let body = json!({"code": code_name(status), "message": status.message()}).to_string();
+    let body = error_object(status).to_string();
     let mut response = Response::new(Body::new(Full::new(Bytes::from(body))));
     let http = HTTP_STATUS_BY_CODE
         .get(at)
@@ -26,18 +26,15 @@ pub fn error_response(status: &Status) -> Response<Body> {
     *response.status_mut() = http.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let json = MessageFormat::Json.content_type();
     response.headers_mut().insert(header::CONTENT_TYPE, json);
+    if let Ok(reason) = HeaderValue::from_str(reason_of(status)) {
+        response.headers_mut().insert(REASON_HEADER, reason);
+    }
     response
 }
 
-/// The code's name in the Connect protocol, which spells `canceled` differently from gRPC.
-pub(super) fn code_name(status: &Status) -> String {
-    match status.code() {
-        Code::Cancelled => "canceled".to_owned(),
-        code => CODE_NAMES
-            .get(code as usize)
-            .unwrap_or(&"UNKNOWN")
-            .to_lowercase(),
-    }
+/// The JSON form of an error.
+pub(super) fn error_object(status: &Status) -> Value {
+    json!({"code": code_name(status.code()), "message": status.message(), "reason": reason_of(status)})
 }
 
 /// Rejects other content types, including the default of `curl -d`, because a form on another site could send them too

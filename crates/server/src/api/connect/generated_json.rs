@@ -1,4 +1,5 @@
-//! Generated JSON conversions for submits and worker streams, which are faster than conversion by reflection.
+//! Generated JSON conversions for submits and worker streams, which are faster than conversion by reflection
+//! (`benches/json_conversion.py`).
 //!
 //! Both functions return `None` for other methods and for any error. The caller then uses reflection, which also
 //! explains what is wrong.

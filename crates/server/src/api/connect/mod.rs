@@ -27,6 +27,7 @@ mod tests;
 
 use super::wire::gzip;
 use super::wire::json::DESCRIPTOR_POOL;
+use super::wire::reason::Reason;
 use super::wire::request_limits::RequestLimits;
 use super::wire::request_limits::protobuf::RequestChecker;
 use codec::{Codec, method_path};
@@ -148,7 +149,8 @@ impl ConnectAdapter {
     fn too_large_error(&self) -> Status {
         let limit = self.max_message;
         // Released clients match the prefix "the request: at most".
-        Status::resource_exhausted(format!("the request: at most {limit} bytes"))
+        let status = Status::resource_exhausted(format!("the request: at most {limit} bytes"));
+        Reason::MessageTooLarge.attach(status)
     }
 
     fn body_error(&self, error: &(dyn std::error::Error + Send + Sync + 'static)) -> Status {

@@ -11,7 +11,7 @@ use tonic::codegen::http::{HeaderMap, HeaderName, Request, Response, StatusCode,
 use tonic::{Code, Status};
 
 use super::codec::Codec;
-use super::errors::{code_name, error_response};
+use super::errors::{error_object, error_response};
 use super::format::encode_frame;
 use super::frames::FrameReader;
 use super::headers::convert_to_grpc;
@@ -119,7 +119,7 @@ async fn next_response(frames: &mut FrameReader, codec: &Codec) -> Result<Bytes,
 fn end_frame(status: &Status) -> Bytes {
     let end = match status.code() {
         Code::Ok => json!({}),
-        _ => json!({"error": {"code": code_name(status), "message": status.message()}}),
+        _ => json!({"error": error_object(status)}),
     };
     encode_frame(FLAG_END_STREAM, end.to_string().as_bytes())
 }

@@ -118,7 +118,7 @@ fn validate_name(name: &str) -> CheckResult {
     }
 }
 
-fn attempt_target(uuid: String, attempt: i64) -> CheckResult<durable::Target> {
+pub(super) fn attempt_target(uuid: String, attempt: i64) -> CheckResult<durable::Target> {
     let target = parse_target(uuid, String::new(), String::new(), attempt)?;
     match attempt {
         0 => invalid(

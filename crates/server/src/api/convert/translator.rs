@@ -1,5 +1,7 @@
 //! Translates requests into commands, with defaults and limits.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -9,8 +11,7 @@ use super::validate::{self, CheckResult};
 use crate::api::wire::entry_counts::MAX_FURTHER_TASKS;
 use crate::proto::{durable, v1alpha1 as api};
 
-/// The size to which a stack trace is truncated.
-const MAX_STACK_TRACE_BYTES: usize = 8 << 10;
+const MAX_QUEUE_WEIGHT: i64 = 1000;
 
 /// The defaults for empty fields of a submit or claim.
 #[derive(Debug, Clone)]
@@ -79,6 +80,7 @@ impl Translator {
             worker,
             wait_ms,
             queues,
+            queue_weights,
         } = request;
         validate::name("queue", &queue)?;
         validate::name("current_state", &current_state)?;
@@ -91,6 +93,8 @@ impl Translator {
             true => or_default(queue, &self.defaults.queue),
             false => queue,
         };
+        let is_requested = |name: &String| *name == queue || queues.contains(name);
+        let queue_weights = parse_queue_weights(queue_weights, is_requested)?;
         Ok(durable::Claim {
             queue,
             current_state: or_default(current_state, &self.defaults.current_state),
@@ -103,7 +107,9 @@ impl Translator {
                 true => 0,
                 false => self.defaults.claim_timeout_s,
             },
+            queue_weights,
             session: String::new(),
+            worker_id: 0,
         })
     }
 
@@ -240,49 +246,20 @@ fn translate_progress(said: api::Progress) -> CheckResult<durable::Progress> {
     })
 }
 
-/// Translates a failure, with which a worker releases its task.
-///
-/// # Errors
-/// If a field is invalid.
-pub fn translate_fail(request: api::FailTaskRequest) -> CheckResult<durable::Fail> {
-    let target = target!(request)?;
-    // A provider's Retry-After may be 0, or a date that has passed.
-    let retry_after_s = match request.pause_limits.is_empty() {
-        true => request.retry_after,
-        false => request.retry_after.max(1),
-    };
-    validate::retry_after("retry_after", retry_after_s)?;
-    validate::message("message", &request.message)?;
-    validate::queues("pause_limits", &request.pause_limits)?;
-    Ok(durable::Fail {
-        target: Some(target),
-        retry_after_s,
-        message: request.message,
-        not_tried: request.not_tried,
-        used: limit_fields::parse_costs("used", request.used)?,
-        pause_limits: request.pause_limits,
-        error_details: request.error_details.map(translate_error_details),
-        ..durable::Fail::default()
-    })
-}
-
-/// Truncates instead of rejecting, because a worker must be able to report its failure. Languages differ in which end
-/// of a stack trace is the innermost, so both ends are kept.
-fn translate_error_details(details: api::ErrorDetails) -> durable::ErrorDetails {
-    const OMISSION: &str = "\n…\n";
-    let name = |text: &str| text[..text.floor_char_boundary(255)].to_owned();
-    let mut stack_trace = details.stack_trace;
-    if stack_trace.len() > MAX_STACK_TRACE_BYTES {
-        let half = (MAX_STACK_TRACE_BYTES - OMISSION.len()) / 2;
-        let middle = stack_trace.floor_char_boundary(half)
-            ..stack_trace.ceil_char_boundary(stack_trace.len() - half);
-        stack_trace.replace_range(middle, OMISSION);
-    }
-    durable::ErrorDetails {
-        error_type: name(&details.error_type),
-        location: name(&details.location),
-        stack_trace,
-    }
+/// Parses the weights of a claim's queues.
+fn parse_queue_weights(
+    weights: BTreeMap<String, i64>,
+    is_requested: impl Fn(&String) -> bool,
+) -> CheckResult<BTreeMap<String, u64>> {
+    let parsed = weights.into_iter().map(|(queue, weight)| {
+        let field = limit_fields::map_entry_path("queue_weights", &queue);
+        if queue.is_empty() || !is_requested(&queue) {
+            return validate::invalid(&field, "is not one of the claim's queues");
+        }
+        validate::range(&field, 1..=MAX_QUEUE_WEIGHT, weight)?;
+        Ok((queue, weight.unsigned_abs()))
+    });
+    parsed.collect()
 }
 
 pub(super) fn parse_target(

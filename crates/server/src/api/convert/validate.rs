@@ -24,7 +24,7 @@ pub const MAX_RETRY_S: i64 = 365 * 24 * 3600;
 /// The valid backoff factors; 100 means a constant delay.
 const FACTOR_PERCENT: RangeInclusive<i64> = 100..=10_000;
 /// The maximum length of a failure message, in bytes.
-const MAX_MESSAGE_BYTES: usize = 1024;
+pub(super) const MAX_MESSAGE_BYTES: usize = 1024;
 
 /// The result of a check; the error names the field.
 pub type CheckResult<T = ()> = Result<T, InvalidField>;

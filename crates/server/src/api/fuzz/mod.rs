@@ -13,7 +13,7 @@ use super::convert::responses;
 use super::convert::results::ResultLimits;
 use super::convert::translator::{self, RequestDefaults, Translator};
 use super::convert::validate::CheckResult;
-use super::convert::{page_token, validate};
+use super::convert::{failures, page_token, validate};
 use super::monitoring::stats;
 use super::queues::{schedules, settings};
 use super::request::idempotency;
@@ -115,6 +115,7 @@ impl Server {
             // The node rejects these before they are proposed.
             Some(Ok(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)))
                 if !self.store.has(version::STEPS) => {}
+            Some(Ok(Kind::Release(_))) if !self.store.has(version::RELEASES) => {}
             Some(Ok(kind)) => self.execute(kind, method),
             Some(Err(invalid)) => assert_short_error(&invalid.into()),
             None => self.call_read_only(method, request),
@@ -279,7 +280,9 @@ fn decode_command(
                 .complete_tasks(r, new_uuids)
                 .map(Kind::CompleteTasks)
         }),
-        10 => decode_then(request, |r| translator::translate_fail(r).map(Kind::Fail)),
+        10 => decode_then(request, |r| {
+            failures::translate_fail(r, &mut Vec::new()).map(Kind::Fail)
+        }),
         11 => decode_then(request, |r| settings::translate_set(r).map(Kind::SetQueue)),
         12 => decode_then(request, |r: api::CancelTasksRequest| {
             let act = Act::Cancel(durable::CancelAll {});
@@ -300,6 +303,9 @@ fn decode_command(
         41 => decode_then(request, |r| translator.signal(r).map(Kind::Signal)),
         42 => decode_then(request, |r| {
             translator.suspend(r, new_uuids).map(Kind::Suspend)
+        }),
+        43 => decode_then(request, |r| {
+            failures::translate_release(r, 0, &mut Vec::new()).map(Kind::Release)
         }),
         16 | 17 => limit_checks::decode_limit_command(method, request),
         _ => None,
@@ -372,7 +378,11 @@ fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
         other => return Ok(format!("{other:?}").into_bytes()),
     };
     let answers = tasks.iter().map(responses::task_to_proto).collect();
-    let encoded = api::GetNextTasksResponse { tasks: answers }.encode_to_vec();
+    let encoded = api::GetNextTasksResponse {
+        tasks: answers,
+        ..Default::default()
+    }
+    .encode_to_vec();
     if let [TaskRow::Live(task)] = &tasks[..] {
         assert_eq!(response_size::response_bytes(task), encoded.len() as u64);
     }

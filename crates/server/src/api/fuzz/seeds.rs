@@ -70,19 +70,8 @@ pub fn requests() -> Vec<Vec<u8>> {
     };
     target(&mut |uuid| extend.uuid = uuid);
     call(6, &extend);
-    let fail = FailTaskRequest {
-        error_details: Some(Default::default()),
-        uuid: UUIDS[0].into(),
-        queue: queue(),
-        current_state: working(),
-        attempt: 1,
-        retry_after: 1,
-        message: "why".into(),
-        not_tried: true,
-        used: [("tokens".to_owned(), 7)].into(),
-        pause_limits: vec!["tokens".into()],
-    };
-    call(10, &fail);
+    call(10, &fail());
+    call(43, &release());
     call(1, &next);
     let update = UpdateTaskRequest {
         uuid: UUIDS[0].into(),
@@ -365,4 +354,32 @@ pub fn metadata() -> Vec<Vec<u8>> {
     made.byte(2).chunk(&filter.encode_to_vec());
     made.number(1).number(2).number(3);
     vec![keyed.bytes(), paged.bytes(), made.bytes()]
+}
+
+fn fail() -> FailTaskRequest {
+    FailTaskRequest {
+        error_details: Some(Default::default()),
+        uuid: UUIDS[0].into(),
+        queue: "default".into(),
+        current_state: "submitted-working".into(),
+        attempt: 1,
+        retry_after: 1,
+        message: "why".into(),
+        not_tried: true,
+        used: [("tokens".to_owned(), 7)].into(),
+        pause_limits: vec!["tokens".into()],
+        fallback_backoff: Some(Default::default()),
+        fallback_max_attempts: 3,
+    }
+}
+
+fn release() -> ReleaseTaskRequest {
+    ReleaseTaskRequest {
+        uuid: UUIDS[0].into(),
+        attempt: 1,
+        has_begun: true,
+        used: fail().used,
+        cause: 1,
+        message: "why".into(),
+    }
 }

@@ -75,6 +75,7 @@ impl CommandContext {
             Kind::Update(update) => &mut update.target,
             Kind::Complete(complete) => &mut complete.target,
             Kind::Extend(extend) => &mut extend.target,
+            Kind::Release(release) => &mut release.target,
             Kind::SaveStep(save) => &mut save.target,
             Kind::Suspend(suspend) => &mut suspend.target,
             Kind::Signal(signal) => {

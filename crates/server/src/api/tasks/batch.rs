@@ -3,11 +3,13 @@
 use tonic::Status;
 use uuid::Uuid;
 
+use super::capabilities::MAX_CAPABILITY_BYTES;
 use crate::api::convert::page_token::CLIENT_MAX_MESSAGE_BYTES;
 use crate::api::convert::responses;
 use crate::api::convert::translator::Translator;
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::command_context;
+use crate::api::wire::reason::reason_of;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::{durable, v1alpha1 as api};
 use crate::queue::base::response_size;
@@ -46,7 +48,7 @@ impl Translator {
         Ok(durable::ClaimTasks {
             next: Some(next.map_err(|invalid| invalid.nested_in("next"))?),
             max_tasks,
-            max_bytes: CLIENT_MAX_MESSAGE_BYTES as u64 - uncounted_bytes,
+            max_bytes: CLIENT_MAX_MESSAGE_BYTES as u64 - MAX_CAPABILITY_BYTES - uncounted_bytes,
         })
     }
 
@@ -163,6 +165,7 @@ fn rejection_response(status: &Status) -> api::CompleteTaskResponse {
     api::CompleteTaskResponse {
         code: status.code().into(),
         message: status.message().to_owned(),
+        reason: reason_of(status).to_owned(),
         ..Default::default()
     }
 }
@@ -204,6 +207,7 @@ mod tests {
         collect_set_fields(&shown, set);
         let answer = api::GetNextTasksResponse {
             tasks: vec![answered],
+            ..Default::default()
         };
         assert_eq!(
             response_bytes(&task),

@@ -1,15 +1,17 @@
-//! Calls for the task lifecycle: claim, update, extend, fail, cancel and timeout sweeps. See also `submit` and
+//! Calls for the task lifecycle: claim, update, extend, fail, release, cancel and timeout sweeps. See also `submit` and
 //! `completions`.
 
 use std::pin::pin;
 
+use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
+use super::capabilities::{Capabilities, queues_of};
 use super::{batch, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
-use crate::api::convert::translator;
 use crate::api::convert::validate::{self, CheckResult};
+use crate::api::convert::{failures, translator};
 use crate::api::request::authorization::AccessControlled;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::request::call_runner::CallRunner;
@@ -19,7 +21,7 @@ use crate::api::request::origin::CallOrigin;
 use crate::api::wire::deadline::max_wait;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::node::WaitTime;
-use crate::proto::durable::command::Kind;
+use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
 
@@ -42,7 +44,9 @@ pub async fn claim(
             None => Ok(None),
         },
     );
-    Ok(claimed.await?.map(|task| GetNextTaskResponse { task }))
+    Ok(claimed
+        .await?
+        .map(|(task, capabilities)| GetNextTaskResponse { task, capabilities }))
 }
 
 pub async fn claim_batch(
@@ -68,10 +72,16 @@ pub async fn claim_batch(
             None => Ok(Vec::new()),
         },
     );
-    Ok(claimed.await?.map(|tasks| GetNextTasksResponse { tasks }))
+    Ok(claimed
+        .await?
+        .map(|(tasks, capabilities)| GetNextTasksResponse {
+            tasks,
+            capabilities,
+        }))
 }
 
 /// Executes the claim that `read` builds from the request, and waits for a task for as long as the request specifies.
+/// Also returns the capabilities, if it claimed a task.
 async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync, T: Send>(
     backend: &Backend,
     call: &CallRunner,
@@ -79,7 +89,7 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
     wait_ms: i64,
     read: impl FnOnce(R) -> CheckResult<Kind> + Send,
     answer: impl FnOnce(Option<Outcome>) -> Result<T, Status> + Send,
-) -> Result<Response<T>, Status> {
+) -> Result<Response<(T, Vec<String>)>, Status> {
     let (metadata, extensions, request) = request.into_parts();
     let origin = CallOrigin::new(metadata, &extensions);
     let waited = WaitTime::default();
@@ -87,11 +97,15 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         let pass = call.authorize(&origin, &request).await?;
         let key = call.command_context(&origin, &pass, &request)?.key;
         let asked = (wait_ms > 0).then(|| request.clone());
-        let claim = read(request)?;
+        let mut command = read(request)?;
         let _waits = pass.begin_claim(wait_ms)?;
-        let _connected = worker_identity::register_call(&backend.node, &origin, &claim);
+        let claim = claim_in(&mut command).ok_or_else(unexpected_outcome)?;
+        claim.worker_id = worker_identity::claimer_id(&origin, claim);
+        let _connected = worker_identity::register(&backend.node, &origin, claim);
+        let queues: Vec<String> = queues_of(claim).cloned().collect();
+
         let wait = max_wait(wait_ms, &origin.metadata);
-        let claimed = backend.node.claim(claim, key, wait, &waited);
+        let claimed = backend.node.claim(command, key, wait, &waited);
         let claimed = match &asked {
             Some(asked) => {
                 let permits = &backend.permits;
@@ -100,9 +114,22 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
             }
             None => Some(claimed.await),
         };
-        answer(claimed.transpose().map_err(to_status)?)
+        let outcome = claimed.transpose().map_err(to_status)?;
+        let capabilities = match outcome.as_ref().is_none_or(Outcome::is_empty) {
+            true => Vec::new(),
+            false => Capabilities::read(&backend.node, queues.iter()).names(),
+        };
+        Ok((answer(outcome)?, capabilities))
     });
     call.run(&origin.metadata, &waited, work).await
+}
+
+fn claim_in(command: &mut Kind) -> Option<&mut Claim> {
+    match command {
+        Kind::Claim(claim) => Some(claim),
+        Kind::ClaimTasks(ClaimTasks { next, .. }) => next.as_mut(),
+        _ => None,
+    }
 }
 
 pub async fn update(
@@ -147,13 +174,35 @@ pub async fn fail(
     request: FailTaskRequest,
     terms: CommandContext,
 ) -> Result<(FailTaskResponse, i64), Status> {
-    let fail = translator::translate_fail(request)?;
+    let mut warnings = Vec::new();
+    let fail = failures::translate_fail(request, &mut warnings)?;
     let paused = fail.pause_limits.clone();
     let outcome = backend.execute(Kind::Fail(fail), terms).await?;
-    let warnings = limit_warnings(&backend.node, &outcome, &paused);
+    warnings.extend(limit_warnings(&backend.node, &outcome, &paused));
     let task = task_from_outcome(outcome)?;
     let changed = task.is_some().into();
     Ok((FailTaskResponse { task, warnings }, changed))
+}
+
+pub async fn release(
+    backend: &Backend,
+    request: Request<ReleaseTaskRequest>,
+    call: &CallRunner,
+) -> Result<Response<ReleaseTaskResponse>, Status> {
+    let origin = CallOrigin::new(request.metadata().clone(), request.extensions());
+    let worker_id = worker_identity::instance_id(&origin);
+    let work = |request, context| async move {
+        let mut warnings = Vec::new();
+        let release = failures::translate_release(request, worker_id, &mut warnings)?;
+        let outcome = backend.execute(Kind::Release(release), context).await?;
+        warnings.extend(limit_warnings(&backend.node, &outcome, &[]));
+        let task = task_from_outcome(outcome)?.map(|task| Task {
+            payload: Bytes::new(),
+            ..task
+        });
+        Ok(ReleaseTaskResponse { task, warnings })
+    };
+    call.run_write(request, work).await
 }
 
 pub async fn cancel(

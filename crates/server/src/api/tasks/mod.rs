@@ -2,6 +2,7 @@
 
 pub(super) mod batch;
 pub(super) mod bulk;
+mod capabilities;
 pub(super) mod completions;
 pub(super) mod inspect;
 pub(super) mod lifecycle;

@@ -13,6 +13,7 @@ use crate::api::request::call_runner::CallRunner;
 use crate::api::request::command_context::CommandContext;
 use crate::api::request::idempotency;
 use crate::api::request::origin::CallOrigin;
+use crate::api::wire::reason::reason_of;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::node::WaitTime;
 use crate::proto::durable::{Command, command::Kind};
@@ -113,6 +114,7 @@ fn to_result(response: Result<SubmitTaskResponse, Status>) -> SubmitResult {
         Err(status) => SubmitResult {
             code: status.code().into(),
             message: status.message().to_owned(),
+            reason: reason_of(&status).to_owned(),
             ..SubmitResult::default()
         },
     }

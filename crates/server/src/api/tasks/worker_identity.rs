@@ -1,41 +1,48 @@
-//! Registers the caller of a claim or a stream as a connected worker.
+//! Identifies the caller of a claim or a stream, and registers it as a connected worker.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use crate::api::request::audit::client_address;
 use crate::api::request::origin::CallOrigin;
 use crate::node::{Node, WorkerRegistration};
-use crate::proto::durable::{Claim, command::Kind};
+use crate::proto::durable::Claim;
 use crate::proto::peer::WorkerDescription;
+use crate::queue::rules::release::worker_id;
 
 /// Longer header values are truncated. A claim never fails because of how its worker describes itself.
 const MAX_HEADER_BYTES: usize = 64;
 
-/// Registers the caller of a claim command until the result is dropped.
-pub fn register_call(
-    node: &Node,
-    origin: &CallOrigin,
-    command: &Kind,
-) -> Option<WorkerRegistration> {
-    match command {
-        Kind::Claim(claim) => Some(register(node, origin, claim)),
-        Kind::ClaimTasks(batch) => Some(register(node, origin, batch.next.as_ref()?)),
-        _ => None,
-    }
+const INSTANCE_HEADER: &str = "corndogs-instance";
+
+fn header<'a>(origin: &'a CallOrigin, name: &'static str) -> &'a str {
+    let value = origin.metadata.get(name);
+    let text = value.and_then(|value| value.to_str().ok()).unwrap_or("");
+    &text[..text.floor_char_boundary(MAX_HEADER_BYTES)]
+}
+
+/// The id of the worker that makes a claim.
+pub fn claimer_id(origin: &CallOrigin, claim: &Claim) -> u64 {
+    worker_id([
+        header(origin, INSTANCE_HEADER),
+        &claim.session,
+        &claim.worker,
+    ])
+}
+
+/// The id of the worker that releases a task; 0 if only its lease identifies it.
+pub fn instance_id(origin: &CallOrigin) -> u64 {
+    worker_id([header(origin, INSTANCE_HEADER)])
+}
+
+/// The part of a stream's credit that its worker uses for prefetching.
+pub fn prefetch(origin: &CallOrigin) -> u64 {
+    header(origin, "corndogs-prefetch").parse().unwrap_or(0)
 }
 
 /// Registers a worker until the result is dropped. This allocates only for a new worker.
 pub fn register(node: &Node, origin: &CallOrigin, claim: &Claim) -> WorkerRegistration {
-    let header = |name: &'static str| {
-        let value = origin
-            .metadata
-            .get(name)
-            .and_then(|value| value.to_str().ok());
-        value.map_or("", |text| {
-            &text[..text.floor_char_boundary(MAX_HEADER_BYTES)]
-        })
-    };
-    let (instance, slots) = (header("corndogs-instance"), header("corndogs-slots"));
+    let header = |name| header(origin, name);
+    let (instance, slots) = (header(INSTANCE_HEADER), header("corndogs-slots"));
     let lanes = (&claim.queue, &claim.queues, &claim.current_state);
     let identity = (
         &claim.worker,

@@ -32,6 +32,13 @@ pub fn deserialize_message<'de, D: Deserializer<'de>>(
     read.map_err(|error| D::Error::custom(explain_error(&track.path(), &error.to_string())))
 }
 
+/// Whether the JSON would be a valid message if its unknown fields and enum values were ignored.
+pub(crate) fn is_valid_apart_from_unknown_fields(kind: MessageDescriptor, text: &[u8]) -> bool {
+    let options = DeserializeOptions::new().deny_unknown_fields(false);
+    let mut json = serde_json::Deserializer::from_slice(text);
+    DynamicMessage::deserialize_with_options(kind, QuotedIntegers(&mut json), &options).is_ok()
+}
+
 /// Rewrites an error so that it names the field and is easy to understand.
 fn explain_error(path: &Path, why: &str) -> String {
     let field = path.iter().next_back().and_then(|segment| match segment {
@@ -135,7 +142,7 @@ mod tests {
     use super::*;
 
     /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 21] = [
+    const NON_TIME_FIELDS: [&str; 22] = [
         "amount",
         "attempt",
         "before",
@@ -143,6 +150,7 @@ mod tests {
         "default_max_attempts",
         "done",
         "factor_percent",
+        "fallback_max_attempts",
         "id",
         "jitter_percent",
         "limit",

@@ -5,5 +5,6 @@ pub mod entry_counts;
 pub(crate) mod gzip;
 pub mod json;
 mod quoted_integers;
+pub(crate) mod reason;
 pub(crate) mod request_limits;
 pub(super) mod status;

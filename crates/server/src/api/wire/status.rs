@@ -1,9 +1,10 @@
-//! Maps errors to gRPC codes.
+//! Maps errors to gRPC codes and reasons.
 
 use std::fmt::Display;
 
 use tonic::{Code, Status};
 
+use super::reason::Reason;
 use crate::access::AccessDenied;
 use crate::node::NodeError;
 use crate::queue::Rejection;
@@ -30,6 +31,10 @@ pub const CODE_NAMES: [&str; 17] = [
     "UNAUTHENTICATED",
 ];
 
+/// The field of an error that concerns the size of the whole request.
+// Released clients match the prefix "the request: at most".
+pub const WHOLE_REQUEST: &str = "the request";
+
 /// A validation error, returned before anything is proposed.
 ///
 /// It names the field and its constraint, and never echoes a long input.
@@ -54,7 +59,11 @@ impl InvalidField {
 
 impl From<InvalidField> for Status {
     fn from(invalid: InvalidField) -> Self {
-        Self::invalid_argument(invalid.to_string())
+        let status = Self::invalid_argument(invalid.to_string());
+        match invalid.field == WHOLE_REQUEST {
+            true => Reason::MessageTooLarge.attach(status),
+            false => status,
+        }
     }
 }
 
@@ -79,6 +88,11 @@ impl From<AccessDenied> for Status {
 pub trait GrpcError: Display {
     /// The gRPC status code of the error.
     fn code(&self) -> Code;
+
+    /// The reason, if it is more specific than the code.
+    fn reason(&self) -> Option<Reason> {
+        None
+    }
 }
 
 /// The maximum length of an `INVALID_ARGUMENT` message, which may contain long names and keys.
@@ -95,13 +109,17 @@ pub fn ellipsize(text: &str, most_bytes: usize) -> String {
 /// Converts an error to the status returned to the client: `result.map_err(to_status)?`.
 pub fn to_status(error: impl GrpcError) -> Status {
     let message = error.to_string();
-    Status::new(
+    let status = Status::new(
         error.code(),
         match error.code() {
             Code::InvalidArgument => ellipsize(&message, MAX_REJECTION_BYTES),
             _ => message,
         },
-    )
+    );
+    match error.reason() {
+        Some(reason) => reason.attach(status),
+        None => status,
+    }
 }
 
 impl GrpcError for Rejection {
@@ -134,6 +152,19 @@ impl GrpcError for Rejection {
             Rejection::Malformed { .. } => Code::Internal,
         }
     }
+
+    fn reason(&self) -> Option<Reason> {
+        Some(match self {
+            Rejection::StaleAttempt { .. } | Rejection::LeaseEnded { .. } => Reason::LeaseLost,
+            Rejection::UuidTaken { .. } => Reason::UuidTaken,
+            Rejection::KeyTaken { .. } => Reason::UniqueKeyTaken,
+            Rejection::QueueFull { .. } => Reason::QueueFull,
+            Rejection::GroupFull { .. } => Reason::GroupFull,
+            Rejection::NoPart { .. } => Reason::DependencyNotFound,
+            Rejection::KeyReused => Reason::IdempotencyKeyReused,
+            _ => return None,
+        })
+    }
 }
 
 impl GrpcError for NodeError {
@@ -146,6 +177,15 @@ impl GrpcError for NodeError {
             }
             // Clients retry UNAVAILABLE automatically, which could apply this change twice.
             NodeError::Unknown(_) => Code::Unknown,
+        }
+    }
+
+    fn reason(&self) -> Option<Reason> {
+        match self {
+            NodeError::TooLarge(_) => Some(Reason::MessageTooLarge),
+            NodeError::TooEarly(_) => Some(Reason::ClusterVersion),
+            NodeError::DiskFull(_) | NodeError::AwaitsSpace(_) => Some(Reason::DiskFull),
+            NodeError::Unavailable(_) | NodeError::Unknown(_) => None,
         }
     }
 }

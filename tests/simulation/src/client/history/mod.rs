@@ -29,6 +29,8 @@ pub struct ClientHistory {
     pub submits: BTreeMap<String, bool>,
     /// Leases by task and attempt: who got the answer first, when it asked, and when it was answered.
     pub(super) leases: BTreeMap<(String, i64), Lease>,
+    /// When the release of a lease was requested, by task and attempt.
+    releases: BTreeMap<(String, i64), u64>,
     /// Tasks whose completion was acknowledged, with attempt and time.
     pub(super) completed: BTreeMap<String, (i64, u64)>,
     /// The names of tasks whose uuid the server chose, and whether the submit was acknowledged.
@@ -83,12 +85,12 @@ impl ClientHistory {
         if let Some(((known, attempt), earlier)) = earlier
             && known == uuid
         {
-            check_lease(uuid, (*attempt, earlier), (task.attempt, &lease));
+            self.check_lease(uuid, (*attempt, earlier), (task.attempt, &lease));
         }
         if let Some(((known, attempt), later)) = later
             && known == uuid
         {
-            check_lease(uuid, (task.attempt, &lease), (*attempt, later));
+            self.check_lease(uuid, (task.attempt, &lease), (*attempt, later));
         }
         if self
             .expired
@@ -113,6 +115,28 @@ impl ClientHistory {
                 task.attempt, other.holder
             ));
         }
+    }
+
+    /// Checks that no lease ended early, whatever the wall clocks showed.
+    fn check_lease(&self, uuid: &str, earlier: (i64, &Lease), later: (i64, &Lease)) {
+        let shortest_ms = LEASE_S as u64 * 1000;
+        let (first, second) = (earlier.1.asked_ms, later.1.told_ms);
+        let released_ms = self.releases.get(&(uuid.to_owned(), earlier.0));
+        let ends_ms = (first + shortest_ms).min(*released_ms.unwrap_or(&u64::MAX));
+        // Simulated time has whole milliseconds.
+        if second + 2 < ends_ms {
+            report_violation(format!(
+                "{uuid} was leased as {} at {first} ms or later, and as {} at {second} ms or earlier",
+                earlier.0, later.0
+            ));
+        }
+    }
+
+    pub(super) fn record_possible_release(&mut self, task: &Task, has_begun: bool) {
+        self.releases
+            .insert((task.uuid.clone(), task.attempt), now_ms());
+        self.limited
+            .record_possible_end(task, (!has_begun).then_some(0));
     }
 
     pub(super) fn record_completion(&mut self, task: &Task, asked_ms: u64) {
@@ -235,15 +259,13 @@ pub(super) fn check_read(
     }
 }
 
-/// Checks that no lease ended early, whatever the wall clocks showed.
-fn check_lease(uuid: &str, earlier: (i64, &Lease), later: (i64, &Lease)) {
-    let shortest_ms = LEASE_S as u64 * 1000;
-    let (first, second) = (earlier.1.asked_ms, later.1.told_ms);
-    // Simulated time has whole milliseconds.
-    if second + 2 < first + shortest_ms {
-        report_violation(format!(
-            "{uuid} was leased as {} at {first} ms or later, and as {} at {second} ms or earlier",
-            earlier.0, later.0
-        ));
+/// Checks that a release used no attempt, and kept the task's priority.
+pub(super) fn check_release(claimed: &Task, has_begun: bool, released: &Task) {
+    let has_expired = !has_begun && claimed.start_by > 0 && released.current_state == "expired";
+    let kept = |task: &Task| (task.attempt, task.failed_attempts, task.priority);
+    if kept(released) != kept(claimed)
+        || !(has_expired || released.current_state == claimed.auto_target_state)
+    {
+        report_violation(format!("{} was released as {released:?}", claimed.uuid));
     }
 }

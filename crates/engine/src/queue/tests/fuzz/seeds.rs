@@ -9,9 +9,9 @@ use super::{S, START_NS};
 use crate::proto::durable::{
     self, Audit, AuditRecord, Backoff, BackupAttempt, Bulk, CancelAll, Claim, ClaimTasks, Command,
     Complete, CompleteTasks, Extend, Fail, Forget, NoteBackup, OrderBy, PauseLimit, Progress,
-    PurgeArchive, PutSchedule, RaiseVersion, Regroup, Ripen, RunSchedule, Schedule, SetLimit,
-    SetQueue, SetRemovals, SubmitTasks, TakeOver, Target, Tick, TimeOut, Update, bulk::Act,
-    command::Kind,
+    PurgeArchive, PutSchedule, RaiseVersion, Regroup, Release, Ripen, RunSchedule, Schedule,
+    SetLimit, SetQueue, SetRemovals, SubmitTasks, TakeOver, Target, Tick, TimeOut, Update,
+    bulk::Act, command::Kind,
 };
 use crate::queue::tests::{request_key, submit, uuid_of};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -139,6 +139,16 @@ fn tasks() -> Vec<Kind> {
             used: [("tokens".to_owned(), 7)].into(),
             pause_limits: vec!["tokens".into()],
             error_details: Some(Default::default()),
+            fallback_backoff: Some(Default::default()),
+            fallback_max_attempts: 3,
+        }),
+        Kind::Release(Release {
+            target: target("d", working),
+            has_begun: true,
+            used: [("tokens".to_owned(), 7)].into(),
+            cause: 2,
+            message: "why".into(),
+            worker_id: 7,
         }),
         Kind::Update(Update {
             target: target("c", working),

@@ -167,7 +167,7 @@ async fn a_refusal_before_any_message_is_the_end() {
         .call(request.unwrap(), refuse)
         .await;
     assert_eq!(response.headers()[header::CONTENT_TYPE], JSON);
-    let end = br#"{"error":{"code":"unavailable","message":"no disk"}}"#;
+    let end = br#"{"error":{"code":"unavailable","message":"no disk","reason":"unavailable"}}"#;
     let body = response.into_body().collect().await.unwrap();
     assert_eq!(body.to_bytes(), encode_frame(FLAG_END_STREAM, end));
 }

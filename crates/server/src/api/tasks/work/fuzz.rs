@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use tonic::Status;
+use tonic::Code;
 use uuid::Uuid;
 
 use super::leases::{Leases, MAX_RESPONSE_BYTES};
@@ -80,9 +80,9 @@ impl StreamModel {
         let acts = OperationTranslator {
             translator: &translator,
             idempotency_window: Duration::from_secs(600),
+            worker_id: 0,
         };
         for act in request.acts {
-            let id = act.id;
             match acts.translate(act, || Uuid::from_u128(7)) {
                 Ok((begun, command)) => {
                     limit_checks::assert_within_limits(&command.kind.unwrap());
@@ -91,10 +91,9 @@ impl StreamModel {
                         self.acting.push(uuid);
                     }
                 }
-                Err(answer) => {
-                    assert_eq!(answer.id, id);
-                    assert_ne!(answer.code, 0);
-                    assert_short_error(&Status::new(answer.code.into(), answer.message));
+                Err(status) => {
+                    assert_ne!(status.code(), Code::Ok);
+                    assert_short_error(&status);
                 }
             }
         }
@@ -158,6 +157,11 @@ fn seeds() -> Vec<Vec<u8>> {
         }),
         Act::Extend(ExtendTaskRequest {
             uuid: uuid(2),
+            ..Default::default()
+        }),
+        Act::Release(ReleaseTaskRequest {
+            uuid: uuid(2),
+            attempt: 1,
             ..Default::default()
         }),
         Act::Update(UpdateTaskRequest::default()),

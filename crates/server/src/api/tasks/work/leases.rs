@@ -90,6 +90,11 @@ impl Leases {
         open.saturating_sub(self.ready.len() as u64)
     }
 
+    /// Whether the session has no leases.
+    pub fn is_empty(&self) -> bool {
+        self.held.is_empty() && self.ready.is_empty()
+    }
+
     /// Applies a change to the session's leases.
     pub fn apply_event(&mut self, news: LeaseEvent) {
         match news {

@@ -52,6 +52,7 @@ impl AccessControlled for WorkAct {
             Some(Act::Submit(act)) => act.check(needs),
             Some(Act::Complete(act)) => act.check(needs),
             Some(Act::Fail(act)) => act.check(needs),
+            Some(Act::Release(act)) => act.check(needs),
             Some(Act::Extend(act)) => act.check(needs),
             Some(Act::Update(act)) => act.check(needs),
             Some(Act::SaveStep(act)) => act.check(needs),

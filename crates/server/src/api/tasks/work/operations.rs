@@ -7,15 +7,17 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use crate::access::Caller;
+use crate::api::convert::failures;
 use crate::api::convert::steps::step_to_proto;
 use crate::api::convert::translator::{self, Translator};
 use crate::api::convert::validate::CheckResult;
 use crate::api::request::authorization::CheckedTasks;
 use crate::api::request::command_context::CommandContext;
 use crate::api::request::idempotency::{self, IdempotentRequest};
+use crate::api::wire::reason::{Reason, reason_of};
 use crate::api::wire::status::{InvalidField, to_status, unexpected_outcome};
 use crate::node::NodeError;
-use crate::proto::durable::{Command, Extend, RequestKey, Target, Update, command::Kind};
+use crate::proto::durable::{Command, Extend, Release, RequestKey, Target, Update, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer, work_act::Act};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::Task;
@@ -26,12 +28,16 @@ pub struct PendingOperation {
     id: i64,
     /// Whether it is a submit, whose response includes the task's uuid.
     is_submit: bool,
+    /// Whether its response includes the task's state.
+    returns_state: bool,
     /// Whether it only reports progress.
     pub is_report: bool,
     /// The task whose lease it may end.
     pub ends: Option<Uuid>,
-    /// For a completion or failure: the limits that it pauses.
+    /// For a completion, failure or release: the limits that it pauses.
     pub paused_limits: Option<Vec<String>>,
+    /// The parts of the request that were dropped.
+    pub warnings: Vec<String>,
 }
 
 /// Translates worker operations into commands.
@@ -40,33 +46,38 @@ pub struct OperationTranslator<'a> {
     pub translator: &'a Translator,
     /// How long responses to operations with an idempotency key are retained.
     pub idempotency_window: Duration,
+    /// Identifies the worker in its releases.
+    pub worker_id: u64,
 }
 
 impl OperationTranslator<'_> {
-    /// Returns the command for an operation, or an error response if the operation is invalid.
+    /// Returns the command for an operation, or an error if the operation is invalid.
     pub fn translate(
         &self,
         act: WorkAct,
         new_uuid: impl Fn() -> Uuid,
-    ) -> Result<(PendingOperation, Command), WorkAnswer> {
+    ) -> Result<(PendingOperation, Command), Status> {
         let WorkAct { id, act, key } = act;
         let Some(act) = act else {
             let why = "this node does not support the worker operation";
-            return Err(error_response(id, &Status::unimplemented(why)));
+            return Err(Status::unimplemented(why));
         };
         let is_submit = matches!(act, Act::Submit(_));
         let is_report = matches!(&act, Act::Extend(extend) if extend.only_progress);
-        let command = self.build_command(act, &key, new_uuid);
-        let command = command.map_err(|invalid| error_response(id, &invalid.into()))?;
+        let returns_state = matches!(act, Act::Fail(_) | Act::Release(_));
+        let mut warnings = Vec::new();
+        let command = self.build_command(act, &key, new_uuid, &mut warnings)?;
         let ends = ending_lease(&command);
         let begun = PendingOperation {
             id,
             is_submit,
+            returns_state,
             is_report,
+            warnings,
             ends,
             paused_limits: match &command.kind {
                 Some(Kind::Fail(fail)) => Some(fail.pause_limits.clone()),
-                Some(Kind::Complete(_)) => Some(Vec::new()),
+                Some(Kind::Complete(_) | Kind::Release(_)) => Some(Vec::new()),
                 _ => None,
             },
         };
@@ -78,6 +89,7 @@ impl OperationTranslator<'_> {
         act: Act,
         key: &str,
         new_uuid: impl Fn() -> Uuid,
+        warnings: &mut Vec<String>,
     ) -> Result<Command, InvalidField> {
         let translator = self.translator;
         let (key, kind) = match act {
@@ -91,7 +103,12 @@ impl OperationTranslator<'_> {
             }
             Act::Fail(act) => {
                 let key = self.idempotency_key("FailTask", key, &act)?;
-                (key, Kind::Fail(translator::translate_fail(act)?))
+                (key, Kind::Fail(failures::translate_fail(act, warnings)?))
+            }
+            Act::Release(act) => {
+                let key = self.idempotency_key("ReleaseTask", key, &act)?;
+                let release = failures::translate_release(act, self.worker_id, warnings)?;
+                (key, Kind::Release(release))
             }
             Act::Extend(act) => {
                 let key = self.idempotency_key("ExtendTask", key, &act)?;
@@ -173,8 +190,20 @@ pub fn extend_command(task: &Task) -> Command {
     }
 }
 
-/// Builds the command that returns a task, unchanged, to the state it was claimed from.
+/// Builds the command that releases a task that the worker never received.
 pub fn release_command(task: &Task) -> Command {
+    let release = Release {
+        target: Some(lease_target(task)),
+        ..Default::default()
+    };
+    Command {
+        kind: Some(Kind::Release(release)),
+        ..Default::default()
+    }
+}
+
+/// Like [`release_command`], for cluster versions without releases.
+pub fn release_by_update_command(task: &Task) -> Command {
     let update = Update {
         target: Some(lease_target(task)),
         new_state: task.auto_target_state.to_string(),
@@ -194,6 +223,7 @@ fn ending_lease(command: &Command) -> Option<Uuid> {
     let target: Option<&Target> = match command.kind.as_ref()? {
         Kind::Complete(complete) => complete.target.as_ref(),
         Kind::Fail(fail) => fail.target.as_ref(),
+        Kind::Release(release) => release.target.as_ref(),
         Kind::Suspend(suspend) => suspend.target.as_ref(),
         Kind::Cancel(cancel) => cancel.target.as_ref(),
         Kind::Update(update) => update.target.as_ref(),
@@ -211,7 +241,8 @@ impl PendingOperation {
             Outcome::Task(None)
             | Outcome::Completed { task: None, .. }
             | Outcome::Step { step: None, .. } => {
-                return error_response(id, &Status::not_found("no matching task"));
+                let status = Status::not_found("no matching task");
+                return error_response(id, &Reason::TaskNotFound.attach(status));
             }
             Outcome::Step {
                 step: Some(step), ..
@@ -228,6 +259,13 @@ impl PendingOperation {
                     id,
                     steps,
                     suspended: !task.is_in_flight(),
+                    ..Default::default()
+                };
+            }
+            Outcome::Task(Some(task)) if self.returns_state => {
+                return WorkAnswer {
+                    id,
+                    state: task.current_state.to_string(),
                     ..Default::default()
                 };
             }
@@ -258,6 +296,7 @@ pub fn error_response(id: i64, status: &Status) -> WorkAnswer {
         id,
         code: status.code().into(),
         message: status.message().to_owned(),
+        reason: reason_of(status).to_owned(),
         ..Default::default()
     }
 }

@@ -10,14 +10,17 @@ use super::operations::{self, OperationTranslator, PendingOperation};
 use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, StopNotice, WorkerStream};
 use crate::access::ResolvedCaller;
 use crate::api::convert::limit_warnings::limit_warnings;
-use crate::proto::durable::{ClaimTasks, Command, command::Kind};
+use crate::api::tasks::capabilities::queues_of;
+use crate::proto::durable::{Claim, ClaimTasks, Command, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
+use crate::store::View;
+use crate::version;
 
 /// The maximum number of tasks per claim, so that other waiting claims are served in between.
 const MAX_CLAIM_BATCH: u64 = 100;
 /// How often the lease of a task that waits for credit is extended within its duration.
 const EXTENSIONS_PER_LEASE: u32 = 4;
-/// Workers reconnect after an `UNAVAILABLE` result, which doesn't help on an almost full disk. Delaying that result
+/// Released workers reconnect after an `UNAVAILABLE` result, which doesn't help on an almost full disk. Delaying that result
 /// lets their other tasks continue in between.
 const REJECTION_DELAY: Duration = Duration::from_secs(3);
 const MAX_DELAYED_REJECTIONS: usize = 1000;
@@ -28,6 +31,7 @@ impl WorkerStream {
         let translate = OperationTranslator {
             translator: &self.backend.translator,
             idempotency_window: self.backend.idempotency_window,
+            worker_id: self.instance_id,
         };
         let clock = self.backend.node.clock();
         let mut begun = Vec::with_capacity(acts.size_hint().0);
@@ -45,6 +49,7 @@ impl WorkerStream {
                     continue;
                 }
             };
+            let id = act.id;
             match translate.translate(act, || clock.task_uuid()) {
                 Ok((act, mut command)) => {
                     operations::bind(&mut command, caller, seen);
@@ -71,7 +76,7 @@ impl WorkerStream {
                     begun.push(act);
                     commands.push(command);
                 }
-                Err(answer) => self.answers.push(answer),
+                Err(status) => self.answers.push(operations::error_response(id, &status)),
             }
         }
         for answer in rejected {
@@ -135,7 +140,7 @@ impl WorkerStream {
                     let warnings =
                         paused.map(|paused| limit_warnings(&self.backend.node, &outcome, paused));
                     WorkAnswer {
-                        warnings: warnings.unwrap_or_default(),
+                        warnings: [act.warnings.clone(), warnings.unwrap_or_default()].concat(),
                         ..act.to_response(outcome)
                     }
                 }));
@@ -153,15 +158,18 @@ impl WorkerStream {
             self.release_unwanted();
         }
         self.extend_unwanted();
-        let wanted = self.leases.available_credit().min(MAX_CLAIM_BATCH);
         let is_ending =
             self.is_closed || self.drained != StopNotice::No || self.leaving != StopNotice::No;
-        if wanted == 0 || is_ending || self.claiming.is_some() || self.leases.is_backed_up() {
+        if is_ending || self.claiming.is_some() || self.leases.is_backed_up() {
             return;
         }
         let Some(claim) = &self.claim else {
             return;
         };
+        let wanted = self.usable_credit(claim).min(MAX_CLAIM_BATCH);
+        if wanted == 0 {
+            return;
+        }
         let batch = ClaimTasks {
             next: Some(claim.clone()),
             max_tasks: wanted as u32,
@@ -187,8 +195,27 @@ impl WorkerStream {
         }));
     }
 
+    /// A rate limit counts claims, so prefetched tasks could later start in a burst. The worker's other queues aren't
+    /// prefetched either, because they would then take all credit before a slot becomes idle.
+    fn usable_credit(&self, claim: &Claim) -> u64 {
+        let credit = self.leases.available_credit();
+        if self.prefetch == 0 || credit == 0 {
+            return credit;
+        }
+        let any_limited =
+            |view: &dyn View| Ok(queues_of(claim).any(|queue| is_rate_limited(view, queue)));
+        match self.backend.node.read_local(any_limited) {
+            // A worker without tasks has an idle slot, whatever its header says.
+            Ok(true) => credit
+                .saturating_sub(self.prefetch)
+                .max(self.leases.is_empty().into()),
+            _ => credit,
+        }
+    }
+
     /// Keeps the leases of tasks that wait for credit, whose expiry would count as a failure. Releasing them would be
-    /// unsafe, because a newer stream on another node may already have delivered them.
+    /// unsafe, because a newer stream on another node may already have delivered them. Fencing by stream would not
+    /// help: the takeover of an abandoned stream can reach the log last, with an outdated list of held tasks.
     fn extend_unwanted(&mut self) {
         if self.extending.is_some() {
             return;
@@ -210,16 +237,28 @@ impl WorkerStream {
         }));
     }
 
-    /// Releases tasks that the session has claimed but the worker no longer wants.
+    /// Releases tasks that the session has claimed but the worker no longer wants. A drain is final, so no later stream
+    /// delivers them.
     fn release_unwanted(&mut self) {
         let unwanted = self.leases.take_unwanted();
         if !unwanted.is_empty() {
-            let returned = unwanted
-                .iter()
-                .map(|task| operations::release_command(task));
+            let release = match self.backend.node.has(version::RELEASES) {
+                true => operations::release_command,
+                false => operations::release_by_update_command,
+            };
+            let returned = unwanted.iter().map(|task| release(task));
             let outcomes = self.backend.node.execute_all(&returned.collect::<Vec<_>>());
             let act = async { (Vec::new(), outcomes.await) };
             self.acting.push(Box::pin(act));
         }
     }
+}
+
+fn is_rate_limited(view: &dyn View, queue: &str) -> bool {
+    let controls = view.controls();
+    let mut limits = controls.limits().for_queue(queue);
+    limits.any(|limit| limit.charges_on_claim() || limit.kept.is_smooth)
+        || controls
+            .get(queue)
+            .is_some_and(|control| control.settings.max_claims_per_s > 0)
 }

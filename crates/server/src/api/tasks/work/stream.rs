@@ -24,6 +24,7 @@ use crate::api::convert::validate;
 use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
 use crate::api::request::origin::CallOrigin;
+use crate::api::tasks::capabilities::{Capabilities, queues_of};
 use crate::api::tasks::worker_identity;
 use crate::clock;
 use crate::node::health::Health;
@@ -94,8 +95,12 @@ pub(super) struct WorkerStream {
     pub(super) spoke_at: Duration,
     /// Whether a keepalive response is due.
     pub(super) is_silent: bool,
-    /// Whether all nodes support completions with further tasks. Once true, it stays true.
-    pub(super) takes_further_tasks: bool,
+    /// The capabilities that were sent last.
+    announced: Option<Capabilities>,
+    /// The part of the credit that the worker uses for prefetching.
+    pub(super) prefetch: u64,
+    /// Identifies the worker in its releases.
+    pub(super) instance_id: u64,
 }
 
 /// The state of a notice that is sent once.
@@ -131,18 +136,20 @@ impl WorkerStream {
             _ => session::scoped_name(&backend, &known.caller, session)?,
         };
         let claim = claim.map(|claim| backend.translator.claim(claim));
-        let claim = claim
+        let mut claim = claim
             .transpose()
             .map_err(|why| why.nested_in("hello.claim"))?;
-        let claim = claim.map(|claim| Claim {
-            session: session.clone(),
-            ..claim
-        });
+        if let Some(claim) = &mut claim {
+            claim.session.clone_from(&session);
+            claim.worker_id = worker_identity::claimer_id(&origin, claim);
+        }
         let (leases, news) = session::resume(&backend, &known.caller, session, &held).await?;
         let mut stream = Self {
             registration: claim
                 .as_ref()
                 .map(|claim| worker_identity::register(&backend.node, &origin, claim)),
+            prefetch: worker_identity::prefetch(&origin),
+            instance_id: worker_identity::instance_id(&origin),
             backend,
             origin,
             known,
@@ -160,8 +167,9 @@ impl WorkerStream {
             leaving: StopNotice::No,
             is_closed: false,
             spoke_at: clock::monotonic(),
-            is_silent: false,
-            takes_further_tasks: false,
+            // A worker that already holds tasks needs the capabilities immediately.
+            is_silent: !held.is_empty(),
+            announced: None,
         };
         let rest = WorkRequest {
             hello: None,
@@ -255,9 +263,7 @@ impl WorkerStream {
     /// Operations are authorized individually.
     fn reauthorize(&mut self) -> Result<(), Status> {
         self.known = self.backend.permits.authenticate(&self.origin)?;
-        let claim = self.claim.iter();
-        let queues = claim.flat_map(|claim| claim.queues.iter().chain([&claim.queue]));
-        for queue in queues.filter(|queue| !queue.is_empty()) {
+        for queue in self.claim.iter().flat_map(queues_of) {
             self.known
                 .caller
                 .require_role(WORK, RoleScope::Queue(queue))?;
@@ -357,11 +363,7 @@ impl WorkerStream {
                 .tasks
                 .push(responses::claimed_task_to_proto(&TaskRow::Live(task)));
         }
-        if !response.tasks.is_empty() {
-            self.takes_further_tasks =
-                self.takes_further_tasks || self.backend.node.has(version::FURTHER_TASKS);
-            response.takes_further_tasks = self.takes_further_tasks;
-        }
+        self.announce_capabilities(&mut response);
         if response.tasks.is_empty() && self.has_delivered_all() {
             let due = |said: &mut StopNotice| {
                 let is_due = *said == StopNotice::Due;
@@ -375,6 +377,16 @@ impl WorkerStream {
         }
         (self.is_silent, self.spoke_at) = (false, clock::monotonic());
         room.send(Ok(response));
+    }
+
+    fn announce_capabilities(&mut self, response: &mut WorkResponse) {
+        let queues = self.claim.iter().flat_map(queues_of);
+        let current = Capabilities::read(&self.backend.node, queues);
+        response.takes_further_tasks =
+            !response.tasks.is_empty() && current.has(version::FURTHER_TASKS);
+        if self.announced.replace(current) != Some(current) {
+            response.capabilities = current.names();
+        }
     }
 }
 

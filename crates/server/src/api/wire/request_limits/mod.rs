@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
-use super::status::InvalidField;
+use super::status::{InvalidField, WHOLE_REQUEST};
 use crate::api::wire::entry_counts::{
     MAX_BATCH_TASKS, MAX_COSTS, MAX_DEPENDENCIES, MAX_FURTHER_TASKS, MAX_KEYS,
     MAX_METADATA_ENTRIES, MAX_QUEUES,
@@ -26,11 +26,13 @@ use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
 
 /// After a disconnect, a worker lists all tasks that it holds, and resends all operations that got no response.
 const MAX_WORKER_ENTRIES: usize = 100_000;
+/// For fields whose surplus entries are dropped with a warning.
+const MAX_LENIENT_ENTRIES: usize = 1000;
 /// Far more than a KEDA trigger has.
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 25] = [
+const ENTRY_LIMITS: [(&str, usize); 27] = [
     ("SuspendTaskRequest.used", MAX_COSTS),
     ("SuspendTaskRequest.waits", MAX_BATCH_TASKS),
     ("SubmitTasksRequest.tasks", MAX_BATCH_TASKS),
@@ -41,12 +43,14 @@ const ENTRY_LIMITS: [(&str, usize); 25] = [
     ("SubmitTaskRequest.after", MAX_DEPENDENCIES),
     ("SubmitTaskRequest.before", MAX_DEPENDENCIES),
     ("GetNextTaskRequest.queues", MAX_QUEUES),
+    ("GetNextTaskRequest.queue_weights", MAX_QUEUES + 1),
     ("TaskFilter.metadata", MAX_METADATA_ENTRIES),
     ("TaskFilter.uuids", MAX_BATCH_TASKS),
     ("SubmitTaskRequest.costs", MAX_COSTS),
     ("CompleteTaskRequest.used", MAX_COSTS),
-    ("FailTaskRequest.used", MAX_COSTS),
-    ("FailTaskRequest.pause_limits", MAX_QUEUES),
+    ("FailTaskRequest.used", MAX_LENIENT_ENTRIES),
+    ("FailTaskRequest.pause_limits", MAX_LENIENT_ENTRIES),
+    ("ReleaseTaskRequest.used", MAX_LENIENT_ENTRIES),
     ("SetQueueRequest.weights", MAX_WEIGHTS),
     ("SetQueueRequest.order_by", MAX_KEYS),
     ("Limit.queues", MAX_QUEUES),
@@ -195,8 +199,7 @@ fn too_many_entries(field: String, most: usize) -> InvalidField {
 
 fn too_many_fields(most: usize) -> InvalidField {
     InvalidField {
-        // Released clients match the prefix "the request: at most".
-        field: "the request".to_owned(),
+        field: WHOLE_REQUEST.to_owned(),
         limit: format!("at most {most} fields in total, got more"),
     }
 }

@@ -11,6 +11,7 @@ use super::{
     MAX_REPEATED_FIELDS, MessageField, RequestLimits, RequestSchema, too_many_entries,
     too_many_fields,
 };
+use crate::api::wire::reason::Reason;
 use crate::api::wire::status::InvalidField;
 
 /// The length of gRPC's message prefix, which holds the compression flag and the message length.
@@ -64,7 +65,7 @@ impl RequestChecker {
         let most = self.max_bytes;
         // Released clients match the prefix "the request: at most".
         let why = format!("the request: at most {most} bytes, got {got}");
-        Status::new(self.code, why)
+        Reason::MessageTooLarge.attach(Status::new(self.code, why))
     }
 
     /// Scans the next bytes of a call's body.

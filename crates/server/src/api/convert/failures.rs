@@ -1,0 +1,142 @@
+//! Translates failures and releases. A worker must be able to end its attempt, so invalid values that come from its
+//! handler are truncated, or dropped with a warning.
+
+use std::collections::BTreeMap;
+
+use super::limit_fields::{MAX_UNITS, validate_required_name};
+use super::steps::attempt_target;
+use super::submit::translate_backoff;
+use super::translator::parse_target;
+use super::validate::{self, CheckResult, MAX_MESSAGE_BYTES};
+use crate::api::wire::entry_counts::{MAX_COSTS, MAX_QUEUES};
+use crate::proto::{durable, v1alpha1 as api};
+
+/// The size to which a stack trace is truncated.
+const MAX_STACK_TRACE_BYTES: usize = 8 << 10;
+/// The retry delays of all workers, unless the task, its queue or the worker specifies a backoff.
+const DEFAULT_BACKOFF_INITIAL_S: i64 = 1;
+const DEFAULT_BACKOFF_CAP_S: i64 = 300;
+
+/// Translates a failure.
+///
+/// # Errors
+/// If a field is invalid.
+pub fn translate_fail(
+    request: api::FailTaskRequest,
+    warnings: &mut Vec<String>,
+) -> CheckResult<durable::Fail> {
+    let target = parse_target(
+        request.uuid,
+        request.queue,
+        request.current_state,
+        request.attempt,
+    )?;
+    let uses_backoff = request.retry_after == 0 && request.fallback_backoff.is_some();
+    // A provider's Retry-After may be 0, or a date that has passed.
+    let retry_after_s = match request.pause_limits.is_empty() || uses_backoff {
+        true => request.retry_after,
+        false => request.retry_after.max(1),
+    };
+    validate::retry_after("retry_after", retry_after_s)?;
+    validate::message("message", &request.message)?;
+    validate::not_negative("fallback_max_attempts", request.fallback_max_attempts)?;
+    Ok(durable::Fail {
+        target: Some(target),
+        retry_after_s,
+        message: request.message,
+        not_tried: request.not_tried,
+        used: valid_usage(request.used, warnings),
+        pause_limits: valid_limit_names(request.pause_limits, warnings),
+        error_details: request.error_details.map(translate_error_details),
+        fallback_backoff: request
+            .fallback_backoff
+            .map(translate_fallback)
+            .transpose()?,
+        fallback_max_attempts: request.fallback_max_attempts,
+        operator: String::new(),
+    })
+}
+
+/// Translates a release.
+///
+/// # Errors
+/// If a field is invalid.
+pub fn translate_release(
+    request: api::ReleaseTaskRequest,
+    worker_id: u64,
+    warnings: &mut Vec<String>,
+) -> CheckResult<durable::Release> {
+    if request.cause != i32::from(request.cause()) {
+        return validate::invalid("cause", "unknown enum value");
+    }
+    let mut message = request.message;
+    message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
+    Ok(durable::Release {
+        target: Some(attempt_target(request.uuid, request.attempt)?),
+        has_begun: request.has_begun,
+        used: valid_usage(request.used, warnings),
+        // Both enums use the same numbers.
+        cause: request.cause,
+        message,
+        worker_id,
+    })
+}
+
+/// The default is part of the command, so changing it needs no new cluster version.
+fn translate_fallback(mut backoff: api::RetryBackoff) -> CheckResult<durable::Backoff> {
+    if backoff.initial == 0 {
+        backoff.initial = DEFAULT_BACKOFF_INITIAL_S;
+        if backoff.cap == 0 {
+            backoff.cap = DEFAULT_BACKOFF_CAP_S;
+        }
+    }
+    validate::backoff("fallback_backoff", &backoff)?;
+    Ok(translate_backoff(backoff))
+}
+
+fn valid_usage(used: BTreeMap<String, i64>, warnings: &mut Vec<String>) -> BTreeMap<String, u64> {
+    let reported = used.len();
+    let is_valid = |(unit, cost): &(String, i64)| {
+        validate_required_name("used", unit).is_ok() && (0..=MAX_UNITS).contains(cost)
+    };
+    let valid = used.into_iter().filter(is_valid).take(MAX_COSTS);
+    let valid: BTreeMap<_, _> = valid
+        .map(|(unit, cost)| (unit, cost.unsigned_abs()))
+        .collect();
+    if valid.len() < reported {
+        warnings.push(format!(
+            "used: invalid entries were ignored; report at most {MAX_COSTS} units, each with a valid name and a cost from 0 to {MAX_UNITS}"
+        ));
+    }
+    valid
+}
+
+fn valid_limit_names(mut names: Vec<String>, warnings: &mut Vec<String>) -> Vec<String> {
+    let reported = names.len();
+    names.retain(|name| validate::name("pause_limits", name).is_ok());
+    names.truncate(MAX_QUEUES);
+    if names.len() < reported {
+        warnings.push(format!(
+            "pause_limits: invalid entries were ignored; specify at most {MAX_QUEUES} valid names"
+        ));
+    }
+    names
+}
+
+/// Languages differ in which end of a stack trace is the innermost, so both ends are kept.
+fn translate_error_details(details: api::ErrorDetails) -> durable::ErrorDetails {
+    const OMISSION: &str = "\n…\n";
+    let name = |text: &str| text[..text.floor_char_boundary(255)].to_owned();
+    let mut stack_trace = details.stack_trace;
+    if stack_trace.len() > MAX_STACK_TRACE_BYTES {
+        let half = (MAX_STACK_TRACE_BYTES - OMISSION.len()) / 2;
+        let middle = stack_trace.floor_char_boundary(half)
+            ..stack_trace.ceil_char_boundary(stack_trace.len() - half);
+        stack_trace.replace_range(middle, OMISSION);
+    }
+    durable::ErrorDetails {
+        error_type: name(&details.error_type),
+        location: name(&details.location),
+        stack_trace,
+    }
+}
