@@ -154,6 +154,9 @@ def _work(options: argparse.Namespace, pool: PoolOptions | None) -> int:
         return CHANGED
     # The application's own logging configuration takes precedence, and is applied when its modules are imported.
     logs.log_to_stderr(with_others=True)
+    if options.channel is not None:
+        TaskProcess(app.worker(), options.channel).run()
+        return 0
     try:
         worker = app.worker(
             *options.queue,
@@ -164,9 +167,6 @@ def _work(options: argparse.Namespace, pool: PoolOptions | None) -> int:
         )
     except (ValueError, OSError) as error:
         return _report_rejection(error)
-    if options.channel is not None:
-        TaskProcess(worker, options.channel).run()
-        return 0
     try:
         return asyncio.run(_run(worker, options.parent, changes, ProcessPool(worker._link, pool) if pool else None))
     except errors.CorndogsError as error:
