@@ -16,6 +16,8 @@ use crate::store::{Store, View};
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of claims per check. The next check continues after them.
 const MAX_CHECKED: usize = 256;
+/// The maximum number of claims that a check wakes, since all of them may have found the same task.
+const MAX_WOKEN: usize = 8;
 
 pub async fn wake_claims(tickets: Tickets, store: Store, clock: Arc<Clock>) {
     let mut after = 0;
@@ -33,11 +35,11 @@ pub async fn wake_claims(tickets: Tickets, store: Store, clock: Arc<Clock>) {
         after = waiting
             .get(MAX_CHECKED - 1)
             .map_or(0, |(ticket, _)| *ticket);
-        for (ticket, claim) in waiting {
-            let finds = claims::finds_declined(&*store.lock(), &claim, clock.now());
-            if finds.unwrap_or(false) {
-                tickets.wake(ticket);
-            }
+        let served = waiting.iter().filter(|(_, claim)| {
+            claims::finds_declined(&*store.lock(), claim, clock.now()).unwrap_or(false)
+        });
+        for (ticket, _) in served.take(MAX_WOKEN) {
+            tickets.wake(*ticket);
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

@@ -113,7 +113,7 @@ pub(crate) fn yields_until(
         .map(|start_ns| start_ns.saturating_add(OFFER_NS)))
 }
 
-fn is_fair(view: &(impl View + ?Sized), queue: &str) -> bool {
+pub(crate) fn is_fair(view: &(impl View + ?Sized), queue: &str) -> bool {
     view.controls().fair_queues().contains(queue) && view.has(version::FAIR_QUEUES)
 }
 

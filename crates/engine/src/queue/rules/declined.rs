@@ -209,6 +209,18 @@ pub(crate) fn end_delay(before: Arc<Task>) -> (Arc<Task>, Option<Change>) {
     (after.clone(), Some(Change::Replace { before, after }))
 }
 
+/// Forgets the declines of a task whose payload has changed, and ends their delay: any worker may accept the new one.
+pub(crate) fn reset_if_corrected(before: &Task, mut after: Task, now: Now) -> Task {
+    if after.extras.declined.is_none() || after.payload[..] == before.payload[..] {
+        return after;
+    }
+    if after.declined_place().is_some() {
+        after.delay(now, 0);
+    }
+    after.extras = after.extras.with(|extras| extras.declined = None);
+    after
+}
+
 /// Records which worker claims a task after `attempt`, or forgets the declines if that attempt was not declined.
 pub(crate) fn with_claimer(extras: SharedExtras, attempt: i64, worker_id: u64) -> SharedExtras {
     if extras.declined.is_none() {

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::archive::to_archived;
 use super::release::with_error;
-use super::transition;
+use super::{declined, transition};
 use crate::now::Now;
 use crate::proto::durable::{Submit, UniqueMode};
 use crate::queue::base::step::amend;
@@ -183,7 +183,7 @@ pub(crate) fn replace_payload(
     after.payload = payloads::detach(&submit.payload);
     after.update_time_ns = now.wall_ns;
     after.history = transition::append(&before, TransitionKind::Updated, now.wall_ns);
-    let after = Arc::new(after);
+    let after = Arc::new(declined::reset_if_corrected(&before, after, now));
     let change = Change::Replace {
         before,
         after: after.clone(),

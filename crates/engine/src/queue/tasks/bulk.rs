@@ -13,7 +13,7 @@ use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject
 use crate::queue::base::{filter, interned_names, queue_scope};
 use crate::queue::maintenance::delayed;
 use crate::queue::rules::archive::to_archived;
-use crate::queue::rules::{transition, unique_keys};
+use crate::queue::rules::{declined, transition, unique_keys};
 use crate::queue::steps::discard;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{CachedHash, Direction, Name, Task, TaskCondition, TransitionKind};
@@ -182,7 +182,8 @@ fn plan_change(
         Act::Change(change) => {
             let written = change.payload.as_ref().map_or(0, bytes::Bytes::len);
             found.budget.charge_bytes(written);
-            Some(to_updated(view, now, change, before))
+            let after = to_updated(view, now, change, before);
+            Some(declined::reset_if_corrected(before, after, now))
         }
     };
     let Some(mut after) = after else {

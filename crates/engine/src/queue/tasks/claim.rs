@@ -73,10 +73,15 @@ pub(crate) fn candidate_in(
     queue: &str,
 ) -> Result<Option<Arc<Task>>, StoreError> {
     let claimable = next_claimable_in(view, now, queue, &claim.current_state)?;
-    let both = claimable
-        .into_iter()
-        .chain(declined::find_for(view, now, claim, queue)?);
-    Ok(both.min_by_key(|task| task.claim_order()))
+    let Some(declined) = declined::find_for(view, now, claim, queue)? else {
+        return Ok(claimable);
+    };
+    let comes_first = |task: &Arc<Task>| match fair_queues::is_fair(view, queue) {
+        // By age, one group's declined backlog would take every claim.
+        true => task.priority >= declined.priority,
+        false => task.claim_order() <= declined.claim_order(),
+    };
+    Ok(claimable.filter(comes_first).or(Some(declined)))
 }
 
 /// Returns the task that a claim of this queue and state would get now, if the queue's limits allow a claim.

@@ -6,7 +6,7 @@ use super::operations::{self, decline};
 use super::scenario::{Scenario, by, limit, names, orgs};
 use crate::proto::durable::ReleaseCause::{self, InvalidArguments, UnknownFunction};
 use crate::proto::durable::command::Kind;
-use crate::proto::durable::{Claim, Complete, OrderBy, SetQueue};
+use crate::proto::durable::{Claim, Complete, OrderBy, SetQueue, Target, Update};
 use crate::store::View;
 use crate::store::rows::Task;
 
@@ -163,4 +163,39 @@ fn early_claim_skips_keys_without_capacity() {
     assert_eq!(orgs(&claimed), "ab");
     run.complete(&claimed[0], Complete::default());
     assert_eq!(orgs(&claim(&mut run, NEW, 9)), "a");
+}
+
+#[test]
+fn corrected_payload_ends_the_delay() {
+    let mut run = Scenario::new("");
+    let uuid = run.submit(1, "q", "a", 0);
+    decline_all(&mut run, OLD, InvalidArguments, "f");
+    for (payload, expected) in [("", ""), ("corrected", "a")] {
+        run.both.apply(Kind::Update(Update {
+            target: Some(Target {
+                uuid: uuid.as_bytes().to_vec().into(),
+                ..Target::default()
+            }),
+            new_state: "submitted".into(),
+            auto_target_state: "submitted-working".into(),
+            payload: payload.into(),
+            ..Update::default()
+        }));
+        assert_eq!(orgs(&claim(&mut run, OLD, 1)), expected);
+    }
+}
+
+#[test]
+fn declined_backlog_does_not_starve_other_groups_of_a_fair_queue() {
+    let mut run = Scenario::new("");
+    let fair = SetQueue {
+        group_by: Some("org".into()),
+        is_fair: Some(true),
+        ..SetQueue::default()
+    };
+    set(&mut run, fair);
+    run.submit(3, "q", "a", 0);
+    decline_all(&mut run, OLD, UnknownFunction, "f");
+    run.submit(1, "q", "b", 0);
+    assert_eq!(orgs(&claim(&mut run, NEW, 9)), "baaa");
 }
