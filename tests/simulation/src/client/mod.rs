@@ -334,7 +334,7 @@ impl Caller {
                             7..9 => self.pause(800..3000).await,
                             _ => continue,
                         }
-                        match self.random_below(8) {
+                        match self.random_below(4) {
                             0 => self.release(&task).await,
                             _ => self.complete(&task).await,
                         }
