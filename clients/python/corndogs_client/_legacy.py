@@ -5,7 +5,6 @@ import random
 import re
 import time
 from collections.abc import Awaitable, Callable, Collection
-from contextlib import suppress
 from uuid import uuid4
 
 from ._proto import corndogs_pb2 as pb
@@ -116,9 +115,12 @@ class Probe:
             return name in capabilities
         async with self._lock:
             if not self._has_steps and time.monotonic() >= self._due:
-                with suppress(Exception):
+                try:
                     await self._call("GetSteps", GetStepsRequest(uuid=str(uuid4())), GetStepsResponse, changes=False)
                     self._has_steps = True
+                except Exception as error:
+                    if getattr(error, "_code", None) is not Code.UNIMPLEMENTED:
+                        raise
                 self._due = time.monotonic() + _PROBE_INTERVAL_S
         return self._has_steps
 

@@ -123,7 +123,7 @@ class Client:
             "SubmitTasks", request, pb.SubmitTasksResponse, key=idempotency_key, headers=sent
         )
         pairs = zip(answer.tasks, request.tasks, strict=False)
-        return [wire.task(task, payload=placeholder.payload(task, submit, sent)) for task, submit in pairs]
+        return [wire.task(task, payload=placeholder.payload(task, each, sent), submitted=True) for task, each in pairs]
 
     async def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Submits `parts` and the task `then`, which can be claimed once all parts have finished (fan-out/fan-in).
@@ -390,11 +390,11 @@ class Client:
     async def cancel(self, task: Task | str | UUID, *, idempotency_key: str | None = None) -> Task | None:
         """Cancels a task. Given a uuid, or the task that a submit returned, cancels it in any state.
 
-        A `task` that has been claimed is canceled only in that attempt and state: the call returns None if the state
-        has changed, and raises LeaseLost if the task was claimed again. It also returns None for a finished task.
+        Any other `task`, such as one from `get`, is canceled only in its attempt and state: the call returns None if
+        the state has changed or the task has finished, and raises LeaseLost if the task was claimed again.
         """
         request = pb.CancelTaskRequest(uuid=wire.uuid_of(task))
-        if isinstance(task, Task) and task.attempt > 0 and not task.existing:
+        if isinstance(task, Task) and not task.existing and not getattr(task, "_is_from_submit", False):
             request = pb.CancelTaskRequest(**wire.target(task))
         answer = await self._nodes.call(
             "CancelTask", request, pb.CancelTaskResponse, key=idempotency_key, fenced=request.attempt > 0

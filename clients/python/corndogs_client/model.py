@@ -65,8 +65,13 @@ class DefaultAttempts(int):
     """A max_attempts value that the caller did not set explicitly, so the queue's default overrides it."""
 
 
+class _Origin:
+    # Not a field, so that it affects neither comparisons nor serialization.
+    __slots__ = ("_is_from_submit",)
+
+
 @dataclass(frozen=True, slots=True)
-class Task:
+class Task(_Origin):
     """A snapshot of a task at the time of the server's response. Timestamps are in UTC, with microsecond precision.
 
     Tests can construct one with only the fields they need.

@@ -106,7 +106,9 @@ def test_rate_limit_is_set_and_removed(app):
 @pytest.mark.parametrize("is_duplicate", [False, True])
 def test_a_submitters_task_cancels_in_any_state(app, is_duplicate):
     task = app.client.submit(Submit(app.name, unique_key="key"))
+    snapshot = app.client.get(task)
     claimed = app.client.claim(Claim(app.name))
+    assert app.client.cancel(snapshot) is None
     if is_duplicate:
         task = app.client.submit(Submit(app.name, unique_key="key"))
         app.client.fail(claimed, dead=True)

@@ -65,7 +65,7 @@ def _progress_of(message: pb.Progress) -> Progress:
     return Progress(message.done, message.total, message.text)
 
 
-def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = False) -> Task:
+def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = False, submitted: bool = False) -> Task:
     """Converts a task from a response. `payload` replaces one that the response omits."""
     made = _TaskDraft()
     made.uuid = message.uuid
@@ -94,6 +94,7 @@ def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = Fal
     made.progress = _progress_of(message.progress) if message.HasField("progress") else None
     made.run = message.run
     made.existing = existing
+    made._is_from_submit = submitted
     made.costs = _dict(message.costs)
     made.used = _dict(message.used)
     made.failed_attempts = message.failed_attempts

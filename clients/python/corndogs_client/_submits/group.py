@@ -122,12 +122,12 @@ class Submitter:
         """Returns the task, after further tries if the first one didn't succeed."""
         outcome = submit.outcome
         if isinstance(outcome, pb.SubmitResult) and _is_as_submitted(outcome.task):
-            return wire.task(outcome.task, payload=submit.request.payload)
+            return wire.task(outcome.task, payload=submit.request.payload, submitted=True)
         if not isinstance(outcome, pb.SubmitTaskResponse):
             failure = outcome if isinstance(outcome, Failure) else None
             outcome = pb.SubmitTaskResponse.FromString(await self._nodes.finish(self._call(submit), failure))
         payload = placeholder.payload(outcome.task, submit.request, submit.placeholder)
-        return wire.task(outcome.task, existing=outcome.existing, payload=payload)
+        return wire.task(outcome.task, existing=outcome.existing, payload=payload, submitted=True)
 
 
 def _is_as_submitted(task: pb.Task) -> bool:

@@ -152,7 +152,11 @@ class Nodes:
 
     def try_timeout_s(self, call: Call) -> float:
         """Returns the timeout of a call's next try. One node must not use up the whole retry period."""
-        return min(min(self._try_timeout_s, call.patience_s / 3) + call.wait_s, call.left_s())
+        return min(self._response_timeout_s(call) + call.wait_s, call.left_s())
+
+    def _response_timeout_s(self, call: Call) -> float:
+        # A third of a caller's short deadline would be too little for a slow link.
+        return min(self._try_timeout_s, max(call.patience_s / 3, min(self.retry_for_s / 3, 1)))
 
     async def _try(self, call: Call, caller: asyncio.AbstractEventLoop | None) -> bytes | Failure:
         while True:
@@ -174,7 +178,7 @@ class Nodes:
         if call.wait_s > 0 and self._silence.is_logged:
             # A long poll doesn't show whether the server has recovered; an empty request for counts returns
             # immediately.
-            await node.call("GetTaskStateCounts", b"", token, min(self._try_timeout_s, call.patience_s / 3))
+            await node.call("GetTaskStateCounts", b"", token, self._response_timeout_s(call))
             self._record_response(node.address)
         answer = await node.call(call.method, call.data, token + call.headers, self.try_timeout_s(call), call.wait_s)
         self._record_response(node.address)

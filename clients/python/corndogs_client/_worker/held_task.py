@@ -39,11 +39,10 @@ class Lease(Enum):
     SUSPENDING = auto()  # The server may end it at any moment, which is not a loss.
     SETTLED = auto()  # A suspension or the time limit has ended the attempt.
     LOST = auto()
-    EXPIRED = auto()  # Lost on this process's clock; the server may still accept a completion.
+    EXPIRED = auto()  # Given up by this process; the server may still hold it, and accept a completion.
 
 
 _ENDED = (State.REPORTING, State.DEFERRED)
-_LOST = (Lease.LOST, Lease.EXPIRED)
 
 
 class Owner(Protocol):
@@ -98,7 +97,7 @@ class HeldTask:
 
     @property
     def is_lost(self) -> bool:
-        return self.lease in _LOST
+        return self.lease in (Lease.LOST, Lease.EXPIRED)
 
     @property
     def is_coroutine(self) -> bool:
@@ -109,7 +108,7 @@ class HeldTask:
         """Returns whether the function may run. Must be called just before it starts."""
         with self._lock:
             now = event_loops.now()
-            if self.state in _ENDED or self.lease in _LOST or now >= self.until or now > self.start_by:
+            if self.state in _ENDED or self.is_lost or now >= self.until or now > self.start_by:
                 return False
             self.began, self.state = now, State.RUNNING
             return True
@@ -128,6 +127,14 @@ class HeldTask:
         if self.state not in _ENDED:
             self.state = State.REPORTING
             self._owner.ended(self, how)
+
+    def drop_stale_guard(self, act: pb.WorkAct) -> bool:
+        """Makes a completion depend only on its attempt once a timeout may have changed the task's state."""
+        is_expired = self.lease is Lease.EXPIRED or (self.lease is not Lease.LOST and event_loops.now() >= self.until)
+        if not is_expired or not act.complete.current_state:
+            return False
+        act.complete.queue = act.complete.current_state = ""
+        return True
 
     def unwind(self) -> None:
         """Limits how long the function keeps its slot, now that its return value no longer matters."""

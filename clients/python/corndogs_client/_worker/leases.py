@@ -190,6 +190,8 @@ class Leases:
 
     def _forget(self, held: HeldTask) -> None:
         del self._held[held.task.uuid, held.task.attempt]
+        if held.began and held.lease is Lease.EXPIRED:
+            self.session.stream.abandon(held)
         self.slots.remove(held)
         self.session.notify_free()
 

@@ -57,19 +57,17 @@ class Reporter:
             if held.is_lost:
                 raise errors.LeaseLost(f"lease lost while waiting for capacity: {error}", error._code)
             if self.full_notice.is_due():
-                what = (
-                    "the server has disk space"
-                    if error.reason == "disk_full"
-                    else "the queue has capacity for its next task"
-                )
+                is_disk = error.reason == "disk_full"
+                what = "the server has disk space" if is_disk else "the queue has capacity for its next task"
                 log.warning("task %s: finished, but held until %s: %s", held.task.uuid, what, error)
             if held.state is State.REPORTING:
                 held.state = State.DEFERRED
             return True
         # Finished work outlasts an outage of any length. A gateway may reject one particular request indefinitely.
-        is_outage = isinstance(error, errors.Unavailable) and act.WhichOneof("act") not in ("fail", "release")
-        if is_outage or (error.reason == "gateway" and event_loops.now() < held.until):
-            log.warning("%s: finished work is not confirmed yet; retrying: %s", held, error)
+        is_outage = isinstance(error, errors.Unavailable)
+        is_wanted = event_loops.now() < held.until or (is_outage and act.WhichOneof("act") not in ("fail", "release"))
+        if is_wanted and (is_outage or error.reason == "gateway"):
+            log.warning("%s: the outcome is not confirmed yet; retrying: %s", held, error)
             return True
         return False
 
@@ -84,9 +82,6 @@ class Reporter:
             )
         if used := held.used():
             getattr(act, act.WhichOneof("act") or "").used.update(used)
-        if held.lease is Lease.EXPIRED and act.HasField("complete"):
-            # A timeout changes the task's state. The attempt alone shows whether another worker has claimed it since.
-            act.complete.queue = act.complete.current_state = ""
 
         try:
             if not await self.deliver(held, act, sent) and not act.HasField("release"):
@@ -95,6 +90,7 @@ class Reporter:
             log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)
         except errors.CorndogsError as error:
             if not act.HasField("complete"):
+                held.lease = Lease.EXPIRED
                 log.warning("task %s: release failed; its lease will expire instead: %s", name, error)
             elif _is_full(error, act):
                 log.warning("task %s: finished, but released because the worker is shutting down: %s", name, error)
@@ -102,6 +98,5 @@ class Reporter:
             elif isinstance(error, errors.Unavailable):
                 log.error("task %s: completion not confirmed: %s", name, error)
             else:
-                await self.report(
-                    held, outcomes.failed(held, outcomes.Rejected(error) if is_permanent(error) else error)
-                )
+                why = outcomes.Rejected(error) if is_permanent(error) else error
+                await self.report(held, outcomes.failed(held, why))

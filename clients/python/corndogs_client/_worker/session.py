@@ -50,7 +50,10 @@ class Session:
             sent = self.stream.act(held, act, timeout_s)
         answer = None if sent is None else await sent
         if answer is None:
+            held.drop_stale_guard(act)
             answer = await self._call(held, act, timeout_s)
+        if answer.code == Code.NOT_FOUND and held.drop_stale_guard(act):
+            return await self.send(held, act, timeout_s)
         for warning in answer.warnings:
             self._warn_once(warning)
         if answer.code and answer.code != Code.NOT_FOUND:

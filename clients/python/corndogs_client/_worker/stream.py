@@ -36,6 +36,7 @@ _FINAL = {Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED}
 _UNREAD = {Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED, Code.INTERNAL}
 _REMIND_S = 300.0
 _MAX_OPERATIONS = 1000
+_MAX_ABANDONED = 10_000
 _MAX_MESSAGE_BYTES = 3 << 20
 _NO_RESPONSE = "timed out waiting for a response on the worker stream"
 
@@ -47,7 +48,7 @@ class _PendingOperation:
     """An operation that is waiting for its response."""
 
     def __init__(self, held: HeldTask, act: pb.WorkAct, until: float) -> None:
-        self.task = held.message
+        self.held = held
         self.act = act
         self.until = until
         self.rejections = 0
@@ -101,6 +102,7 @@ class Stream:
         self._headers = headers
         self._session = uuid.uuid4().hex
         self._pending: dict[int, _PendingOperation] = {}
+        self._abandoned: dict[tuple[str, int], None] = {}
         self._ids = itertools.count(1)
         self._unsent: list[pb.WorkAct] = []
         self._untranslated: list[_PendingOperation] | None = []
@@ -118,12 +120,14 @@ class Stream:
         """Keeps a stream open. Returns if the server doesn't support streams; raises if it rejects the worker at
         startup.
         """
-        tries = 0
+        tries, address = 0, ""
         try:
             while True:
                 connection = self._connection = self._nodes.open("Work", self._headers)
                 if connection is None:
                     return
+                if connection.address != address:
+                    address, self._server.legacy = connection.address, _legacy.Probe(self._nodes.call)
                 delay_s = 0.0
                 brought = is_refusal = False
                 try:
@@ -193,6 +197,7 @@ class Stream:
     def _hello(self) -> pb.WorkRequest:
         """Builds the first message: the tasks that this worker holds, and its claim."""
         held = [pb.WorkLease(uuid=held.task.uuid, attempt=held.task.attempt) for held in self._holder.held()]
+        held += [pb.WorkLease(uuid=name, attempt=attempt) for name, attempt in self._abandoned]
         return pb.WorkRequest(
             hello=pb.WorkHello(claim=self._server.claim, held=held, session=self._session),
             credit=self._credit,
@@ -211,12 +216,13 @@ class Stream:
                 await connection.write(request)
 
     def _enqueue(self, pending: _PendingOperation) -> None:
+        pending.held.drop_stale_guard(pending.act)
         if self._untranslated is not None and _legacy.needs_capabilities(pending.act):
             if not self._untranslated:
-                self._unsent.append(_legacy.prompt(next(self._ids), pending.task))
+                self._unsent.append(_legacy.prompt(next(self._ids), pending.held.message))
             self._untranslated.append(pending)
         else:
-            self._unsent.append(_legacy.translate(pending.act, pending.task, self._server.capabilities))
+            self._unsent.append(_legacy.translate(pending.act, pending.held.message, self._server.capabilities))
         self.wake_writer.set()
 
     def _next_operations(self) -> list[pb.WorkAct]:
@@ -239,15 +245,14 @@ class Stream:
                 self._enqueue(each)
 
         for answer in response.answers:
-            if (
-                answer.code in _MOVED
-                and (answer.reason or _legacy.reason(Code(answer.code), answer.message)) != "disk_full"
-            ):
+            code = answer.code
+            if code in _MOVED and (answer.reason or _legacy.reason(Code(code), answer.message)) != "disk_full":
                 stays = False
                 self._report_rejection(answer)
             elif (pending := self._pending.pop(answer.id, None)) and not pending.answer.done():
                 pending.answer.set_result(answer)
         for lease in response.lost:
+            self._abandoned.pop((lease.uuid, lease.attempt), None)
             self._holder.lose(lease.uuid, lease.attempt)
         for task in response.tasks:
             self._received += 1
@@ -282,6 +287,12 @@ class Stream:
             if now > pending.until and not pending.answer.done():
                 del self._pending[number]
                 pending.answer.set_exception(errors.Unavailable(_NO_RESPONSE, Code.DEADLINE_EXCEEDED))
+
+    def abandon(self, held: HeldTask) -> None:
+        """Lists an attempt as held until the server reports it lost. It would otherwise be delivered again."""
+        self._abandoned[held.task.uuid, held.task.attempt] = None
+        if len(self._abandoned) > _MAX_ABANDONED:
+            del self._abandoned[next(iter(self._abandoned))]
 
     def drain(self) -> None:
         """Asks the server to stop sending tasks."""

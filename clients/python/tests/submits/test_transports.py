@@ -14,8 +14,9 @@ from proxy import Proxy
 from servers import PATIENCE, free_ports
 
 from corndogs_client import Claim, Client, ResourceExhausted, Submit, SyncClient, Unavailable, _fork
+from corndogs_client._proto import corndogs_pb2 as pb
 from corndogs_client._status import Code, TransportFailed
-from corndogs_client._transport import async_nodes, gateway
+from corndogs_client._transport import async_nodes, gateway, nodes
 from corndogs_client._transport.http_node import HttpNode
 from corndogs_client._transport.http_sockets import BlockingSocket
 
@@ -129,3 +130,29 @@ def test_an_address_that_accepts_only_grpc_serves_an_async_client(app, shared_se
     with Gate(shared_server.port) as gate:
         drive(gate.grpc_address, lambda client: asyncio.gather(*(client.submit(Submit(app.name)) for _ in range(3))))
     assert [call.method for call in gate.calls] == ["SubmitEach"]
+
+
+@pytest.mark.parametrize("fault", ["cut", "timeout"])
+def test_a_lost_http_response_makes_no_second_task(app, shared_server, fault):
+    async def script(client):
+        await client.counts()
+        proxy.deaf, links = True, proxy.links
+        submit = asyncio.create_task(client.submit(Submit(app.name)))
+        await until(lambda: app.client.queue_counts(app.name).count, "the task")
+        await until(lambda: fault == "cut" or proxy.links > links, "the timeout")
+        proxy.cut()
+        await submit
+
+    with Proxy(shared_server.port) as proxy:
+        drive(proxy.address, script, try_timeout=SECOND)
+    assert app.client.queue_counts(app.name).count == 1
+
+
+def test_a_short_wait_for_a_result_leaves_time_for_a_slow_link(app, monkeypatch):
+    task = app.client.submit(Submit(app.name))
+    call = AsyncMock(return_value=pb.GetTaskResponse(task={"uuid": task.uuid}).SerializeToString())
+    monkeypatch.setattr(HttpNode, "call", call)
+    monkeypatch.setattr(nodes, "now", lambda: 0)
+    with pytest.raises(TimeoutError):
+        app.client.result(task, timeout=0 * SECOND)
+    assert call.call_args.args[3] == 1

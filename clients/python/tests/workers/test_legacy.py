@@ -1,12 +1,17 @@
 """The translation of operations for released servers."""
 
+import asyncio
+from unittest.mock import AsyncMock
+
 import pytest
 from driving import address, archived, drive, running, until
 from gate import Gate
+from proxy import Proxy
 
-from corndogs_client import Client, Submit, Worker, _legacy
+from corndogs_client import Client, CorndogsError, Submit, Worker, _legacy
 from corndogs_client._proto import corndogs_pb2 as pb
 from corndogs_client._runtime import event_loops
+from corndogs_client._status import Code
 
 
 @pytest.mark.parametrize(
@@ -58,3 +63,25 @@ def test_a_resent_failure_is_translated_for_the_new_node(server):
         drive(address(server), script)
     failures = [act.fail for act in gate.acts() if act.HasField("fail")]
     assert [(fail.HasField("fallback_backoff"), fail.retry_after) for fail in failures] == [(True, 0), (False, 1)]
+
+
+def test_a_probe_remembers_no_temporary_error():
+    call = AsyncMock(side_effect=[CorndogsError("why", code) for code in (Code.UNAVAILABLE, Code.UNIMPLEMENTED)])
+    probe = _legacy.Probe(call)
+    with pytest.raises(CorndogsError):
+        asyncio.run(probe.supports("steps", ()))
+    assert not any(asyncio.run(probe.supports("steps", ())) for _ in range(2))
+    assert call.call_count == 2
+
+
+def test_a_failover_forgets_what_the_last_node_supported(app, shared_server):
+    async def script(client):
+        async with running(worker := Worker(client, app.name, lambda job: None)):
+            server = worker._link.leases.session.server
+            await until(lambda: server.legacy.takes_further_tasks and not worker.held, "the task")
+            (one if one.is_used else other).close()
+            await until(lambda: not server.legacy.takes_further_tasks, "the failover")
+
+    app.client.submit(Submit(app.name))
+    with Proxy(shared_server.port) as one, Proxy(shared_server.port) as other:
+        drive([one.address, other.address], script)
