@@ -24,7 +24,7 @@ func (r *workerRun) reportOutcomes(known *handler, jobs []*Job, outcomes []outco
 				continue
 			}
 			// The lease may only be unconfirmed, so the server decides.
-			response := job.held.Send(ended.complete)
+			response := job.held.Complete(*ended.complete)
 			reports = append(reports, func() { r.awaitCompletion(job, response) })
 			// A next task may have to wait for queue capacity.
 			if completed++; ended.complete.NextTask != nil {

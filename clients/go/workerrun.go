@@ -162,6 +162,9 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate)
 	case <-overdue:
 	case <-r.abandoned.Done():
 	}
+	for _, job := range jobs {
+		job.held.Abandon()
+	}
 	if r.halted.Err() == nil {
 		jobs[0].Logger().Warn("handler is still running after its context ended; abandoning it")
 	}

@@ -51,6 +51,26 @@ def row_35_a_blocking_handler_fails_at_its_time_limit(trial):
     assert "time limit" in trial.ends(trial.submit(BLOCK, maxAttempts=1), "dead")["task"]["lastError"]
 
 
+def row_35_an_abandoned_attempt_is_not_delivered_again(trial):
+    def extend_only_on_the_server(request):
+        request.ClearField("acts")
+        if request.HasField("hello"):
+            request.hello.claim.override_timeout = 600
+        return request
+
+    gate = trial.gate()
+    gate.ask = extend_only_on_the_server
+    between = trial.proxy(gate.port)
+    worker = trial.worker(between.address, lease_s=2, time_limit_s=3, grace_s=600)
+    uuid = trial.submit({"do": "stay"})
+    worker.logs("still running")
+    worker.wait("begun", trial.submit())
+    before = len(gate.streams())
+    between.cut()
+    until(lambda: len(gate.streams()) > before, "the next hello")
+    assert uuid in [lease.uuid for lease in gate.streams()[before].hello.held]
+
+
 @needs("lifecycle")
 def row_36_a_duplicate_signal_keeps_the_grace_period(trial):
     worker = trial.worker(grace_s=600)
@@ -102,6 +122,19 @@ def row_40_a_result_after_the_grace_period_is_sent(trial):
     time.sleep(2)
     worker.begin("go")
     assert trial.result(uuid) == 7
+
+
+def row_40_a_result_outlasts_an_outage_longer_than_its_lease(trial):
+    between = trial.proxy()
+    worker = trial.worker(between.address, lease_s=2)
+    uuid = trial.submit(BLOCK, RETURN, retryBackoff=None)
+    worker.wait("begun", uuid)
+    between.close()
+    worker.do("go")
+    until(lambda: not trial.task(uuid).get("isInFlight"), "the timeout")
+    between.reopen()
+    assert trial.result(uuid) == 7
+    assert len(worker.of("begun")) == 1
 
 
 def row_40_a_result_after_an_unconfirmed_lease_is_sent(trial):

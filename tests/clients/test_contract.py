@@ -39,6 +39,7 @@ SLOW_ROWS = {
     # These wait for 5 s or more.
     rows_batches.row_50_a_partial_batch_keeps_its_leases_and_starts_after_linger,
     rows_faults.row_35_a_hung_handler_fails_at_its_time_limit_and_frees_its_slot,
+    rows_faults.row_35_an_abandoned_attempt_is_not_delivered_again,
     rows_faults.row_37_a_gateways_retry_after_is_honoured,
     rows_faults.row_40_a_result_after_an_unconfirmed_lease_is_sent,
     rows_calls.row_02_the_next_node_is_asked,

@@ -133,11 +133,7 @@ impl Probe {
         };
         let probe = || async {
             match client.read(request, NodeClient::get_steps).await {
-                Err(error)
-                    if error.is_temporary() || matches!(error, Error::Unavailable { .. }) =>
-                {
-                    Err(error)
-                }
+                Err(error) if !error.is_permanent() && !error.is_lost() => Err(error),
                 response => Ok(!response.is_err_and(|error| is_unsupported(&error))),
             }
         };

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
@@ -47,6 +48,9 @@ type HeldTask struct {
 	keeper *time.Timer
 	// Done once a lease that may have started long ago has been extended or lost.
 	confirmed sync.WaitGroup
+	// Whether the lease ran out on this process's clock before the server reported it as lost.
+	hasExpired atomic.Bool
+	onExpiry   atomic.Pointer[context.CancelFunc]
 
 	mu        sync.Mutex
 	expiresAt time.Time
@@ -106,6 +110,15 @@ func (l *Link) Holds() (int, <-chan struct{}) {
 		return 0, none
 	}
 	return len(l.held), l.emptied
+}
+
+// Abandon keeps the server from delivering this attempt again after a reconnect.
+func (h *HeldTask) Abandon() {
+	h.link.mu.Lock()
+	defer h.link.mu.Unlock()
+	if !h.link.hasNoStream {
+		h.link.abandoned[h.Task.Lease()] = true
+	}
 }
 
 func (h *HeldTask) lose() {
@@ -184,6 +197,11 @@ func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
 		}
 	}
 	if h.Context.Err() == nil {
+		interrupt := h.onExpiry.Load()
+		h.hasExpired.Store(ctx.Err() == context.DeadlineExceeded)
+		if interrupt != nil && h.hasExpired.Load() {
+			(*interrupt)()
+		}
 		h.lose()
 	}
 	return since

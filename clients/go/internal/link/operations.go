@@ -53,6 +53,32 @@ func (h *HeldTask) Send(operation wire.Operation) Response {
 	}
 }
 
+// Complete is like Send. Finished work outlasts an outage of any length, unless the task has been claimed again.
+func (h *HeldTask) Complete(complete wire.Complete) Response {
+	send := func() Response {
+		if h.hasExpired.Load() {
+			// A timeout changes the task's state, but only a claim changes its attempt.
+			complete.CurrentState = ""
+		}
+		return h.Send(&complete)
+	}
+	response := send()
+	return func(ctx context.Context) (wire.OperationResult, error) {
+		for ; ; response = send() {
+			// The expiry ends the wait, or else a reconnect would resend the stale state and claim the task again.
+			waiting, cancel := context.WithCancel(ctx)
+			h.onExpiry.Store(&cancel)
+			result, err := response(waiting)
+			cancel()
+			isOutage := wire.CodeOf(err) == wire.Unavailable && !wire.IsFull(err) && wire.ReasonOf(err) != wire.Gateway
+			isStale := err != nil && h.hasExpired.Load() && complete.CurrentState != ""
+			if !isStale && (!isOutage || h.link.draining.Err() != nil) {
+				return result, err
+			}
+		}
+	}
+}
+
 // End sends a failure or a release of the task in its current form. With needsState, it returns the resulting state.
 func (h *HeldTask) End(ctx context.Context, task *wire.Task, operation wire.Operation, needsState bool) (string, error) {
 	var result wire.OperationResult

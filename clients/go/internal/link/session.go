@@ -73,6 +73,8 @@ type Link struct {
 
 	mu   sync.Mutex
 	held map[wire.Lease]*HeldTask
+	// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
+	abandoned map[wire.Lease]bool
 	// Closed and replaced when the last task is freed.
 	emptied              chan struct{}
 	warned               map[string]bool
@@ -87,7 +89,7 @@ type Link struct {
 func New(to *nodes.Nodes, options Options) *Link {
 	l := &Link{
 		Options: options, nodes: to, claim: options.Claim, session: rand.Text(),
-		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(),
+		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(), abandoned: map[wire.Lease]bool{},
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
 	}
 	l.header = http.Header{

@@ -103,7 +103,8 @@ func (l *Link) hello(streamState *streamState) *wire.WorkRequest {
 	defer l.mu.Unlock()
 	l.unsent = slices.Sorted(maps.Keys(l.pending))
 	request := l.nextRequest(streamState)
-	request.Hello = &wire.Hello{Claim: l.claim, Held: slices.Collect(maps.Keys(l.held)), Session: l.session}
+	held := slices.AppendSeq(slices.Collect(maps.Keys(l.held)), maps.Keys(l.abandoned))
+	request.Hello = &wire.Hello{Claim: l.claim, Held: held, Session: l.session}
 	return request
 }
 
@@ -164,6 +165,7 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 	l.take(ctx, response.Tasks, arrivedAt, streamState.followsAnother && streamState.received == 0)
 	streamState.received += len(response.Tasks)
 	for _, lease := range response.Lost {
+		delete(l.abandoned, lease)
 		if held := l.held[lease]; held != nil {
 			held.lose()
 		}

@@ -170,6 +170,9 @@ impl Slots {
             tracing::warn!(
                 "a handler is still running after its time limit; aborting it and reusing its slot"
             );
+            for task in &batch {
+                self.session.abandon(task.job.task());
+            }
         }
     }
 }

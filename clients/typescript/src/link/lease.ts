@@ -59,6 +59,11 @@ export class Lease {
   readonly #startBy: number;
   #state: State = "over";
   #isLost = false;
+  /** Whether the lease ran out on this process's clock before the server reported it as lost. */
+  #hasExpired = false;
+  #isOverdue = false;
+  /** The latest completion request, which a reconnect encodes again. */
+  #completion: { uuid: string; currentState?: string } | undefined;
   /** The earliest time at which the lease expires. */
   #until: number;
   #extendAt: number;
@@ -104,10 +109,18 @@ export class Lease {
 
   /** Runs the periodic checks. The lease is considered lost if it would expire before the `next` check. */
   tick(time: number, next: number): void {
-    if (this.#isLost || this.#state === "completing" || (time >= this.#startBy && this.withdraw())) return;
-    if (next >= this.#until) this.lose("no server extended its lease in time");
+    if (this.#isLost) return;
+    this.#hasExpired = next >= this.#until;
+    this.#dropStaleState();
+    if (this.#state === "completing" || (time >= this.#startBy && this.withdraw())) return;
+    if (this.#hasExpired) this.lose("no server extended its lease in time");
     else if (time >= this.#extendAt) void this.extend();
     if (this.progress && time >= this.#reportAt && this.isActive) void this.#reportProgress(this.progress);
+  }
+
+  /** A timeout changes the task's state, but only a claim changes its attempt. */
+  #dropStaleState(): void {
+    if (this.#hasExpired && this.#completion) this.#completion.currentState = "";
   }
 
   /** Releases the task unless it has started. Returns whether it did. */
@@ -129,6 +142,7 @@ export class Lease {
   /** Enforces the time limit in this thread, since the handler may block its own. */
   limit(limitMs: number, fallback: wire.Fallback | undefined): void {
     this.#timeLimit = setTimeout(() => {
+      this.#isOverdue = true;
       const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
       if (!this.#isLost) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
       this.#owner.send({ kind: "abort", id: this.id, why: message, name: "TimeoutError" });
@@ -195,13 +209,14 @@ export class Lease {
     let error: CorndogsError | undefined;
     if (complete) error = await this.#complete(complete, fallback);
     else if (!this.#isLost) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
+    if (this.#isOverdue && (error || this.#isLost)) this.#owner.session.stream.abandon(this.task);
     this.#enter("over");
     if (error && (!this.#isLost || isFull(error)))
       this.#owner.log.warn(`${this}: the server did not confirm the outcome; the task may be delivered again: ${error.message}`);
   }
 
   async #complete(complete: wire.Complete, fallback: wire.Fallback | undefined): Promise<CorndogsError | undefined> {
-    const { error } = await this.#sendUntilItFits("complete", { ...complete, used: this.used });
+    const error = await this.#sendCompletion({ ...complete, used: this.used });
     if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
     if (!error || error.code === "unavailable" || error.code === "not_found" || error.reason === "lease_lost") return error;
 
@@ -210,6 +225,17 @@ export class Lease {
     if (await this.#fail({ message: truncate(error.message, 1024), retryAfter }, fallback)) return error;
     this.#owner.log.error(`${this}: failed because the server rejected its completion: ${error.message}`);
     return undefined;
+  }
+
+  /** Finished work outlasts an outage of any length, unless the task has been claimed again. */
+  async #sendCompletion(fields: object): Promise<CorndogsError | undefined> {
+    for (;;) {
+      const hadExpired = this.#hasExpired;
+      const { error } = await this.#sendUntilItFits("complete", fields);
+      const isOutage = error?.code === "unavailable" && !isFull(error) && error.reason !== "gateway";
+      if (isOutage && this.#owner.phase === "running") await sleep(FULL_FIRST_MS);
+      else if (!isLeaseLost(error) || hadExpired || !this.#hasExpired) return error;
+    }
   }
 
   #fail(fail: wire.Fail, { fallbackBackoff = {}, fallbackMaxAttempts }: wire.Fallback = {}): Promise<CorndogsError | undefined> {
@@ -242,6 +268,8 @@ export class Lease {
     const { uuid, queue, currentState, attempt } = this.task;
     const checksState = kind === "complete" || kind === "fail" || kind === "extend";
     const request = checksState ? { uuid, queue, currentState, attempt, ...fields } : { uuid, attempt, ...fields };
+    if (kind === "complete") this.#completion = request;
+    this.#dropStaleState();
     // The frequent operations are idempotent without a key, which the server would have to store.
     const isFrequent = kind === "extend" || kind === "saveStep" || (kind === "complete" && this.#state === "completing");
     return this.#owner.session.act({ kind, request, task: this.task, key: isFrequent ? undefined : randomUUID() }, until);

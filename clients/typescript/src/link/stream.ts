@@ -62,6 +62,8 @@ export class Stream {
   readonly #drained = new Latch();
   readonly #session = randomUUID();
   readonly #unanswered = new Map<number, Pending>();
+  /** Attempts whose handlers may still be running, until the server reports their leases as lost. */
+  readonly #abandoned = new Map<string, wire.Lease>();
   #unsent: number[] = [];
   #channel: Channel | undefined;
   #lastId = 0;
@@ -142,7 +144,8 @@ export class Stream {
     this.#unsent = [...this.#unanswered.keys()];
     this.#brought = 0;
     this.#credit = this.#owner.holder.capacity(this.#prefetch);
-    const hello = { claim: this.#owner.claim(), held: this.#owner.holder.held(), session: this.#session };
+    const held = [...this.#abandoned.values(), ...this.#owner.holder.held()];
+    const hello = { claim: this.#owner.claim(), held, session: this.#session };
     this.#send({ hello, credit: this.#credit, drain: this.#isDraining });
     return this.#channel;
   }
@@ -154,7 +157,10 @@ export class Stream {
       if (error && ["unavailable", "unknown"].includes(error.code) && error.reason !== "disk_full") this.reconnect(error.message);
       else this.#settle(Number(answer.id), error ? { error } : answer);
     }
-    for (const lease of lost) this.#owner.holder.lose(lease);
+    for (const lease of lost) {
+      this.#abandoned.delete(`${lease.uuid}/${lease.attempt}`);
+      this.#owner.holder.lose(lease);
+    }
     this.#brought += tasks.length;
     if (tasks.length > 0) this.#owner.holder.accept(tasks, false);
     if (isDrained) this.#drained.set();
@@ -165,6 +171,11 @@ export class Stream {
     this.#announceBy = undefined;
     this.#owner.announce(capabilities);
     this.flushSoon();
+  }
+
+  /** Keeps the server from delivering this attempt again after a reconnect. */
+  abandon({ uuid, attempt }: wire.Task): void {
+    if (this.#isRunning) this.#abandoned.set(`${uuid}/${attempt}`, { uuid, attempt });
   }
 
   reconnect(why: string): void {

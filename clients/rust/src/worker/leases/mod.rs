@@ -1,7 +1,7 @@
 //! Held tasks: their states, heartbeats and interruptions.
 
 use std::future::pending;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub struct HeldTask {
     state: watch::Sender<State>,
     /// Cancelled when the server reports the lease as lost, or has not confirmed it for its whole duration.
     lost: CancellationToken,
+    /// Whether the lease ran out on this process's clock before the server reported it as lost.
+    has_expired: AtomicBool,
     arrived: Instant,
     lease_start: Mutex<Instant>,
 }
@@ -73,6 +75,7 @@ impl HeldTask {
             task,
             state: watch::Sender::new(State::Waiting),
             lost,
+            has_expired: AtomicBool::new(false),
             arrived: Instant::now(),
             lease_start: Mutex::new(Instant::now()),
         }
@@ -229,6 +232,8 @@ impl HeldTask {
             sleep_until(next.min(end)).await;
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
+                self.has_expired.store(true, Ordering::Relaxed);
+                self.session.expire(&self.task);
                 return;
             }
             match Box::pin(self.extend_lease(left)).await {

@@ -1,5 +1,6 @@
 //! Reports what happened to a task. The server decides what follows.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use super::{HeldTask, State};
 use crate::convert::{to_s, truncate_utf8};
 use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
-use crate::proto::{ReleaseCause, ReleaseTaskRequest, RetryBackoff};
+use crate::proto::{CompleteTaskRequest, ReleaseCause, ReleaseTaskRequest, RetryBackoff};
 use crate::task_requests::complete_request;
 use crate::worker::handler::Fault;
 use crate::worker::job::Outcome;
@@ -19,6 +20,7 @@ use crate::{Error, Failure, Submit, Task, task_context};
 
 /// The maximum number of tasks that one completion submits.
 const MAX_NEXT_TASKS: usize = 1000;
+const RESEND_DELAY: Duration = Duration::from_millis(100);
 
 impl HeldTask {
     pub(super) async fn report(&self, outcome: Outcome) -> TaskEnd {
@@ -101,10 +103,31 @@ impl HeldTask {
         } else if count > 1 && !session.takes_further_tasks(&self.task).await? {
             "submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old".into()
         } else {
-            let sent = session.send_until(&self.task, Act::Complete(request), self.interrupted());
-            return sent.await.map(|_| TaskEnd::Completed);
+            return self.send_completion(request).await;
         };
         Err(Error::Invalid(problem))
+    }
+
+    /// Finished work outlasts an outage of any length, unless the task has been claimed again.
+    async fn send_completion(&self, mut request: CompleteTaskRequest) -> Result<TaskEnd, Error> {
+        let has_expired = || self.has_expired.load(Ordering::Relaxed);
+        loop {
+            if has_expired() {
+                // A timeout changes the task's state, but only a claim changes its attempt.
+                request.current_state.clear();
+            }
+            let (session, act) = (&self.session, Act::Complete(request.clone()));
+            let sent = session.send_until(&self.task, act, self.interrupted());
+            let Err(error) = sent.await else {
+                return Ok(TaskEnd::Completed);
+            };
+            let is_outage = matches!(error, Error::Unavailable { .. }) && !error.is_temporary();
+            if is_outage && !session.stopping.is_cancelled() {
+                tokio::time::sleep(RESEND_DELAY).await;
+            } else if !error.is_lost() || !has_expired() || request.current_state.is_empty() {
+                return Err(error);
+            }
+        }
     }
 
     pub(super) async fn report_fault(&self, fault: Fault) -> TaskEnd {

@@ -1,6 +1,6 @@
 //! A worker's connection to the cluster, which delivers tasks and carries operations: a stream, or else polling.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -73,6 +73,8 @@ struct State {
     takes_further_tasks: bool,
     /// By uuid and attempt, because a task's next attempt can arrive before the previous one has ended.
     held: HashMap<(Uuid, i64), CancellationToken>,
+    /// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
+    abandoned: HashSet<(Uuid, i64)>,
     /// The stream's operations, by id. One that is removed without a response continues as a unary call.
     pending: BTreeMap<i64, (Act, oneshot::Sender<WorkAnswer>)>,
     last_id: i64,
@@ -155,6 +157,27 @@ impl Session {
     pub fn forget(&self, task: &Task) {
         self.state().held.remove(&(task.uuid, task.attempt));
         self.changed.notify_one();
+    }
+
+    /// Keeps the server from delivering this attempt again after a reconnect.
+    pub fn abandon(&self, task: &Task) {
+        let mut state = self.state();
+        if state.transport != Transport::Polling {
+            state.abandoned.insert((task.uuid, task.attempt));
+        }
+    }
+
+    /// Makes a pending completion independent of the task's state. Otherwise it would be rejected after a reconnect,
+    /// and the same message would claim the task again.
+    pub fn expire(&self, task: &Task) {
+        let uuid = task.uuid.to_string();
+        for (act, _) in self.state().pending.values_mut() {
+            if let Act::Complete(request) = act
+                && (&request.uuid, request.attempt) == (&uuid, task.attempt)
+            {
+                request.current_state.clear();
+            }
+        }
     }
 
     fn set_capabilities(&self, capabilities: Vec<String>) {

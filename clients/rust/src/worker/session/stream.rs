@@ -40,7 +40,9 @@ impl Session {
         within: Duration,
     ) -> Option<Result<WorkAnswer, Error>> {
         let within = within.min(self.client.nodes.options().retry_for);
-        let Ok(answer) = timeout(within, self.enqueue(act)?).await else {
+        let (id, answer) = self.enqueue(act)?;
+        let Ok(answer) = timeout(within, answer).await else {
+            self.state().pending.remove(&id);
             return Some(Err(Error::Unavailable {
                 tries: 1,
                 elapsed: within,
@@ -54,7 +56,7 @@ impl Session {
         })
     }
 
-    fn enqueue(&self, act: &Act) -> Option<oneshot::Receiver<WorkAnswer>> {
+    fn enqueue(&self, act: &Act) -> Option<(i64, oneshot::Receiver<WorkAnswer>)> {
         let state = &mut *self.state();
         match state.transport {
             Transport::Polling => return None,
@@ -66,7 +68,7 @@ impl Session {
         let (reply, answer) = oneshot::channel();
         state.pending.insert(state.last_id, (act.clone(), reply));
         self.changed.notify_one();
-        Some(answer)
+        Some((state.last_id, answer))
     }
 
     /// Serves one stream, and returns why it ended. Resets `tries` if the node has responded.
@@ -132,9 +134,11 @@ impl Session {
             uuid: uuid.to_string(),
             attempt,
         };
+        let state = self.state();
+        let held = state.held.keys().chain(&state.abandoned);
         WorkHello {
             claim: Some(self.settings.claim.request.clone()),
-            held: self.state().held.keys().map(lease).collect(),
+            held: held.map(lease).collect(),
             session: self.name.clone(),
         }
     }
@@ -180,6 +184,7 @@ impl Session {
         state.takes_further_tasks |= response.takes_further_tasks;
         for lease in response.lost {
             let uuid = Uuid::try_parse(&lease.uuid).unwrap_or_default();
+            state.abandoned.remove(&(uuid, lease.attempt));
             if let Some(lost) = state.held.get(&(uuid, lease.attempt)) {
                 lost.cancel();
             }
