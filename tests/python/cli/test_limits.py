@@ -185,8 +185,10 @@ def test_a_program_pauses_a_limit(cli):
     cli.run("limit", "set", "maps", "-q", "routes")
     task = submit(cli, "routes", "--max-attempts", "1")
     report = '{"retry_after": "1h", "pause_limits": ["maps"], "not_tried": true}'
-    with work(cli, "routes", f"echo '{report}' > \"$CORNDOGS_TASK_REPORT\"; echo 429 >&2; exit 1"):
+    with work(cli, "routes", f"echo '{report}' > \"$CORNDOGS_TASK_REPORT\"; echo 429 >&2; exit 1") as worker:
         until(lambda: uses(cli, "maps")[""]["paused_until"])
+        worker.terminate()
+        assert b"0 completed, 1 failed" in worker.stderr.read()
     failed = cli.task("get-task", task)
     assert (failed["current_state"], failed["last_error"]) == ("submitted", "429")
 

@@ -279,6 +279,36 @@ def test_response_during_a_server_outage_is_recorded_without_redelivery(push: Pu
     assert push.submit() == push.next().headers["corndogs-task-uuid"]
 
 
+def test_outcome_whose_lease_ended_during_an_outage_is_logged(push: Push, server: Server) -> None:
+    push.listen()
+    worker = push.work("--lease", "10m")
+    uuid, request = push.submit(), push.next()
+    server.process.send_signal(signal.SIGSTOP)
+    request.respond(500)
+    push.wait_for_log("attempt 1 failed")
+    worker.send_signal(signal.SIGSTOP)
+    server.process.kill()
+    server.process.wait()
+    server.start_again()
+    push.cli.run("task", "cancel", uuid)
+    worker.send_signal(signal.SIGCONT)
+    push.wait_for_log("the outcome was not recorded")
+
+
+def test_worker_exits_after_its_role_is_revoked(start: Callable[..., Server], tmp_path: Path) -> None:
+    access = tmp_path / "access.toml"
+    access.write_text('[anybody]\nmay = [{ roles = ["submit", "work"], queues = ["q"] }]\n')
+    with contextlib.ExitStack() as stack:
+        push = Push(start("--access", str(access)), stack)
+        push.listen()
+        worker, uuid = push.work("--deadline", "1s"), push.submit()
+        push.next().respond()
+        push.wait_for(uuid, "completed")
+        access.write_text(access.read_text().replace(', "work"', ""))
+        assert worker.wait(PATIENCE) == 1
+        assert "UNAUTHENTICATED" in push.log.read_text().splitlines()[-1]
+
+
 def test_https_endpoint_needs_a_trusted_certificate(push: Push, tmp_path: Path) -> None:
     ca, tls = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     ca.issue_cert("127.0.0.1").configure_cert(tls)

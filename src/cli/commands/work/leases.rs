@@ -26,6 +26,9 @@ pub enum State {
     Unconfirmed,
     Ready,
     Running,
+    /// The handler is being stopped. The lease stays listed, because a server that still honors it would otherwise
+    /// deliver the same attempt again.
+    Lost,
     /// The outcome is not acknowledged yet. Only that acknowledgment ends this state.
     Reporting,
 }
@@ -57,6 +60,7 @@ pub struct Leases {
     last_id: i64,
     pub completed: u64,
     pub failed: u64,
+    pub untried: u64,
 }
 
 fn key(task: &Task) -> (String, i64) {
@@ -100,9 +104,12 @@ impl Leases {
 
     /// Queues the operation that ends an attempt, unless its lease is lost.
     pub fn finish(&mut self, task: &Rc<Task>, act: Act) {
-        if let Some(lease) = self.held.get_mut(&key(task)) {
-            lease.state = State::Reporting;
-            self.queue(task.clone(), act, Duration::ZERO);
+        match self.held.get_mut(&key(task)) {
+            Some(lease) if lease.state != State::Lost => {
+                lease.state = State::Reporting;
+                self.queue(task.clone(), act, Duration::ZERO);
+            }
+            _ => drop(self.held.remove(&key(task))),
         }
     }
 
@@ -114,12 +121,17 @@ impl Leases {
     }
 
     pub fn lose(&mut self, key: &(String, i64)) {
-        if let Some(lease) = self.held.get(key)
-            && lease.state != State::Reporting
-        {
-            let text = "the task was canceled or its lease was lost; aborting the attempt";
-            log(&lease.task, text);
-            self.held.remove(key);
+        let Some(lease) = self.held.get_mut(key) else {
+            return;
+        };
+        match lease.state {
+            State::Unconfirmed | State::Ready => drop(self.held.remove(key)),
+            State::Running => {
+                let text = "the task was canceled or its lease was lost; aborting the attempt";
+                log(&lease.task, text);
+                (lease.state, lease.interrupt) = (State::Lost, None);
+            }
+            State::Lost | State::Reporting => {}
         }
     }
 
@@ -141,7 +153,9 @@ impl Leases {
         for (key, lease) in &mut self.held {
             if lease.expires_at <= now + TICK && lease.state != State::Reporting {
                 expired.push(key.clone());
-            } else if lease.heartbeat_at.take_if(|at| *at <= now).is_some() {
+            } else if lease.state != State::Lost
+                && lease.heartbeat_at.take_if(|at| *at <= now).is_some()
+            {
                 due.push(lease.task.clone());
             }
         }
@@ -167,9 +181,15 @@ impl Leases {
             (Code::Ok, Act::Extend(_)) => return self.renew(&task, operation.send_at),
             (_, Act::Extend(_)) => return self.lose(&key(&task)),
             (Code::Ok, Act::Complete(_)) => self.completed += 1,
-            (Code::Ok, Act::Fail(fail)) => self.failed += u64::from(!fail.not_tried),
+            (Code::Ok, Act::Fail(fail)) if fail.not_tried => self.untried += 1,
+            (Code::Ok, Act::Fail(_)) => self.failed += 1,
             (Code::Ok, _) => {}
-            (Code::NotFound | Code::FailedPrecondition, _) if operation.is_resent => {}
+            (Code::NotFound | Code::FailedPrecondition, _) if operation.is_resent => {
+                log(
+                    &task,
+                    "the lease has ended; the outcome was not recorded, unless an earlier try succeeded",
+                );
+            }
             (_, act) => match amend(act, &task, answer, &error()) {
                 Some(act) => return self.queue(task, act, now),
                 None => log(&task, &format!("the outcome was not recorded: {}", error())),
@@ -309,7 +329,18 @@ mod tests {
         assert_eq!((11..40).flat_map(|at| sent(&mut leases, at)).count(), 1);
         assert!((&mut interrupt).now_or_never().is_none());
         leases.maintain(40 * SECOND);
-        assert!(interrupt.now_or_never().is_some() && leases.restart().is_empty());
+        assert!(interrupt.now_or_never().is_some());
+    }
+
+    #[test]
+    fn lost_attempt_is_not_started_again_while_its_handler_runs() {
+        let (mut leases, task, _) = started();
+        leases.maintain(30 * SECOND);
+        assert_eq!(leases.restart().len(), 1);
+        leases.hold(Task::clone(&task), 31 * SECOND, false);
+        assert!(leases.start_ready().is_empty());
+        leases.finish(&task, Act::Release(Default::default()));
+        assert!(sent(&mut leases, 32).is_empty() && leases.is_empty());
     }
 
     #[test]

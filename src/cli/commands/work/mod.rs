@@ -149,6 +149,8 @@ impl RunWorker {
         } else {
             let program = Program::new(self.command, address, self.time_limit, self.grace);
             worker::run(program, session, &mut leases, signals).await?;
+            // Unlike a throttled request, such a program has exited with an error.
+            leases.failed += leases.untried;
         }
         let (completed, failed) = (leases.completed, leases.failed);
         Ok(CommandOutput::from_text(String::new())

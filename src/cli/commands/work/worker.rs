@@ -38,7 +38,7 @@ pub async fn run(
                 leases.finish(&task, act);
             },
             level = signals.next() => {
-                (slots.count, is_forced) = (0, level == ShutdownLevel::Hurry);
+                (slots.count, is_forced) = (0, is_forced || level == ShutdownLevel::Hurry);
                 match is_forced {
                     true => leases.interrupt_all(),
                     false => log_tasks_in_flight(leases.uuids(State::Running).collect()),
@@ -47,7 +47,10 @@ pub async fn run(
             _ = ticks.tick() => connection = session.check_silence(clock::monotonic()),
             never = &mut maintenance => match never {},
         }
-        connection.or_else(|status| session.recover(&status))?;
+        if let Err(error) = connection.or_else(|status| session.recover(&status)) {
+            (result, slots.count, is_forced) = (Err(error), 0, true);
+            leases.interrupt_all();
+        }
 
         let (now, is_stopping) = (clock::monotonic(), slots.count == 0);
         leases.maintain(now);

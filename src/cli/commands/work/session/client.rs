@@ -146,6 +146,11 @@ impl Client {
     }
 }
 
+/// Whether tonic derived the error from an HTTP status, which only its message reveals.
+pub fn is_from_gateway(status: &Status) -> bool {
+    status.message().starts_with("grpc-status header missing")
+}
+
 pub fn reason(status: &Status) -> &str {
     let reason = status.metadata().get("corndogs-reason");
     let reason = reason.and_then(|reason| reason.to_str().ok());

@@ -61,6 +61,8 @@ struct History {
     open_claim: Option<(String, usize)>,
     /// Whether the server has ever responded.
     has_served: bool,
+    /// Since when the server has rejected every connection.
+    rejected_since: Option<Duration>,
     /// Zero unless the server is unavailable.
     backoff: Duration,
     warnings: BTreeSet<String>,
@@ -86,6 +88,8 @@ struct Link {
     draining_since: Option<Duration>,
     /// Whether pending operations are sent as individual calls, because one of them would end every stream.
     isolates: bool,
+    /// Whether the previous connection's token was rejected.
+    retries_token: bool,
 }
 
 impl Session {
@@ -254,7 +258,11 @@ impl Session {
         if announces || !response.capabilities.is_empty() {
             history.capabilities = std::mem::take(&mut response.capabilities);
         }
-        (history.has_served, history.open_claim) = (true, None);
+        (
+            history.has_served,
+            history.open_claim,
+            history.rejected_since,
+        ) = (true, None, None);
 
         for task in response.tasks.drain(..) {
             leases.hold(task, now, link.delivered < link.inherited);
@@ -284,7 +292,7 @@ impl Session {
     /// Schedules a new connection after an error.
     ///
     /// # Errors
-    /// If the server rejects a worker that it has never served.
+    /// If the server rejects a worker that it has never served, or keeps rejecting one for `--deadline`.
     pub fn recover(&mut self, status: &Status) -> Result<(), CommandError> {
         use Code::{DeadlineExceeded, Internal, ResourceExhausted, Unimplemented, Unknown};
         use Code::{InvalidArgument, PermissionDenied, Unauthenticated};
@@ -303,8 +311,23 @@ impl Session {
             self.close(Duration::ZERO);
             return Ok(());
         }
+        // After a token rotation, the file already contains a valid token.
+        if code == Unauthenticated && (self.link.heard_at.is_some() || !self.link.retries_token) {
+            self.close(BACKOFF_RANGE.0);
+            self.link.retries_token = true;
+            return Ok(());
+        }
         let is_rejected = is_response(&[InvalidArgument, PermissionDenied, Unauthenticated]);
-        if (is_rejected || is_unsupported) && !self.history.has_served {
+        let now = clock::monotonic();
+        let since = self.history.rejected_since.unwrap_or(now);
+        let is_revoked = is_rejected && !client::is_from_gateway(status);
+        self.history.rejected_since = is_revoked.then_some(since);
+        let is_fatal = match self.history.has_served {
+            true => is_revoked && now - since >= self.flags.deadline,
+            false => is_rejected || is_unsupported,
+        };
+        if is_fatal {
+            self.close(BACKOFF_RANGE.1);
             return Err(CommandError::Failed(error));
         }
 
@@ -318,7 +341,7 @@ impl Session {
         }
         self.history.backoff = (self.history.backoff * 2).clamp(BACKOFF_RANGE.0, BACKOFF_RANGE.1);
         self.close(self.history.backoff);
-        self.link.isolates = isolates;
+        (self.link.isolates, self.link.retries_token) = (isolates, code == Unauthenticated);
         Ok(())
     }
 
