@@ -101,13 +101,16 @@ impl HeldTask {
     }
 
     fn stop_waiting(&self, next: State) -> bool {
+        let mut was_waiting = false;
         self.state.send_if_modified(|state| {
-            let is_waiting = matches!(state, State::Waiting);
-            if is_waiting {
+            was_waiting = matches!(state, State::Waiting);
+            if was_waiting {
                 *state = next;
             }
-            is_waiting
-        })
+            // Tasks that the handler's thread wakes run later than others, which would split a batch's completions.
+            was_waiting && !matches!(state, State::Running)
+        });
+        was_waiting
     }
 
     pub fn is_running(&self) -> bool {
