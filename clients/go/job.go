@@ -79,7 +79,10 @@ func newJob(worker *Worker, task *wire.Task, journal *steps.Journal, report func
 // IsLastAttempt reports whether a failure now would make the task dead. Unlike [TaskInfo.Attempt], it counts only
 // failures.
 func (j *Job) IsLastAttempt() bool {
-	most := cmp.Or(j.Task.MaxAttempts, int(j.fallbackMaxAttempts))
+	most := j.Task.MaxAttempts
+	if j.task.RetryBackoff == nil {
+		most = cmp.Or(most, int(j.fallbackMaxAttempts))
+	}
 	return most > 0 && j.failures()+1 >= most
 }
 

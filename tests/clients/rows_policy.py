@@ -38,6 +38,9 @@ def row_62_declared_max_attempts_apply_to_a_task_without_any(trial):
     for uuid, last in {trial.submit(FAIL): [True], trial.submit(FAIL, maxAttempts=2): [False, True]}.items():
         assert int(trial.ends(uuid, "dead")["task"]["attempt"]) == len(last)
         assert [event["last"] for event in worker.of("begun", uuid)] == last
+    unlimited = trial.submit(FAIL, retryBackoff={"initial": 100})
+    assert until(lambda: tried(trial, unlimited, 1), "the failure")["currentState"] == "submitted"
+    assert [event["last"] for event in worker.of("begun", unlimited)] == [False]
 
 
 @needs("release")

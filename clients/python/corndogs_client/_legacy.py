@@ -58,7 +58,8 @@ def translate(act: pb.WorkAct, task: pb.Task, capabilities: Collection[str]) -> 
 
     older = pb.WorkAct(id=act.id, fail=act.fail)
     fail = older.fail
-    if not task.max_attempts and not fail.not_tried and 0 < fail.fallback_max_attempts <= task.failed_attempts + 1:
+    has_policy = task.max_attempts or task.HasField("retry_backoff")
+    if not has_policy and not fail.not_tried and 0 < fail.fallback_max_attempts <= task.failed_attempts + 1:
         fail.retry_after = -1
         fail.ClearField("pause_limits")
     elif fail.HasField("fallback_backoff") and (fail.pause_limits or not task.HasField("retry_backoff")):

@@ -40,7 +40,8 @@ class Job(Steps, Generic[T]):
         failures = self.task.failed_attempts
         if failures and self._journal().has_saved:
             failures = 0
-        return 0 < (self.task.max_attempts or self._fallback_max_attempts) <= failures + 1
+        fallback = self._fallback_max_attempts if self.task.retry_backoff is None else 0
+        return 0 < (self.task.max_attempts or fallback) <= failures + 1
 
     @property
     def cancelled(self) -> bool:

@@ -85,7 +85,8 @@ pub async fn emulate(client: &Client, task: &Task, act: Act) -> Result<Task, Err
 fn apply_fallbacks(task: &Task, mut failure: FailTaskRequest) -> FailTaskRequest {
     let backoff = failure.fallback_backoff.take();
     let max_attempts = std::mem::take(&mut failure.fallback_max_attempts);
-    let is_last = task.max_attempts == 0 && (1..=task.failed_attempts + 1).contains(&max_attempts);
+    let has_policy = task.max_attempts > 0 || task.retry_backoff.is_some();
+    let is_last = !has_policy && (1..=task.failed_attempts + 1).contains(&max_attempts);
 
     if is_last && !failure.not_tried {
         failure.retry_after = NO_RETRY;

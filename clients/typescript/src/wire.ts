@@ -162,8 +162,8 @@ export interface Answer {
 }
 
 /** Whether a failure of the running attempt makes the task dead. */
-export function isLastAttempt({ maxAttempts, failedAttempts = 0 }: Task, fallbackMaxAttempts = Infinity): boolean {
-  return Number(failedAttempts) + 1 >= (Number(maxAttempts) || fallbackMaxAttempts);
+export function isLastAttempt({ maxAttempts, retryBackoff, failedAttempts = 0 }: Task, fallbackMaxAttempts = Infinity): boolean {
+  return Number(failedAttempts) + 1 >= (Number(maxAttempts) || (retryBackoff ? Infinity : fallbackMaxAttempts));
 }
 
 /** Converts nanoseconds since 1970 to a `Date`; 0 becomes `undefined`. */

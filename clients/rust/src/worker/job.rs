@@ -70,7 +70,7 @@ impl Job {
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         let max_attempts = match self.task.max_attempts {
-            0 => self.fallback_max_attempts,
+            0 if self.task.retry_backoff.is_none() => self.fallback_max_attempts,
             own => own,
         };
         (1..=self.failures() + 1).contains(&max_attempts)

@@ -173,10 +173,8 @@ impl Worker {
         self
     }
 
-    /// How many attempts may fail before a task is dead, if neither its submit nor its queue specified a maximum.
-    ///
-    /// A worker can't distinguish such tasks from those submitted with unlimited attempts. For those too,
-    /// [`Job::is_last_attempt`] uses this maximum, and it is enforced before cluster version 6.
+    /// How many attempts may fail before a task is dead, if neither its submit nor its queue specified a maximum or a
+    /// backoff.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.settings.max_attempts = attempts;
         self

@@ -70,8 +70,9 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
 /// The task's own policy, completed by the worker's fallbacks.
 fn retry_policy(view: &impl View, task: &Task, fail: &Fail) -> RetryPolicy {
     let mut policy = RetryPolicy::of(task);
-    if view.has(version::RETRY_FALLBACKS) {
-        policy.backoff = policy.backoff.or(fail.fallback_backoff.map(Into::into));
+    // A backoff without a maximum means unlimited attempts, also in tasks that were stored before version 6.
+    if view.has(version::RETRY_FALLBACKS) && policy.backoff.is_none() {
+        policy.backoff = fail.fallback_backoff.map(Into::into);
         if policy.max_attempts == 0 && !task.extras.has_unlimited_attempts {
             policy.max_attempts = fail.fallback_max_attempts;
         }
