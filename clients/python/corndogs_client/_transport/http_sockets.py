@@ -95,6 +95,11 @@ class AsyncSocket(BlockingSocket):
             with suppress(ConnectionError):
                 await loop.sock_sendall(self._socket, request)
             return await ResponseReader(self._receive).read()
+        except OSError as error:
+            # A response that arrives after the abort resets the connection, which must not pass for a stale one.
+            if self.is_aborted:
+                raise TimeoutError from error
+            raise
         finally:
             timer.cancel()
 
