@@ -18,7 +18,7 @@ from corndogs_client._proto import corndogs_pb2 as pb
 from corndogs_client._status import Code, TransportFailed
 from corndogs_client._transport import async_nodes, gateway, nodes
 from corndogs_client._transport.http_node import HttpNode
-from corndogs_client._transport.http_sockets import BlockingSocket
+from corndogs_client._transport.http_sockets import AsyncSocket, BlockingSocket
 
 GRPC = {"channel_options": [("grpc.primary_user_agent", "test")]}
 
@@ -156,3 +156,19 @@ def test_a_short_wait_for_a_result_leaves_time_for_a_slow_link(app, monkeypatch)
     with pytest.raises(TimeoutError):
         app.client.result(task, timeout=0 * SECOND)
     assert call.call_args.args[3] == 1
+
+
+def test_a_reset_after_a_timeout_is_still_a_timeout():
+    class AnsweredLate(AsyncSocket):
+        def abort(self):
+            super().abort()
+            with listener.accept()[0] as peer:
+                peer.sendall(b"HTTP/1.1 499")
+
+    async def call():
+        connection = AnsweredLate()
+        await connection.connect(f"127.0.0.1:{listener.getsockname()[1]}", None, 30)
+        await connection.exchange(b"POST", 0.01)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, pytest.raises(TimeoutError):
+        asyncio.run(call())
