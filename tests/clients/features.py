@@ -7,13 +7,13 @@ FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit
 CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues"}
 """What a row may need of the server. Released servers announce none of them."""
 
-IS_RELEASED_SERVER = os.environ.get("CORNDOGS_CONTRACT_SERVER") == "released"
+IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 # The client libraries have all features.
 _WORKER_FEATURES = {
     "cli": FEATURES - {"library"},
-    "external": set(os.environ.get("CORNDOGS_CONTRACT_FEATURES", "stream").split()),
+    "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }
-assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_CONTRACT_FEATURES may contain only {sorted(FEATURES)}"
+assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_TEST_FEATURES may contain only {sorted(FEATURES)}"
 
 
 def needs(*names: str) -> Callable:

@@ -34,9 +34,9 @@ ADAPTERS = {
 """The program for each client, which speaks as the README says."""
 WORKERS = {**ADAPTERS, "cli": [sys.executable, str(HERE / "adapters" / "cli.py"), BINARY]}
 """The same, and the adapters that are only workers."""
-if EXTERNAL := os.environ.get("CORNDOGS_CONTRACT_ADAPTER"):
+if EXTERNAL := os.environ.get("CORNDOGS_TEST_ADAPTER"):
     WORKERS["external"] = shlex.split(EXTERNAL)
-BY_CONNECT = {"go", "typescript"} | (set() if os.environ.get("CORNDOGS_CONTRACT_GRPC") else {"external"})
+BY_CONNECT = {"go", "typescript"} | (set() if os.environ.get("CORNDOGS_TEST_GRPC") else {"external"})
 """The clients that speak JSON, and no gRPC."""
 
 # Generous, since the machine may be busy; a test that waits for a span says so itself.
