@@ -125,6 +125,8 @@ async fn serve(
     // From here on, SIGHUP doesn't terminate the process, even before `reload_on_sighup::run` handles it.
     let _hangups = signal(SignalKind::hangup());
     background::spawn(systemd::feed_watchdog());
+    // One listener for startup and serving: a signal between two listeners would be lost.
+    let mut shutdown = std::pin::pin!(shutdown_signal());
     // A shutdown signal during startup needs no clean-up: no call is in flight, and the log holds everything.
     let RunningServer {
         mut calls,
@@ -134,13 +136,13 @@ async fn serve(
     } = tokio::select! {
         started = start(config, threads, fetch) => started?,
         never = systemd::extend_start_timeout() => match never {},
-        () = shutdown_signal() => return Ok(()),
+        () = &mut shutdown => return Ok(()),
     };
     tracing::info!(address = %config.listen, tls = config.tls.is_some(), http = %config.http_listen, "listening");
     greet(&config);
     systemd::notify("READY=1");
     let told = async {
-        shutdown_signal().await;
+        shutdown.await;
         systemd::notify("STOPPING=1");
         tracing::info!("graceful shutdown started; finishing calls in flight");
         // Calls are still served during the transfer, so that the change of leader loses no response.
