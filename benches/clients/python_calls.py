@@ -22,6 +22,7 @@ sys.path[:0] = [str(ROOT / "clients" / "python"), str(ROOT / "tests" / "python" 
 from servers import Server
 
 from corndogs_client import Client, Submit, SyncClient
+from corndogs_client._submits import coroutines
 from corndogs_client._transport.http_node import HttpNode
 from corndogs_client._transport.node import path
 
@@ -60,12 +61,18 @@ def concurrent(address: str, callers: int, **options: Any) -> int:
     return callers * SUBMITS_PER_CALLER
 
 
+def without_splitting(address: str) -> int:
+    with patch.object(coroutines, "_MIN_SUBMITS_TO_SPLIT", sys.maxsize):
+        return concurrent(address, 64)
+
+
 CASES: dict[str, Callable[[str], int]] = {
     "blocking": blocking,
     "blocking, with http.client": with_http_client,
     "1 coroutine": lambda address: concurrent(address, 1),
     "1 coroutine, with gRPC": lambda address: concurrent(address, 1, channel_options=[("grpc.enable_retries", 0)]),
     "64 coroutines": lambda address: concurrent(address, 64),
+    "64 coroutines, without splitting": without_splitting,
 }
 
 

@@ -1,4 +1,4 @@
-// Compares the TypeScript client with its own HTTP/1.1 code and with node:http, in alternating rounds.
+// Compares the TypeScript client with and without each of its fast paths, in alternating rounds.
 //
 // clients/typescript/build.sh && CORNDOGS_BIN=target/release/corndogs node benches/clients/typescript_transport.mjs [ROUNDS]
 
@@ -26,6 +26,13 @@ export function socketPool() {
 }`;
 const COMPARISONS = [
   { name: "with node:http", callers: 1, submits: 1000, file: "socket-pool.js", edit: () => NODE_HTTP },
+  {
+    name: "without splitting",
+    callers: 64,
+    submits: 6400,
+    file: "shared-submits.js",
+    edit: (code) => code.replace(/(MIN_SUBMITS_TO_SPLIT =) \d+/, "$1 Infinity"),
+  },
 ];
 
 /** Loads a copy of the package, optionally with one file edited, and returns a function that submits a task. */

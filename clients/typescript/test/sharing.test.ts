@@ -55,6 +55,14 @@ test("concurrent submits share messages of bounded size, and a lone one does not
   assert.deepEqual(sizes.sort(), [2, 4]);
 });
 
+test("many callers use two messages, so that the client and the server can work at the same time", async (t) => {
+  const { sizes, submitAll } = await behindProxy(t);
+  await submitAll(31);
+  assert.deepEqual(sizes.splice(0), [31]);
+  await submitAll(65);
+  assert.deepEqual(sizes.sort(), [32, 33]);
+});
+
 test("each submit keeps its own error, key and existing task", async (t) => {
   const { client, task, waiting } = await behindProxy(t);
   const { uuid } = await client.submit(task, { n: 0 }, { unique: "key" });

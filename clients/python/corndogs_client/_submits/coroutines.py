@@ -8,6 +8,9 @@ from .._transport.nodes import Nodes
 from ..model import Task
 from .group import Group, Pending, Submitter
 
+# Fewer submits are not split, since a message costs as much as about ten of them.
+_MIN_SUBMITS_TO_SPLIT = 32
+
 
 class _LoopGroup(Group["asyncio.Future[None]"]):
     sending: "asyncio.Task[None]"
@@ -72,9 +75,14 @@ class AsyncSubmitter(Submitter):
         self._unfinished.discard(group)
         if loop.is_closed():
             return
-        for submit in group.submits:
-            if not submit.waiter.done():
-                submit.waiter.set_result(None)
+        submits = group.submits
+        if self._unfinished or len(submits) < _MIN_SUBMITS_TO_SPLIT:
+            _wake(submits)
+        else:
+            # If all callers shared their next message too, the client and the server would take turns. Half of them
+            # resume one iteration later, so that the server works on one message while the client builds the other.
+            _wake(submits[: len(submits) // 2])
+            loop.call_soon(_wake, submits)
 
     def _seal(self, loop: asyncio.AbstractEventLoop, group: _LoopGroup) -> None:
         if self._open.get(loop) is group:
@@ -92,3 +100,9 @@ class AsyncSubmitter(Submitter):
         for group in self._unfinished.copy():
             if group.submits[0].waiter.get_loop() is loop:
                 self._cancel(loop, group)
+
+
+def _wake(submits: "list[Pending[asyncio.Future[None]]]") -> None:
+    for submit in submits:
+        if not submit.waiter.done():
+            submit.waiter.set_result(None)

@@ -51,6 +51,21 @@ def test_a_message_has_at_most_100_submits_in_call_order(gate, queue):
     assert sent == [list(range(100)), list(range(100, 130))]
 
 
+def test_many_callers_resume_in_two_groups_so_that_client_and_server_overlap(gate, queue):
+    async def script(client):
+        async def submit_twice():
+            await client.submit(Submit(queue))
+            await client.submit(Submit(queue))
+
+        await asyncio.gather(*(submit_twice() for _ in range(31)))
+        assert sizes(gate) == [31, 31]
+        gate.calls.clear()
+        await asyncio.gather(*(submit_twice() for _ in range(65)))
+        assert sizes(gate) == [32, 33, 65]
+
+    drive(gate.address, script, **PATIENT)
+
+
 def test_messages_stay_small_and_a_large_submit_goes_alone(gate, queue):
     async def script(client):
         await asyncio.gather(*(client.submit(Submit(queue, "x" * size)) for size in [300_000, *[60_000] * 6]))

@@ -6,6 +6,8 @@ import { rejectionOf } from "../http.js";
 import type * as wire from "../wire.js";
 
 const MAX_SUBMITS = 100;
+/** Fewer submits are not split, since a message costs as much as about ten of them. */
+const MIN_SUBMITS_TO_SPLIT = 32;
 /** In characters of JSON. Even at three bytes each, a message stays below nginx's limit of 1 MiB. */
 const MAX_MESSAGE_LENGTH = 256 << 10;
 const MAX_SUBMIT_LENGTH = 64 << 10;
@@ -115,14 +117,22 @@ export class SharedSubmits {
 
   #take(): Waiting[] {
     const message: Waiting[] = [];
+    const most = this.#messageSize();
     let length = 0;
     for (const waiting of this.#waiting) {
       length += waiting.call.body.length;
-      if (message.length === MAX_SUBMITS || length > MAX_MESSAGE_LENGTH) break;
+      if (message.length === most || length > MAX_MESSAGE_LENGTH) break;
       message.push(waiting);
       this.#waiting.delete(waiting);
     }
     return message;
+  }
+
+  /** With all callers in one message, the client and the server would take turns. With two, they work at the same time. */
+  #messageSize(): number {
+    const { size } = this.#waiting;
+    const isSplit = this.#inFlight === 0 && size >= MIN_SUBMITS_TO_SPLIT && size <= MAX_SUBMITS;
+    return isSplit ? Math.ceil(size / 2) : MAX_SUBMITS;
   }
 
   async #try(message: Waiting[]): Promise<(Tried | undefined)[]> {
