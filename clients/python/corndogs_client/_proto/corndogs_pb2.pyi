@@ -41,7 +41,7 @@ RELEASE_CAUSE_UNKNOWN_FUNCTION: ReleaseCause
 RELEASE_CAUSE_INVALID_ARGUMENTS: ReleaseCause
 
 class Task(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -91,6 +91,7 @@ class Task(_message.Message):
     USED_FIELD_NUMBER: _ClassVar[int]
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     STEP_COUNT_FIELD_NUMBER: _ClassVar[int]
+    IS_CANCELING_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -119,7 +120,8 @@ class Task(_message.Message):
     used: _containers.ScalarMap[str, int]
     failed_attempts: int
     step_count: int
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ...) -> None: ...
+    is_canceling: bool
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ...) -> None: ...
 
 class Join(_message.Message):
     __slots__ = ("parts", "left", "is_held_back", "if_part_fails")
@@ -295,7 +297,7 @@ class UpdateTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used")
+    __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used", "read_signals")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -312,6 +314,7 @@ class CompleteTaskRequest(_message.Message):
     RESULT_MISSING_FIELD_NUMBER: _ClassVar[int]
     FURTHER_TASKS_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
+    READ_SIGNALS_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -321,7 +324,8 @@ class CompleteTaskRequest(_message.Message):
     result_missing: str
     further_tasks: _containers.RepeatedCompositeFieldContainer[SubmitTaskRequest]
     used: _containers.ScalarMap[str, int]
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    read_signals: _steps_pb2.ReadSignals
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ..., read_signals: _Optional[_Union[_steps_pb2.ReadSignals, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskResponse(_message.Message):
     __slots__ = ("task", "next_task", "code", "message", "warnings", "reason")
@@ -340,16 +344,18 @@ class CompleteTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "force")
     UUID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CURRENT_STATE_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
     attempt: int
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ...) -> None: ...
+    force: bool
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., force: bool = ...) -> None: ...
 
 class CancelTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -558,7 +564,7 @@ class CompleteTasksResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CompleteTaskResponse, _Mapping]]] = ...) -> None: ...
 
 class FailTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts", "failed_step")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -578,6 +584,7 @@ class FailTaskRequest(_message.Message):
     ERROR_DETAILS_FIELD_NUMBER: _ClassVar[int]
     FALLBACK_BACKOFF_FIELD_NUMBER: _ClassVar[int]
     FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_STEP_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -590,7 +597,8 @@ class FailTaskRequest(_message.Message):
     error_details: ErrorDetails
     fallback_backoff: _queues_pb2.RetryBackoff
     fallback_max_attempts: int
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ...) -> None: ...
+    failed_step: str
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., failed_step: _Optional[str] = ...) -> None: ...
 
 class ReleaseTaskRequest(_message.Message):
     __slots__ = ("uuid", "attempt", "has_begun", "used", "cause", "message")
@@ -634,7 +642,7 @@ class ErrorDetails(_message.Message):
     def __init__(self, error_type: _Optional[str] = ..., location: _Optional[str] = ..., stack_trace: _Optional[str] = ...) -> None: ...
 
 class SuspendTaskRequest(_message.Message):
-    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used")
+    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used", "caught", "keeps_lease", "progress")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -647,24 +655,38 @@ class SuspendTaskRequest(_message.Message):
     WAITS_FIELD_NUMBER: _ClassVar[int]
     WAIT_FOR_ALL_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
+    CAUGHT_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_LEASE_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
     waits: _containers.RepeatedCompositeFieldContainer[Wait]
     wait_for_all: bool
     used: _containers.ScalarMap[str, int]
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    caught: _containers.RepeatedCompositeFieldContainer[_steps_pb2.CaughtError]
+    keeps_lease: bool
+    progress: Progress
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ..., caught: _Optional[_Iterable[_Union[_steps_pb2.CaughtError, _Mapping]]] = ..., keeps_lease: bool = ..., progress: _Optional[_Union[Progress, _Mapping]] = ...) -> None: ...
 
 class Wait(_message.Message):
-    __slots__ = ("name", "timeout", "child", "is_sleep")
+    __slots__ = ("name", "timeout", "child", "is_sleep", "topic", "cancel_child", "on_cancel", "has_own_priority")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     CHILD_FIELD_NUMBER: _ClassVar[int]
     IS_SLEEP_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_CHILD_FIELD_NUMBER: _ClassVar[int]
+    ON_CANCEL_FIELD_NUMBER: _ClassVar[int]
+    HAS_OWN_PRIORITY_FIELD_NUMBER: _ClassVar[int]
     name: str
     timeout: int
     child: SubmitTaskRequest
     is_sleep: bool
-    def __init__(self, name: _Optional[str] = ..., timeout: _Optional[int] = ..., child: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., is_sleep: bool = ...) -> None: ...
+    topic: str
+    cancel_child: str
+    on_cancel: _steps_pb2.OnCancel
+    has_own_priority: bool
+    def __init__(self, name: _Optional[str] = ..., timeout: _Optional[int] = ..., child: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., is_sleep: bool = ..., topic: _Optional[str] = ..., cancel_child: _Optional[str] = ..., on_cancel: _Optional[_Union[_steps_pb2.OnCancel, str]] = ..., has_own_priority: bool = ...) -> None: ...
 
 class SuspendTaskResponse(_message.Message):
     __slots__ = ("task", "suspended", "steps")
@@ -675,6 +697,36 @@ class SuspendTaskResponse(_message.Message):
     suspended: bool
     steps: _containers.RepeatedCompositeFieldContainer[_steps_pb2.Step]
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., suspended: bool = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ...) -> None: ...
+
+class SendMessageRequest(_message.Message):
+    __slots__ = ("uuid", "queue", "unique_key", "submit", "topic", "value")
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
+    SUBMIT_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    uuid: str
+    queue: str
+    unique_key: str
+    submit: SubmitTaskRequest
+    topic: str
+    value: bytes
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., unique_key: _Optional[str] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., topic: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+
+class SendMessageResponse(_message.Message):
+    __slots__ = ("uuid", "queue", "unique_key", "message_id", "submitted")
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_FIELD_NUMBER: _ClassVar[int]
+    uuid: str
+    queue: str
+    unique_key: str
+    message_id: str
+    submitted: bool
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., unique_key: _Optional[str] = ..., message_id: _Optional[str] = ..., submitted: bool = ...) -> None: ...
 
 class FailTaskResponse(_message.Message):
     __slots__ = ("task", "warnings")
@@ -765,7 +817,7 @@ class WorkLease(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class WorkAct(_message.Message):
-    __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "save_step", "suspend", "release", "key")
+    __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "save_step", "suspend", "release", "begin_step", "key")
     ID_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     COMPLETE_FIELD_NUMBER: _ClassVar[int]
@@ -776,6 +828,7 @@ class WorkAct(_message.Message):
     SAVE_STEP_FIELD_NUMBER: _ClassVar[int]
     SUSPEND_FIELD_NUMBER: _ClassVar[int]
     RELEASE_FIELD_NUMBER: _ClassVar[int]
+    BEGIN_STEP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     id: int
     submit: SubmitTaskRequest
@@ -787,8 +840,9 @@ class WorkAct(_message.Message):
     save_step: _steps_pb2.SaveStepRequest
     suspend: SuspendTaskRequest
     release: ReleaseTaskRequest
+    begin_step: _steps_pb2.BeginStepRequest
     key: str
-    def __init__(self, id: _Optional[int] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., complete: _Optional[_Union[CompleteTaskRequest, _Mapping]] = ..., fail: _Optional[_Union[FailTaskRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendTaskRequest, _Mapping]] = ..., update: _Optional[_Union[UpdateTaskRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., save_step: _Optional[_Union[_steps_pb2.SaveStepRequest, _Mapping]] = ..., suspend: _Optional[_Union[SuspendTaskRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseTaskRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., complete: _Optional[_Union[CompleteTaskRequest, _Mapping]] = ..., fail: _Optional[_Union[FailTaskRequest, _Mapping]] = ..., extend: _Optional[_Union[ExtendTaskRequest, _Mapping]] = ..., update: _Optional[_Union[UpdateTaskRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelTaskRequest, _Mapping]] = ..., save_step: _Optional[_Union[_steps_pb2.SaveStepRequest, _Mapping]] = ..., suspend: _Optional[_Union[SuspendTaskRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseTaskRequest, _Mapping]] = ..., begin_step: _Optional[_Union[_steps_pb2.BeginStepRequest, _Mapping]] = ..., key: _Optional[str] = ...) -> None: ...
 
 class WorkResponse(_message.Message):
     __slots__ = ("tasks", "answers", "lost", "is_drained", "is_leaving", "takes_further_tasks", "capabilities")
@@ -809,7 +863,7 @@ class WorkResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[WorkLease, _Mapping]]] = ..., is_drained: bool = ..., is_leaving: bool = ..., takes_further_tasks: bool = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
-    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended", "reason", "state")
+    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended", "reason", "state", "is_canceling")
     ID_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -819,6 +873,7 @@ class WorkAnswer(_message.Message):
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
+    IS_CANCELING_FIELD_NUMBER: _ClassVar[int]
     id: int
     code: int
     message: str
@@ -828,4 +883,5 @@ class WorkAnswer(_message.Message):
     suspended: bool
     reason: str
     state: str
-    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ..., reason: _Optional[str] = ..., state: _Optional[str] = ...) -> None: ...
+    is_canceling: bool
+    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ..., reason: _Optional[str] = ..., state: _Optional[str] = ..., is_canceling: bool = ...) -> None: ...

@@ -117,12 +117,14 @@ class RunTask(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., state: _Optional[str] = ..., worker: _Optional[str] = ..., since: _Optional[int] = ..., is_in_flight: bool = ..., ended: _Optional[int] = ...) -> None: ...
 
 class CancelRunRequest(_message.Message):
-    __slots__ = ("run", "undo")
+    __slots__ = ("run", "undo", "force")
     RUN_FIELD_NUMBER: _ClassVar[int]
     UNDO_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     run: str
     undo: bool
-    def __init__(self, run: _Optional[str] = ..., undo: bool = ...) -> None: ...
+    force: bool
+    def __init__(self, run: _Optional[str] = ..., undo: bool = ..., force: bool = ...) -> None: ...
 
 class CancelRunResponse(_message.Message):
     __slots__ = ("is_known", "others_left", "tasks")
@@ -340,10 +342,12 @@ class Act(_message.Message):
     def __init__(self, id: _Optional[str] = ..., about: _Optional[str] = ..., continues: bool = ...) -> None: ...
 
 class CancelTasksRequest(_message.Message):
-    __slots__ = ("target",)
+    __slots__ = ("target", "force")
     TARGET_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     target: BulkTarget
-    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ...) -> None: ...
+    force: bool
+    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., force: bool = ...) -> None: ...
 
 class CancelTasksResponse(_message.Message):
     __slots__ = ("matched", "changed", "next_page_token")
