@@ -122,7 +122,8 @@ def row_11_work_goes_where_somebody_is_free(trial):
 
 
 def row_11_blocked_worker_releases_tasks_in_transit(trial):
-    between = trial.proxy()
+    gate = trial.gate()
+    between = trial.proxy(gate.port)
     blocked = trial.worker(between.address, concurrency=100)
     blocked.wait("begun", trial.submit(BLOCK))
     between.delay_s = 0.3
@@ -135,6 +136,8 @@ def row_11_blocked_worker_releases_tasks_in_transit(trial):
     trial.worker()
     for uuid in tasks:
         trial.ends(uuid)
+    # A drain is final for its session: the server releases tasks that a later stream could deliver.
+    assert not any(request.drain for stream in gate.streams() for request in stream.requests)
     blocked.do("go")
 
 

@@ -100,6 +100,9 @@ class _Stream:
         except grpc.aio.AioRpcError as error:
             raise _failure(error) from None
 
+    async def close_writing(self) -> None:
+        await self._call.done_writing()
+
     async def read(self) -> bytes | None:
         try:
             data = await self._call.read()

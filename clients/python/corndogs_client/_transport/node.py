@@ -69,6 +69,10 @@ class Connection(Protocol):
         """Sends a message. Raises TryFailed."""
         ...
 
+    async def close_writing(self) -> None:
+        """Tells the node that no more messages follow. Reading reports any error."""
+        ...
+
     async def read(self) -> bytes | None:
         """Returns the next message, or None at the end. Raises TryFailed if the node ends the stream with an error."""
         ...

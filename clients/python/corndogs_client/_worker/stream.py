@@ -132,6 +132,8 @@ class Stream:
                 brought = is_refusal = False
                 try:
                     brought = await self._serve(connection)
+                    if self._revoking:
+                        continue
                     why = "the node closed the worker stream"
                 except TryFailed as error:
                     if error.code == Code.UNIMPLEMENTED:
@@ -145,9 +147,6 @@ class Stream:
                     delay_s = retry_after.delay_s(error)
                 finally:
                     connection.cancel()
-                if self._connection is None:
-                    # The stream was closed to revoke credit; the node is healthy.
-                    continue
                 tries = 0 if brought else tries + 1
                 await asyncio.sleep(delay_s + self._nodes.failed(connection, why, tries, is_refusal))
         except asyncio.CancelledError:
@@ -206,14 +205,15 @@ class Stream:
         )
 
     async def _write(self, connection: Connection) -> None:
-        while True:
+        while not self._revoking:
             await self.wake_writer.wait()
             self.wake_writer.clear()
-            request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining or self._revoking)
+            request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining)
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
             if request.ByteSize():
                 await connection.write(request)
+        await connection.close_writing()
 
     def _enqueue(self, pending: _PendingOperation) -> None:
         pending.held.drop_stale_guard(pending.act)
@@ -257,9 +257,6 @@ class Stream:
         for task in response.tasks:
             self._received += 1
             self._holder.take(task)
-        if response.is_drained and not self._draining:
-            self._connection = None
-            return False
         if response.is_drained:
             self.drained.set()
         return stays
@@ -273,7 +270,8 @@ class Stream:
 
     def revoke_credit(self) -> None:
         """Reopens the stream if the holder has fewer free slots than it announced: only a new stream can reduce
-        credit. Drains it first, so that the holder receives and releases the tasks that are already claimed.
+        credit. Half-closes it first, so that the holder receives and releases the tasks that are already claimed. A
+        drain would be unsafe here: the server then releases tasks that the next stream may deliver.
         """
         if self._connection is not None and self._credit > self._received + self._holder.free():
             self._revoking = True
