@@ -10,6 +10,7 @@ import os
 import sys
 import threading
 import traceback
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 
 from . import errors
@@ -37,6 +38,12 @@ def _parser() -> argparse.ArgumentParser:
         description="Run a worker for the tasks of an app until Ctrl-C or SIGTERM. Set CORNDOGS_ADDRESS=HOST:PORT to select the server.",
     )
     parser.add_argument("app", metavar="MODULE:APP", help="module and name of the app, such as shop.tasks:app")
+    add_worker_options(parser)
+    return parser
+
+
+def add_worker_options(parser: argparse.ArgumentParser) -> None:
+    """Adds the options that `run_worker` reads."""
     parser.add_argument(
         "-c", "--concurrency", type=_count, default=8, metavar="N", help="concurrent tasks per process (default: 8)"
     )
@@ -75,7 +82,6 @@ def _parser() -> argparse.ArgumentParser:
         "--reload", action="store_true", help="restart the worker when the code changes (for development)"
     )
     _add_process_options(parser)
-    return parser
 
 
 def _add_process_options(parser: argparse.ArgumentParser) -> None:
@@ -101,20 +107,25 @@ def _add_process_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--channel", type=int, help=argparse.SUPPRESS)
 
 
-def _pool_options(options: argparse.Namespace) -> PoolOptions | None:
+def _pool_options(options: argparse.Namespace, command: Sequence[str]) -> PoolOptions | None:
     if options.processes is None or options.concurrency > 1 or os.name != "posix":
         return None
     max_bytes = (options.max_memory_per_process or math.inf) * 2**20
-    return PoolOptions(
-        own_command(), os.getcwd(), options.processes, options.max_tasks_per_process or math.inf, max_bytes
-    )
+    return PoolOptions(command, os.getcwd(), options.processes, options.max_tasks_per_process or math.inf, max_bytes)
 
 
 def worker() -> None:
     """Processes an app's tasks."""
     parser = _parser()
     options = parser.parse_args()
-    pool = _pool_options(options)
+    run_worker(parser, options, functools.partial(load, options.app), own_command())
+
+
+def run_worker(
+    parser: argparse.ArgumentParser, options: argparse.Namespace, load_app: Callable[[], App], command: Sequence[str]
+) -> None:
+    """Runs a worker, and exits. `command` starts this program again, for further processes."""
+    pool = _pool_options(options, command)
     if pool is None and (options.max_tasks_per_process or options.max_memory_per_process):
         parser.error("recycling requires --processes N --concurrency 1, and is not available on Windows")
     if isinstance(sys.stdout, io.TextIOWrapper):
@@ -123,8 +134,8 @@ def worker() -> None:
     workers = 1 if pool else options.processes or 1
     if options.parent is None and (workers > 1 or options.reload):
         logs.log_to_stderr(with_others=True)
-        sys.exit(supervise(workers, options.reload))
-    code = _work(options, pool)
+        sys.exit(supervise(command, workers, options.reload))
+    code = _work(options, load_app, pool)
     if running:
         _exit_now(code)
     sys.exit(code)
@@ -138,11 +149,11 @@ def _exit_now(code: int) -> None:
     os._exit(code)
 
 
-def _work(options: argparse.Namespace, pool: PoolOptions | None) -> int:
+def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOptions | None) -> int:
     changes = FileWatcher() if options.reload and options.channel is None else None
     logs.add_task_fields()
     try:
-        app = load(options.app)
+        app = load_app()
     except AppNotFound as error:
         return _report_rejection(error)
     except Exception as error:

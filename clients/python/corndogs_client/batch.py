@@ -10,7 +10,8 @@ from typing import Any, Literal, NoReturn, SupportsIndex, TypedDict, TypeVar
 
 from ._protocol import scalars
 from ._protocol.cost_units import Costs
-from ._serialization.arguments import Arguments, ReturnValueCodec, hints_of, return_type, signature
+from ._serialization.arguments import Arguments, ReturnValueCodec, return_type
+from ._serialization.hints import hint_of, is_undefined, signature
 from .function import CoroutineFunction, Labels, TaskFunction, kind_of
 from .model import RetryBackoff
 
@@ -143,13 +144,13 @@ class _Item(Arguments):
     def decode(self, payload: bytes) -> dict[str, Any]:
         return super().decode(_PREFIX + (payload or b"null") + b"}")
 
-    def _hints(self) -> dict[str, Any]:
-        [name] = signature(self._function).parameters
-        return {"item": _element(hints_of(self._function, (name,)).get(name))}
+    def _hint(self, name: str) -> Any:
+        [items] = signature(self._function).parameters
+        return _element(hint_of(self._function, items))
 
 
 def _element(hint: Any) -> Any:
-    return next(iter(typing.get_args(hint)), Any)
+    return hint if is_undefined(hint) else next(iter(typing.get_args(hint)), Any)
 
 
 def _members(hint: Any) -> tuple[Any, ...]:

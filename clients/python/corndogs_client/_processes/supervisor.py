@@ -67,9 +67,9 @@ def own_command() -> list[str]:
     return [sys.executable, *program, *sys.argv[1:]]
 
 
-def supervise(count: int, reloads: bool) -> int:
+def supervise(program: Sequence[str], count: int, reloads: bool) -> int:
     """Runs `count` workers until a signal ends them. Returns the exit code."""
-    command = [*own_command(), "--parent", str(os.getpid())]
+    command = [*program, "--parent", str(os.getpid())]
     places = [_ChildProcess(command) for _ in range(count)]
     # Signals are forwarded only between process starts, so that no process misses one.
     signals: list[int] = []

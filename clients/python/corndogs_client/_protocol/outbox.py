@@ -34,7 +34,7 @@ def columns(request: pb.SubmitTaskRequest) -> tuple[str, str]:
         task["payload_text"] = request.payload.decode()
     else:
         task["payload_base64"] = base64
-    return (_own_uuid(request.uuid) if request.uuid else _new_uuid(), json.dumps(task, separators=(",", ":")))
+    return (_own_uuid(request.uuid) if request.uuid else new_uuid(), json.dumps(task, separators=(",", ":")))
 
 
 def _check(name: str, value: Any) -> None:
@@ -59,7 +59,7 @@ def _own_uuid(given: str) -> str:
         raise ValueError(f"uuid: must be a uuid, got {given!r}") from None
 
 
-def _new_uuid() -> str:
+def new_uuid() -> str:
     """Generates a time-ordered uuid, as the server does, because task lists are ordered by uuid."""
     milliseconds = time.time_ns() // 1_000_000
     return str(UUID(int=milliseconds << 80 | 7 << 76 | secrets.randbits(12) << 64 | 2 << 62 | secrets.randbits(62)))

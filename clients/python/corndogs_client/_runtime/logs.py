@@ -38,11 +38,7 @@ class Log(_Adapter):
             return
         if exc_info is True:
             exc_info = sys.exc_info()
-        write = partial(self.logger.log, level, msg, *args, exc_info=exc_info, **kwargs)
-        if event_loops.in_io_thread():
-            self._put(write)
-        else:
-            write()
+        outside_io_thread(partial(self.logger.log, level, msg, *args, exc_info=exc_info, **kwargs))
 
     @classmethod
     def _put(cls, write: Callable[[], object]) -> None:
@@ -58,6 +54,14 @@ class Log(_Adapter):
         done = asyncio.Event()
         cls._put(lambda: loop.call_soon_threadsafe(done.set))
         await event_loops.wait_first(done.wait(), asyncio.sleep(1))
+
+
+def outside_io_thread(write: Callable[[], object]) -> None:
+    """Calls a function that may block: immediately, or from the I/O loop, in the thread that writes the log."""
+    if event_loops.in_io_thread():
+        Log._put(write)
+    else:
+        write()
 
 
 def _write(lines: "SimpleQueue[Callable[[], object]]") -> None:

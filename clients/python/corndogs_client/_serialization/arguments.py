@@ -3,17 +3,15 @@
 import inspect
 import logging
 import re
-import sys
-import types
-import typing
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import PurePath
-from typing import Any
+from typing import Any, Optional
 
 import msgspec
 
 from ..codec import Json
+from .hints import deliverable, hint_of, is_undefined, parts, signature
 from .pydantic_models import is_model, read
 from .round_trip import SIMPLE, Change, Comparison, Location
 from .values import VALUES, Writer
@@ -21,6 +19,7 @@ from .values import VALUES, Writer
 log = logging.getLogger("corndogs_client")
 
 _KINDS = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
+_INSTEAD_OF_ARGS = "replace it with a list parameter, or if a decorator added it, use functools.wraps there"
 
 
 _Arrival = tuple[Any, Any, Location]
@@ -33,17 +32,22 @@ class Arguments:
     def __init__(self, function: Callable[..., Any], name: str) -> None:
         self._name = name
         self._signature = signature(function)
+        self._var_keyword = ""
+        """The name of the `**kwargs` parameter. In the payload, its entries are next to the other arguments."""
         for parameter in self._signature.parameters.values():
-            if parameter.kind not in _KINDS:
-                raise TypeError(f"{name}: a task function must have only named parameters, got {parameter}")
-        self.names = tuple(self._signature.parameters)
+            if parameter.kind is parameter.VAR_KEYWORD:
+                self._var_keyword = parameter.name
+            elif parameter.kind not in _KINDS:
+                remedy = "remove the `/`" if parameter.kind is parameter.POSITIONAL_ONLY else _INSTEAD_OF_ARGS
+                raise TypeError(f"{name}: a task function must have only named parameters, got {parameter}; {remedy}")
+        self.names = tuple(name for name in self._signature.parameters if name != self._var_keyword)
         self._positional = sum(each.kind is _KINDS[0] for each in self._signature.parameters.values())
         self.defaults = {
             name: parameter.default
             for name, parameter in self._signature.parameters.items()
             if parameter.default is not inspect.Parameter.empty
         }
-        self._function = inspect.unwrap(function)
+        self._function = function
         self._decoder: msgspec.json.Decoder[Any] | None = None
         self._types: dict[str, Any] = {}
         self._warnings = ChangeWarnings(name)
@@ -54,9 +58,11 @@ class Arguments:
         if len(args) <= self._positional and tuple(kwargs) == self.names[len(args) :]:
             return dict(zip(self.names, (*args, *kwargs.values()), strict=True))
         try:
-            return dict(self._signature.bind(*args, **kwargs).arguments)
+            given = dict(self._signature.bind(*args, **kwargs).arguments)
         except TypeError as error:
             raise TypeError(f"{self._name}: {error}") from None
+        given.update(given.pop(self._var_keyword, {}))
+        return given
 
     def encode(self, arguments: Mapping[str, Any]) -> bytes:
         """Encodes a task's payload. Raises TypeError if an argument doesn't match its annotation, before or after the
@@ -84,9 +90,9 @@ class Arguments:
             return None
         try:
             data = msgspec.json.encode(arguments)
-            found = self._typed().decode(data)
+            found = self._decode(data)
             for name, given in arguments.items():
-                if type(value := getattr(found, name)) is not type(given) or value != given:
+                if type(value := found[name]) is not type(given) or value != given:
                     return None
         except (msgspec.MsgspecError, TypeError, ValueError):
             return None
@@ -104,37 +110,50 @@ class Arguments:
                     return data if changes else typed
         return data
 
-    def _hints(self) -> dict[str, Any]:
-        return hints_of(self._function, self.names)
+    def _hint(self, name: str) -> Any:
+        hint = hint_of(self._function, name)
+        permits_none = hint is not Any and self.defaults.get(name, ...) is None
+        return Optional[hint] if permits_none else hint  # noqa: UP045  # Not every annotation supports `|`.
 
     def _arrived(self, data: bytes, arguments: Mapping[str, Any]) -> Iterator[_Arrival]:
-        found = self._typed().decode(data)
-        return ((given, getattr(found, name), (None, name, self._types[name])) for name, given in arguments.items())
+        found = self._decode(data)
+        other = self._types.get(self._var_keyword)
+        return ((given, found[name], (None, name, self._types.get(name, other))) for name, given in arguments.items())
 
     def decode(self, payload: bytes) -> dict[str, Any]:
         """Decodes the arguments in a payload. Raises ValueError if they don't match the function."""
         try:
-            found = self._typed().decode(payload or b"{}")
+            found = self._decode(payload or b"{}")
         except (msgspec.MsgspecError, TypeError) as error:
             raise ValueError(
                 f"the payload must be a JSON object with the arguments of {self._name}: {_plain(error)}"
             ) from None
         # Missing arguments take the function's own defaults.
-        return {name: value for name in self.names if (value := getattr(found, name)) is not msgspec.UNSET}
+        return {name: value for name, value in found.items() if value is not msgspec.UNSET}
+
+    def _decode(self, data: bytes) -> dict[str, Any]:
+        found = msgspec.structs.asdict(self._typed().decode(data))
+        if self._var_keyword:
+            for name, raw in msgspec.json.decode(data, type=dict[str, msgspec.Raw]).items():
+                try:
+                    if name not in found:
+                        found[name] = msgspec.json.decode(raw, type=self._types[self._var_keyword], dec_hook=_from_json)
+                except msgspec.ValidationError as error:
+                    raise TypeError(f"{name}: {_plain(error)}") from None
+        return found
 
     def _typed(self) -> "msgspec.json.Decoder[Any]":
         """Builds the decoder on first use: before that, the function's module may be partly imported and its types
         undefined.
         """
         if self._decoder is None:
-            hints = self._hints()
+            self._types = {name: readable(deliverable(self._hint(name)), name) for name in self._signature.parameters}
             fields: list[Any] = []
             for name in self.names:
-                hint = readable(hints.get(name, Any), name)
-                self._types[name] = hint
+                hint = self._types[name]
                 has_default = name in self.defaults
                 fields.append((name, hint | msgspec.UnsetType, msgspec.UNSET) if has_default else (name, hint))
-            kind = msgspec.defstruct("Arguments", fields, kw_only=True, forbid_unknown_fields=True)
+            kind = msgspec.defstruct("Arguments", fields, kw_only=True, forbid_unknown_fields=not self._var_keyword)
             self._decoder = msgspec.json.Decoder(kind, dec_hook=_from_json)
         return self._decoder
 
@@ -243,36 +262,13 @@ class ChangeWarnings:
             )
 
 
-def signature(function: Callable[..., Any]) -> inspect.Signature:
-    """Returns a function's signature, even if its annotations can't be resolved yet."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
-    return inspect.signature(function)
-
-
-def hints_of(function: Callable[..., Any], names: tuple[str, ...]) -> dict[str, Any]:
-    """Returns the resolved annotations of these arguments, or of `return`."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        said = annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
-    else:
-        said = getattr(function, "__annotations__", {})
-    ours = types.SimpleNamespace(__annotations__={name: said[name] for name in names if name in said})
-    try:
-        return typing.get_type_hints(ours, getattr(function, "__globals__", {}), include_extras=True)
-    except NameError as error:
-        raise TypeError(f"type {error.name} is not defined at run time; import it outside `if TYPE_CHECKING`") from None
-
-
 def return_type(function: Callable[..., Any]) -> Any:
     """Returns a function's return annotation, or Any if it is missing or can't be resolved."""
     try:
-        return hints_of(inspect.unwrap(function), ("return",)).get("return", Any)
+        hint = hint_of(function, "return")
     except TypeError:
         return Any
+    return Any if any(map(is_undefined, parts(hint))) else hint
 
 
 def readable(hint: Any, name: str) -> Any:
@@ -280,7 +276,7 @@ def readable(hint: Any, name: str) -> Any:
     try:
         msgspec.json.Decoder(hint, dec_hook=_from_json)
     except TypeError as error:
-        if any(is_model(each) for each in _inside(hint)):
+        if any(is_model(each) for each in parts(hint)):
             from pydantic import TypeAdapter
 
             return _Any("Adapted", (_Adapted,), {"adapter": TypeAdapter(hint)})
@@ -299,14 +295,8 @@ class _Adapted(metaclass=_Any):
     adapter: Any
 
 
-def _inside(hint: Any) -> Iterator[Any]:
-    yield hint
-    for each in typing.get_args(hint):
-        yield from _inside(each)
-
-
 def _is_ours(hint: Any) -> bool:
-    return any(getattr(each, "__module__", "").startswith("corndogs_client.") for each in _inside(hint))
+    return any(getattr(each, "__module__", "").startswith("corndogs_client.") for each in parts(hint))
 
 
 def _plain(error: Exception) -> str:
@@ -318,6 +308,8 @@ def _plain(error: Exception) -> str:
 
 
 def _from_json(kind: Any, value: Any) -> Any:
+    if is_undefined(kind):
+        raise TypeError(f"type {kind.__name__} is not defined at run time; import it outside `if TYPE_CHECKING`")
     if isinstance(kind, type) and issubclass(kind, _Adapted):
         return kind.adapter.validate_json(msgspec.json.encode(value))
     if hasattr(kind, "model_validate_json"):
