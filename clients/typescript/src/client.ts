@@ -2,6 +2,7 @@
 
 import { Connection } from "./connection.js";
 import { TaskFailed } from "./errors.js";
+import { isUnknownField } from "./legacy.js";
 import { Limits } from "./limits.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { toBase64 } from "./platform.js";
@@ -23,6 +24,17 @@ import { Schedules } from "./schedules.js";
 import { check, type Schema } from "./schema.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
 import { deadFiltersOf, filtersOf, type ListedTask, type TaskFilter } from "./task-filter.js";
+import {
+  addressOf,
+  cancelByKey,
+  type Receipt,
+  readSteps,
+  readValue,
+  type SavedStep,
+  sendMessage,
+  type TaskTarget,
+  type ValueOptions,
+} from "./task-values.js";
 import { placeholderFor, restorePayloads } from "./transport/placeholder.js";
 import type { AnyDefinition, InputAnd, Submission, SubmissionData, SubmitOptions, TaskDefinition, TaskRef } from "./types.js";
 import { encode } from "./values.js";
@@ -179,10 +191,24 @@ export class Client {
     return found.task && taskOf(found.task);
   }
 
-  /** Cancels a task, and aborts its handler's `signal` if it has started. Returns whether the task is canceled. */
-  async cancel(task: TaskRef, options?: ChangeOptions): Promise<boolean> {
-    const found = await this.connection.call<wire.Found>("CancelTask", { uuid: uuidOf(task) }, options);
-    return found.task?.currentState === "canceled";
+  /**
+   * Cancels a task, and aborts its handler's `signal` if it has started. A task with `handlesCancel` stays live while it
+   * compensates, unless `force` is set. Returns whether the task is canceled or canceling.
+   */
+  async cancel(task: TaskTarget, { force, ...options }: ChangeOptions & { force?: boolean } = {}): Promise<boolean> {
+    const address = await addressOf(task, "cancel");
+    if (address.uniqueKey)
+      return cancelByKey(this.connection, address, (uuid) => this.cancel(uuid, { force, signal: options.signal }), options);
+    try {
+      const found = await this.connection.call<wire.Found>("CancelTask", { ...address, force: force || undefined }, options);
+      return (
+        found.task?.currentState === "canceled" || (found.task?.isCanceling === true && found.task.currentState !== "completed")
+      );
+    } catch (error) {
+      // Such a server always cancels immediately.
+      if (force && isUnknownField(error, "force")) return this.cancel(task, options);
+      throw error;
+    }
   }
 
   /** Iterates over the matching tasks, fetching pages as needed: `list({ of: sendMail, state: "dead" })`. */
@@ -205,7 +231,7 @@ export class Client {
 
   /**
    * Retries one dead task, or all that match a filter, with a new set of attempts. Returns their number. Saved steps
-   * are kept, except for `fromStep` and later ones.
+   * are kept, except for uncaught failures, and for `fromStep` and the steps that may depend on it.
    */
   async requeue(tasks: TaskRef | Omit<TaskFilter, "state">, options: CallOptions & { fromStep?: string } = {}): Promise<number> {
     checkNames(options, ["fromStep", "signal"]);
@@ -230,14 +256,14 @@ export class Client {
    * {@link TaskFailed} if no such task is live.
    */
   async signal<Value = unknown>(
-    task: TaskRef | Submission | { queue: string; unique: string },
+    task: TaskTarget,
     name: string,
     value?: TakenAs<Value>,
     options: ChangeOptions & { schema?: Schema<Value, unknown> } = {},
   ): Promise<boolean> {
     checkNames(options, ["schema", "signal", "idempotencyKey"]);
     const { json } = await encode(options.schema, value ?? null, name);
-    const request = { ...(await signalTarget(task)), name, value: toBase64(json) };
+    const request = { ...(await addressOf(task, "signal")), name, value: toBase64(json) };
     const { step, accepted } = await this.connection.call<{ step?: wire.Step; accepted?: boolean }>(
       "SignalTask",
       request,
@@ -245,6 +271,44 @@ export class Client {
     );
     if (!step) throw new TaskFailed(`cannot send the signal ${name}: the task has finished or does not exist`, "");
     return accepted ?? false;
+  }
+
+  /**
+   * Appends a message to a task's inbox, from which its handler takes it with `receive`. Throws {@link TaskFailed} if no
+   * such task is live, unless `submit` is set: `task` must then be a submission with a unique key.
+   */
+  async send<Value = unknown>(
+    task: TaskTarget,
+    topic: string,
+    value?: TakenAs<Value>,
+    options: ChangeOptions & { schema?: Schema<Value, unknown>; submit?: boolean } = {},
+  ): Promise<Receipt> {
+    checkNames(options, ["schema", "submit", "signal", "idempotencyKey"]);
+    const { json } = await encode(options.schema, value ?? null, topic);
+    const target = options.submit
+      ? { submit: await requestOf(task as Submission, inherited(this)) }
+      : await addressOf(task, "send");
+    return sendMessage(this.connection, { ...target, topic, value: toBase64(json) }, options);
+  }
+
+  /** Waits for the handler's reply to a message. Throws {@link TaskFailed} if no task is left to reply. */
+  async reply<Value = unknown>(receipt: Receipt, options: Omit<ValueOptions<Value>, "prefix" | "wait"> = {}): Promise<Value> {
+    checkNames(options, ["schema", "signal"]);
+    const request = { uuid: uuidOf(receipt), queue: receipt.queue, uniqueKey: receipt.unique, messageId: receipt.messageId };
+    return (await readValue(this.connection, request, "the reply", { ...options, wait: true })) as Value;
+  }
+
+  /** Returns a task's durable value, such as one that it has published, or `undefined` if the name has none. */
+  value<Value = unknown>(task: TaskTarget, name: string, options: ValueOptions<Value> & { wait: true }): Promise<Value>;
+  value<Value = unknown>(task: TaskTarget, name: string, options?: ValueOptions<Value>): Promise<Value | undefined>;
+  async value(task: TaskTarget, name: string, options: ValueOptions<unknown> = {}): Promise<unknown> {
+    checkNames(options, ["schema", "prefix", "wait", "signal"]);
+    return readValue(this.connection, { ...(await addressOf(task, "value")), name, isPrefix: options.prefix }, name, options);
+  }
+
+  /** Returns a task's durable values, in the order in which they were written. */
+  async steps(task: TaskRef, options?: CallOptions): Promise<SavedStep[]> {
+    return readSteps(this.connection, uuidOf(task), options);
   }
 
   /** Returns the outcomes of a live join's parts (its dependencies), in the order in which they were listed. */
@@ -295,13 +359,6 @@ export class Client {
     const waitMs = Number((request as { waitMs?: wire.Int64 }).waitMs ?? 0);
     return this.connection.call(method, request, { ...options, waitMs });
   }
-}
-
-async function signalTarget(task: Parameters<Client["signal"]>[0]): Promise<object> {
-  if (typeof task !== "object" || "uuid" in task) return { uuid: uuidOf(task) };
-  const { queue, uniqueKey } = "definition" in task ? await requestOf(task, {}) : { queue: task.queue, uniqueKey: task.unique };
-  if (!uniqueKey) throw new TypeError("signal: the task must have a uuid or a unique key");
-  return { queue, uniqueKey };
 }
 
 /** Keeps the compiler from widening the definition's type to whatever is given. */

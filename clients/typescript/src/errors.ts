@@ -70,7 +70,7 @@ export class FailedPrecondition extends CorndogsError {
   static override readonly kind = "FailedPrecondition";
 }
 
-/** A queue is full, or a message is too large. Nothing was done. */
+/** A queue or an inbox is full, or a message is too large. Nothing was done. */
 export class ResourceExhausted extends CorndogsError {
   /** @internal */
   static override readonly kind = "ResourceExhausted";
@@ -100,9 +100,15 @@ export class TaskFailed extends CorndogsError {
   static override readonly kind = "TaskFailed";
   /** `dead`, `canceled` or `expired`; empty if there is no such task. */
   readonly state: string;
+  /** For a dead task, the name or class of its handler's last error, if the worker reported it. */
+  declare readonly errorType: string | undefined;
+  /** The stack trace of that error, in the worker. */
+  declare readonly stackTrace: string | undefined;
 
-  constructor(message: string, state: string) {
+  constructor(message: string, state: string, details: { errorType?: string; stackTrace?: string } = {}) {
     super(message, state ? "aborted" : "not_found");
+    // Not enumerable, so that an application that serializes the error does not reveal them.
+    Object.defineProperties(this, { errorType: { value: details.errorType }, stackTrace: { value: details.stackTrace } });
     this.state = state;
   }
 }
@@ -132,16 +138,61 @@ export class WaitTimeout extends Dead {
   static override readonly kind = "WaitTimeout";
 }
 
-/** A child task ended without a result. Uncaught, it makes the parent dead. */
+/** A step has failed for the last time. Every replay throws it again. Uncaught, it makes the task dead. */
+export class StepFailed extends Dead {
+  /** @internal */
+  static override readonly kind = "StepFailed";
+  readonly step: string;
+  /** The name or class of the step's last error. */
+  readonly errorType: string;
+  /** The number of times that the step has failed. */
+  readonly count: number;
+  /** A copy of that error, with its `name`, `message` and plain properties such as `code`, but without its class. */
+  declare readonly cause: Error & Readonly<Record<string, unknown>>;
+
+  constructor(step: string, errorType: string, count: number, cause: Error) {
+    super(`step ${step} failed ${count === 1 ? "once" : `${count} times`}: ${errorType}: ${cause.message}`, { cause });
+    this.step = step;
+    this.errorType = errorType;
+    this.count = count;
+  }
+}
+
+/** The task was canceled, and its definition has `handlesCancel`. Later steps still run, so that it can compensate. */
+export class Canceled extends BrandedError {
+  /** @internal */
+  static override readonly kind = "Canceled";
+  /** From `callAll`: the outcome of each child. */
+  outcomes: readonly PromiseSettledResult<unknown>[] = [];
+}
+
+/** A child task completed, but its result could not be stored. Uncaught, it makes the parent dead. */
+export class ChildResultMissing extends Dead {
+  /** @internal */
+  static override readonly kind = "ChildResultMissing";
+  readonly uuid: string;
+
+  constructor(message: string, uuid: string) {
+    super(message);
+    this.uuid = uuid;
+  }
+}
+
+/** A child task ended without completing. Uncaught, it makes the parent dead. */
 export class ChildFailed extends Dead {
   /** @internal */
   static override readonly kind = "ChildFailed";
+  /** The name under which the parent has submitted it. */
+  readonly step: string;
   readonly uuid: string;
-  /** `dead`, `canceled` or `expired`; `completed` if the result could not be stored. */
+  /** `dead`, `canceled` or `expired`. */
   readonly state: string;
+  /** From `callAll`: the outcome of each child. */
+  outcomes: readonly PromiseSettledResult<unknown>[] = [];
 
-  constructor(message: string, uuid: string, state: string) {
+  constructor(message: string, uuid: string, state: string, step = "") {
     super(message);
+    this.step = step;
     this.uuid = uuid;
     this.state = state;
   }

@@ -31,4 +31,5 @@ export type { Schema } from "./schema.js";
 export type { ClientOptions, TlsOptions } from "./settings.js";
 export { defineTask } from "./task.js";
 export type { ListedTask, TaskFilter } from "./task-filter.js";
+export type { Receipt, SavedStep, TaskTarget, ValueOptions } from "./task-values.js";
 export type { AnyDefinition, Backoff, Row, Submission, SubmitOptions, TaskDefinition, TaskOptions, TaskRef } from "./types.js";

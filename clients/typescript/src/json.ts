@@ -44,7 +44,7 @@ function stringifyStrictly(value: unknown, name: string, hasSchema: boolean): st
   const within = new Set<unknown>();
 
   function refuse(path: string, what: string, as?: string): never {
-    const why = as ? `would be deserialized as ${as}; give the task a schema that restores it` : "is not JSON serializable";
+    const why = as ? `would be deserialized as ${as}; use a schema that restores it` : "is not JSON serializable";
     throw new InvalidValue(`${path}: ${what} ${why}`);
   }
 

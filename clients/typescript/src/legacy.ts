@@ -1,6 +1,6 @@
 /** The fallback for servers that lack a capability. No other module matches error texts, probes or computes retry delays. */
 
-import { type CorndogsError, isRetryable } from "./errors.js";
+import type { CorndogsError } from "./errors.js";
 import * as wire from "./wire.js";
 
 const DEFAULT_BACKOFF: wire.Backoff = { initial: 1, cap: 300 };
@@ -63,7 +63,11 @@ export class Legacy {
   async countsFailures(call: (method: string, request: object) => Promise<unknown>): Promise<boolean> {
     this.#countsFailures ??= await call("GetSteps", { uuid: crypto.randomUUID() }).then(
       () => true,
-      ({ code }) => (isRetryable(code) ? undefined : code !== "unimplemented"),
+      ({ code, reason }) => {
+        if (reason === "cluster_version") return true;
+        // Any other failure reveals nothing about the server, so the next delivery probes again.
+        return code === "unimplemented" && reason !== "gateway" ? false : undefined;
+      },
     );
     return this.#countsFailures ?? false;
   }

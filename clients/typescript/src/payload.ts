@@ -40,11 +40,11 @@ export class Payload {
   }
 
   /** Edits `json`. Returns the name of a generated field that could not be fixed, if there is one. */
-  async normalize(withDefaults: boolean): Promise<string | undefined> {
+  async normalize(withDefaults: boolean, strips = true): Promise<string | undefined> {
     const edits = differences(parse(this.json), this.#args).filter(({ path }) => path.length > 0);
     const added = edits.filter(({ left, right }) => left === undefined && jsonOf(right, true) !== undefined);
     // Removing an array element would leave a hole.
-    const removed = edits.filter(({ right, isElement }) => right === undefined && !isElement);
+    const removed = edits.filter(({ right, isElement }) => strips && right === undefined && !isElement);
     if (added.length + removed.length === 0) return undefined;
     const defaults: Difference[][] = [];
     // A field that a transform computes is ignored as input.

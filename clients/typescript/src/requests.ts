@@ -19,11 +19,11 @@ import type {
 import { encode, jsonOf } from "./values.js";
 import * as wire from "./wire.js";
 
-const DEFAULT_ATTEMPTS = 25;
-const DEFAULT_BACKOFF: wire.Backoff = { initial: 1, cap: 3600, factorPercent: 200, jitterPercent: 20 };
+export const DEFAULT_ATTEMPTS = 25;
+export const DEFAULT_BACKOFF: wire.Backoff = { initial: 1, cap: 3600, factorPercent: 200, jitterPercent: 20 };
 
 const COMMON = "queue priority maxAttempts backoff expiresIn keepResult uniqueMode metadata unique costs";
-const OF_DEFINITIONS = `${COMMON} labels timeLimit aliases input output`.split(" ");
+const OF_DEFINITIONS = `${COMMON} labels timeLimit handlesCancel aliases input output`.split(" ");
 const OF_SUBMITS = `${COMMON} delay notBefore uuid run after before ifPartFails`.split(" ");
 
 /** The properties that a task inherits from the context in which it is submitted. */

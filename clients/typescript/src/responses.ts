@@ -124,10 +124,13 @@ function failureText(state: string, lastError: string | undefined): string {
 }
 
 /** Returns the result of a finished task. */
-export function resultOf({ task, result, resultMissing }: wire.Found, of: AnyDefinition | undefined): Promise<unknown> {
+export function resultOf(
+  { task, result, resultMissing, errorDetails }: wire.Found,
+  of: AnyDefinition | undefined,
+): Promise<unknown> {
   if (!task) throw new TaskFailed("task not found: the uuid is unknown, or the task is no longer retained", "");
   const state = task.currentState ?? "";
-  if (state !== "completed") throw new TaskFailed(failureText(state, task.lastError), state);
+  if (state !== "completed") throw new TaskFailed(failureText(state, task.lastError), state, errorDetails);
   if (resultMissing) throw new ResultMissing(resultMissing);
   if (!task.keepResult)
     throw new ResultMissing("the task completed, but no result was stored; give it an `output` schema or `keepResult: true`");

@@ -6,6 +6,26 @@ import { check, type Schema } from "./schema.js";
 
 type Fields = Record<string, unknown>;
 
+const DATE = "$corndogs.date";
+const INFINITY = "$corndogs.infinity";
+
+/** Tags dates and infinity, which a `Task` contains, so that a step can return them without a schema. */
+export function tagged(value: unknown, parents: unknown[] = []): unknown {
+  if (value === Infinity) return { [INFINITY]: true };
+  if (value instanceof Date && !Number.isNaN(+value)) return { [DATE]: value.toISOString() };
+  return parents.includes(value) ? value : mapped(value, (each) => tagged(each, [...parents, value]));
+}
+
+export function untagged(value: unknown): unknown {
+  if (isPlain(value) && DATE in value) return new Date(value[DATE] as string);
+  return isPlain(value) && INFINITY in value ? Infinity : mapped(value, untagged);
+}
+
+function mapped(value: unknown, change: (each: unknown) => unknown): unknown {
+  if (Array.isArray(value)) return value.map(change);
+  return isPlain(value) ? Object.fromEntries(Object.entries(value).map(([key, each]) => [key, change(each)])) : value;
+}
+
 /** A position at which two values differ. */
 export interface Difference {
   path: string[];

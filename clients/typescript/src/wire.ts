@@ -15,6 +15,9 @@ export const MAX_SUBMIT_BYTES = 4 << 20;
 /** The duration of one long poll. Together with the timeout of a try, it detects a dead connection within 15 s. */
 export const MAX_WAIT_MS = 8000;
 export const MAX_DELAY_S = 365 * 86_400;
+/** The limits of a task's durable values. */
+export const MAX_STEPS = 1000;
+export const MAX_VALUE_BYTES = 256 << 10;
 
 export interface Backoff {
   initial?: Int64;
@@ -54,6 +57,7 @@ export interface Task extends Common {
   attempt?: Int64;
   failedAttempts?: Int64;
   stepCount?: Int64;
+  isCanceling?: boolean;
   worker?: string;
   lastError?: string;
   progress?: Progress;
@@ -90,6 +94,7 @@ export interface Found extends Outcome {
   task?: Task;
   isArchived?: boolean;
   isInFlight?: boolean;
+  errorDetails?: Partial<Fail["errorDetails"]>;
 }
 
 export interface Part extends Outcome {
@@ -102,6 +107,7 @@ export interface Part extends Outcome {
 export interface Complete extends Outcome {
   nextTask?: Submit;
   furtherTasks?: Submit[];
+  readSignals?: { names: string[] };
 }
 
 export type Lease = Pick<Task, "uuid" | "attempt">;
@@ -125,16 +131,71 @@ export interface Fail extends Fallback {
   retryAfter?: number;
   notTried?: boolean;
   pauseLimits?: readonly string[];
+  failedStep?: string;
   errorDetails?: { errorType: string; location: string; stackTrace: string };
 }
 
 export interface Step {
   name: string;
   value?: string;
-  source: "worker" | "signal" | "child" | "timeout";
+  source: "worker" | "signal" | "message" | "child" | "timeout" | "failure" | "canceled" | "pending";
+  number?: Int64;
+  time?: Int64;
+  attempt?: Int64;
+  failure?: StepFailure;
+  isHandled?: boolean;
+  isBackingOff?: boolean;
+  wasAwaited?: boolean;
+  messageId?: string;
   childUuid?: string;
   childOutcome?: string;
   childError?: string;
+}
+
+export interface StepFailure {
+  errorType?: string;
+  message?: string;
+  count: Int64;
+  hasPolicy?: boolean;
+}
+
+export interface StepRetry {
+  maxAttempts: number;
+  backoff?: Backoff;
+}
+
+export interface CaughtError {
+  name: string;
+  failure?: StepFailure;
+  value?: string;
+  fallbackMaxAttempts?: number;
+}
+
+export type OnCancel = "ON_CANCEL_RAISE" | "ON_CANCEL_DEFER" | undefined;
+
+export interface BeginStep {
+  name: string;
+  onCancel: OnCancel;
+  caught?: CaughtError[];
+}
+
+export interface SaveStep {
+  name: string;
+  value: string;
+  failure?: StepFailure;
+  retry?: StepRetry;
+  isMarker?: boolean;
+  hasDiverged?: boolean;
+  isPublished?: boolean;
+  replyTo?: string;
+}
+
+export interface Suspend {
+  waits: Wait[];
+  waitForAll: boolean;
+  caught?: CaughtError[];
+  keepsLease?: boolean;
+  progress?: Progress;
 }
 
 export interface Wait {
@@ -142,11 +203,15 @@ export interface Wait {
   timeout?: number;
   child?: Submit;
   isSleep?: boolean;
+  topic?: string;
+  cancelChild?: string;
+  onCancel?: OnCancel;
+  hasOwnPriority?: boolean;
 }
 
 /** A worker's operation on a task. */
 export interface Operation {
-  kind: "complete" | "fail" | "release" | "extend" | "update" | "saveStep" | "suspend";
+  kind: "complete" | "fail" | "release" | "extend" | "update" | "beginStep" | "saveStep" | "suspend";
   task: Task;
   request: object;
   /** The idempotency key: a resent operation gets its original response. */
@@ -158,12 +223,20 @@ export interface Answer {
   warnings?: string[];
   steps?: Step[];
   suspended?: boolean;
+  isCanceling?: boolean;
+  /** The open waits, if the steps were loaded. */
+  waits?: { name: string }[];
   state?: string;
 }
 
 /** Whether a failure of the running attempt makes the task dead. */
 export function isLastAttempt({ maxAttempts, retryBackoff, failedAttempts = 0 }: Task, fallbackMaxAttempts = Infinity): boolean {
   return Number(failedAttempts) + 1 >= (Number(maxAttempts) || (retryBackoff ? Infinity : fallbackMaxAttempts));
+}
+
+/** Whether saving a step resets its task's count of failed attempts. */
+export function isProgress({ failure, isMarker, hasDiverged }: SaveStep): boolean {
+  return !(failure || isMarker || hasDiverged);
 }
 
 /** Converts nanoseconds since 1970 to a `Date`; 0 becomes `undefined`. */

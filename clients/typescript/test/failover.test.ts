@@ -91,3 +91,12 @@ test("without capabilities, the client computes delays and deaths", () => {
     assert.doesNotMatch(JSON.stringify(sent.request), /fallback|cause/);
   }
 });
+
+test("a failed probe of an older server is repeated", async () => {
+  for (const error of [{ code: "internal" }, { code: "unauthenticated" }, { code: "unimplemented", reason: "gateway" }]) {
+    const legacy = new Legacy();
+    assert.equal(await legacy.countsFailures(() => Promise.reject(error)), false);
+    assert.equal(await legacy.countsFailures(async () => ({})), true);
+    assert.equal(await legacy.countsFailures(() => assert.fail("probed again")), true);
+  }
+});

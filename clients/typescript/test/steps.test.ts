@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { Client, defineTask } from "corndogs-client";
 import { type InPlaceOptions, inPlace } from "corndogs-client/testing";
-import { ChildFailed, type Job, WaitTimeout, Worker } from "corndogs-client/worker";
+import { ChildFailed, ChildResultMissing, Dead, type Job, StepFailed, WaitTimeout, Worker } from "corndogs-client/worker";
 import * as z from "zod";
 import { recorder } from "./helpers.js";
 
@@ -47,7 +47,7 @@ for (const replay of [false, true]) {
       return [at.getTime(), approved, roots, winner.name === "child" && winner.value.toFixed(), await job.callAll("none", [])];
     };
     assert.deepEqual(await resultOf(handler, { replay, signals: { approved: true } }), [1, true, [2, 3], "1", []]);
-    assert.deepEqual([runs, paid], [replay ? 8 : 1, 1]);
+    assert.deepEqual([runs, paid], [replay ? 9 : 1, 1]);
   });
 }
 
@@ -60,7 +60,17 @@ test("timeouts and failed children can be caught", () =>
 test("misuse fails the task even if the handler catches it", async () => {
   const cases: [(job: Job) => Promise<unknown>, RegExp][] = [
     [({ step, wait }) => step("outer", () => wait("inner")), /cannot wait inside a step/],
-    [({ step }) => step("at", () => new Date()), /step at: .*a Date/],
+    [({ step }) => step("at", () => new Map()), /step at: .*a Map/],
+    [({ step, next }) => step("chain", () => next(flow.with())), /step chain: `next`/],
+    [({ step }) => step("outer", () => step("inner", () => 1, { maxAttempts: 2 })), /cannot run inside a step/],
+    [({ step }) => step("never", () => assert.fail(), { maxAttempts: 0 }), /maxAttempts: must be/],
+    [({ start }) => Promise.all([1, 2].map((n) => start("same", root.with({ n })))), /used twice/],
+    [({ reply }) => reply("unknown", 1), /needs the name under which/],
+    [({ cancelChild }) => cancelChild("unknown"), /needs the name of an earlier child/],
+    [
+      ({ step }) => Promise.all(Array.from({ length: 1001 }, (_, n) => step(`${n}`, () => assert.ok(n < 1000)))),
+      /step 1000: too many/,
+    ],
     [({ step }) => step("", () => assert.fail()), /a name must have/],
     [({ first }) => first("race", {}), /needs alternatives/],
     [({ wait }) => wait("approved"), /would wait indefinitely for approved/],
@@ -70,6 +80,66 @@ test("misuse fails the task even if the handler catches it", async () => {
       resultOf((job) => handler(job).catch(() => {})),
       message,
     );
+});
+
+test("replays see the same generated defaults and the same submitted task", async () => {
+  const id = z.string().default(() => crypto.randomUUID());
+  const schema = z.object({ id });
+  const seen: unknown[] = [];
+  const handler = async ({ step, wait, sleep }: Job) => {
+    const task = await step("submit", () => client.submit(root, { n: 1 }, { maxAttempts: Infinity }));
+    assert.ok(task.submittedAt instanceof Date && task.maxAttempts === Infinity);
+    seen.push([
+      task,
+      await step("field", () => ({}), { schema }),
+      await step("whole", () => undefined, { schema: id }),
+      await wait("signal", { schema }),
+    ]);
+    await sleep("later", { days: 1 });
+  };
+  await resultOf(handler, { replay: true, signals: { signal: {} } });
+  assert.deepEqual(seen, [seen[0], seen[0]]);
+});
+
+test("a final failure has its step and the error's properties, in every run", async () => {
+  class Declined extends Error {
+    code = 402;
+    request = this;
+  }
+  const seen: unknown[] = [];
+  const handler = async ({ step, sleep }: Job) => {
+    const failing = [new Declined("no funds"), new Dead("no card")].map((error, n) =>
+      step(`pay-${n}`, () => Promise.reject(error), { maxAttempts: 2 }),
+    );
+    const errors = await Promise.all(
+      failing.map((each) => each.catch((error) => (error instanceof StepFailed ? error : Promise.reject(error)))),
+    );
+    seen.push(errors.map(({ step, errorType, count, cause }) => [step, errorType, count, cause.message, cause.code].join()));
+    await sleep("later", { days: 1 });
+  };
+  await resultOf(handler, { replay: true });
+  assert.deepEqual(seen, Array(2).fill(["pay-0,Declined,2,no funds,402", "pay-1,Dead,1,no card,"]));
+});
+
+test("the error of callAll has each outcome, and a lost result is not a failure", async () => {
+  const children = [defineTask("root").with(), root.with({ n: -1 }), root.with({ n: 4 })];
+  await resultOf(({ callAll }) =>
+    assert.rejects(callAll("roots", children), ({ step, outcomes: [lost, , done] }: ChildFailed) => {
+      assert.deepEqual([step, done], ["roots/1", { status: "fulfilled", value: 2 }]);
+      return lost?.status === "rejected" && lost.reason instanceof ChildResultMissing;
+    }),
+  );
+});
+
+test("a warning names the step of a late branch, but not that of a finally block", async () => {
+  const turns = (count: number): Promise<unknown> => nextTurn().then(() => count && turns(count - 1));
+  const handler = ({ step, wait }: Job) =>
+    Promise.all([wait("approved"), turns(50).then(() => step("request", () => 1))]).finally(() => step("unlock", () => 1));
+  await resultOf(handler, { replay: true, signals: { approved: true } });
+  assert.deepEqual(
+    log.lines.flatMap((line) => /step (\w+) did not run/.exec(line)?.[1] ?? []),
+    ["request"],
+  );
 });
 
 test("a failing step lets concurrent steps finish", async () => {

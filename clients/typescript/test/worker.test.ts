@@ -321,6 +321,15 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.equal(await client.result(task), 7);
   });
 
+  test("reports the type and stack trace of a dead task's error to its submitter", async (t) => {
+    const sell = defineTask("sell", { queue: "details-of-failure", maxAttempts: 1 });
+    working(
+      t,
+      new Worker(client).handle(sell, () => Promise.reject(new RangeError("sold out"))),
+    );
+    await assert.rejects(client.result(await client.submit(sell)), { errorType: "RangeError", stackTrace: /sold out\n +at / });
+  });
+
   test("is refused for what the server doesn't take", async () => {
     const worker = new Worker(client, { queues: ["x".repeat(256)] }).handle(defineTask("any"), () => {});
     await assert.rejects(worker.run({ signal: new AbortController().signal }), { name: "InvalidArgument", message: /queue/ });

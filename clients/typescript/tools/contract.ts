@@ -7,7 +7,18 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread, parentPort, Worker as Thread, workerData } from "node:worker_threads";
 import * as corndogs from "corndogs-client";
-import { type Batch, type BatchItem, type Job, RetryAfter, Worker } from "corndogs-client/worker";
+import { inPlace } from "corndogs-client/testing";
+import {
+  type Alternative,
+  type Batch,
+  type BatchItem,
+  Canceled,
+  ChildFailed,
+  type Job,
+  RetryAfter,
+  StepFailed,
+  Worker,
+} from "corndogs-client/worker";
 import * as z from "zod/mini";
 import { parse, stringify } from "../src/json.js";
 
@@ -25,7 +36,9 @@ const KINDS = [
   [corndogs.ResultMissing, "missing"],
 ] as const;
 
-const act = corndogs.defineTask("act", { input: z.strictObject({ steps: z.array(z.any()) }), keepResult: true });
+const program = z.strictObject({ steps: z.array(z.any()) });
+const act = corndogs.defineTask("act", { input: program, keepResult: true });
+const cancelable = corndogs.defineTask("cancelable", { input: program, keepResult: true, handlesCancel: true });
 const bulk = corndogs.defineTask<{ n: number; mode: string }, number>("bulk");
 const values = corndogs.defineTask("values", {
   keepResult: true,
@@ -58,7 +71,81 @@ async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 
-const child = (steps: Loose[], queue: string) => act.with({ steps }, { queue, maxAttempts: 1 });
+const prompts = new Map<number, (response: Loose) => void>();
+let lastPrompt = 0;
+
+function prompt({ task }: Job, fields: Loose, signal?: AbortSignal): Promise<Loose> {
+  const number = ++lastPrompt;
+  return new Promise<Loose>((resolve) => {
+    prompts.set(number, resolve);
+    signal?.addEventListener("abort", () => resolve({ value: -1 }));
+    say({ event: "prompt", prompt: number, task: task.uuid, attempt: task.attempt, ...fields });
+  }).finally(() => prompts.delete(number));
+}
+
+class EffectError extends Error {}
+
+function effect({ name, tag, max_attempts, backoff_s = 1, cooperative, until_cancel }: Loose, job: Job): Promise<unknown> {
+  const work = async (key: string) => {
+    const { value, error } = await prompt(job, { tag, key }, cooperative ? job.signal : undefined);
+    if (error !== undefined) throw new EffectError(error);
+    while (until_cancel && !job.cancelRequested) await sleep(20);
+    return value;
+  };
+  return job.step(name, work, max_attempts ? { maxAttempts: max_attempts, backoff: { initial: { seconds: backoff_s } } } : {});
+}
+
+const CAUGHT = [
+  [Canceled, "canceled"],
+  [ChildFailed, "child"],
+  [StepFailed, "step"],
+  [EffectError, "step"],
+] as const;
+
+async function attempt({ steps, catch: handlers, rethrow, if_last }: Loose, job: Job): Promise<unknown> {
+  try {
+    return await lastOf(steps, job);
+  } catch (error) {
+    const handler = handlers?.[CAUGHT.find(([type]) => error instanceof type)?.[1] ?? ""];
+    if (!handler || (if_last && !job.isLastAttempt)) throw error;
+    const value = await lastOf(handler, job);
+    if (rethrow) throw error;
+    return value;
+  }
+}
+
+async function valuesOf(steps: Loose[] | undefined, job: Job): Promise<unknown[]> {
+  const values: unknown[] = [];
+  for (const step of steps ?? []) values.push((await STEPS[step.do]?.(step, job)) ?? null);
+  return values;
+}
+
+const lastOf = async (steps: Loose[] | undefined, job: Job) => (await valuesOf(steps, job)).at(-1) ?? null;
+const definitionOf = (name: string) => (name === "cancelable" ? cancelable : act);
+const targetOf = ({ uuid, queue, unique_key }: Loose) => uuid ?? { queue, unique: unique_key };
+const timeoutOf = (seconds: number) => AbortSignal.timeout(Math.ceil(seconds * 1000));
+const child = ({ function: name, steps, queue, max_attempts = 1 }: Loose) =>
+  definitionOf(name).with({ steps }, { queue, maxAttempts: max_attempts });
+
+function alternativeOf(step: Loose): Alternative {
+  if (step.do === "call") return child(step);
+  if (step.do === "sleep") return { sleep: { seconds: step.s } };
+  return step.do === "receive" ? { topic: step.topic, schema: z.int() } : { signal: z.int() };
+}
+
+async function runInPlace({ function: name, steps, replay, inputs = [] }: Loose): Promise<object> {
+  const worker = new Worker(client).handle(act, doSteps).handle(cancelable, doSteps);
+  let outcome = {};
+  const test = async () => {
+    const task = await client.submit(definitionOf(name), { steps }, { maxAttempts: 1 });
+    outcome = { state: task.state, result: task.state === "completed" ? ((await client.result(task)) ?? null) : undefined };
+  };
+  const timed = inputs.map(({ at_s, ...input }: Loose) => ({ ...input, at: { seconds: at_s } }));
+  return inPlace(worker, test, { replay, inputs: timed }).then(
+    () => outcome,
+    (error) => ({ state: "dead", error: String(error) }),
+  );
+}
 
 const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
   block: () => void Atomics.wait(go, 0, 0),
@@ -97,15 +184,38 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
     return swallow ? waiting.catch(() => {}) : waiting;
   },
   sleep: ({ name, s }, job) => job.sleep(name, { seconds: s }),
-  call: ({ name, queue, steps }, job) => job.call(name, child(steps, queue)),
-  call_all: ({ name, queue, children }, job) =>
-    job.callAll(
+  call: (step, job) => job.call(step.name, child(step)),
+  call_all: async (step, job) => {
+    const children = step.children.map((steps: Loose[]) => child({ ...step, steps }));
+    return (await job.callAll(step.name, children as corndogs.Submission[])).map((value) => value ?? null);
+  },
+  start: async (step, job) => void (await job.start(step.name, child(step))),
+  cancel_child: ({ name }, job) => job.cancelChild(name),
+  effect,
+  try: attempt,
+  list: ({ steps }, job) => valuesOf(steps, job),
+  show: async ({ tag, steps }, job) => {
+    const value = await lastOf(steps, job);
+    await prompt(job, { tag, value });
+    return value;
+  },
+  race: async ({ name, of, then }, job) => {
+    const winner = await job.first(
       name,
-      children.map((steps: Loose[]) => child(steps, queue)),
-    ),
+      Object.fromEntries((of as Loose[]).map((each) => [each.name as string, alternativeOf(each)])),
+    );
+    return [winner.name, winner.value ?? null, await lastOf(then?.[winner.name], job)];
+  },
+  uncancelable: ({ steps }, job) => job.uncancelable(() => lastOf(steps, job)),
+  receive: ({ name, topic, timeout_s }, job) =>
+    job.receive(name, topic, { schema: z.int(), timeout: timeout_s && { seconds: timeout_s }, default: "timeout" }),
+  reply: ({ name, value }, job) => job.reply(name, value),
+  publish: ({ name, value }, job) => job.publish(name, value),
+  patched: ({ name }, job) => job.patched(name),
+  continue: ({ queue, unique_key, steps }, { next }) => next(act.with({ steps }, { queue, unique: unique_key })),
   first: ({ name, signals }, job) =>
     job.first(name, Object.fromEntries(signals.map((each: string) => [each, { signal: z.int() }]))),
-  together: ({ steps }, job) => Promise.all(steps.map((step: Loose) => STEPS[step.do]?.(step, job))),
+  together: ({ steps }, job) => Promise.all(steps.map((step: Loose) => lastOf([step], job))),
   return: ({ value }) => value,
   return_long: ({ bytes }) => "x".repeat(bytes),
   fail: ({ text, cause }) => {
@@ -149,7 +259,20 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
   },
   submit_concurrently: ({ submits }) => Promise.all(submits.map((submit: Loose) => responseTo({ ...submit, do: "submit" }))),
   result: ({ uuid, timeout_s }) => client.result(uuid, { signal: AbortSignal.timeout(timeout_s * 1000) }),
-  signal: ({ uuid, queue, unique_key, name, value }) => client.signal(uuid ?? { queue, unique: unique_key }, name, value),
+  signal: (request) => client.signal(targetOf(request), request.name, request.value),
+  respond: (response) => prompts.get(response.prompt)?.(response),
+  send: async ({ topic, value, steps, idempotency_key, timeout_s, ...task }) => {
+    const target = steps ? act.with({ steps }, targetOf(task)) : targetOf(task);
+    const receipt = await client.send(target, topic, value, { submit: Boolean(steps), idempotencyKey: idempotency_key });
+    return { uuid: receipt.uuid, reply: timeout_s ? await client.reply(receipt, { signal: timeoutOf(timeout_s) }) : null };
+  },
+  value: async ({ name, prefix, timeout_s, ...task }) => {
+    const waiting = timeout_s ? { wait: true, signal: timeoutOf(timeout_s) } : {};
+    return z.int().parse(await client.value(targetOf(task), name, { prefix, ...waiting }));
+  },
+  steps: async ({ uuid }) => (await client.steps(uuid)).map(({ name, source }) => ({ name, source })),
+  cancel: async ({ uuid, force }) => void (await client.cancel(uuid, { force })),
+  in_place: runInPlace,
   work: ({
     queue,
     concurrency,
@@ -172,8 +295,9 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
       grace: { seconds: grace_s },
     });
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
-    const options = { ...act.options, maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
-    if (functions.includes("act")) worker.handle({ ...act, options }, doSteps);
+    const options = { maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
+    for (const each of [act, cancelable])
+      if (functions.includes(each.name)) worker.handle({ ...each, options: { ...each.options, ...options } }, doSteps);
     if (functions.includes("values")) {
       worker.handle(values, ({ integer, number, text, truth, moment, ...same }) => {
         const utc = moment.toISOString().replace(".000", "");

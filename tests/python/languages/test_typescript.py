@@ -14,6 +14,7 @@ from servers import BINARY, PATIENCE, ROOT, environment
 
 CLIENT = ROOT / "clients" / "typescript"
 PAGES = ROOT / "docs" / "typescript"
+FIXTURES = Path(__file__).parent / "typescript_pages"
 TOOLS = CLIENT / "node_modules"
 STRICT = ["--strict", "--exactOptionalPropertyTypes", "--target", "es2022"]
 
@@ -80,7 +81,8 @@ def pages(package, tmp_path_factory):
     for name in ("zod", "@types"):
         (home / "node_modules" / name).symlink_to(TOOLS / name)
     files = {"model.ts": MODEL, "asks.ts": ASKS}
-    for page in PAGES.glob("*.md"):
+    files.update({path.name: path.read_text(encoding="utf-8") for path in FIXTURES.glob("*.ts")})
+    for page in set(PAGES.glob("*.md")) - {PAGES / "nestjs.md"}:
         files.update(files_of(page))
     for name, code in files.items():
         (home / name).write_text(code, encoding="utf-8")
@@ -158,6 +160,28 @@ def test_steps_and_batches(pages, address):
     assert run("node", "batch.js", cwd=pages, **address) == "5\n"
 
 
+def test_step_patterns(pages, address):
+    run("node", "patterns.js", cwd=pages, **address)
+    assert run("node", "buy.js", cwd=pages, **address) == "5\n12\nnewest: 12\ncanceled: true\n"
+
+
+def test_nestjs_finishes_running_tasks_before_it_closes_their_providers(package, address, tmp_path):
+    home = shutil.copytree(FIXTURES / "nestjs", tmp_path / "nestjs")
+    run("npm", "install", "--prefer-offline", package, cwd=home)
+    for name, code in files_of(PAGES / "nestjs.md").items():
+        (home / name).write_text(code, encoding="utf-8")
+    decorators = ["--experimentalDecorators", "--emitDecoratorMetadata"]
+    tsc(home, *decorators, "--module", "node16", "--skipLibCheck", "--typeRoots", TOOLS / "@types", "main.ts")
+    with subprocess.Popen(["node", "main.js"], cwd=home, env=environment(**address), stdout=subprocess.PIPE, text=True) as program:
+        try:
+            lines = (line for line in program.stdout if line.startswith("mailer:"))
+            assert next(lines) == "mailer: sending to ada@example.com\n"
+            program.terminate()
+            assert list(lines) == ["mailer: sent\n", "mailer: closed\n"]
+        finally:
+            program.kill()
+
+
 @pytest.mark.parametrize("way", ["pack", "git"])
 def test_installs_from_an_unbuilt_checkout_and_runs_the_readme(way, address, tmp_path):
     checkout, home = tmp_path / "checkout", tmp_path / "application"
@@ -197,4 +221,5 @@ def test_coming_from_bullmq(pages, address):
 
 def test_the_scripts_and_the_lock_file():
     run(Path(sys.executable).with_name("shellcheck"), *CLIENT.glob("*.sh"), cwd=CLIENT)
-    assert '"resolved"' not in (CLIENT / "package-lock.json").read_text(encoding="utf-8")
+    for home in (CLIENT, FIXTURES / "nestjs"):
+        assert '"resolved"' not in (home / "package-lock.json").read_text(encoding="utf-8")

@@ -5,7 +5,8 @@ import { sleep } from "../abort.js";
 import { type CorndogsError, errorOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
-import type * as wire from "../wire.js";
+import { loadSteps } from "../task-values.js";
+import * as wire from "../wire.js";
 import { type Cell, nameOf, now, type Outcome, type Setup, type StepOperation, type ToProgram, take } from "./messages.js";
 import type { Session } from "./session.js";
 import type { Reply } from "./stream.js";
@@ -154,7 +155,7 @@ export class Lease {
   async extend(): Promise<boolean> {
     const [asked, leaseMs] = [now(), this.#owner.setup.leaseS * 1000];
     this.#extendAt = Infinity;
-    const { error } = await this.#send("extend", { timeout: this.#owner.setup.leaseS }, this.#until);
+    const error = await this.#heartbeat({ timeout: this.#owner.setup.leaseS }, this.#until);
     this.#extendAt = error ? now() + leaseMs / 10 : asked + leaseMs / 3;
     if (!error) {
       const earlier = this.#deadline();
@@ -165,18 +166,24 @@ export class Lease {
     return !error;
   }
 
+  async #heartbeat(fields: object, until: number): Promise<CorndogsError | undefined> {
+    const { error, isCanceling } = await this.#send("extend", fields, until);
+    if (isCanceling) this.#owner.send({ kind: "canceling", id: this.id });
+    return error;
+  }
+
   async #reportProgress(progress: wire.Progress): Promise<void> {
     this.progress = undefined;
     this.#reportAt = now() + PROGRESS_INTERVAL_MS;
-    const { error } = await this.#send("extend", { progress, onlyProgress: true }, this.#reportAt);
+    const error = await this.#heartbeat({ progress, onlyProgress: true }, this.#reportAt);
     if (isLeaseLost(error)) this.lose(LOST);
     else if (error?.code === "unavailable") this.progress ??= progress;
   }
 
   /** Performs an operation on the task's durable values. Throws `not_found` if the lease is lost. */
   async step({ kind, ...fields }: StepOperation): Promise<wire.Answer> {
-    if (kind === "load") return { steps: await this.#loadSteps() };
-    if (kind === "suspend" && this.isActive) this.#enter("suspending");
+    if (kind === "load") return this.#loadSteps();
+    if (kind === "suspend" && !(fields as wire.Suspend).keepsLease && this.isActive) this.#enter("suspending");
     const { error, ...answer } = await this.#sendUntilItFits(kind, kind === "suspend" ? { ...fields, used: this.used } : fields);
     if (this.#state === "suspending") this.#enter(answer.suspended ? "over" : "held");
     if (this.#isLost && !answer.suspended) this.#owner.send({ kind: "abort", id: this.id, why: LOST });
@@ -186,20 +193,20 @@ export class Lease {
       throw errorOf("not_found", LOST);
     }
     if (error) throw error;
-    if (kind === "saveStep") this.task.failedAttempts = 0;
+    if (kind === "saveStep") this.#onSaved(fields as wire.SaveStep);
     return answer;
   }
 
-  async #loadSteps(): Promise<wire.Step[]> {
-    const steps: wire.Step[] = [];
-    let page: { steps?: wire.Step[]; nextPageToken?: string } = {};
-    do {
-      page = await this.#owner.session.nodes.call("GetSteps", { uuid: this.task.uuid, pageToken: page.nextPageToken });
-      steps.push(...(page.steps ?? []));
-    } while (page.nextPageToken);
+  #onSaved(step: wire.SaveStep): void {
+    if (wire.isProgress(step)) this.task.failedAttempts = 0;
+    if (this.isActive && !step.failure && !step.isMarker) this.#timeLimit?.refresh();
+  }
+
+  async #loadSteps(): Promise<wire.Answer> {
+    const { steps, waits } = await loadSteps(this.#owner.session.nodes, this.task.uuid);
     // A task that was canceled meanwhile has lost its values.
     if (!steps.at(-1)?.value && !(await this.extend())) throw errorOf("not_found", LOST);
-    return steps;
+    return { steps, waits };
   }
 
   /** Reports the first outcome. A completion is sent even if the lease seems lost, since it may still be valid. */
@@ -271,7 +278,8 @@ export class Lease {
     if (kind === "complete") this.#completion = request;
     this.#dropStaleState();
     // The frequent operations are idempotent without a key, which the server would have to store.
-    const isFrequent = kind === "extend" || kind === "saveStep" || (kind === "complete" && this.#state === "completing");
+    const isFrequent =
+      kind === "extend" || kind === "saveStep" || kind === "beginStep" || (kind === "complete" && this.#state === "completing");
     return this.#owner.session.act({ kind, request, task: this.task, key: isFrequent ? undefined : randomUUID() }, until);
   }
 }

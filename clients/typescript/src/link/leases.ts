@@ -5,7 +5,7 @@ import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { Lease, type LeaseOwner, LOST } from "./lease.js";
-import { CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
+import { type Cell, CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
 import { Session } from "./session.js";
 import type { Holder } from "./stream.js";
 
@@ -16,6 +16,8 @@ const LAST_MS = 10_000;
 /** For this long after the process was suspended, arriving tasks may have been sent before the suspension. */
 const AFTER_STALL_MS = 1000;
 const REMIND_MS = 60_000;
+/** Deliveries share a buffer of cells, because passing one to another thread is slow. */
+const SPARE_CELLS = 1024;
 
 export class Leases implements Holder, LeaseOwner {
   readonly setup: Setup;
@@ -29,6 +31,8 @@ export class Leases implements Holder, LeaseOwner {
   /** The number of tasks since the start, which is also the next id. */
   #accepted = 0;
   #demand = 0;
+  #freeCell: Cell = { cells: new BigInt64Array(), index: 0 };
+  #sentCells: BigInt64Array | undefined;
   #idle = new Latch();
   #pingedAt: number | undefined;
   #awakeAt = now();
@@ -56,8 +60,10 @@ export class Leases implements Holder, LeaseOwner {
   }
 
   async accept(tasks: wire.Task[], isLate: boolean): Promise<void> {
-    const [firstId, cells] = [this.#accepted, new BigInt64Array(new SharedArrayBuffer(8 * tasks.length))];
-    const leases = tasks.map((task, index) => new Lease(this, this.#accepted++, task, { cells, index }));
+    if (this.#freeCell.index + tasks.length > this.#freeCell.cells.length)
+      this.#freeCell = { cells: new BigInt64Array(new SharedArrayBuffer(8 * (tasks.length + SPARE_CELLS))), index: 0 };
+    const [firstId, { cells, index: firstIndex }] = [this.#accepted, this.#freeCell];
+    const leases = tasks.map((task) => new Lease(this, this.#accepted++, task, { cells, index: this.#freeCell.index++ }));
     for (const lease of leases) this.#byId.set(lease.id, lease);
 
     const { capabilities, legacy, nodes } = this.session;
@@ -66,7 +72,10 @@ export class Leases implements Holder, LeaseOwner {
       await Promise.all(leases.map(async (one) => (await one.extend()) || one.withdraw()));
     const mayLackCounts = capabilities.length === 0 && tasks.some((task) => Number(task.attempt) > 1 && !task.failedAttempts);
     const countsFailures = !mayLackCounts || (await legacy.countsFailures(nodes.call.bind(nodes)));
-    this.send({ kind: "tasks", firstId, tasks, cells, countsFailures, isOrdered: capabilities.includes("ordered_queues") });
+    const positions = { firstId, firstIndex, cells: cells === this.#sentCells ? undefined : cells };
+    this.#sentCells = cells;
+    const [isOrdered, hasRecovery] = [capabilities.includes("ordered_queues"), capabilities.includes("step_recovery")];
+    this.send({ kind: "tasks", tasks, ...positions, countsFailures, isOrdered, hasRecovery });
   }
 
   lose({ uuid, attempt }: wire.Lease): void {
@@ -133,8 +142,8 @@ export class Leases implements Holder, LeaseOwner {
     const grace = sleep(this.setup.graceMs);
     this.phase = "stopping";
     for (const lease of this.#byId.values()) lease.withdraw();
-    this.log.info(`stopping: waiting up to ${this.setup.graceMs / 1000} s for running tasks: ${running().length}`);
     this.send({ kind: "stopping" });
+    this.log.info(`stopping: waiting up to ${this.setup.graceMs / 1000} s for running tasks: ${running().length}`);
     await this.session.drain();
     await this.#untilIdleOr(grace, hurried);
 

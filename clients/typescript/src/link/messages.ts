@@ -35,13 +35,15 @@ export interface Cell {
 export interface HeldTask extends Cell {
   id: number;
   task: wire.Task;
+  hasRecovery: boolean;
 }
 
 /** An operation on a task's durable values. */
 export type StepOperation =
   | { kind: "load" }
-  | { kind: "saveStep"; name: string; value: string }
-  | { kind: "suspend"; waits: wire.Wait[]; waitForAll: boolean };
+  | ({ kind: "beginStep" } & wire.BeginStep)
+  | ({ kind: "saveStep" } & wire.SaveStep)
+  | ({ kind: "suspend" } & wire.Suspend);
 
 /** A `CorndogsError` in a form that can be passed between threads. */
 export interface Refusal {
@@ -62,10 +64,14 @@ export interface Delivery {
   kind: "tasks";
   firstId: number;
   tasks: wire.Task[];
-  cells: BigInt64Array;
+  /** Unset if they are those of the previous delivery. */
+  cells: BigInt64Array | undefined;
+  firstIndex: number;
   /** If false, any earlier attempt may have failed. */
   countsFailures: boolean;
   isOrdered: boolean;
+  /** Whether the server has the capability `step_recovery`. */
+  hasRecovery: boolean;
 }
 
 export type StepAnswer = wire.Answer & { refusal?: Refusal };
@@ -73,6 +79,7 @@ export type StepAnswer = wire.Answer & { refusal?: Refusal };
 export type ToProgram =
   | Delivery
   | { kind: "abort"; id: number; why: string; name?: string }
+  | { kind: "canceling"; id: number }
   | { kind: "ping" }
   | { kind: "answer"; call: number; answer: StepAnswer }
   | { kind: "dead"; task: wire.Task }

@@ -17,6 +17,7 @@ const METHODS = {
   release: "ReleaseTask",
   extend: "ExtendTask",
   update: "UpdateTask",
+  beginStep: "BeginStep",
   saveStep: "SaveStep",
   suspend: "SuspendTask",
 };
@@ -111,7 +112,7 @@ export class Session implements StreamOwner {
       const policy = { signal, idempotencyKey: key, failsIfDiskFull: true };
       const { task, step, ...fields } = await this.nodes.call<Response>(METHODS[kind], request, policy);
       if (!task && !step) return { error: errorOf("not_found", "the task is no longer held") };
-      return step ? { steps: [step] } : { ...fields, state: task?.currentState };
+      return step ? { steps: [step] } : { ...fields, state: task?.currentState, isCanceling: task?.isCanceling };
     } catch (error) {
       return { error: error instanceof CorndogsError ? error : errorOf("unavailable", "timed out waiting for a response") };
     }

@@ -2,57 +2,129 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import { describe, Suspended } from "../errors.js";
+import { currentAttempt } from "../current-task.js";
+import { milliseconds, type Span } from "../duration.js";
+import { stringify } from "../json.js";
 import type { Caller } from "../nodes.js";
+import { toBase64 } from "../platform.js";
 import { checkNames } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
-import * as wire from "../wire.js";
-import { Attempt } from "../worker/job.js";
-import { argumentsOf, type Returned } from "../worker/registry.js";
+import type { Address, FoundStep } from "../task-values.js";
+import type * as wire from "../wire.js";
 import type { Worker } from "../worker/worker.js";
-import { InlineSteps, type InPlaceOptions } from "./inline-steps.js";
+import { InlineRunner } from "./inline-runner.js";
+import type { InlineTask } from "./inline-task.js";
 
-interface Ran extends wire.Outcome {
-  task: wire.Task;
-  parts: string[];
-  next?: string;
+/** A signal, a message or a cancellation, `at` a virtual time since the submit. Default: before the task starts. */
+export type InPlaceInput = { at?: Span } & (
+  | { signal: string; value?: unknown }
+  | { topic: string; value?: unknown }
+  | { cancel: true }
+);
+
+/** How `inPlace` runs durable steps. */
+export interface InPlaceOptions {
+  /** The signals that every task receives as soon as it waits for them, by name. */
+  signals?: Readonly<Record<string, unknown>>;
+  /** What each task that the test submits receives, or the next task that has taken its place. */
+  inputs?: readonly InPlaceInput[];
+  /** Restarts the handler after each step and wait, which exposes side effects outside of steps. */
+  replay?: boolean;
 }
 
-/** Implements the calls that submit tasks and fetch their results. */
-class InPlace implements Caller {
-  readonly ran = new Map<string, Ran>();
-  readonly #worker: Worker;
-  readonly #options: InPlaceOptions;
+/** The fields of all supported calls. */
+interface Request extends Address {
+  tasks: wire.Submit[];
+  submit?: wire.Submit;
+  name: string;
+  topic: string;
+  value: string;
+  messageId?: string;
+  isPrefix?: boolean;
+  force?: boolean;
+}
 
-  constructor(worker: Worker, options: InPlaceOptions) {
-    this.#options = options;
-    this.#worker = worker;
+function encoded(name: string, value: unknown): string {
+  return toBase64(stringify(value ?? null, name, true));
+}
+
+function deliver(input: InPlaceInput, task: InlineTask): void {
+  if ("signal" in input) task.signal(input.signal, encoded(input.signal, input.value));
+  else if ("topic" in input) task.send({ topic: input.topic, value: encoded(input.topic, input.value), messageId: randomUUID() });
+  else if (input.cancel) task.cancel();
+}
+
+/** Implements the calls that submit tasks, address them and fetch their results. */
+class InPlace implements Caller {
+  readonly runner: InlineRunner;
+  readonly #inputs: readonly InPlaceInput[];
+
+  constructor(worker: Worker, { signals = {}, inputs = [], replay = false }: InPlaceOptions) {
+    for (const input of inputs) checkNames(input, ["at", "signal", "topic", "value", "cancel"]);
+    this.runner = new InlineRunner(
+      worker,
+      new Map(Object.entries(signals).map(([name, value]) => [name, encoded(name, value)])),
+      replay,
+    );
+    this.#inputs = inputs;
   }
 
   async call<Response>(method: string, request: object): Promise<Response> {
-    return (await this.#answer(method, request)) as Response;
+    return (await this.#answer(method, request as Request)) as Response;
   }
 
-  async #answer(method: string, request: object): Promise<object> {
-    const { uuid = "", tasks = [] } = request as { uuid?: string; tasks?: wire.Submit[] };
-    const known = this.ran.get(uuid);
+  async #answer(method: string, request: Request): Promise<object> {
+    const known = this.#find(request.submit ?? request);
     switch (method) {
       case "SubmitTask":
         return { task: (await this.#runAll([request as wire.Submit]))[0] };
       case "SubmitTasks":
-        return { tasks: await this.#runAll(tasks) };
+        return { tasks: await this.#runAll(request.tasks) };
       case "GetTask":
-        return { ...known, isArchived: true };
+        return { task: known?.task, ...known?.outcome, isArchived: true };
       case "GetParts":
-        return { parts: known?.parts.map((part) => this.#part(part)) };
+        return { parts: known?.submit.after?.map((part) => this.#part(part)) };
+      case "GetSteps":
+        return { steps: [...(known?.values.steps.values() ?? [])] };
+      case "GetStep":
+        return this.#step(known, request);
+      case "SignalTask":
+        return known?.isLive ? { accepted: known.signal(request.name, request.value), step: {} } : {};
+      case "SendMessage":
+        return this.#send(known, request);
+      case "CancelTask":
+        known?.cancel(request.force);
+        return { task: known?.task };
       default:
         throw new Error(`${method} requires a server, which \`inPlace\` does not provide; use \`withServer\` to start one`);
     }
   }
 
+  #find({ uuid = "", queue, uniqueKey }: Address): InlineTask | undefined {
+    const { tasks } = this.runner;
+    return uniqueKey
+      ? [...tasks.values()].findLast(({ task }) => task.queue === queue && task.uniqueKey === uniqueKey)
+      : tasks.get(uuid);
+  }
+
   #part(uuid: string): wire.Part {
-    const { task, result, resultMissing } = this.ran.get(uuid) ?? {};
-    return { uuid, state: task?.currentState, lastError: task?.lastError, result, resultMissing };
+    const { task, outcome } = this.runner.tasks.get(uuid) ?? {};
+    return { uuid, state: task?.currentState, lastError: task?.lastError, ...outcome };
+  }
+
+  #step(known: InlineTask | undefined, { name, isPrefix, messageId }: Request): FoundStep {
+    const matches = (step: wire.Step) =>
+      step.source !== "pending" && (isPrefix ? step.name.startsWith(name) : step.name === name);
+    const step = messageId ? this.runner.replies.get(messageId) : [...(known?.values.steps.values() ?? [])].findLast(matches);
+    return { step, uuid: known?.task.uuid, state: known?.task.currentState, hasEnded: true };
+  }
+
+  async #send(known: InlineTask | undefined, { submit, topic, value }: Request): Promise<object> {
+    const message = { topic, value, messageId: randomUUID() };
+    const live = known?.isLive ? known : undefined;
+    live?.send(message);
+    const task = live?.task ?? (submit && (await this.#run(submit, (root) => root.send(message))));
+    return { ...task, messageId: message.messageId, submitted: !live };
   }
 
   async #runAll(submits: wire.Submit[]): Promise<wire.Task[]> {
@@ -61,77 +133,14 @@ class InPlace implements Caller {
     return tasks;
   }
 
-  async #run(submit: wire.Submit, isChild = false): Promise<wire.Task> {
-    const time = String(BigInt(Date.now()) * 1_000_000n);
-    const uuid = submit.uuid ?? randomUUID();
-    const task: wire.Task = {
-      ...submit,
-      uuid,
-      currentState: "submitted-working",
-      attempt: 1,
-      submitTime: time,
-      updateTime: time,
-    };
-    const ran: Ran = { task, parts: submit.after ?? [] };
-    this.ran.set(uuid, ran);
-    let completion: wire.Complete | undefined;
-    const steps = new InlineSteps(this.#options, (child) => this.#runChild(task, child));
-    try {
-      while (!completion) completion = await this.#attempt(task, steps);
-    } catch (error) {
-      Object.assign(task, { currentState: "dead", lastError: describe(error) });
-      await this.#worker.handlers.notifyDead(task, this.#worker.client.connection.log);
-      throw error;
-    }
-    const { nextTask, furtherTasks = [], ...outcome } = completion;
-    Object.assign(ran, outcome);
-    task.currentState = "completed";
-    if (nextTask) {
-      ran.next = nextTask.uuid ??= randomUUID();
-      await this.#runAll(furtherTasks);
-      // A child's next task takes its place.
-      await this.#run({ ...nextTask, keepResult: isChild || nextTask.keepResult }, isChild);
-    }
-    return task;
-  }
-
-  /** Runs the handler once. Returns `undefined` if it must be replayed. */
-  async #attempt(task: wire.Task, steps: InlineSteps): Promise<wire.Complete | undefined> {
-    const { client, handlers } = this.#worker;
-    const registration = handlers.find(task);
-    task.stepCount = steps.saved.length;
-    const attempt = new Attempt(task, client, new AbortController().signal, {
-      progress: (progress) => Object.assign(task, { progress }),
-      used: (used) => Object.assign(task, { used }),
-      step: registration.batch ? undefined : (operation) => steps.perform(operation),
+  async #run(submit: wire.Submit, prepare?: (root: InlineTask) => void): Promise<wire.Task> {
+    const inputs = currentAttempt() ? [] : this.#inputs;
+    const { task } = await this.runner.run(submit, (root) => {
+      prepare?.(root);
+      for (const input of inputs)
+        root.clock.after(input.at ? milliseconds("at", input.at) : 0, () => deliver(input, root.latest));
     });
-    try {
-      const args = await argumentsOf(task, registration.definition);
-      const [returned] = (await handlers.call(registration, [{ args, attempt }], attempt.job)) as [Returned];
-      if ("error" in returned) throw returned.error;
-      return await attempt.completion(registration.definition, returned.value);
-    } catch (error) {
-      if (!(error instanceof Suspended)) throw error;
-      if (steps.saved.length > wire.MAX_BATCH) throw new Error("too many steps; check that their names are the same in each run");
-      return undefined;
-    } finally {
-      attempt.hasReturned = true;
-    }
-  }
-
-  async #runChild(parent: wire.Task, { uuid = randomUUID(), ...child }: wire.Submit): Promise<Omit<wire.Step, "name">> {
-    // The parent receives the error as a `ChildFailed`.
-    await this.#run({ ...child, uuid, metadata: { ...parent.metadata, ...child.metadata } }, true).catch(() => {});
-    let last = this.ran.get(uuid) as Ran;
-    while (last.next && this.ran.has(last.next)) last = this.ran.get(last.next) as Ran;
-    const { task, result, resultMissing } = last;
-    return {
-      source: "child",
-      value: result,
-      childUuid: task.uuid,
-      childOutcome: task.currentState,
-      childError: task.lastError ?? resultMissing,
-    };
+    return task;
   }
 }
 
@@ -151,15 +160,16 @@ class Scopes implements Caller {
 
 /**
  * Runs tasks inline: during `test`, each task that the worker's client submits runs immediately, with the same JSON
- * round trip and schemas as with a server. A handler's exception is thrown by the submit call. Delays, retries, unique
- * keys and limits don't apply. Returns the tasks that ran, in the order in which they started.
+ * round trip and schemas as with a server. A handler's exception is thrown by the submit call. Delays and waits use a
+ * virtual clock. Retries of tasks, deduplication and limits don't apply. Returns the tasks that ran, in the order
+ * in which they started.
  *
  * ```ts
  * const ran = await inPlace(worker, () => corndogs.submit(sendMail, { order: 7 }));
  * ```
  */
 export async function inPlace(worker: Worker, test: () => unknown, options: InPlaceOptions = {}): Promise<Task[]> {
-  checkNames(options, ["signals", "replay"]);
+  checkNames(options, ["signals", "inputs", "replay"]);
   const { connection } = worker.client;
   connection.inline ??= new Scopes();
   const [{ current, open }, standIn] = [connection.inline as Scopes, new InPlace(worker, options)];
@@ -173,5 +183,5 @@ export async function inPlace(worker: Worker, test: () => unknown, options: InPl
       current.disable();
     }
   }
-  return [...standIn.ran.values()].map(({ task }) => taskOf(task));
+  return [...standIn.runner.tasks.values()].map(({ task }) => taskOf(task));
 }

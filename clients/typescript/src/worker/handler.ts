@@ -2,7 +2,7 @@
 
 import type { Client } from "../client.js";
 import { seconds } from "../duration.js";
-import { Dead, describe, InvalidValue, RetryAfter, Suspended } from "../errors.js";
+import { Dead, describe, InvalidValue, RetryAfter, StepFailed, Suspended } from "../errors.js";
 import { type HeldTask, nameOf, now, type Outcome, type StepOperation, type ToLink, take } from "../link/messages.js";
 import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
@@ -95,7 +95,7 @@ class TaskRunner implements Listener, Item {
   readonly #context: WorkerContext;
   readonly #held: HeldTask;
   #reportedAt = -Infinity;
-  #unreported: wire.Progress | undefined;
+  #progress: wire.Progress | undefined;
   #reportTimer: NodeJS.Timeout | undefined;
 
   constructor(context: WorkerContext, held: HeldTask) {
@@ -112,13 +112,22 @@ class TaskRunner implements Listener, Item {
       this.args = await this.attempt.within(() => argumentsOf(task, registration.definition));
       this.registration = registration;
       this.attempt.fallback = registration.fallback;
-      if (!registration.batch) this.step = (operation) => this.#context.step(this.#held.id, task, operation);
+      if (!registration.batch) this.step = (operation) => this.#perform(operation);
     } catch (error) {
       const { message } = error as Error;
       const cause = error instanceof InvalidValue ? "RELEASE_CAUSE_INVALID_ARGUMENTS" : "RELEASE_CAUSE_UNKNOWN_FUNCTION";
       this.#context.log.warn(`${this.#name()}: released for another worker: ${message}`);
       this.outcome.release = { cause, message: truncate(message, MAX_MESSAGE_BYTES) };
     }
+  }
+
+  get hasRecovery(): boolean {
+    return this.#held.hasRecovery;
+  }
+
+  #perform(operation: StepOperation): Promise<wire.Answer> {
+    const progress = operation.kind === "suspend" && this.hasRecovery && this.#progress && { progress: this.#latestProgress() };
+    return this.#context.step(this.#held.id, this.#held.task, { ...operation, ...progress });
   }
 
   /** Returns whether the task may start. Otherwise releases it, unless the link already has. */
@@ -134,7 +143,7 @@ class TaskRunner implements Listener, Item {
     clearTimeout(this.#reportTimer);
     if ("error" in returned) {
       if (!attempt.isAborted && !(returned.error instanceof Suspended))
-        this.outcome.fail = attempt.within(() => this.#failed(returned.error));
+        this.outcome.fail = { ...attempt.within(() => this.#failed(returned.error)), failedStep: attempt.stepOf(returned.error) };
     } else if (!(attempt.isAborted && attempt.hasReadSignal)) {
       try {
         this.outcome.complete = await attempt.completion(definition, returned.value);
@@ -153,7 +162,10 @@ class TaskRunner implements Listener, Item {
       log.error(`${this.#name()}: failed: ${said}${framesOf(error)}`);
       return { message: truncate(said, MAX_MESSAGE_BYTES), errorDetails: detailsOf(error) };
     }
-    const said = error.cause === undefined ? error.message : `${error.message}, caused by ${describe(error.cause)}`;
+    const said =
+      error.cause === undefined || error instanceof StepFailed
+        ? error.message
+        : `${error.message}, caused by ${describe(error.cause)}`;
     const message = truncate(said, MAX_MESSAGE_BYTES);
     log.info(`${this.#name()}: ${error instanceof RetryAfter ? "retry requested" : "marked as dead"}: ${said}`);
     const errorDetails = detailsOf(error.cause) ?? detailsOf(error);
@@ -168,7 +180,7 @@ class TaskRunner implements Listener, Item {
 
   /** Checks the clock as well as setting a timer, because timers don't fire while a handler is computing. */
   progress(progress: wire.Progress): void {
-    this.#unreported = progress;
+    this.#progress = progress;
     if (now() - this.#reportedAt >= REPORT_EVERY_MS) this.#report();
     else this.#reportTimer ??= setTimeout(() => this.#report(), REPORT_EVERY_MS).unref();
   }
@@ -177,8 +189,11 @@ class TaskRunner implements Listener, Item {
     clearTimeout(this.#reportTimer);
     this.#reportTimer = undefined;
     this.#reportedAt = now();
-    const text = truncate(String(this.#unreported?.text).replace(/\p{Cc}/gu, " "), 255);
-    this.#context.send({ kind: "report", id: this.#held.id, report: { progress: { ...this.#unreported, text } } });
+    this.#context.send({ kind: "report", id: this.#held.id, report: { progress: this.#latestProgress() } });
+  }
+
+  #latestProgress(): wire.Progress {
+    return { ...this.#progress, text: truncate(String(this.#progress?.text).replace(/\p{Cc}/gu, " "), 255) };
   }
 
   used(used: Record<string, number>): void {

@@ -1,7 +1,17 @@
 /** Workers, for Node.js. */
 
-export { ChildFailed, Dead, RetryAfter, type RetryOptions, Suspended, WaitTimeout } from "../errors.js";
+export {
+  Canceled,
+  ChildFailed,
+  ChildResultMissing,
+  Dead,
+  RetryAfter,
+  type RetryOptions,
+  StepFailed,
+  Suspended,
+  WaitTimeout,
+} from "../errors.js";
 export { currentJob, type Job } from "./job.js";
 export type { Around, Batch, BatchItem, DeadHook } from "./registry.js";
-export type { Alternative, DurableSteps, WaitOptions, Winner } from "./step-types.js";
+export type { Alternative, Child, DurableSteps, StepOptions, WaitOptions, Winner } from "./step-types.js";
 export { type BatchHandler, type BatchOptions, type Handler, Worker, type WorkerOptions } from "./worker.js";

@@ -3,7 +3,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client, ResultOptions } from "../client.js";
 import { CURRENT, type CurrentAttempt, currentAttempt } from "../current-task.js";
-import { Dead, describe } from "../errors.js";
+import { Canceled, Dead, describe } from "../errors.js";
 import { stringify } from "../json.js";
 import type { StepOperation } from "../link/messages.js";
 import { toBase64, truncate } from "../platform.js";
@@ -15,6 +15,7 @@ import * as wire from "../wire.js";
 import { Journal } from "./journal.js";
 import type { DurableSteps } from "./step-types.js";
 import { Steps } from "./steps.js";
+import { Waits } from "./waits.js";
 
 /** One attempt at a task. Its members can be destructured: `async (args, { signal, report }) => …`. */
 export interface Job extends DurableSteps {
@@ -25,8 +26,13 @@ export interface Job extends DurableSteps {
   /** Inside a step, its idempotency key. */
   readonly stepKey: string | undefined;
   /**
+   * With `handlesCancel`, whether the task was canceled and `Canceled` is yet to be thrown. A long step can poll it. It
+   * is updated with heartbeats and progress reports.
+   */
+  readonly cancelRequested: boolean;
+  /**
    * Aborted when the task is canceled, its lease is lost, or its time limit or the worker's grace period expires. The
-   * result of a handler that has read this property is then discarded, since it may be incomplete.
+   * result of a handler or step that has read this property is then discarded, since it may be incomplete.
    */
   readonly signal: AbortSignal;
   /** Aborted when a graceful shutdown begins, so that long-running work can stop at a convenient point. */
@@ -55,9 +61,13 @@ export interface Listener {
   used(sums: Record<string, number>): void;
   /** Absent in a batch, whose tasks can't suspend individually. */
   step?: (operation: StepOperation) => Promise<wire.Answer>;
+  /** Whether the server has the capability `step_recovery`. */
+  readonly hasRecovery: boolean;
+  /** Replaces `Date.now` for sleeps. */
+  now?: () => number;
 }
 
-const MAX_RESULT_BYTES = 65_536;
+export const MAX_RESULT_BYTES = 65_536;
 const MAX_UNITS = 8;
 const MAX_UNIT_AMOUNT = 2 ** 40;
 
@@ -92,6 +102,12 @@ function getterOf(read: (attempt: Attempt) => unknown): PropertyDescriptor {
   };
 }
 
+interface Durable {
+  journal: Journal;
+  steps: Steps;
+  waits: Waits;
+}
+
 /** A job, with the next tasks and the usage that its handler has recorded. */
 export class Attempt implements CurrentAttempt {
   /** Lazy, because most handlers use none of them. All jobs share them, since getters in a literal burden the GC. */
@@ -99,10 +115,16 @@ export class Attempt implements CurrentAttempt {
     task: getterOf((attempt) => (attempt.#shown ??= taskOf(attempt.task))),
     signal: getterOf((attempt) => {
       attempt.hasReadSignal = true;
+      (attempt.#durable?.steps.running ?? attempt.#outsideSteps).hasReadSignal = true;
       return attempt.#aborter.signal;
     }),
-    isLastAttempt: getterOf(({ task, fallback }) => wire.isLastAttempt(task, fallback?.fallbackMaxAttempts)),
-    stepKey: getterOf((attempt) => attempt.#steps?.key),
+    isLastAttempt: getterOf(
+      (attempt) =>
+        attempt.#durable?.journal.errors.hasUsedAllAttempts ||
+        wire.isLastAttempt(attempt.task, attempt.fallback?.fallbackMaxAttempts),
+    ),
+    stepKey: getterOf((attempt) => attempt.#durable?.steps.running?.key),
+    cancelRequested: getterOf((attempt) => attempt.task.isCanceling === true && (attempt.#durable?.steps.isCancelable ?? true)),
   });
 
   readonly task: wire.Task;
@@ -112,7 +134,9 @@ export class Attempt implements CurrentAttempt {
   readonly #next: Promise<wire.Submit[]>[] = [];
   readonly #used: Record<string, number> = {};
   readonly #listener: Listener;
-  #steps: Steps | undefined;
+  readonly #outsideSteps = { hasReadSignal: false };
+  #definition: AnyDefinition | undefined;
+  #durable: Durable | undefined;
   #shown: Task | undefined;
   readonly unused = new Set<Submission>();
   fallback: wire.Fallback | undefined;
@@ -125,13 +149,20 @@ export class Attempt implements CurrentAttempt {
     this.task = task;
     this.#client = client;
     this.#listener = listener;
-    const members: Omit<Job, "task" | "signal" | "isLastAttempt" | "stepKey"> = {
-      step: (...given: Parameters<Steps["step"]>) => this.#durably((steps) => steps.step(...given)),
-      wait: (...given) => this.#durably((steps) => steps.wait(...given)),
-      sleep: (...given) => this.#durably((steps) => steps.sleep(...given)),
-      call: (...given) => this.#durably((steps) => steps.call(...given)),
-      callAll: (...given) => this.#durably((steps) => steps.callAll(...given)),
-      first: (...given) => this.#durably((steps) => steps.first(...given)),
+    const members: Omit<Job, "task" | "signal" | "isLastAttempt" | "stepKey" | "cancelRequested"> = {
+      step: (...given: Parameters<Steps["step"]>) => this.#durably(({ steps }) => steps.step(...given)),
+      publish: (...given) => this.#durably(({ steps }) => steps.publish(...given)),
+      reply: (...given) => this.#durably(({ steps }) => steps.reply(...given)),
+      patched: (...given) => this.#durably(({ steps }) => steps.patched(...given)),
+      uncancelable: (...given) => this.#durably(({ steps }) => steps.uncancelable(...given)),
+      wait: (...given) => this.#durably(({ waits }) => waits.wait(...given)),
+      receive: (...given) => this.#durably(({ waits }) => waits.receive(...given)),
+      sleep: (...given) => this.#durably(({ waits }) => waits.sleep(...given)),
+      call: (...given) => this.#durably(({ waits }) => waits.call(...given)),
+      callAll: (...given) => this.#durably(({ waits }) => waits.callAll(...given)),
+      start: (...given) => this.#durably(({ waits }) => waits.start(...given)),
+      cancelChild: (...given) => this.#durably(({ waits }) => waits.cancelChild(...given)),
+      first: (...given) => this.#durably(({ waits }) => waits.first(...given)),
       stopping,
       report: (done, total = 0, text = "") => listener.progress({ done: count(done), total: count(total), text }),
       used: (units) => listener.used(this.#add(units)),
@@ -150,12 +181,31 @@ export class Attempt implements CurrentAttempt {
   }
 
   /** Calls the handler in the context of this attempt. A suspension or a misused step overrides its outcome. */
-  async run(handler: () => unknown): Promise<unknown> {
+  async run(definition: AnyDefinition, handler: () => unknown): Promise<unknown> {
+    this.#definition = definition;
+    if (definition.options.handlesCancel && !this.#listener.hasRecovery)
+      this.#warn("handlesCancel has no effect until all nodes are upgraded to cluster version 6");
     try {
-      return await this.within(handler);
+      const value = await this.within(handler);
+      const release = this.#durable?.journal.pendingRelease;
+      if (release) throw release;
+      return value;
+    } catch (error) {
+      // The server archives the completion as a cancellation.
+      if (error instanceof Canceled && this.#durable?.journal.wasCanceled) return undefined;
+      throw error;
     } finally {
-      if (this.#steps) await this.#steps.journal.close();
+      if (this.#durable) await this.#durable.journal.close();
     }
+  }
+
+  /** Returns the name of the step or wait that threw an error. */
+  stepOf(error: unknown): string | undefined {
+    return this.#listener.hasRecovery ? this.#durable?.journal.errors.nameOf(error) : undefined;
+  }
+
+  #warn(message: string): void {
+    this.#client.connection.warn(`${this.#definition?.name}: ${message}`);
   }
 
   /** Calls a function in the context of this attempt. */
@@ -164,16 +214,34 @@ export class Attempt implements CurrentAttempt {
   }
 
   /** The result type is `never` so that it fits each signature of {@link DurableSteps}. */
-  #durably(use: (steps: Steps) => Promise<unknown>): Promise<never> {
+  #durably(use: (durable: Durable) => Promise<unknown>): Promise<never> {
     const { step } = this.#listener;
     if (!step) return Promise.reject(new Dead("a batch handler cannot use durable steps"));
-    if (this.hasReturned && !this.#steps) return Promise.reject(new Error("step: the handler has already returned"));
-    this.#steps ??= new Steps(new Journal(this.task, step), this.task.uuid, () => inherited(this.#client, this.task));
-    if (this.isAborted) this.#steps.journal.stop(this.#aborter.signal.reason);
-    const result = use(this.#steps);
+    if (this.hasReturned && !this.#durable) return Promise.reject(new Error("step: the handler has already returned"));
+    this.#durable ??= this.#openJournal(step);
+    const result = use(this.#durable);
     // The handler may await another step first.
     result.catch(() => {});
     return result as Promise<never>;
+  }
+
+  #openJournal(perform: NonNullable<Listener["step"]>): Durable {
+    const { hasRecovery, now = Date.now } = this.#listener;
+    const journal = new Journal({
+      task: this.task,
+      perform,
+      hasRecovery,
+      handlesCancel: hasRecovery && this.#definition?.options.handlesCancel === true,
+      fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
+      signal: this.#aborter.signal,
+      stopping: this.job.stopping,
+      outsideSteps: this.#outsideSteps,
+      inherited: () => inherited(this.#client, this.task),
+      warn: (message) => this.#warn(message),
+      now,
+    });
+    const steps = new Steps(journal);
+    return { journal, steps, waits: new Waits(journal, steps) };
   }
 
   #add(units: Readonly<Record<string, number>>): Record<string, number> {
@@ -188,6 +256,9 @@ export class Attempt implements CurrentAttempt {
 
   #follow(make: (from: Inherited) => Promise<wire.Submit[]>): void {
     if (this.hasReturned) throw new Error("next: the handler has already returned; check for a missing `await`");
+    this.#durable?.steps.forbidInStep(
+      "`next` and `gather` cannot be called inside a step, which a replay skips; move them into the handler",
+    );
     const requests = this.within(() => make(inherited(this.#client, this.task)));
     // `completion` throws any error in these requests.
     requests.catch(() => {});
@@ -202,12 +273,18 @@ export class Attempt implements CurrentAttempt {
     }
     const [unused] = this.unused;
     // A replay builds the tasks of saved steps without submitting them.
-    if (unused && !this.#steps) {
+    if (unused && !this.#durable) {
       this.#client.connection.warn(
         `${definition.name}: built a ${unused.definition.name} task, but did not submit it; pass it to \`next\``,
       );
     }
-    const outcome = this.task.keepResult && returned !== undefined ? await outcomeOf(definition, returned) : {};
+    const { hasRecovery } = this.#listener;
+    // Only the server knows whether the task is a child, whose result may be as large as a step's value.
+    const maxBytes = hasRecovery ? wire.MAX_VALUE_BYTES : MAX_RESULT_BYTES;
+    const outcome: wire.Complete =
+      this.task.keepResult && returned !== undefined ? await outcomeOf(definition, returned, maxBytes) : {};
+    if (hasRecovery && (this.#durable || this.task.stepCount || this.#next.length > 0))
+      outcome.readSignals = { names: [...(this.#durable?.waits.readSignals ?? [])] };
     if (this.#next.length === 0) return outcome;
     const all = (await Promise.all(this.#next)).flat();
     if (all.length > wire.MAX_BATCH) throw new RangeError(`next: at most ${wire.MAX_BATCH} tasks are allowed, got ${all.length}`);
@@ -219,13 +296,14 @@ export class Attempt implements CurrentAttempt {
 }
 
 /** Encodes the result. If it can't be stored, the task is still completed. */
-async function outcomeOf({ options }: AnyDefinition, returned: unknown): Promise<wire.Outcome> {
+async function outcomeOf({ options }: AnyDefinition, returned: unknown, maxBytes: number): Promise<wire.Outcome> {
   try {
     const json = stringify(returned, "result", options.output !== undefined);
     await checkRestored(options.output, returned, json, "result");
     const bytes = Buffer.byteLength(json);
-    if (bytes <= MAX_RESULT_BYTES) return { result: toBase64(json) };
-    return { resultMissing: `the result is too large to store: ${bytes} bytes, maximum ${MAX_RESULT_BYTES}` };
+    if (bytes <= maxBytes) return { result: toBase64(json) };
+    const forChild = maxBytes > MAX_RESULT_BYTES ? `, or ${maxBytes} for a child task` : "";
+    return { resultMissing: `the result is too large to store: ${bytes} bytes, maximum ${MAX_RESULT_BYTES}${forChild}` };
   } catch (error) {
     return { resultMissing: truncate(`the result cannot be encoded: ${describe(error)}`, 1024) };
   }

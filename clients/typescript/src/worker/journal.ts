@@ -1,9 +1,11 @@
 /** The durable values of one attempt. It decides when steps run and when the task suspends. */
 
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CorndogsError, Dead, Suspended } from "../errors.js";
+import { Canceled, CorndogsError, Dead, Suspended } from "../errors.js";
 import type { StepOperation } from "../link/messages.js";
-import type * as wire from "../wire.js";
+import type { Inherited } from "../requests.js";
+import * as wire from "../wire.js";
+import { ThrownErrors } from "./step-errors.js";
 
 /** How long the steps that a handler left running may delay its outcome. */
 const LAST_STEPS_MS = 60_000;
@@ -20,6 +22,22 @@ function isPermanent({ code, reason }: CorndogsError, { kind }: StepOperation): 
   return reason === "message_too_large" ? kind === "suspend" : PERMANENT.includes(code) && reason !== "gateway";
 }
 
+/** What durable steps need from their attempt. */
+export interface StepContext {
+  task: wire.Task;
+  perform(operation: StepOperation): Promise<wire.Answer>;
+  hasRecovery: boolean;
+  handlesCancel: boolean;
+  fallbackMaxAttempts: number | undefined;
+  signal: AbortSignal;
+  stopping: AbortSignal;
+  /** A signal that the handler has read outside of steps may be in use in all of them. */
+  outsideSteps: { hasReadSignal: boolean };
+  inherited(): Inherited;
+  warn(message: string): void;
+  now(): number;
+}
+
 interface Waiter {
   waits: wire.Wait[];
   needsAll: boolean;
@@ -29,7 +47,8 @@ interface Waiter {
 let unwinding: NodeJS.Timeout | undefined;
 
 function onUnhandled(reason: unknown): void {
-  if (!(reason instanceof Suspended) && process.listenerCount("unhandledRejection") === 1) throw reason;
+  if (!(reason instanceof Suspended || reason instanceof Canceled) && process.listenerCount("unhandledRejection") === 1)
+    throw reason;
 }
 
 /** A suspension rejects all branches of a handler, including those it doesn't await yet. That must not end the process. */
@@ -40,40 +59,101 @@ function tolerateSuspensions(): void {
 }
 
 export class Journal {
+  readonly context: StepContext;
+  readonly errors = new ThrownErrors();
   /** In the order in which they were written. */
-  values = new Map<string, wire.Step>();
+  readonly values = new Map<string, wire.Step>();
   /** Why no more steps may run. It decides the attempt's outcome even if the handler catches it. */
   halt: Error | undefined;
-  readonly #task: wire.Task;
-  readonly #perform: (operation: StepOperation) => Promise<wire.Answer>;
+  wasCanceled = false;
+  /** Set once a step was left for the next attempt. The task must not complete, even if that step is not awaited. */
+  pendingRelease: Suspended | undefined;
+  /** The names of the task's values and open waits. */
+  readonly #stored = new Set<string>();
+  /** The names that this run has used. */
+  readonly #asked = new Set<string>();
+  /** The stored names, and those that are about to be. */
+  readonly #counted = new Set<string>();
+  readonly #failedAttempt: number | undefined;
   readonly #running = new Set<Promise<unknown>>();
   readonly #waiters = new Set<Waiter>();
+  readonly #idlers: (() => void)[] = [];
   /** The load or suspension in progress, during which no step may start. It never rejects. */
   #busy: Promise<unknown> | undefined;
   #isClosed = false;
+  #isWaiting = false;
+  /** Positive in the turns of the event loop in which the halt is thrown. */
+  #unwinding = 0;
 
-  constructor(task: wire.Task, perform: (operation: StepOperation) => Promise<wire.Answer>) {
-    this.#task = task;
-    this.#perform = perform;
-    if (Number(task.stepCount) > 0) this.#exclusively(this.#load());
+  constructor(context: StepContext) {
+    const { stepCount, failedAttempts, attempt } = context.task;
+    this.context = context;
+    this.#failedAttempt = Number(failedAttempts) > 0 ? Number(attempt) - 1 : undefined;
+    // The count omits open waits, which a resumed task may have.
+    if (Number(stepCount) > 0 || (context.hasRecovery && Number(attempt) > 1)) this.#exclusively(this.#load());
   }
 
   /** Prevents further steps, and ends all waits. Returns the first reason. */
   stop(reason: Error): Error {
     this.halt ??= reason;
     if (this.halt instanceof Suspended) tolerateSuspensions();
+    this.#unwinding++;
+    void nextTurn().then(() => this.#unwinding--);
     for (const { wake } of this.#waiters) wake();
+    for (const wake of this.#idlers.splice(0)) wake();
     return this.halt;
   }
 
-  /** Calls `work` once the values are current. The task does not suspend until it has finished. */
-  async hold<Value>(work: () => Promise<Value>): Promise<Value> {
-    while (this.#busy) await this.#busy;
-    if (this.halt || this.#isClosed) {
-      // A handler that retries in a loop must not block the event loop.
-      await nextTurn();
-      throw this.halt ? this.stop(this.halt) : new Error("step: the handler has already returned; check for a missing `await`");
+  die(name: string, why: string): never {
+    throw this.stop(new Dead(`step ${name}: ${why}`));
+  }
+
+  requireRecovery(name: string, feature: string): void {
+    if (!this.context.hasRecovery) this.die(name, `${feature} requires cluster version 6 (step_recovery); upgrade all nodes`);
+  }
+
+  throwIfHalted(): void {
+    if (this.context.signal.aborted) this.stop(this.context.signal.reason);
+    if (this.halt) throw this.stop(this.halt);
+  }
+
+  /** Validates a name, and notes that this run has used it. */
+  ask(name: string): void {
+    if (typeof name !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > 255) {
+      this.die(JSON.stringify(name), "a name must have 1 to 255 bytes, without control characters");
     }
+    this.#asked.add(name);
+  }
+
+  /** Ensures that the task can store a name, before its step is paid for. */
+  makeRoom(name: string): void {
+    if (this.#counted.add(name).size > wire.MAX_STEPS && !this.has(name))
+      this.die(name, `too many steps: a task can have at most ${wire.MAX_STEPS} values; continue in a next task`);
+  }
+
+  /** Gives up the room of a step that saved nothing. */
+  freeRoom(name: string): void {
+    if (!this.has(name)) this.#counted.delete(name);
+  }
+
+  has(name: string): boolean {
+    return this.#stored.has(name);
+  }
+
+  isFinal(name: string): boolean {
+    return this.values.has(name) && this.values.get(name)?.source !== "pending";
+  }
+
+  /** Whether an earlier run got further than this one has so far. */
+  get isReplaying(): boolean {
+    const isEarlySignal = (step?: wire.Step) => step?.source === "signal" && !step.wasAwaited;
+    return [...this.#stored].some((name) => !this.#asked.has(name) && !isEarlySignal(this.values.get(name)));
+  }
+
+  /** Calls `work` once the values are current. The task does not suspend until it has finished. */
+  async hold<Value>(name: string, work: () => Promise<Value>): Promise<Value> {
+    while (this.#busy) await this.#busy;
+    if (this.halt || this.#isClosed || this.context.signal.aborted) await this.#refuse(name);
     const running = work();
     this.#running.add(running);
     try {
@@ -84,11 +164,68 @@ export class Journal {
     }
   }
 
+  async #refuse(name: string): Promise<never> {
+    if (this.#isWaiting && (this.#isClosed || this.#unwinding === 0)) {
+      const hint = "a concurrent branch must await only steps and waits, so move its other asynchronous work into a step";
+      this.context.warn(`step ${name} did not run, because the task was already suspended; ${hint}`);
+    }
+    // A handler that retries in a loop must not block the event loop.
+    await nextTurn();
+    this.throwIfHalted();
+    throw new Error("step: the handler has already returned; check for a missing `await`");
+  }
+
+  /** Returns once no step is running. The caller must not be inside `hold`. */
+  async #idle(): Promise<void> {
+    this.throwIfHalted();
+    await new Promise<void>((wake) => {
+      this.#idlers.push(wake);
+      this.#suspendSoon();
+    });
+    this.throwIfHalted();
+  }
+
+  /** Ends the attempt in place of a step, once the running ones are saved. */
+  async release(): Promise<never> {
+    await this.#idle();
+    throw this.stop(this.pendingRelease as Suspended);
+  }
+
+  /** Lets the concurrent steps finish first, so that the handler knows what to compensate. */
+  async throwCanceled(error: Canceled): Promise<never> {
+    this.context.task.isCanceling = true;
+    await this.#idle();
+    this.wasCanceled = true;
+    tolerateSuspensions();
+    throw error;
+  }
+
+  /** Precedes a step's function. Makes caught errors durable, and may receive the cancellation as the step's value. */
+  async begin(name: string, onCancel: wire.OnCancel, onlyIfCaught = false): Promise<void> {
+    const hasCaught = this.#hasCaught(!this.has(name) || this.errors.hasUnsaved);
+    if (hasCaught) await this.#letErrorsPropagate(name);
+    else if (!onCancel || onlyIfCaught) return;
+    this.#merge(await this.#sendWithCaught({ kind: "beginStep", name, onCancel }, name, hasCaught));
+  }
+
   /** Returns the stored step, which is an earlier one if the name already had a value. */
-  async save(name: string, value: string): Promise<wire.Step> {
-    const { steps = [] } = await this.#send({ kind: "saveStep", name, value }, `step ${name}`);
-    this.#task.failedAttempts = 0;
+  async save(step: wire.SaveStep): Promise<wire.Step> {
+    const { name, value } = step;
+    const request = this.context.hasRecovery ? { ...step, hasDiverged: this.#hasDiverged() || undefined } : { name, value };
+    const { steps = [] } = await this.#send({ kind: "saveStep", ...request }, `step ${name}`);
+    if (wire.isProgress(request)) this.context.task.failedAttempts = 0;
+    this.#merge(steps);
     return steps[0] as wire.Step;
+  }
+
+  /** Opens a wait without suspending the task. */
+  async open(wait: wire.Wait): Promise<void> {
+    const hasCaught = this.#hasCaught(true);
+    if (hasCaught) await this.#letErrorsPropagate(wait.name);
+    this.#merge(
+      await this.#sendWithCaught({ kind: "suspend", waits: [wait], waitForAll: true, keepsLease: true }, wait.name, hasCaught),
+    );
+    this.#note(wait.name);
   }
 
   /** Returns once any or all of the names have values. Throws `Suspended` if the task must wait for them. */
@@ -113,16 +250,67 @@ export class Journal {
     if (this.halt) throw this.halt;
   }
 
+  /** A sibling of a failed step must not reset the count of failures either, or the last attempt would not be the last. */
+  #hasDiverged(): boolean {
+    const isSkipped = ({ name, source, attempt }: wire.Step) =>
+      source === "worker" && Number(attempt) === this.#failedAttempt && !this.#asked.has(name);
+    return this.errors.preventsProgress || (this.#failedAttempt !== undefined && [...this.values.values()].some(isSkipped));
+  }
+
+  #hasCaught(isNewWork: boolean): boolean {
+    return isNewWork && this.context.hasRecovery && this.errors.unreported.length > 0;
+  }
+
+  /** An error of another branch may be about to end the handler, and has then not been caught. */
+  async #letErrorsPropagate(name: string): Promise<void> {
+    await nextTurn();
+    if (this.#isClosed || this.halt) await this.#refuse(name);
+  }
+
+  async #sendWithCaught(operation: StepOperation, name: string, hasCaught: boolean): Promise<wire.Step[]> {
+    const caught = hasCaught ? this.errors.unreported : [];
+    if (caught.some(({ failure }) => failure))
+      this.context.warn(
+        "the handler caught the error of a step without a retry policy, which a replay may run again; give that step `maxAttempts`",
+      );
+    const { steps = [] } = await this.#send({ ...operation, ...(hasCaught && { caught }) }, `step ${name}`);
+    this.errors.markReported(caught);
+    this.#merge(caught.filter(({ failure }) => failure).map(({ name, failure }) => ({ name, failure, source: "pending" })));
+    return steps;
+  }
+
+  #merge(steps: wire.Step[]): void {
+    for (const step of steps) {
+      this.values.delete(step.name);
+      this.values.set(step.name, step);
+      this.#note(step.name);
+    }
+  }
+
+  #note(name: string): void {
+    this.#stored.add(name);
+    this.#counted.add(name);
+  }
+
+  #isOver({ name, child, topic }: wire.Wait): boolean {
+    // A deploy may have turned a step that is still pending into such a wait.
+    if (child || topic) return this.isFinal(name);
+    return this.values.has(name) && !this.values.get(name)?.isBackingOff;
+  }
+
   #isMet({ waits, needsAll }: Omit<Waiter, "wake">): boolean {
-    return waits[needsAll ? "every" : "some"](({ name }) => this.values.has(name));
+    return waits[needsAll ? "every" : "some"]((wait) => this.#isOver(wait));
   }
 
   /** Concurrent branches get one turn of the event loop to start their next step or wait. */
   #suspendSoon(): void {
-    if (this.#waiters.size === 0) return;
+    if (this.#waiters.size + this.#idlers.length === 0) return;
     void nextTurn().then(() => {
-      const isIdle = this.#running.size === 0 && !this.#busy && !this.halt && !this.#isClosed;
-      if (isIdle && this.#waiters.size > 0) this.#exclusively(this.#suspend([...this.#waiters]));
+      if (this.#running.size > 0 || this.#busy || this.halt || this.#isClosed) return;
+      if (this.#idlers.length > 0) {
+        for (const wake of this.#idlers.splice(0)) wake();
+        this.#suspendSoon();
+      } else if (this.#waiters.size > 0) this.#exclusively(this.#suspend([...this.#waiters]));
     });
   }
 
@@ -137,24 +325,31 @@ export class Journal {
 
   async #suspend(waiters: Waiter[]): Promise<void> {
     const byName = new Map(waiters.flatMap(({ waits }) => waits.map((wait) => [wait.name, wait] as const)));
-    const waits = [...byName.values()].filter(({ name }) => !this.values.has(name));
+    const waits = [...byName.values()].filter((wait) => !this.#isOver(wait));
     const waitForAll = waiters.length === 1 && waiters.every(({ needsAll }) => needsAll);
-    await this.#send({ kind: "suspend", waits, waitForAll }, `step ${waits[0]?.name}`);
-    await this.#load();
+    if (!waiters.some((waiter) => this.#isMet(waiter))) {
+      const hasCaught = this.#hasCaught(waits.some(({ name }) => !this.has(name)));
+      const steps = await this.#sendWithCaught({ kind: "suspend", waits, waitForAll }, `${waits[0]?.name}`, hasCaught);
+      // Later races need the order of all values, but a backlog of messages must not load them for each message.
+      if (steps.length === 1 && steps[0]?.source === "message") this.#merge(steps);
+      else await this.#load();
+    }
     for (const waiter of this.#waiters) if (this.#isMet(waiter) && this.#waiters.delete(waiter)) waiter.wake();
   }
 
   async #load(): Promise<void> {
-    const { steps = [] } = await this.#send({ kind: "load" }, "cannot load the steps");
-    this.values = new Map(steps.map((step) => [step.name, step]));
+    const { steps = [], waits = [] } = await this.#send({ kind: "load" }, "cannot load the steps");
+    this.#merge(steps);
+    for (const { name } of waits) this.#note(name);
   }
 
   async #send(operation: StepOperation, subject: string): Promise<wire.Answer> {
-    const answer = await this.#perform(operation).catch((error) => {
+    const answer = await this.context.perform(operation).catch((error) => {
       if (!(error instanceof CorndogsError && isPermanent(error, operation))) throw this.stop(error);
       const reason = error.code === "unimplemented" ? "the server is too old for durable steps" : error.message;
       throw this.stop(new Dead(`${subject}: ${reason}`));
     });
+    if (answer.suspended && operation.kind === "suspend") this.#isWaiting = true;
     if (answer.suspended) throw this.stop(new Suspended(`${subject}: the task is suspended; rethrow this error`));
     return answer;
   }

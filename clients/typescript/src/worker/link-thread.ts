@@ -106,6 +106,7 @@ export class LinkThread implements WorkerContext {
   #onMessage(message: ToProgram): void {
     if (message.kind === "tasks") this.#slots.add(message);
     else if (message.kind === "abort") this.#slots.abort(message.id, message.why, message.name);
+    else if (message.kind === "canceling") this.#slots.markCanceling(message.id);
     else if (message.kind === "ping") this.send({ kind: "pong" });
     else if (message.kind === "answer") this.#stepCalls.get(message.call)?.(message.answer);
     else if (message.kind === "dead") this.#notifyDead(message.task);

@@ -23,7 +23,7 @@ export type DeadHook = (task: Task) => unknown;
 /** One task of a batch. */
 export interface BatchItem<Args> {
   readonly args: Args;
-  readonly job: Omit<Job, keyof DurableSteps | "stepKey">;
+  readonly job: Omit<Job, keyof DurableSteps | "stepKey" | "cancelRequested">;
 }
 
 /** The context of a whole batch. Its `signal` is aborted once those of all its tasks are. */
@@ -87,10 +87,11 @@ export class Handlers {
   }
 
   /** Calls a handler for one task, or a batch handler for one or more. Throws what the handler throws. */
-  async call({ handler, batch }: Registration, items: Item[], context: Batch | undefined): Promise<Returned[]> {
+  async call({ definition, handler, batch }: Registration, items: Item[], context: Batch | undefined): Promise<Returned[]> {
     const { args, attempt } = items[0] as Item;
     const { job } = attempt;
-    if (!batch) return [{ value: await attempt.run(() => this.#wrap(job, () => handler(args as never, job as never))) }];
+    if (!batch)
+      return [{ value: await attempt.run(definition, () => this.#wrap(job, () => handler(args as never, job as never))) }];
     const given = items.map(({ args, attempt }) => ({ args, job: attempt.job }));
     // Results are matched by position, so sorting the list in place would give them to the wrong tasks.
     const results =

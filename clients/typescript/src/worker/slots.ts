@@ -34,6 +34,7 @@ export class Slots {
   readonly #filling = new Map<BatchRule | undefined, Batch>();
   readonly #due = new Set<Batch>();
   readonly #running = new Set<Batch>();
+  #cells: BigInt64Array = new BigInt64Array();
   #received = 0;
   #waiting = 0;
   #reported = 0;
@@ -58,17 +59,19 @@ export class Slots {
     return this.#received + (free > 0 ? free - 1 + Math.max(1, ...this.#rules.map(missing)) : -this.#waiting);
   }
 
-  add({ firstId, tasks, cells, countsFailures, isOrdered }: Delivery): void {
+  add({ firstId, firstIndex, tasks, cells = this.#cells, countsFailures, isOrdered, hasRecovery }: Delivery): void {
     this.#received += tasks.length;
-    for (const [index, task] of tasks.entries()) {
+    this.#cells = cells;
+    for (const [offset, task] of tasks.entries()) {
+      const [id, index] = [firstId + offset, firstIndex + offset];
       if (!Atomics.load(cells, index)) continue;
       // A task that has failed before runs alone, so that it can't fail its neighbors again.
       const hasFailed = Number(countsFailures ? task.failedAttempts : Number(task.attempt) - 1) > 0;
       const rule = hasFailed || this.#rules.length === 0 ? undefined : this.#context.handlers.lookUp(task)?.batch;
       const batch = this.#filling.get(rule) ?? this.#open(rule, isOrdered);
-      this.#byTask.set(firstId + index, batch);
+      this.#byTask.set(id, batch);
       this.#waiting++;
-      if (batch.tasks.push({ id: firstId + index, task, cells, index }) < (rule?.size ?? 1)) continue;
+      if (batch.tasks.push({ id, task, cells, index, hasRecovery }) < (rule?.size ?? 1)) continue;
       this.#seal(batch);
       this.#due.add(batch);
     }
@@ -87,6 +90,10 @@ export class Slots {
     this.#waiting--;
     if (batch.tasks.length === 0) this.#seal(batch);
     this.#schedule();
+  }
+
+  markCanceling(id: number): void {
+    for (const held of this.#byTask.get(id)?.tasks ?? []) if (held.id === id) held.task.isCanceling = true;
   }
 
   /** A handler can't be killed, but it must not occupy its slot indefinitely. */

@@ -1,161 +1,236 @@
-/** Implements durable steps: their names, and the encoding of their values. */
+/** The durable operations whose values the worker writes. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { nonNegative, type Span, seconds } from "../duration.js";
-import { ChildFailed, Dead, describe, WaitTimeout } from "../errors.js";
-import { toBase64 } from "../platform.js";
-import { checkNames, type Inherited, requestOf } from "../requests.js";
-import { jsonOrText } from "../responses.js";
-import { check, type Schema } from "../schema.js";
-import type { Submission } from "../types.js";
-import { encode } from "../values.js";
+import { seconds } from "../duration.js";
+import { Canceled, Dead, describe, RetryAfter, Suspended } from "../errors.js";
+import { backoffOf, checkNames, DEFAULT_ATTEMPTS, DEFAULT_BACKOFF } from "../requests.js";
+import type { Schema } from "../schema.js";
 import * as wire from "../wire.js";
 import type { Journal } from "./journal.js";
-import type { Alternative, WaitOptions } from "./step-types.js";
+import { failureOf, restore } from "./step-errors.js";
+import type { StepOptions } from "./step-types.js";
+import { decodeStep, encodeStep } from "./step-values.js";
 
-const MAX_VALUE_BYTES = 256 << 10;
+interface Running {
+  name: string;
+  key: string;
+  hasReadSignal: boolean;
+  hasEnded: boolean;
+}
 
-const currentStep = new AsyncLocalStorage<{ steps: Steps; key: string }>();
+interface StepCall {
+  name: string;
+  work: (key: string) => unknown;
+  schema: Schema | undefined;
+  retry: wire.StepRetry | undefined;
+}
 
-type Event = Alternative & { timeout?: Span };
+type Tried = { value: unknown } | "backoff" | "canceled" | "stopping";
+
+interface Scope {
+  steps: Steps;
+  running?: Running;
+  isUncancelable?: boolean;
+}
+
+const scopes = new AsyncLocalStorage<Scope>();
+
+function retryOf({ maxAttempts = DEFAULT_ATTEMPTS, backoff }: StepOptions): wire.StepRetry {
+  if (maxAttempts !== Infinity && !(Number.isSafeInteger(maxAttempts) && maxAttempts >= 1))
+    throw new RangeError(`maxAttempts: must be an integer of at least 1, got ${maxAttempts}`);
+  return { maxAttempts: maxAttempts === Infinity ? 0 : maxAttempts, backoff: backoff ? backoffOf(backoff) : DEFAULT_BACKOFF };
+}
+
+function retryAfter(error: unknown, retry: wire.StepRetry): wire.StepRetry {
+  if (error instanceof RetryAfter) {
+    const initial = Math.min(seconds("delay", error.delay) || 1, wire.MAX_DELAY_S);
+    return { ...retry, backoff: { initial, factorPercent: 100 } };
+  }
+  return error instanceof Dead ? { maxAttempts: 1 } : retry;
+}
 
 export class Steps {
-  readonly journal: Journal;
-  readonly #uuid: string;
-  readonly #inherited: () => Inherited;
-  readonly #names = new Set<string>();
+  readonly #journal: Journal;
+  readonly #reserved = new Set<string>();
+  /** The steps without a policy that have thrown in this run, which the handler may try again. */
+  readonly #failed = new Set<string>();
 
-  constructor(journal: Journal, uuid: string, inherited: () => Inherited) {
-    this.journal = journal;
-    this.#uuid = uuid;
-    this.#inherited = inherited;
+  constructor(journal: Journal) {
+    this.#journal = journal;
   }
 
-  /** The key of the step that is running the calling code. */
-  get key(): string | undefined {
-    const store = currentStep.getStore();
-    return store?.steps === this ? store.key : undefined;
+  get #scope(): Scope {
+    const scope = scopes.getStore();
+    return scope?.steps === this ? scope : { steps: this };
   }
 
-  step(name: string, work: (key: string) => unknown, options: { schema?: Schema } = {}): Promise<unknown> {
-    return this.journal.hold(async () => {
-      checkNames(options, ["schema"]);
-      this.#reserve(name);
-      let step = this.journal.values.get(name);
-      if (!step) {
-        const key = `${this.#uuid}/${name}`;
-        const value = await currentStep.run({ steps: this, key }, async () => work(key));
-        const json = value === undefined ? "" : (await this.#orDead(name, encode(options.schema, value, "value"))).json;
-        if (Buffer.byteLength(json) > MAX_VALUE_BYTES) this.#die(name, "the value exceeds the limit of 256 KiB");
-        step = await this.journal.save(name, toBase64(json));
-      }
-      return this.#decode(step, "worker", options.schema);
+  /** The step that is running the calling code. */
+  get running(): Running | undefined {
+    const { running } = this.#scope;
+    return running?.hasEnded ? undefined : running;
+  }
+
+  get isCancelable(): boolean {
+    return !this.#scope.isUncancelable && !this.#journal.wasCanceled;
+  }
+
+  onCancel(defers = this.#scope.isUncancelable): wire.OnCancel {
+    if (!this.#journal.context.handlesCancel) return undefined;
+    return defers ? "ON_CANCEL_DEFER" : "ON_CANCEL_RAISE";
+  }
+
+  async uncancelable(work: () => unknown): Promise<unknown> {
+    return scopes.run({ ...this.#scope, isUncancelable: true }, work);
+  }
+
+  forbidInStep(why: string): void {
+    if (this.running) this.#journal.die(this.running.name, why);
+  }
+
+  reserve(name: string): void {
+    this.#journal.ask(name);
+    if (this.#reserved.has(name)) this.usedTwice(name);
+    this.#reserved.add(name);
+  }
+
+  usedTwice(name: string): never {
+    this.#journal.die(name, `the name is used twice; in a loop, number it, as in \`${name}-\${n}\``);
+  }
+
+  async step(name: string, work: (key: string) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
+    const journal = this.#journal;
+    let call: StepCall | undefined;
+    for (;;) {
+      const tried = await journal.hold(name, async () => {
+        call ??= this.#callOf(name, work, options);
+        return this.#try(call);
+      });
+      if (typeof tried === "object") return tried.value;
+      if (tried === "canceled") return journal.throwCanceled(new Canceled(`step ${name}: the task was canceled`));
+      if (tried === "stopping") return journal.release();
+      await journal.waitFor([{ name, onCancel: this.onCancel() }], true);
+    }
+  }
+
+  publish(name: string, value: unknown): Promise<void> {
+    return this.#journal.hold(name, () => this.#publish(name, value, { isPublished: true }));
+  }
+
+  reply(name: string, value: unknown): Promise<void> {
+    return this.#journal.hold(`${name}/reply`, async () => {
+      const replyTo = this.#journal.values.get(name)?.messageId;
+      if (!replyTo) this.#journal.die(name, "`reply` needs the name under which a message was received");
+      await this.#publish(`${name}/reply`, value, { replyTo });
     });
   }
 
-  async wait(name: string, options: WaitOptions<unknown, unknown> = {}): Promise<unknown> {
-    checkNames(options, ["schema", "timeout", "default"]);
+  patched(name: string): Promise<unknown> {
+    return this.#journal.hold(name, async () => {
+      this.#journal.requireRecovery(name, "`patched`");
+      this.#journal.ask(name);
+      return this.marker(name, () => !this.#journal.isReplaying);
+    });
+  }
+
+  /** Saves a decision of the client, unless it is already saved. The caller must be inside `hold`. */
+  async marker(name: string, decide: () => unknown): Promise<unknown> {
+    const journal = this.#journal;
+    const step =
+      journal.values.get(name) ??
+      (await journal.save({ name, value: await encodeStep(journal, name, decide()), isMarker: true }));
+    return decodeStep(journal, step, "worker");
+  }
+
+  async #publish(name: string, value: unknown, fields: Partial<wire.SaveStep>): Promise<void> {
+    const journal = this.#journal;
+    journal.requireRecovery(name, "`publish`");
+    this.reserve(name);
+    if (this.#mustRun(name)) {
+      const encoded = await encodeStep(journal, name, value ?? null);
+      await journal.begin(name, this.onCancel(true), true);
+      await journal.save({ ...fields, name, value: encoded });
+    }
+    await decodeStep(journal, journal.values.get(name) as wire.Step, "worker");
+  }
+
+  #callOf(name: string, work: StepCall["work"], options: StepOptions & { schema?: Schema }): StepCall {
+    checkNames(options, ["schema", "maxAttempts", "backoff"]);
+    this.reserve(name);
+    this.#journal.errors.forget(name);
+    const call = { name, work, schema: options.schema, retry: undefined };
+    if (options.maxAttempts === undefined && options.backoff === undefined) return call;
+    this.#journal.requireRecovery(name, "a step's retry policy");
+    this.forbidInStep("a step with a retry policy cannot run inside a step; move it into the handler");
     try {
-      return (await this.#all([[name, { signal: options.schema ?? true, timeout: options.timeout }]]))[0];
+      return { ...call, retry: retryOf(options) };
     } catch (error) {
-      if (error instanceof WaitTimeout && "default" in options) return options.default;
-      throw error;
+      this.#journal.die(name, describe(error));
     }
   }
 
-  async sleep(name: string, until: Span | Date): Promise<void> {
-    const sleep = nonNegative("sleep", until instanceof Date ? { milliseconds: +until - Date.now() } : until);
-    await (sleep.milliseconds ? this.#all([[name, { sleep }]]) : this.journal.hold(async () => this.#reserve(name)));
+  #mustRun(name: string): boolean {
+    const step = this.#journal.values.get(name);
+    if (step?.source === "failure") return this.#failed.has(name) && !step.failure?.hasPolicy;
+    return !step || (step.source === "pending" && !step.isBackingOff);
   }
 
-  async call(name: string, child: Submission): Promise<unknown> {
-    return (await this.#all([[name, child]]))[0];
-  }
-
-  callAll(name: string, children: readonly Submission[]): Promise<unknown[]> {
-    return this.#all(children.map((child, index) => [`${name}/${index}`, child]));
-  }
-
-  async first(name: string, events: Record<string, Alternative>): Promise<{ name: string; value: unknown }> {
-    const named = new Map(Object.entries(events));
-    if (named.size === 0 || named.has(name)) this.#die(name, "`first` needs alternatives whose names differ from its own");
-    // A signal such as "cancel" may take part in several races.
-    const waits = await this.#prepare([...named], (event) => !("signal" in event));
-    if (!this.journal.values.has(name)) await this.journal.waitFor(waits, false);
-    const winner = (await this.step(name, () => [...this.journal.values.keys()].find((each) => named.has(each)))) as string;
-    const event = this.journal.values.has(winner) ? named.get(winner) : undefined;
-    if (!event) this.#unusable(name, `its winner ${winner} is not one of the alternatives`);
-    return { name: winner, value: await this.journal.hold(() => this.#valueOf(winner, event)) };
-  }
-
-  async #all(events: [string, Event][]): Promise<unknown[]> {
-    await this.journal.waitFor(await this.#prepare(events, () => true), true);
-    return this.journal.hold(async () => {
-      const values: unknown[] = [];
-      for (const [name, event] of events) values.push(await this.#valueOf(name, event));
-      return values;
-    });
-  }
-
-  #prepare(events: [string, Event][], isExclusive: (event: Event) => boolean): Promise<wire.Wait[]> {
-    return this.journal.hold(async () => {
-      const subject = events[0]?.[0] ?? "";
-      if (this.key) this.#die(subject, "a task cannot wait inside a step; move the wait into the handler");
-      for (const [name, event] of events) if (isExclusive(event)) this.#reserve(name);
-      const waits = await Promise.all(events.map(([name, event]) => this.#orDead(name, this.#waitOf(name, event))));
-      if (Buffer.byteLength(JSON.stringify(waits)) > wire.MAX_SUBMIT_BYTES) {
-        this.#die(subject, `the child tasks must total at most ${wire.MAX_SUBMIT_BYTES} bytes`);
-      }
-      return waits;
-    });
-  }
-
-  async #waitOf(name: string, event: Event): Promise<wire.Wait> {
-    const timeoutOf = (span: Span) => seconds("timeout", nonNegative("timeout", span)) || 1;
-    if (this.journal.values.has(name)) return { name };
-    if ("sleep" in event) return { name, isSleep: true, timeout: timeoutOf(event.sleep) };
-    if ("signal" in event) return { name, timeout: event.timeout === undefined ? 0 : timeoutOf(event.timeout) };
-    return { name, child: { ...(await requestOf(event, this.#inherited())), keepResult: true } };
-  }
-
-  async #valueOf(name: string, event: Event): Promise<unknown> {
-    const step = this.journal.values.get(name) as wire.Step;
-    if ("sleep" in event) return this.#decode(step, "timeout", undefined);
-    if ("signal" in event) {
-      if (step.source === "timeout") throw new WaitTimeout(`step ${name}: no signal arrived before the timeout`);
-      return this.#decode(step, "signal", event.signal === true ? undefined : event.signal);
+  async #try(call: StepCall): Promise<Tried> {
+    const [journal, { name }] = [this.#journal, call];
+    if (this.#mustRun(name)) journal.makeRoom(name);
+    // A nested step is part of work that has already begun.
+    if (this.#mustRun(name) && !this.running) {
+      const isStopping = journal.context.stopping.aborted;
+      if (isStopping) journal.pendingRelease ??= new Suspended(`step ${name}: the worker is stopping; rethrow this error`);
+      // A release must not lose a failure that the handler has caught.
+      if (!isStopping || journal.errors.hasUnsaved) await journal.begin(name, this.onCancel());
+      if (isStopping) return "stopping";
+      journal.throwIfHalted();
     }
-    const { source, childUuid = "", childOutcome = "", childError } = step;
-    if (source === "child" && (childOutcome !== "completed" || childError)) {
-      const message = `step ${name}: the child task ${childUuid} is ${childOutcome}${childError ? `: ${childError}` : ""}`;
-      throw new ChildFailed(message, childUuid, childOutcome);
+    if (this.#mustRun(name)) await this.#run(call);
+
+    const step = journal.values.get(name) as wire.Step;
+    if (step.source === "pending") return "backoff";
+    if (step.source === "canceled") return "canceled";
+    if (step.source !== "failure") return { value: await decodeStep(journal, step, "worker", call.schema) };
+    if (!step.failure?.hasPolicy) this.#allowRetry(name);
+    throw journal.errors.addSaved(restore(step), step);
+  }
+
+  /** Runs a step's function, and saves its outcome. */
+  async #run(call: StepCall): Promise<void> {
+    const [journal, { name, work, schema }, outer] = [this.#journal, call, this.running];
+    const { task, signal, outsideSteps } = journal.context;
+    const running = { name, key: `${task.uuid}/${name}`, hasReadSignal: outer?.hasReadSignal ?? false, hasEnded: false };
+    const [outcome] = await Promise.allSettled([scopes.run({ ...this.#scope, running }, async () => work(running.key))]);
+    running.hasEnded = true;
+    if (outer) outer.hasReadSignal ||= running.hasReadSignal;
+
+    const mayHaveNoticed = running.hasReadSignal || outsideSteps.hasReadSignal || outcome.status === "rejected";
+    if (signal.aborted && mayHaveNoticed) throw journal.stop(signal.reason);
+    if (outcome.status === "rejected") await this.#fail(call, outcome.reason);
+    else await journal.save({ name, value: await encodeStep(journal, name, outcome.value, schema) });
+  }
+
+  async #fail({ name, retry }: StepCall, error: unknown): Promise<void> {
+    const journal = this.#journal;
+    const { handlesCancel, fallbackMaxAttempts } = journal.context;
+    if (journal.halt && error === journal.halt) throw error;
+    const failed = { name, ...failureOf(error, journal.values.get(name)) };
+    const isUncounted = error instanceof RetryAfter && !error.counts;
+    // The wait for the retry then receives the task's cancellation under this name.
+    const policy = error instanceof Canceled && handlesCancel && !this.running ? retryOf({}) : retry;
+    if (policy) {
+      if (error instanceof RetryAfter && (isUncounted || error.pause.length > 0)) throw journal.stop(error);
+      return void (await journal.save({ ...failed, retry: retryAfter(error, policy) }));
     }
-    return this.#decode(step, "child", event.definition.options.output);
+    if (!this.running && !isUncounted) journal.errors.addUnsaved(error, { ...failed, fallbackMaxAttempts });
+    journal.freeRoom(name);
+    this.#allowRetry(name);
+    throw error;
   }
 
-  async #decode({ name, source, value }: wire.Step, expected: wire.Step["source"], schema: Schema | undefined): Promise<unknown> {
-    // An early signal can take any name, but must not forge a step's value or skip a sleep.
-    if (source !== expected) this.#unusable(name, `its value was written by a ${source}, not by a ${expected}`);
-    return check(schema, jsonOrText(value), "value").catch((error) => this.#unusable(name, error.message));
-  }
-
-  #reserve(name: string): void {
-    if (typeof name !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > 255) {
-      this.#die(JSON.stringify(name), "a name must have 1 to 255 bytes, without control characters");
-    }
-    if (this.#names.has(name)) this.#die(name, `the name is used twice; in a loop, number it, as in \`${name}-\${n}\``);
-    this.#names.add(name);
-  }
-
-  #orDead<Value>(name: string, work: Promise<Value>): Promise<Value> {
-    return work.catch((error) => this.#die(name, describe(error)));
-  }
-
-  #unusable(name: string, why: string): never {
-    this.#die(name, `${why.slice(0, 300)}; discard it with \`corndogs task requeue ${this.#uuid} --from-step ${name}\``);
-  }
-
-  #die(name: string, why: string): never {
-    throw this.journal.stop(new Dead(`step ${name}: ${why}`));
+  #allowRetry(name: string): void {
+    this.#reserved.delete(name);
+    this.#failed.add(name);
   }
 }

@@ -1,0 +1,226 @@
+/** The server's rules for steps, waits and cancellation, for a task that runs without a server. */
+
+import { randomUUID } from "node:crypto";
+import type { StepOperation } from "../link/messages.js";
+import * as wire from "../wire.js";
+import { InlineValues, type Message } from "./inline-values.js";
+import type { VirtualClock } from "./virtual-clock.js";
+
+const LIVE = "submitted-working";
+
+export interface TaskHost {
+  readonly replay: boolean;
+  /** The encoded signals that every task receives as soon as it waits for them. */
+  readonly signals: ReadonlyMap<string, string>;
+  /** By message id. */
+  readonly replies: Map<string, wire.Step>;
+  startChild(parent: InlineTask, wait: wire.Wait): InlineTask;
+}
+
+export class InlineTask {
+  readonly task: wire.Task;
+  readonly submit: wire.Submit;
+  readonly clock: VirtualClock;
+  readonly values = new InlineValues();
+  outcome: wire.Outcome = {};
+  next: InlineTask | undefined;
+  /** Set while the task is suspended. */
+  suspension: (wire.Suspend & { wake(error?: Error): void }) | undefined;
+  wasToldOfCancel = false;
+  handlesCancel = false;
+  readonly #host: TaskHost;
+  /** All names that the task has waited for. */
+  readonly #awaited = new Set<string>();
+  readonly #children = new Map<string, InlineTask>();
+  /** The children that were canceled because this task was. */
+  readonly #canceledChildren = new Set<string>();
+  #isCompensating = false;
+
+  constructor(submit: wire.Submit, clock: VirtualClock, host: TaskHost) {
+    const time = String(BigInt(Math.floor(clock.now)) * 1_000_000n);
+    this.task = {
+      ...submit,
+      uuid: submit.uuid ?? randomUUID(),
+      currentState: LIVE,
+      attempt: 1,
+      submitTime: time,
+      updateTime: time,
+    };
+    this.submit = submit;
+    this.clock = clock;
+    this.#host = host;
+  }
+
+  get isLive(): boolean {
+    return this.task.currentState === LIVE;
+  }
+
+  /** The last of its next tasks so far. */
+  get latest(): InlineTask {
+    let last: InlineTask = this;
+    while (last.next) last = last.next;
+    return last;
+  }
+
+  async perform(operation: StepOperation): Promise<wire.Answer> {
+    const { steps } = this.values;
+    if (!this.isLive) return { suspended: true };
+    if (operation.kind === "load") return { steps: [...steps.values()], waits: [...this.#awaited].map((name) => ({ name })) };
+    if (operation.kind === "suspend") return this.#suspend(operation);
+    if (operation.kind === "beginStep") this.#begin(operation);
+    else this.#save(operation);
+    const suspended = this.#host.replay && operation.kind === "saveStep" && !operation.failure && !operation.hasDiverged;
+    return { steps: [steps.get(operation.name) as wire.Step], suspended };
+  }
+
+  signal(name: string, value: string): boolean {
+    if (this.values.steps.has(name) || this.#children.has(name)) return false;
+    this.#settle({ name, value, source: "signal", wasAwaited: this.#awaited.has(name) });
+    return true;
+  }
+
+  send(message: Message): void {
+    this.values.append(message);
+    this.#resumeIfDue();
+  }
+
+  cancel(force = false): void {
+    if (!this.isLive) return;
+    if (this.handlesCancel && !force) this.task.isCanceling = true;
+    else {
+      this.task.currentState = "canceled";
+      for (const child of this.#children.values()) child.latest.cancel(force && !this.wasToldOfCancel);
+    }
+    this.#resumeIfDue();
+  }
+
+  childEnded(name: string, { task, outcome }: InlineTask): void {
+    const step: wire.Step = { name, source: "child", childUuid: task.uuid, childOutcome: task.currentState };
+    if (task.currentState === "canceled" && this.#canceledChildren.has(name)) {
+      this.#children.delete(name);
+      this.#resumeIfDue();
+    } else if (this.values.fits(outcome.result))
+      this.#settle({ ...step, value: outcome.result, childError: task.lastError ?? outcome.resultMissing });
+    else this.#settle({ ...step, childError: "the result exceeds the limit of 4 MiB for all values of a task" });
+  }
+
+  #noteCaught(caught: wire.CaughtError[] = []): void {
+    for (const { name, failure, value } of caught) {
+      const maxAttempts = Number(this.task.maxAttempts) || Infinity;
+      const source = Number(failure?.count) >= maxAttempts ? "failure" : "pending";
+      if (failure) this.values.write({ name, failure, value, source });
+      Object.assign(this.values.steps.get(name) ?? {}, { isHandled: true });
+      this.#isCompensating = true;
+    }
+  }
+
+  #mayCancelAt(onCancel: wire.OnCancel): boolean {
+    return onCancel === "ON_CANCEL_RAISE" && this.task.isCanceling === true && !this.wasToldOfCancel && !this.#isCompensating;
+  }
+
+  #tellOfCancel(name: string): void {
+    this.wasToldOfCancel = true;
+    this.values.write({ name, source: "canceled", childUuid: this.#canceledChildren.has(name) ? randomUUID() : undefined });
+  }
+
+  #begin({ name, onCancel, caught }: wire.BeginStep): void {
+    this.#noteCaught(caught);
+    this.handlesCancel ||= onCancel !== undefined;
+    if (this.values.isFinal(name)) return;
+    if (this.#mayCancelAt(onCancel)) this.#tellOfCancel(name);
+    else if (!this.values.steps.has(name)) this.values.write({ name, source: "pending" });
+  }
+
+  #save({ name, value, failure, retry, replyTo }: wire.SaveStep): void {
+    if (this.values.isFinal(name) && this.values.steps.get(name)?.source !== "failure") return;
+    if (replyTo) this.#host.replies.set(replyTo, { name, value, source: "worker" });
+    if (!failure) this.values.write({ name, value, source: "worker" });
+    else if (Number(failure.count) >= (retry?.maxAttempts || Infinity))
+      this.values.write({ name, value, source: "failure", failure: { ...failure, hasPolicy: true } });
+    else {
+      const { initial = 1, cap = 0, factorPercent = 200 } = retry?.backoff ?? {};
+      const delay = Number(initial) * (Number(factorPercent) / 100) ** (Number(failure.count) - 1);
+      this.values.write({ name, source: "pending", failure, isBackingOff: true });
+      this.clock.after(1000 * Math.min(delay, Number(cap) || wire.MAX_DELAY_S), () =>
+        this.#settle({ name, source: "pending", failure }),
+      );
+    }
+  }
+
+  async #suspend(request: wire.Suspend): Promise<wire.Answer> {
+    const { waits, keepsLease, caught } = request;
+    this.#noteCaught(caught);
+    this.handlesCancel = waits.some(({ onCancel }) => onCancel);
+    const fresh = waits.filter(({ name }) => !this.#awaited.has(name) && !this.values.steps.has(name));
+    if (fresh.some(({ child, cancelChild }) => !child && !cancelChild)) this.#isCompensating = false;
+    for (const { name } of fresh) this.values.reserve(name);
+    if (!this.#holds(request)) this.#deliverCancel(waits);
+    for (const wait of fresh) this.#open(wait);
+    for (const [name, value] of this.#host.signals) if (waits.some((wait) => wait.name === name)) this.signal(name, value);
+
+    if (!keepsLease && !this.#advance(request)) await this.#block(request);
+    const steps = waits.flatMap(({ name }) => this.values.steps.get(name) ?? []);
+    return { steps, suspended: !this.isLive || (this.#host.replay && !keepsLease) };
+  }
+
+  async #block(request: wire.Suspend): Promise<void> {
+    let failure: Error | undefined;
+    await this.clock.block((resume) => {
+      const wake = (error?: Error) => {
+        [failure, this.suspension] = [error, undefined];
+        resume();
+      };
+      this.suspension = { ...request, wake };
+    });
+    if (failure) throw failure;
+  }
+
+  #open(wait: wire.Wait): void {
+    const { name, timeout, child, cancelChild } = wait;
+    if (this.values.steps.has(name)) return;
+    this.#awaited.add(name);
+    if (timeout) this.clock.after(1000 * Math.max(timeout, 0), () => this.#settle({ name, source: "timeout" }));
+    if (child) this.#children.set(name, this.#host.startChild(this, wait));
+    if (!cancelChild) return;
+    if (this.#children.has(cancelChild)) this.#children.get(cancelChild)?.latest.cancel();
+    else this.#settle({ name: cancelChild, source: "child", childOutcome: "canceled" });
+  }
+
+  #holds({ waits, waitForAll }: wire.Suspend): boolean {
+    return waits[waitForAll ? "every" : "some"](({ name }) => this.values.isOver(name));
+  }
+
+  /** Live children end first, since they may still complete. */
+  #deliverCancel(waits: wire.Wait[]): void {
+    const names = waits
+      .filter(({ name, onCancel }) => this.#mayCancelAt(onCancel) && !this.values.isOver(name))
+      .map(({ name }) => name);
+    const children = names.filter((name) => this.#children.has(name));
+    for (const name of children) {
+      this.#canceledChildren.add(name);
+      this.#children.get(name)?.latest.cancel();
+    }
+    if (children.length === 0) for (const name of names) this.#tellOfCancel(name);
+  }
+
+  /** Writes the values that are due. Returns whether the task can continue. */
+  #advance(request: wire.Suspend): boolean {
+    for (const { name, cancelChild = "" } of request.waits) {
+      const ended = this.values.steps.get(cancelChild);
+      if (ended) this.values.write({ name, source: "child", childOutcome: ended.childOutcome ?? "canceled" });
+    }
+    if (!this.#holds(request)) this.#deliverCancel(request.waits);
+    if (!this.#holds(request)) this.values.receive(request.waits);
+    return this.#holds(request);
+  }
+
+  #settle(step: wire.Step): void {
+    if (!this.isLive || this.values.isFinal(step.name)) return;
+    this.values.write(step);
+    this.#resumeIfDue();
+  }
+
+  #resumeIfDue(): void {
+    if (this.suspension && (!this.isLive || this.#advance(this.suspension))) this.suspension.wake();
+  }
+}

@@ -1,0 +1,75 @@
+/** The durable values and the inbox of a task that runs without a server, within the server's limits. */
+
+import { errorOf } from "../errors.js";
+import * as wire from "../wire.js";
+
+const MAX_TOTAL_BYTES = 4 << 20;
+const MAX_MESSAGES = 1000;
+
+export interface Message {
+  topic: string;
+  value: string;
+  messageId: string;
+}
+
+function bytesOf(values: { value?: string }[]): number {
+  return values.reduce((sum, { value = "" }) => sum + Buffer.byteLength(value, "base64"), 0);
+}
+
+export class InlineValues {
+  readonly steps = new Map<string, wire.Step>();
+  readonly inbox: Message[] = [];
+  /** Includes the names of open waits. */
+  readonly #names = new Set<string>();
+
+  reserve(name: string): void {
+    if (!this.#names.has(name) && this.#names.size >= wire.MAX_STEPS)
+      throw errorOf("invalid_argument", `too many steps: a task can have at most ${wire.MAX_STEPS} values`);
+    this.#names.add(name);
+  }
+
+  fits(value: string | undefined): boolean {
+    return bytesOf([{ value }]) <= wire.MAX_VALUE_BYTES && bytesOf([...this.steps.values(), { value }]) <= MAX_TOTAL_BYTES;
+  }
+
+  write(step: wire.Step): void {
+    this.reserve(step.name);
+    if (!this.fits(step.value)) throw errorOf("invalid_argument", "a value can have 256 KiB, and all values of a task 4 MiB");
+    this.steps.delete(step.name);
+    this.steps.set(step.name, step);
+  }
+
+  /** Whether a wait for the name has ended. */
+  isOver(name: string): boolean {
+    return this.steps.has(name) && !this.steps.get(name)?.isBackingOff;
+  }
+
+  isFinal(name: string): boolean {
+    return this.steps.has(name) && this.steps.get(name)?.source !== "pending";
+  }
+
+  append(message: Message): void {
+    if (bytesOf([message]) > wire.MAX_VALUE_BYTES) throw errorOf("invalid_argument", "a message can have at most 256 KiB");
+    if (this.inbox.length >= MAX_MESSAGES || bytesOf([...this.inbox, message]) > MAX_TOTAL_BYTES)
+      throw errorOf("resource_exhausted", "the task's inbox is full", { reason: "inbox_full" });
+    this.inbox.push(message);
+  }
+
+  /** Gives the oldest matching message to one of the waits. */
+  receive(waits: wire.Wait[]): void {
+    for (const [index, message] of this.inbox.entries()) {
+      const wait = waits.find(({ name, topic }) => topic === message.topic && !this.steps.has(name));
+      if (!wait) continue;
+      this.write({ ...message, name: wait.name, source: "message" });
+      this.inbox.splice(index, 1);
+      return;
+    }
+  }
+
+  /** Passes what the handler has not read to the task that continues it. */
+  handOver(next: InlineValues, readSignals: string[]): void {
+    next.inbox.push(...this.inbox.splice(0));
+    for (const step of this.steps.values())
+      if (step.source === "signal" && !readSignals.includes(step.name)) next.write({ ...step, wasAwaited: false });
+  }
+}
