@@ -1,6 +1,7 @@
 """The Corndogs client: submits and processes tasks, with automatic failover between nodes."""
 
 from . import _fork  # noqa: F401  # Before grpc.
+from ._app.timeline import CancelAt, MessageAt, SignalAt
 from ._runtime.job_context import current_batch, current_job
 from .app import App
 from .batch import BatchFunction
@@ -8,7 +9,9 @@ from .client import Client
 from .codec import JSON, RAW, Codec, Dataclass, Pydantic
 from .errors import (
     AlreadyExists,
+    Canceled,
     ChildFailed,
+    ChildResultMissing,
     CorndogsError,
     FailedPrecondition,
     InvalidArgument,
@@ -17,6 +20,7 @@ from .errors import (
     ResourceExhausted,
     ResultMissing,
     StepError,
+    StepFailed,
     Suspended,
     TaskFailed,
     Unauthenticated,
@@ -26,6 +30,7 @@ from .errors import (
 from .function import TaskFunction
 from .job import Dead, Done, Gather, Job, Next, Result, Retry, gather
 from .looking import TaskFilter
+from .messaging import Receipt, SavedStep
 from .model import (
     DEFAULT_BACKOFF,
     NO_TIMEOUT,
@@ -41,7 +46,7 @@ from .model import (
     Submit,
     Task,
 )
-from .steps import Child, Signal, Sleep, Winner
+from .steps import Child, Message, Signal, Sleep, Winner
 from .sync import SyncClient
 from .worker import Worker, backoff, run_workers
 
@@ -53,8 +58,11 @@ __all__ = [
     "AlreadyExists",
     "App",
     "BatchFunction",
+    "CancelAt",
+    "Canceled",
     "Child",
     "ChildFailed",
+    "ChildResultMissing",
     "Claim",
     "Client",
     "Codec",
@@ -68,6 +76,8 @@ __all__ = [
     "InvalidArgument",
     "Job",
     "LeaseLost",
+    "Message",
+    "MessageAt",
     "Next",
     "Part",
     "PermissionDenied",
@@ -75,6 +85,7 @@ __all__ = [
     "Pydantic",
     "QueueCounts",
     "RateLimit",
+    "Receipt",
     "ResourceExhausted",
     "Result",
     "ResultMissing",
@@ -82,9 +93,12 @@ __all__ = [
     "RetryBackoff",
     "Row",
     "Run",
+    "SavedStep",
     "Signal",
+    "SignalAt",
     "Sleep",
     "StepError",
+    "StepFailed",
     "Submit",
     "Suspended",
     "SyncClient",

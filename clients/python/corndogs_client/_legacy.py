@@ -125,6 +125,13 @@ class Probe:
                 self._due = time.monotonic() + _PROBE_INTERVAL_S
         return self._has_steps
 
+    async def state_after_failure(self, task: pb.Task) -> str:
+        """Reads the state, which a released server's stream doesn't report. Empty if the task was claimed again."""
+        request = pb.GetTaskStateByIDRequest(uuid=task.uuid)
+        answer = await self._call("GetTaskStateByID", request, pb.GetTaskStateByIDResponse, changes=False)
+        assert isinstance(answer, pb.GetTaskStateByIDResponse)
+        return answer.task.current_state if answer.task.attempt == task.attempt else ""
+
     async def count_failures(self, task: pb.Task, capabilities: Collection[str], is_batched: bool) -> None:
         """Estimates `failed_attempts` if the server doesn't report it. A batch's crash leaves no error."""
         is_unclear = may_omit_failures(task, capabilities) and (task.last_error or is_batched)

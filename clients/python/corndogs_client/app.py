@@ -18,6 +18,8 @@ from uuid import UUID
 from ._app.function_handler import FunctionHandler
 from ._app.in_place import AsyncInPlace, InPlace
 from ._app.registry import Registry
+from ._app.task_calls import TaskCalls
+from ._app.timeline import Input
 from ._protocol import scalars
 from ._protocol.cost_units import Costs
 from ._protocol.wire import FUNCTION
@@ -28,9 +30,10 @@ from ._transport import node_addresses
 from .batch import BatchFunction, BatchOptions, check_options, for_one_item
 from .client import Client
 from .codec import RAW
+from .errors import TaskFailed
 from .function import Labels, TaskFunction, kind_of
 from .managing import QueueOptions
-from .model import DEFAULT_BACKOFF, DefaultAttempts, RetryBackoff, Submit, Task
+from .model import DEFAULT_BACKOFF, DEFAULT_PRIORITY, DefaultAttempts, RetryBackoff, Submit, Task
 from .question import Question
 from .sync import SyncClient
 from .worker import Worker
@@ -63,7 +66,7 @@ class Every:
     missed: Literal["last", "all", "none"]
 
 
-class App(Registry):
+class App(Registry, TaskCalls):
     """An application's task functions, under a human-readable name.
 
     The app connects to `addresses`, authenticates with `token_file`, and uses TLS if `tls_ca` is the path of a CA
@@ -73,6 +76,9 @@ class App(Registry):
     `around` is called for each task and returns the context manager in which the task's function runs, such as Flask's
     `app_context`. `retry_for` is how long a call is retried while no node responds; web requests may need a short
     value. Workers retry for at least 60 seconds.
+
+    `on_submit` receives each task that a task function builds, and may return a replacement. A worker calls `on_dead`,
+    which may be a coroutine function, after the server has confirmed that a failure on that worker made a task dead.
     """
 
     def __init__(
@@ -84,11 +90,15 @@ class App(Registry):
         tls_ca: str | Path | None = None,
         around: Callable[[], AbstractContextManager[Any]] = contextlib.nullcontext,
         retry_for: timedelta = _PATIENCE,
+        on_submit: Callable[[Submit], Submit | None] | None = None,
+        on_dead: Callable[[Task, TaskFailed], object] | None = None,
     ) -> None:
         if not isinstance(name, str) or not name:
             raise ValueError(f'name: must be a string, as in App("shop"), got {name!r}')
         scalars.check_duration("retry_for", retry_for)
         super().__init__(name, around)
+        self.on_submit = on_submit
+        self.on_dead = on_dead
         self.module: str = sys._getframe(1).f_globals.get("__name__", "")
         """The name of the module that defines the app."""
         self.schedules: dict[str, Every] = {}
@@ -124,11 +134,12 @@ class App(Registry):
         labels: Labels = (),
         max_attempts: int | None = None,
         backoff: RetryBackoff | None = DEFAULT_BACKOFF,
-        priority: int = 0,
+        priority: int = DEFAULT_PRIORITY,
         expires_in: timedelta | None = None,
         keep_result: bool = False,
         time_limit: timedelta | None = None,
         costs: Costs | None = None,
+        handles_cancel: bool = False,
     ) -> Callable[[Callable[P, R]], TaskFunction[P, R]]: ...
 
     def task(
@@ -143,11 +154,12 @@ class App(Registry):
         labels: Labels = (),
         max_attempts: int | None = None,
         backoff: RetryBackoff | None = DEFAULT_BACKOFF,
-        priority: int = 0,
+        priority: int = DEFAULT_PRIORITY,
         expires_in: timedelta | None = None,
         keep_result: bool = False,
         time_limit: timedelta | None = None,
         costs: Costs | None = None,
+        handles_cancel: bool = False,
     ) -> Any:
         """Registers a function as a task.
 
@@ -161,7 +173,9 @@ class App(Registry):
         An attempt fails if it exceeds `time_limit`: a coroutine is cancelled, and an ordinary function is notified
         through `current_job().cancelled`. `costs` is the maximum cost of an attempt in the units that quotas count,
         such as {"tokens": 2000}, or a function that computes it and whose parameters name the task arguments it needs.
-        See Submit for the other options.
+
+        Each saved durable step restarts the time limit. With `handles_cancel`, canceling the task raises Canceled from
+        the function's next step or wait, so that it can compensate. See Submit for the other options.
         """
         scalars.check_time_limit(time_limit)
         options = Submit(
@@ -177,6 +191,7 @@ class App(Registry):
         def define(function: Callable[..., Any]) -> TaskFunction[Any, Any]:
             known = kind_of(function)(self, function, name, aliases, unique, labels, options, costs)
             known.time_limit = time_limit
+            known.handles_cancel = handles_cancel
             self.add(known)
             return known
 
@@ -333,30 +348,24 @@ class App(Registry):
         """The async version of `result`."""
         return await self.aclient.result(task, timeout=timeout)
 
-    def signal(self, task: Task | str | UUID, name: str, value: Any = None) -> bool:
-        """Sends a value to a task's `job.wait`. See `Client.signal`."""
-        return self.client.signal(task, name, value)
-
-    async def asignal(self, task: Task | str | UUID, name: str, value: Any = None) -> bool:
-        """The async version of `signal`."""
-        return await self.aclient.signal(task, name, value)
-
     @contextlib.contextmanager
     def in_place(
         self,
         *,
         answers: Mapping[str, Any] | None = None,
         signals: Mapping[str, Any] | None = None,
+        inputs: Sequence[Input] = (),
         replay: bool = False,
     ) -> Iterator[list[Task]]:
         """Runs tasks inline, for tests: within this block, submitting a task calls its function immediately, without a
         server. Exceptions propagate from the submit call. `answers` maps question names to their answers. Yields the
         list of the tasks that were run.
 
-        `signals` maps the names of waits to their values; other waits time out immediately, as do sleeps. With
+        Sleeps, timeouts and backoffs pass on a virtual clock. `signals` maps the names of waits to values that arrive
+        immediately. `inputs` (SignalAt, MessageAt and CancelAt) go to each task that the test itself submits. With
         `replay`, a function starts again after each step, which exposes side effects outside of steps.
         """
-        own, before = InPlace(self, self._codec, answers or {}, signals or {}, replay), _own_in_place.get()
+        own, before = InPlace(self, self._codec, answers or {}, signals or {}, inputs, replay), _own_in_place.get()
         self._open_in_place.append(own)
         _own_in_place.set(own)
         try:

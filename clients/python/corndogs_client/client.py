@@ -14,7 +14,6 @@ from ._proto import corndogs_pb2 as pb
 from ._proto import looking_pb2, steps_pb2
 from ._protocol import cost_units, responses, scalars, wire
 from ._runtime.event_loops import now
-from ._serialization.values import VALUES
 from ._submits import placeholder
 from ._submits.coroutines import AsyncSubmitter
 from ._submits.group import Submitter
@@ -23,10 +22,10 @@ from ._transport.async_nodes import AsyncNode, GrpcOptions
 from ._transport.nodes import Nodes
 from ._transport.token_file import Token
 from .codec import JSON, Codec
-from .errors import TaskFailed
 from .job import names
 from .limits import Limits
 from .managing import Queues, Schedules, Tasks
+from .messaging import Messaging, Target
 from .model import Claim, Completion, Part, Progress, QueueCounts, Run, Submit, Task
 
 if TYPE_CHECKING:
@@ -38,7 +37,7 @@ _MOST_AT_ONCE = 1000
 _NOTHING: Mapping[str, float] = MappingProxyType({})
 
 
-class Client:
+class Client(Messaging):
     """An async client for a cluster or a single node. It supports any number of concurrent calls, from any event loop.
 
     If a node does not respond within `try_timeout`, or does not know the outcome, the call is retried on the next node,
@@ -82,8 +81,7 @@ class Client:
     def _set_up(self, addresses: Sequence[str], codec: Codec[Any], nodes: Nodes, submitter: Submitter) -> None:
         self.addresses = tuple(addresses)
         self._codec = codec
-        self._retry_for_s = nodes.retry_for_s
-        self._nodes = nodes
+        self._nodes: Nodes = nodes
         self._submitter = submitter
         self.queues = Queues(nodes)
         self.schedules = Schedules(nodes, self._codec)
@@ -181,13 +179,16 @@ class Client:
             if answer.is_over or not answer.is_known or now() >= until:
                 return wire.run(answer) if answer.is_known else None
 
-    async def cancel_run(self, run: str, *, undo: bool = False, idempotency_key: str | None = None) -> bool:
+    async def cancel_run(
+        self, run: str, *, undo: bool = False, force: bool = False, idempotency_key: str | None = None
+    ) -> bool:
         """Cancels the tasks of a run, including those submitted to it later. Returns whether the run exists.
 
         If the server has an access file, only tasks in queues on which this client has a role are canceled, and a
         warning is logged if other tasks remain. With `undo`, tasks submitted from now on are no longer canceled.
+        `force` is as in `cancel`.
         """
-        request = looking_pb2.CancelRunRequest(run=run, undo=undo)
+        request = looking_pb2.CancelRunRequest(run=run, undo=undo, force=force)
         answer = await self._nodes.call("CancelRun", request, looking_pb2.CancelRunResponse, key=idempotency_key)
         if answer.others_left:
             log.warning(
@@ -233,25 +234,6 @@ class Client:
                 raise TimeoutError(
                     f"task {name} has not finished after {timeout} (attempts: {answer.task.attempt}){error}"
                 )
-
-    async def signal(self, task: Task | str | UUID | tuple[str, str], name: str, value: Any = None) -> bool:
-        """Sends a value to `Job.wait`, whether or not the task is waiting yet. `task` may be (queue, unique key).
-
-        Returns False if the name already has a value, or has timed out. Raises TaskFailed if no such task is live.
-        """
-        request = steps_pb2.SignalTaskRequest(name=name, value=VALUES.encode(value))
-        if isinstance(task, tuple):
-            request.queue, request.unique_key = task
-        else:
-            request.uuid = wire.uuid_of(task)
-        answer = await self._nodes.call("SignalTask", request, steps_pb2.SignalTaskResponse)
-        if not answer.HasField("step"):
-            raise TaskFailed(f"cannot signal {name!r}: task {request.uuid or task} has finished or does not exist", "")
-        return answer.accepted
-
-    def _patience_s(self, until: float | None) -> float:
-        """Returns how long to retry for a caller whose deadline is `until`."""
-        return self._retry_for_s if until is None else min(self._retry_for_s, max(until - now(), 1))
 
     async def claim(self, claim: Claim, *, idempotency_key: str | None = None) -> Task | None:
         """Claims the next task. Returns None if no task becomes available within the claim's `wait`."""
@@ -387,19 +369,35 @@ class Client:
         answer = await self._nodes.call("CompleteTasks", request, pb.CompleteTasksResponse, key=idempotency_key)
         return [responses.completion(result) for result in answer.results]
 
-    async def cancel(self, task: Task | str | UUID, *, idempotency_key: str | None = None) -> Task | None:
-        """Cancels a task. Given a uuid, or the task that a submit returned, cancels it in any state.
+    async def cancel(self, task: Target, *, force: bool = False, idempotency_key: str | None = None) -> Task | None:
+        """Cancels a task. Given a uuid, (queue, unique key), or the task that a submit returned, cancels it in any
+        state. If its function handles cancellation, the task stays live while it compensates, unless `force` is set.
 
         Any other `task`, such as one from `get`, is canceled only in its attempt and state: the call returns None if
         the state has changed or the task has finished, and raises LeaseLost if the task was claimed again.
         """
-        request = pb.CancelTaskRequest(uuid=wire.uuid_of(task))
+        if isinstance(task, tuple):
+            return await self._cancel_by_key(*task, force, idempotency_key)
+        request = pb.CancelTaskRequest(uuid=wire.uuid_of(task), force=force)
         if isinstance(task, Task) and not task.existing and not getattr(task, "_is_from_submit", False):
-            request = pb.CancelTaskRequest(**wire.target(task))
+            request = pb.CancelTaskRequest(**wire.target(task), force=force)
         answer = await self._nodes.call(
             "CancelTask", request, pb.CancelTaskResponse, key=idempotency_key, fenced=request.attempt > 0
         )
         return responses.task_of(answer)
+
+    async def _cancel_by_key(
+        self, queue: str, unique_key: str, force: bool, idempotency_key: str | None
+    ) -> Task | None:
+        if idempotency_key is not None:
+            raise ValueError("idempotency_key: requires a uuid, because a unique key may pass to another task")
+        request, tried = steps_pb2.GetStepRequest(queue=queue, unique_key=unique_key, name="cancel"), ""
+        # The task may continue in a next task between the two calls.
+        while (uuid := (await self._get_step(request)).uuid) not in ("", tried):
+            if (canceled := await self.cancel(uuid, force=force)) is not None:
+                return canceled
+            tried = uuid
+        return None
 
     async def fail(
         self,

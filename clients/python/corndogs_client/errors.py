@@ -1,6 +1,7 @@
 """The errors that calls raise. All but Suspended derive from CorndogsError."""
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
 from . import _legacy
 from ._status import Code
@@ -67,12 +68,15 @@ class Unavailable(CorndogsError):
 
 class TaskFailed(CorndogsError):
     """The awaited task is dead, was canceled, or no longer exists. `state` is its state, or empty if it no longer
-    exists. The message is the task's last error.
+    exists. The message is the task's last error. If an exception made the task dead, `error_type` is its class, such
+    as `KeyError` or `shop.errors.SoldOut`, and `traceback` is its formatted traceback; otherwise, both are empty.
     """
 
-    def __init__(self, message: str, state: str) -> None:
+    def __init__(self, message: str, state: str, error_type: str = "", traceback: str = "") -> None:
         super().__init__(message, Code.NOT_FOUND if state == "" else Code.ABORTED)
         self.state = state
+        self.error_type = error_type
+        self.traceback = traceback
 
 
 class ResultMissing(CorndogsError):
@@ -84,16 +88,53 @@ class StepError(CorndogsError):
 
 
 class WaitTimeout(StepError):
-    """The timeout of `Job.wait` or `Job.call` has expired."""
+    """The timeout of `Job.wait`, `Job.receive` or `Job.call` has expired."""
 
 
 class ChildFailed(StepError):
-    """The child task `uuid` has no result. `state` is dead, canceled or expired, or completed if the result is missing."""
+    """The child task `uuid` did not complete. `state` is dead, canceled or expired."""
+
+    outcomes: Sequence[Any] = ()
+    """From `Job.call_all`: the result or the error of each child."""
 
     def __init__(self, message: str, uuid: str, state: str) -> None:
         super().__init__(message, Code.ABORTED)
         self.uuid = uuid
         self.state = state
+
+
+class ChildResultMissing(StepError):
+    """The child task `uuid` has completed, but its result was too large or could not be encoded."""
+
+    outcomes: Sequence[Any] = ()
+    """As in ChildFailed."""
+
+    def __init__(self, message: str, uuid: str) -> None:
+        super().__init__(message)
+        self.uuid = uuid
+
+
+class StepFailed(StepError):
+    """The step `name` has failed `count` times, and doesn't run again. `error_type` is the class name of its last
+    error, and `message` is that error's text.
+    """
+
+    def __init__(self, name: str, error_type: str, message: str, count: int) -> None:
+        super().__init__(f"the step {name!r} has failed (attempts: {count}): {error_type}: {message}", Code.ABORTED)
+        self.name = name
+        self.error_type = error_type
+        self.message = message
+        self.count = count
+
+
+class Canceled(CorndogsError):
+    """The task was canceled, and its function has `handles_cancel`. Later steps still run, so it can compensate."""
+
+    outcomes: Sequence[Any] = ()
+    """As in ChildFailed."""
+
+    def __init__(self, message: str = "the task was canceled") -> None:
+        super().__init__(message, Code.CANCELLED)
 
 
 class Suspended(BaseException):

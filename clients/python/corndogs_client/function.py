@@ -17,6 +17,7 @@ from ._runtime import tracing
 from ._serialization.arguments import Arguments, ReturnValueCodec, return_type
 from ._serialization.values import VALUES
 from ._worker.handler import is_async
+from .messaging import Receipt
 from .model import RetryBackoff, Submit, Task
 
 if TYPE_CHECKING:
@@ -34,6 +35,8 @@ Labels = Sequence[str] | Mapping[str, Callable[..., object]]
 
 class Home(Protocol):
     """The subset of an app that its task functions use."""
+
+    on_submit: Callable[[Submit], Submit | None] | None
 
     @property
     def client(self) -> "SyncClient":
@@ -91,6 +94,7 @@ class TaskFunction(Generic[P, R]):
         self.function = function
         self.arguments = Arguments(function, self.name)
         self.time_limit: timedelta | None = None
+        self.handles_cancel = False
         self.returned = ReturnValueCodec(lambda: return_type(function), self.name)
         self.is_coroutine = isinstance(self, CoroutineFunction)
         self._app = app
@@ -150,19 +154,90 @@ class TaskFunction(Generic[P, R]):
         metadata[FUNCTION] = self.name
         tracing.scope().unsubmitted = self.name
         not_before = datetime.now(timezone.utc) + self._delay if self._delay else self._options.not_before
-        return self._options._for_call(
+        built = self._options._for_call(
             payload, metadata, self._costs.of(known), key or self._options.unique_key, not_before
         )
+        if self._app.on_submit is None or (replacement := self._app.on_submit(built)) is None:
+            return built
+        if not isinstance(replacement, Submit):
+            raise TypeError(f"on_submit: must return a Submit or None, got {replacement!r}")
+        return replacement
 
     def signal(self, arguments: Mapping[str, Any], name: str, value: Any = None) -> bool:
         """Sends a signal to the live task whose `unique` key these arguments give. See `Client.signal`."""
-        return self._app.client.signal(self._signal_target(arguments), name, value)
+        return self._app.client.signal(self._key_of(arguments), name, value)
 
     async def asignal(self, arguments: Mapping[str, Any], name: str, value: Any = None) -> bool:
         """The async version of `signal`."""
-        return await self._app.aclient.signal(self._signal_target(arguments), name, value)
+        return await self._app.aclient.signal(self._key_of(arguments), name, value)
 
-    def _signal_target(self, arguments: Mapping[str, Any]) -> tuple[str, str]:
+    def send(
+        self,
+        arguments: Mapping[str, Any],
+        topic: str,
+        value: Any = None,
+        *,
+        submit: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Receipt:
+        """Sends a message to the live task whose `unique` key these arguments give. If there is none, `submit`
+        submits a task with these arguments. See `Client.send`.
+        """
+        return self._app.client.send(
+            self._message_target(arguments, submit), topic, value, idempotency_key=idempotency_key
+        )
+
+    async def asend(
+        self,
+        arguments: Mapping[str, Any],
+        topic: str,
+        value: Any = None,
+        *,
+        submit: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Receipt:
+        """The async version of `send`."""
+        return await self._app.aclient.send(
+            self._message_target(arguments, submit), topic, value, idempotency_key=idempotency_key
+        )
+
+    def value(
+        self,
+        arguments: Mapping[str, Any],
+        name: str,
+        kind: Any = Any,
+        *,
+        timeout: timedelta | None = None,
+        prefix: bool = False,
+    ) -> Any:
+        """Waits for a value of the task whose `unique` key these arguments give. See `Client.value`."""
+        return self._app.client.value(self._key_of(arguments), name, kind, timeout=timeout, prefix=prefix)
+
+    async def avalue(
+        self,
+        arguments: Mapping[str, Any],
+        name: str,
+        kind: Any = Any,
+        *,
+        timeout: timedelta | None = None,
+        prefix: bool = False,
+    ) -> Any:
+        """The async version of `value`."""
+        return await self._app.aclient.value(self._key_of(arguments), name, kind, timeout=timeout, prefix=prefix)
+
+    def cancel(self, arguments: Mapping[str, Any], *, force: bool = False) -> Task | None:
+        """Cancels the live task whose `unique` key these arguments give. See `Client.cancel`."""
+        return self._app.client.cancel(self._key_of(arguments), force=force)
+
+    async def acancel(self, arguments: Mapping[str, Any], *, force: bool = False) -> Task | None:
+        """The async version of `cancel`."""
+        return await self._app.aclient.cancel(self._key_of(arguments), force=force)
+
+    def _message_target(self, arguments: Mapping[str, Any], submit: bool) -> tuple[str, str] | Submit:
+        key = self._key_of(arguments)
+        return cast(Callable[..., Submit], self.task)(**arguments) if submit else key
+
+    def _key_of(self, arguments: Mapping[str, Any]) -> tuple[str, str]:
         if callable(self._unique):
             return self.queue, self._unique(**arguments)
         try:
@@ -170,7 +245,9 @@ class TaskFunction(Generic[P, R]):
         except KeyError as missing:
             raise TypeError(f"{self.name}: its unique key needs the argument {missing}") from None
         if not key:
-            raise TypeError(f"{self.name} has no `unique` key; identify the task with app.signal(task, …)")
+            raise TypeError(
+                f"{self.name} has no `unique` key; identify the task by its uuid, as in app.signal(task, …)"
+            )
         return self.queue, key
 
     def using(self, *, delay: timedelta | None = None, **options: "Unpack[Options]") -> "TaskFunction[P, R]":

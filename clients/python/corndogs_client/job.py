@@ -2,18 +2,24 @@
 
 import copyreg
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 from typing import Any, Generic, TypeVar
 
+from ._proto.steps_pb2 import StepRetry
 from ._protocol import cost_units
 from ._runtime.cancellation import Cancellation
-from ._steps.journal import Journal
+from ._steps.journal import Journal, deferring_cancel
 from ._steps.memory_store import direct_journal
-from .model import Progress, Submit, Task
-from .steps import Steps
+from .errors import StepError
+from .model import Progress, RetryBackoff, Submit, Task
+from .steps import Retrying, Steps
 
 T = TypeVar("T")
+
+_MIN_DELAY, _MAX_DELAY = timedelta(seconds=1), timedelta(days=365)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +43,12 @@ class Job(Steps, Generic[T]):
     @property
     def is_last_attempt(self) -> bool:
         """Whether a failure now would make the task dead. Unlike `task.attempt`, this counts only failures."""
+        # A batch has no journal, but its tasks may have received signals.
+        with suppress(StepError):
+            if self.task.step_count and self._journal().errors.replays_last_attempt:
+                return True
         failures = self.task.failed_attempts
-        if failures and self._journal().has_saved:
+        if failures and self._journal().has_progress:
             failures = 0
         fallback = self._fallback_max_attempts if self.task.retry_backoff is None else 0
         return 0 < (self.task.max_attempts or fallback) <= failures + 1
@@ -51,6 +61,29 @@ class Job(Steps, Generic[T]):
         A coroutine is cancelled automatically. A handler in a thread can't be, so it should check this periodically.
         """
         return self._cancelled.check()
+
+    @property
+    def cancel_requested(self) -> bool:
+        """Whether the next operation may raise Canceled. A long step can check this, and raise Canceled or return.
+
+        It is updated with each heartbeat and progress report, and is false while the handler compensates.
+        """
+        if not self._cancelled.is_task_canceling:
+            return False
+        return not self._journal().has_raised_canceled and deferring_cancel.get() is not self._journal()
+
+    def retrying(self, *, max_attempts: int = 25, backoff: RetryBackoff | timedelta | None = None) -> Retrying:
+        """Gives a step its own retry policy: `job.retrying(max_attempts=3).step("ship", ship, order)`.
+
+        The task is suspended between the attempts. The final failure is saved, and raises StepFailed in every replay.
+        A `max_attempts` of 0 is unlimited. A timedelta is a fixed delay, and None the server's exponential backoff.
+        The function can raise Dead to fail immediately, or Retry to choose the delay.
+        """
+        if not isinstance(max_attempts, int) or max_attempts < 0:
+            raise ValueError(f"max_attempts: must be an integer of at least 0, got {max_attempts!r}")
+        if not isinstance(backoff, RetryBackoff | timedelta | None):
+            raise TypeError(f"backoff: must be a RetryBackoff or a timedelta, got {backoff!r}")
+        return Retrying(self._journal(), partial(_step_retry, max_attempts, backoff))
 
     def report(self, done: float = 0, total: float = 0, text: str = "") -> None:
         """Reports progress, for clients that inspect the task. It is safe to call often and from any thread: only the
@@ -70,6 +103,18 @@ class Job(Steps, Generic[T]):
         this method; have it return the number instead.
         """
         self._spend(units)
+
+
+def _step_retry(max_attempts: int, backoff: RetryBackoff | timedelta | None, error: Exception) -> StepRetry | None:
+    if isinstance(error, Dead):
+        return StepRetry(max_attempts=1)
+    if isinstance(error, Retry):
+        if error.pause or not error.counts:
+            return None
+        backoff = backoff if error.delay is None else error.delay
+    if isinstance(backoff, timedelta):
+        backoff = RetryBackoff(min(max(backoff, _MIN_DELAY), _MAX_DELAY), factor_percent=100)
+    return StepRetry(max_attempts=max_attempts, backoff=None if backoff is None else backoff._to_message())
 
 
 def names(name: str, given: str | Sequence[str]) -> tuple[str, ...]:

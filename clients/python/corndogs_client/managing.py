@@ -290,13 +290,16 @@ class Tasks:
             if not answer.next_page_token:
                 return
 
-    async def cancel(self, which: TaskFilter, *, include_in_flight: bool = False, everything: bool = False) -> int:
+    async def cancel(
+        self, which: TaskFilter, *, include_in_flight: bool = False, everything: bool = False, force: bool = False
+    ) -> int:
         """Cancels all matching tasks, except in-flight ones unless `include_in_flight` is set. Returns their number.
 
         An empty filter is rejected unless `everything` is set. The same applies to `requeue` and `update`.
+        With `force`, functions that handle cancellation don't get to compensate.
         """
         kind = (looking_pb2.CancelTasksRequest, looking_pb2.CancelTasksResponse)
-        return await self._change("CancelTasks", kind, which, include_in_flight, everything)
+        return await self._change("CancelTasks", kind, which, include_in_flight, everything, force=force)
 
     async def requeue(
         self,
@@ -310,7 +313,7 @@ class Tasks:
         """Makes all matching tasks claimable immediately, and resets their failure counts. Returns their number.
 
         Without `state`, dead tasks return to the state they were claimed from. `from_step` discards that durable step
-        and all later ones, so that they run again.
+        and the later ones that may depend on it, so that they run again.
         """
         kind = (looking_pb2.RequeueTasksRequest, looking_pb2.RequeueTasksResponse)
         return await self._change(

@@ -65,6 +65,13 @@ class DefaultAttempts(int):
     """A max_attempts value that the caller did not set explicitly, so the queue's default overrides it."""
 
 
+class DefaultPriority(int):
+    """A priority that the caller did not set explicitly, so a child task inherits its parent's."""
+
+
+DEFAULT_PRIORITY = DefaultPriority(0)
+
+
 class _Origin:
     # Not a field, so that it affects neither comparisons nor serialization.
     __slots__ = ("_is_from_submit",)
@@ -125,6 +132,8 @@ class Task(_Origin):
     """The number of failed or timed-out attempts that count towards max_attempts."""
     step_count: int = 0
     """The number of values that its durable steps and waits have."""
+    is_canceling: bool = False
+    """Whether the task was canceled, and is still live so that its handler can compensate."""
 
     def decode(self, codec: Codec[T] = JSON) -> T:
         """Decodes the payload with a codec."""
@@ -187,7 +196,7 @@ class _SubmitOptions:
     current_state: str = ""
     auto_target_state: str = ""
     timeout: timedelta | None = None
-    priority: int = 0
+    priority: int = DEFAULT_PRIORITY
     uuid: str | UUID = ""
     not_before: datetime | None = None
     unique_key: str = ""

@@ -1,58 +1,47 @@
 """Durable steps: the methods of a job that save values and suspend the task."""
 
-import asyncio
-import inspect
-from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, cast, overload
 
-from ._proto import corndogs_pb2 as pb
-from ._proto.steps_pb2 import Step
-from ._protocol import scalars, wire
+from ._proto.steps_pb2 import SaveStepRequest
+from ._runtime.cancellation import running_step
 from ._runtime.event_loops import run_blocking
 from ._steps import step_values
-from ._steps.journal import Journal, running_step
-from .errors import ChildFailed, StepError, WaitTimeout
+from ._steps.journal import Journal, deferring_cancel
+from ._steps.step_run import RetryPolicy, StepRun
+from ._steps.waits import NO_DEFAULT, Alternative, Child, Message, Signal, Sleep, Waits, Winner
+from .errors import StepError
 from .model import Submit, Task
+
+__all__ = ["Child", "Message", "Retrying", "Signal", "Sleep", "Steps", "Winner"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
 D = TypeVar("D")
 
-_NO_DEFAULT: Any = object()
 
+class Retrying:
+    """Runs steps with a retry policy. See `Job.retrying`."""
 
-@dataclass(frozen=True, slots=True)
-class Signal:
-    """An alternative of `Job.first`: a signal whose value has the type `kind`."""
+    def __init__(self, journal: Journal, policy: RetryPolicy) -> None:
+        self._run = partial(StepRun, journal, policy=policy)
 
-    name: str
-    kind: Any = Any
+    def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Like `Job.step`, but retries the function, and raises StepFailed after its last attempt."""
+        return cast(R, run_blocking(self._run(name, partial(function, *args, **kwargs), blocks=True).value()))
 
-
-@dataclass(frozen=True, slots=True)
-class Sleep:
-    """An alternative of `Job.first`: a timer, whose value is None."""
-
-    name: str
-    duration: timedelta
-
-
-@dataclass(frozen=True, slots=True)
-class Child:
-    """An alternative of `Job.first`: a child task, whose value is its result."""
-
-    name: str
-    task: Submit
-
-
-class Winner(NamedTuple):
-    """The alternative of `Job.first` that ended first."""
-
-    name: str
-    value: Any
+    @overload
+    async def astep(
+        self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
+    @overload
+    async def astep(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    async def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """The async version of `step`."""
+        return await self._run(name, partial(function, *args, **kwargs), blocks=False).value()
 
 
 class Steps:
@@ -74,7 +63,7 @@ class Steps:
         """An idempotency key for the running step, which is the same in every attempt."""
         if (step := running_step.get()) is None:
             raise StepError("step_key is available only inside a step's function")
-        return f"{self.task.uuid}/{step[1]}"
+        return f"{self.task.uuid}/{step.name}"
 
     def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function and saves its value, unless `name` already has one.
@@ -82,7 +71,9 @@ class Steps:
         The value is decoded as the function's return annotation, in the first attempt too. An exception saves nothing.
         A step is at-least-once: it runs again if the worker crashes before the value is saved.
         """
-        return cast(R, run_blocking(self._step(name, partial(function, *args, **kwargs), blocks=True)))
+        return cast(
+            R, run_blocking(StepRun(self._journal(), name, partial(function, *args, **kwargs), blocks=True).value())
+        )
 
     @overload
     async def astep(
@@ -92,7 +83,7 @@ class Steps:
     async def astep(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
     async def astep(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """The async version of `step`. An ordinary function runs in a thread."""
-        return await self._step(name, partial(function, *args, **kwargs), blocks=False)
+        return await StepRun(self._journal(), name, partial(function, *args, **kwargs), blocks=False).value()
 
     @overload
     def wait(self, name: str, kind: type[R], *, timeout: timedelta | None = None) -> R: ...
@@ -100,9 +91,9 @@ class Steps:
     def wait(self, name: str, kind: type[R], *, timeout: timedelta, default: D) -> R | D: ...
     @overload
     def wait(self, name: str, kind: object = ..., *, timeout: timedelta | None = None, default: Any = ...) -> Any: ...
-    def wait(self, name: str, kind: Any = Any, *, timeout: timedelta | None = None, default: Any = _NO_DEFAULT) -> Any:
+    def wait(self, name: str, kind: Any = Any, *, timeout: timedelta | None = None, default: Any = NO_DEFAULT) -> Any:
         """Returns the value of the signal `name`. After `timeout`, returns `default` or raises WaitTimeout."""
-        return run_blocking(self._wait(Signal(name, kind), timeout, default, blocks=True))
+        return run_blocking(self._waits(blocks=True).one(Signal(name, kind), timeout, default))
 
     @overload
     async def await_(self, name: str, kind: type[R], *, timeout: timedelta | None = None) -> R: ...
@@ -113,135 +104,145 @@ class Steps:
         self, name: str, kind: object = ..., *, timeout: timedelta | None = None, default: Any = ...
     ) -> Any: ...
     async def await_(
-        self, name: str, kind: Any = Any, *, timeout: timedelta | None = None, default: Any = _NO_DEFAULT
+        self, name: str, kind: Any = Any, *, timeout: timedelta | None = None, default: Any = NO_DEFAULT
     ) -> Any:
         """The async version of `wait`."""
-        return await self._wait(Signal(name, kind), timeout, default, blocks=False)
+        return await self._waits(blocks=False).one(Signal(name, kind), timeout, default)
 
     def sleep(self, name: str, duration: timedelta) -> None:
         """Suspends the task for a duration, which starts the first time that the handler gets here."""
-        run_blocking(self._wait(Sleep(name, duration), None, None, blocks=True))
+        run_blocking(self._waits(blocks=True).one(Sleep(name, duration)))
 
     async def asleep(self, name: str, duration: timedelta) -> None:
         """The async version of `sleep`."""
-        await self._wait(Sleep(name, duration), None, None, blocks=False)
+        await self._waits(blocks=False).one(Sleep(name, duration))
 
     def call(self, name: str, task: Submit, *, timeout: timedelta | None = None) -> Any:
         """Submits a child task once, and returns its result, decoded as its function's return annotation.
 
         Raises ChildFailed if the child is dead, canceled or expired, and WaitTimeout after `timeout`.
         """
-        return run_blocking(self._wait(Child(name, task), timeout, _NO_DEFAULT, blocks=True))
+        return run_blocking(self._waits(blocks=True).one(Child(name, task), timeout))
 
     async def acall(self, name: str, task: Submit, *, timeout: timedelta | None = None) -> Any:
         """The async version of `call`."""
-        return await self._wait(Child(name, task), timeout, _NO_DEFAULT, blocks=False)
+        return await self._waits(blocks=False).one(Child(name, task), timeout)
 
     def call_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
         """Submits child tasks named `NAME/0`, `NAME/1` and so on, and returns their results in that order.
 
-        Once all have ended, raises ChildFailed for the first that did not complete.
+        Once all have ended, raises ChildFailed for the first that did not complete, with the `outcomes` of all.
         """
-        return run_blocking(self._call_all(name, tasks, blocks=True))
+        return run_blocking(self._waits(blocks=True).call_all(name, tasks))
 
     async def acall_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
         """The async version of `call_all`."""
-        return await self._call_all(name, tasks, blocks=False)
+        return await self._waits(blocks=False).call_all(name, tasks)
 
-    def first(self, name: str, *alternatives: Signal | Sleep | Child) -> Winner:
+    def first(self, name: str, *alternatives: Alternative) -> Winner:
         """Waits for any of the alternatives, and saves the winner under `name`. The others can be awaited again."""
-        return run_blocking(self._first(name, alternatives, blocks=True))
+        return run_blocking(self._waits(blocks=True).first(name, alternatives))
 
-    async def afirst(self, name: str, *alternatives: Signal | Sleep | Child) -> Winner:
+    async def afirst(self, name: str, *alternatives: Alternative) -> Winner:
         """The async version of `first`."""
-        return await self._first(name, alternatives, blocks=False)
+        return await self._waits(blocks=False).first(name, alternatives)
 
-    async def _step(self, name: str, call: Callable[[], Any], blocks: bool) -> Any:
-        journal, kind = self._journal(), step_values.type_of(call)
-        journal.reserve(name)
+    def start(self, name: str, task: Submit) -> Child:
+        """Submits a child task once, without waiting. Pass the result to `first`, or its name and task to `call`."""
+        return run_blocking(self._waits(blocks=True).start(Child(name, task)))
 
-        async def produce() -> bytes:
-            value = call() if blocks or inspect.iscoroutinefunction(call) else await asyncio.to_thread(call)
-            if blocks and inspect.iscoroutine(value):
-                value.close()
-                raise StepError(f"step {name!r}: the function is async; use `await job.astep(…)`")
-            return step_values.encode(name, kind, await value if inspect.isawaitable(value) else value)
+    async def astart(self, name: str, task: Submit) -> Child:
+        """The async version of `start`."""
+        return await self._waits(blocks=False).start(Child(name, task))
 
-        return self._saved_value(await journal.step(name, produce, blocks), kind)
+    def cancel_child(self, name: str) -> bool:
+        """Cancels a child task, and waits for its end. Returns False if it has completed nevertheless."""
+        return run_blocking(self._waits(blocks=True).cancel_child(name))
 
-    def _saved_value(self, step: Step, kind: Any) -> Any:
-        return step_values.decode(self.task.uuid, step_values.written_by(self.task.uuid, step, "worker"), kind)
+    async def acancel_child(self, name: str) -> bool:
+        """The async version of `cancel_child`."""
+        return await self._waits(blocks=False).cancel_child(name)
 
-    async def _wait(self, event: Signal | Sleep | Child, timeout: timedelta | None, default: Any, blocks: bool) -> Any:
-        journal = self._journal()
-        journal.reserve(event.name)
-        request = _request(journal, event, timeout)
-        if isinstance(event, Sleep) and event.duration <= timedelta(0):
-            return None
-        await journal.wait([request], False, blocks)
+    @overload
+    def receive(self, name: str, topic: str, kind: type[R], *, timeout: timedelta | None = None) -> R: ...
+    @overload
+    def receive(self, name: str, topic: str, kind: type[R], *, timeout: timedelta, default: D) -> R | D: ...
+    @overload
+    def receive(
+        self, name: str, topic: str, kind: object = ..., *, timeout: timedelta | None = None, default: Any = ...
+    ) -> Any: ...
+    def receive(
+        self, name: str, topic: str, kind: Any = Any, *, timeout: timedelta | None = None, default: Any = NO_DEFAULT
+    ) -> Any:
+        """Takes the next message of a topic from the inbox, and saves it under `name`. The rest is as in `wait`."""
+        return run_blocking(self._waits(blocks=True).one(Message(name, topic, kind), timeout, default))
+
+    @overload
+    async def areceive(self, name: str, topic: str, kind: type[R], *, timeout: timedelta | None = None) -> R: ...
+    @overload
+    async def areceive(self, name: str, topic: str, kind: type[R], *, timeout: timedelta, default: D) -> R | D: ...
+    @overload
+    async def areceive(
+        self, name: str, topic: str, kind: object = ..., *, timeout: timedelta | None = None, default: Any = ...
+    ) -> Any: ...
+    async def areceive(
+        self, name: str, topic: str, kind: Any = Any, *, timeout: timedelta | None = None, default: Any = NO_DEFAULT
+    ) -> Any:
+        """The async version of `receive`."""
+        return await self._waits(blocks=False).one(Message(name, topic, kind), timeout, default)
+
+    def reply(self, name: str, value: Any) -> None:
+        """Replies to the message that was received as `name`. The reply is saved as `NAME/reply`."""
+        run_blocking(self._publish(f"{name}/reply", value, self._message_id(name), blocks=True))
+
+    async def areply(self, name: str, value: Any) -> None:
+        """The async version of `reply`."""
+        await self._publish(f"{name}/reply", value, self._message_id(name), blocks=False)
+
+    def publish(self, name: str, value: Any) -> None:
+        """Saves a value for `App.value`. Like a result, it stays readable after the task has finished."""
+        run_blocking(self._publish(name, value, "", blocks=True))
+
+    async def apublish(self, name: str, value: Any) -> None:
+        """The async version of `publish`."""
+        await self._publish(name, value, "", blocks=False)
+
+    def patched(self, name: str) -> bool:
+        """Returns False if the task passed this point before the call was added to the code. The result is saved."""
+        return run_blocking(self._patched(name, blocks=True))
+
+    async def apatched(self, name: str) -> bool:
+        """The async version of `patched`."""
+        return await self._patched(name, blocks=False)
+
+    @contextmanager
+    def uncancelable(self) -> Iterator[None]:
+        """Defers Canceled until after the block, so that a cancellation can't replace a compensation or cleanup."""
+        token = deferring_cancel.set(self._journal())
         try:
-            return self._value(journal, event)
-        except WaitTimeout:
-            if default is _NO_DEFAULT:
-                raise
-            return default
+            yield
+        finally:
+            deferring_cancel.reset(token)
 
-    async def _call_all(self, name: str, tasks: Iterable[Submit], blocks: bool) -> list[Any]:
-        journal = self._journal()
-        children = [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
-        for each in (name, *(child.name for child in children)):
-            journal.reserve(each)
-        if children:
-            await journal.wait([_request(journal, child) for child in children], True, blocks)
-        return [self._value(journal, child) for child in children]
+    def _waits(self, blocks: bool) -> Waits:
+        return Waits(self._journal(), blocks)
 
-    async def _first(self, name: str, alternatives: tuple[Signal | Sleep | Child, ...], blocks: bool) -> Winner:
+    def _message_id(self, name: str) -> str:
+        step = self._journal().values.get(name)
+        if step is None or step.source != "message":
+            raise StepError(f"cannot reply to {name!r}: no message was received under that name")
+        return step.message_id
+
+    async def _publish(self, name: str, value: Any, reply_to: str, blocks: bool) -> None:
         journal = self._journal()
+        journal.require_recovery("job.publish")
         journal.reserve(name)
-        requests = [_request(journal, each) for each in alternatives]
-        by_name = {each.name: each for each in alternatives}
-        if not by_name or len({name, *by_name}) <= len(alternatives):
-            raise StepError(f"first {name!r}: needs at least one alternative, and a different name for each")
-        if name not in journal.values:
-            await journal.wait(requests, False, blocks)
+        data = step_values.encode_for_clients(name, value)
+        request = SaveStepRequest(name=name, value=data, is_published=not reply_to, reply_to=reply_to)
+        step_values.written_by(self.task.uuid, await journal.write(request, blocks), "worker")
 
-        async def earliest() -> bytes:
-            ended = (step for step in list(journal.values.values()) if step.name in by_name)
-            return step_values.encode(name, str, min(ended, key=lambda step: step.time).name)
-
-        winner = self._saved_value(await journal.step(name, earliest, blocks), str)
-        if winner not in by_name or winner not in journal.values:
-            raise step_values.unusable(
-                self.task.uuid, name, f"its winner, {winner!r}, is not an alternative that has ended"
-            )
-        if not isinstance(by_name[winner], Signal):
-            # A timer or child that has ended would win every later race of a loop immediately.
-            journal.reserve(winner)
-        return Winner(winner, self._value(journal, by_name[winner]))
-
-    def _value(self, journal: Journal, event: Signal | Sleep | Child) -> Any:
-        source = "signal" if isinstance(event, Signal) else "child" if isinstance(event, Child) else "timeout"
-        step = step_values.written_by(self.task.uuid, journal.values[event.name], source, "timeout")
-        if isinstance(event, Sleep):
-            return None
-        if step.source == "child" and (step.child_outcome != "completed" or step.child_error):
-            why = f": {step.child_error}" if step.child_error else ""
-            message = f"the child task {event.name!r} ({step.child_uuid}) is {step.child_outcome}{why}"
-            raise ChildFailed(message, step.child_uuid, step.child_outcome)
-        if isinstance(event, Child) and step.value:
-            return wire.result(step.value, journal.codec, event.task.metadata.get(wire.FUNCTION, ""))
-        return step_values.decode(self.task.uuid, step, event.kind if isinstance(event, Signal) else Any)
-
-
-def _request(journal: Journal, event: Signal | Sleep | Child, timeout: timedelta | None = None) -> pb.Wait:
-    if not isinstance(event, Signal | Sleep | Child):
-        raise TypeError(f"expected a Signal, Sleep or Child, got {event!r}")
-    request = pb.Wait(name=event.name, is_sleep=isinstance(event, Sleep))
-    span = event.duration if isinstance(event, Sleep) else timeout
-    scalars.check_duration("duration" if request.is_sleep else "timeout", span)
-    if span is not None:
-        request.timeout = max(scalars.seconds(span), 1)
-    if isinstance(event, Child):
-        request.child.CopyFrom(wire.submit(event.task, journal.codec))
-        request.child.keep_result = True
-    return request
+    async def _patched(self, name: str, blocks: bool) -> bool:
+        journal = self._journal()
+        journal.require_recovery("job.patched")
+        request = SaveStepRequest(name=name, value=b"false" if journal.names.is_replaying else b"true", is_marker=True)
+        return bool(step_values.decode_saved(self.task.uuid, await journal.write(request, blocks), bool))

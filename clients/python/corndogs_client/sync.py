@@ -18,14 +18,15 @@ from .limits import Limits
 from .managing import Queues, Schedules, Tasks
 
 A = TypeVar("A")
+A_co = TypeVar("A_co", covariant=True)
 P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class _Blocking(Generic[A]):
+class _Blocking(Generic[A_co]):
     """Wraps an async API, and runs its calls in the calling thread."""
 
-    def __init__(self, calls: A) -> None:
+    def __init__(self, calls: A_co) -> None:
         self._calls = calls
 
 
@@ -150,6 +151,10 @@ class SyncClient(_Blocking[Client]):
     cancel_run = _call(Client.cancel_run)
     get = _call(Client.get)
     signal = _call(Client.signal)
+    send = _call(Client.send)
+    reply = _call(Client.reply)
+    value = _call(Client.value)
+    steps = _call(Client.steps)
     result = _call(Client.result)
     claim = _call(Client.claim)
     claim_many = _call(Client.claim_many)

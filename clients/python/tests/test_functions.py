@@ -222,7 +222,7 @@ def test_who_waits_hears_what_goes_wrong(corndogs):
     began = time.monotonic()
     with SyncClient(corndogs.address, retry_for=2 * WAIT) as client, pytest.raises(Unavailable):
         client.result(task, timeout=timedelta(seconds=1))
-    assert time.monotonic() - began < client._calls._retry_for_s / 2
+    assert time.monotonic() - began < client._calls._nodes.retry_for_s / 2
 
 
 def test_in_place_is_like_a_server():

@@ -23,13 +23,13 @@ from corndogs_client import (
     ResultMissing,
     Retry,
     RetryBackoff,
-    Signal,
     TaskFailed,
     Unavailable,
     current_batch,
     current_job,
 )
 from corndogs_client._command import worker
+from python_steps import DurableSteps, StepCalls
 
 KINDS = {
     InvalidArgument: "invalid",
@@ -125,6 +125,10 @@ async def act(steps: list[dict[str, Any]]) -> Any:
     return result
 
 
+def declare_cancelable(**options: Any) -> None:
+    app.task(name="cancelable", keep_result=True, handles_cancel=True, **options)(act.function)
+
+
 async def block(_: dict[str, Any]) -> None:
     go.wait()
 
@@ -204,48 +208,6 @@ async def give_long(step: dict[str, Any]) -> str:
     return "x" * int(step["bytes"])
 
 
-async def durable_step(step: dict[str, Any]) -> Any:
-    job = current_job()
-
-    async def run() -> Any:
-        say(event="step", task=job.task.uuid, name=step["name"], key=job.step_key)
-        await asyncio.sleep(step.get("s", 0))
-        return step["value"]
-
-    return await job.astep(step["name"], run)
-
-
-async def wait_signal(step: dict[str, Any]) -> Any:
-    await asyncio.sleep(step.get("after_s", 0))
-    timeout = timedelta(seconds=step["timeout_s"]) if "timeout_s" in step else None
-    try:
-        return await current_job().await_(step["name"], int, timeout=timeout, default="timeout")
-    except BaseException:
-        if not step.get("swallow"):
-            raise
-
-
-async def sleep(step: dict[str, Any]) -> None:
-    await current_job().asleep(step["name"], timedelta(seconds=step["s"]))
-
-
-async def call(step: dict[str, Any]) -> Any:
-    return await current_job().acall(step["name"], act.using(queue=step["queue"], max_attempts=1).task(step["steps"]))
-
-
-async def call_all(step: dict[str, Any]) -> Any:
-    children = map(act.using(queue=step["queue"], max_attempts=1).task, step["children"])
-    return await current_job().acall_all(step["name"], children)
-
-
-async def first(step: dict[str, Any]) -> Any:
-    return (await current_job().afirst(step["name"], *(Signal(name, int) for name in step["signals"])))._asdict()
-
-
-async def together(step: dict[str, Any]) -> Any:
-    return await asyncio.gather(*(STEPS[each["do"]](each) for each in step["steps"]))
-
-
 @dataclass
 class Item:
     n: int
@@ -267,13 +229,6 @@ async def bulk(items: list[Item]) -> list[int | Exception]:
 
 
 STEPS = {
-    "step": durable_step,
-    "wait_signal": wait_signal,
-    "sleep": sleep,
-    "call": call,
-    "call_all": call_all,
-    "first": first,
-    "together": together,
     "block": block,
     "spin": spin,
     "wait": wait,
@@ -289,13 +244,16 @@ STEPS = {
     "return": give,
     "return_long": give_long,
 }
+durable = DurableSteps(act, STEPS, say)
+STEPS |= durable.handlers()
 
 
-class Calls:
+class Calls(StepCalls):
     """Requests that one client serves."""
 
     def __init__(self) -> None:
         self.client = Client()
+        self.durable = durable
 
     async def open(self, addresses: list[str] | None = None) -> list[str]:
         await self.client.close()
@@ -325,6 +283,10 @@ class Calls:
 
     async def signal(self, name: str, value: int, uuid: str = "", queue: str = "", unique_key: str = "") -> bool:
         return await self.client.signal(uuid or (queue, unique_key), name, value)
+
+    async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
+        declare_cancelable()
+        return await self.run_in_place(app, function, **options)
 
     async def serve(self, number: int, do: str, arguments: dict[str, Any]) -> None:
         say(id=number, **await self.outcome(do, arguments))
@@ -367,9 +329,12 @@ def main() -> None:
     lease = timedelta(seconds=wanted["lease_s"])
     for name in set(app.functions) - set(wanted.get("functions", app.functions)):
         del app.functions[name]
+    time_limit = timedelta(seconds=wanted["time_limit_s"]) if "time_limit_s" in wanted else None
+    options = {"time_limit": time_limit, "max_attempts": wanted.get("max_attempts")}
     if "act" in app.functions:
-        time_limit = timedelta(seconds=wanted["time_limit_s"]) if "time_limit_s" in wanted else None
-        app.task(keep_result=True, time_limit=time_limit, max_attempts=wanted.get("max_attempts"))(act.function)
+        app.task(keep_result=True, **options)(act.function)
+    if "cancelable" in wanted.get("functions", ()):
+        declare_cancelable(**options)
     if "batch_size" in wanted:
         app.functions.clear()
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)

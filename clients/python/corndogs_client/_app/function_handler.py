@@ -1,8 +1,10 @@
 """Runs an app's functions on the tasks that its worker claims."""
 
+import asyncio
 from typing import Any
 
 from .._proto import corndogs_pb2 as pb
+from .._worker.dead_hook import DeadHook
 from .._worker.outcomes import Declined
 from .._worker.policy import BatchPolicy, Dispatcher, Policy
 from ..batch import BatchFunction, outcomes_of
@@ -18,6 +20,11 @@ class FunctionHandler(Dispatcher):
     def __init__(self, app: Registry) -> None:
         self._app = app
         self._policies: dict[TaskFunction[Any, Any], Policy] = {}
+        self._on_dead: DeadHook | None = None
+
+    def open(self, loop: asyncio.AbstractEventLoop) -> None:
+        if self._app.on_dead is not None:
+            self._on_dead = DeadHook(self._app.on_dead, loop)
 
     def policy(self, task: Task) -> Policy:
         try:
@@ -32,6 +39,8 @@ class FunctionHandler(Dispatcher):
                 None if declared.retry_backoff is DEFAULT_BACKOFF else declared.retry_backoff,
                 0 if isinstance(declared.max_attempts, DefaultAttempts) else declared.max_attempts,
                 self._batch_policy(function) if isinstance(function, BatchFunction) else None,
+                on_dead=self._on_dead,
+                handles_cancel=function.handles_cancel,
             )
         return self._policies[function]
 

@@ -5,92 +5,132 @@ import contextvars
 import inspect
 import threading
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import Any, cast
 from uuid import UUID
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import Step
 from .._protocol import cost_units, wire
 from .._runtime import tracing
 from .._runtime.event_loops import run_blocking
-from .._runtime.job_context import job_scope
+from .._runtime.job_context import is_working, job_scope
 from .._serialization.values import AppValues
-from .._steps.journal import Journal
+from .._steps.journal import Attempt, Journal
 from .._steps.memory_store import MemoryStore
 from ..job import Dead, Done, Gather, Job, Next, Retry
 from ..model import Part, Submit, Task
-from . import django_testing, in_place_steps
+from . import django_testing
 from .function_handler import checked
+from .in_place_steps import InPlaceMessaging
 from .registry import Registry
+from .timeline import Entry, Input, Timeline
 
-_INTERRUPTED = object()
+_MESSAGING = ("send", "reply", "value", "steps")
 
 
 class InPlace:
     """A substitute for a client, with the calls that submit tasks and fetch their results."""
 
     def __init__(
-        self, app: Registry, codec: AppValues, answers: Mapping[str, Any], signals: Mapping[str, Any], replay: bool
+        self,
+        app: Registry,
+        codec: AppValues,
+        answers: Mapping[str, Any],
+        signals: Mapping[str, Any],
+        inputs: Sequence[Input],
+        replay: bool,
     ) -> None:
+        for each in inputs:
+            if not isinstance(each, Input) or not isinstance(each.at, timedelta):
+                raise TypeError(f"inputs: expected a SignalAt, MessageAt or CancelAt with a timedelta, got {each!r}")
         self.tasks: list[Task] = []
         self._app = app
         self._codec = codec
         self._answers = answers
-        self._signals = signals
-        self._replay = replay
+        self._inputs = inputs
+        self._stores: dict[str, MemoryStore] = {}
+        self._new_timeline = partial(Timeline, self._begin, self._stores, signals, replay)
         self._ended: dict[str, pb.CompleteTaskRequest] = {}
         self._parts: dict[str, list[str]] = {}
         self._used: dict[str, dict[str, float]] = {}
 
     def submit(self, wanted: Submit) -> Task:
         """Runs a task and its follow-up tasks, with the same JSON round trip as with a server."""
-        task = self._begin(wire.submit(wanted, self._codec))
-        run_blocking(self._run(task, blocks=True))
+        timeline, task = self._start(wire.submit(wanted, self._codec))
+        run_blocking(self._run(timeline, blocks=True))
         return task
 
     async def asubmit(self, wanted: Submit) -> Task:
         """The async version of `submit`. Coroutine functions run in the caller's event loop."""
-        task = self._begin(wire.submit(wanted, self._codec))
-        await self._run(task, blocks=False)
+        timeline, task = self._start(wire.submit(wanted, self._codec))
+        await self._run(timeline, blocks=False)
         return task
 
-    async def _run(self, task: Task, blocks: bool) -> Task:
-        """Runs a task's function again after each suspension, and then its follow-up tasks. Returns the last of them."""
-        store = MemoryStore(self._replay)
-        while (result := await self._attempt(task, store, blocks)) is _INTERRUPTED:
-            for wait in in_place_steps.resume(store, task, self._signals):
-                store.values[wait.name] = await self._run_child(wait, blocks)
-        for then in self._end(task, result):
-            task = await self._run(self._begin(wire.submit(then, self._codec)), blocks)
-        return task
+    def messaging(self, blocks: bool) -> InPlaceMessaging:
+        """Returns the calls that read values and send messages."""
 
-    async def _attempt(self, task: Task, store: MemoryStore, blocks: bool) -> Any:
-        journal = Journal(store, self._codec, store.values.values())
+        async def submit(request: pb.SendMessageRequest) -> pb.SendMessageResponse:
+            timeline, task = self._start(request.submit)
+            sent = pb.SendMessageResponse(uuid=task.uuid, queue=task.queue, unique_key=task.unique_key, submitted=True)
+            sent.message_id = timeline.send(request.topic, request.value)
+            await self._run(timeline, blocks)
+            return sent
+
+        return InPlaceMessaging(self._codec, self._stores, submit)
+
+    def _start(self, request: pb.SubmitTaskRequest) -> tuple[Timeline, Task]:
+        timeline = self._new_timeline()
+        return timeline, timeline.start(request, () if is_working() else self._inputs)
+
+    async def _run(self, timeline: Timeline, blocks: bool) -> None:
+        """Runs functions until the task, its children and their follow-up tasks have ended."""
+        while (entry := timeline.next()) is not None:
+            try:
+                await self._attempt(timeline, entry, blocks)
+            except Exception as error:
+                entry.store.end("dead", error=wire.message(f"{type(error).__name__}: {error}"))
+                if not entry.is_under_child:
+                    raise
+
+    async def _attempt(self, timeline: Timeline, entry: Entry, blocks: bool) -> None:
+        store, result = entry.store, None
+        journal = self._journal(store)
         try:
-            with self._working(task, journal) as call:
+            with self._working(journal.attempt.task, journal) as call:
                 result = await django_testing.called(call) if not blocks and django_testing.is_used() else call()
                 if inspect.isawaitable(result):
                     result = _finished(_drained(result, journal)) if blocks else await _drained(result, journal)
-        except BaseException:
-            if journal.interruption is None:
+        except BaseException as error:
+            if journal.interruption is None and not journal.is_cancellation(error):
                 raise
-        return result if journal.interruption is None else _INTERRUPTED
+        finally:
+            journal.close()
 
-    async def _run_child(self, wait: pb.Wait, blocks: bool) -> Step:
-        child = self._begin(wait.child)
-        step = Step(name=wait.name, source="child", child_uuid=child.uuid, child_outcome="completed")
-        try:
-            ended = self._ended[(await self._run(child, blocks)).uuid]
-            step.value, step.child_error = ended.result, ended.result_missing
-        except Exception as error:
-            step.child_outcome, step.child_error = "dead", wire.message(f"{type(error).__name__}: {error}")
-        return step
+        if journal.interruption is not None:
+            if journal.interruption.__cause__ is not None:
+                raise journal.interruption.__cause__
+        elif store.was_told:
+            store.end("canceled")
+        else:
+            then = [wire.submit(each, self._codec) for each in self._end(store.task, result)]
+            done = self._ended[store.task.uuid]
+            if store.parent is None and len(done.result) > wire.MAX_RESULT_BYTES:
+                done.result_missing = wire.result_too_large(len(done.result))
+                done.ClearField("result")
+            timeline.complete(entry, done, then, journal.names.read_signals)
+
+    def _journal(self, store: MemoryStore) -> Journal:
+        task = replace(store.task, step_count=len(store.values), is_canceling=store.is_canceling)
+        function = self._app.functions.get(task.metadata.get(wire.FUNCTION, ""))
+        handles_cancel = function is not None and function.handles_cancel
+        attempt = Attempt(task, self._codec, [*store.values.values()], [*store.waits], handles_cancel=handles_cancel)
+        attempt.cancellation.is_task_canceling = store.is_canceling
+        return Journal(store, attempt)
 
     def _begin(self, request: pb.SubmitTaskRequest) -> Task:
         now = datetime.now(timezone.utc)
@@ -104,6 +144,7 @@ class InPlace:
             priority=request.priority,
             metadata=dict(request.metadata),
             unique_key=request.unique_key,
+            max_attempts=request.max_attempts,
             keep_result=request.keep_result,
             run=request.run,
             costs=dict(request.costs),
@@ -121,7 +162,8 @@ class InPlace:
         function = self._app.function_of(task)
         arguments = function.arguments.decode(task.payload)
         around = django_testing.transactions() if django_testing.is_used() else nullcontext()
-        job = Job(task, task.payload, _spend=partial(self._spend, task), _open_journal=lambda: journal)
+        spend = partial(self._spend, task)
+        job = Job(task, task.payload, journal.attempt.cancellation, _spend=spend, _open_journal=lambda: journal)
         with job_scope(job), tracing.working(task), around, self._app.around():
             yield lambda: function.function(**arguments)
 
@@ -158,15 +200,17 @@ class InPlace:
     def parts(self, task: Task | str | UUID) -> Iterator[Part]:
         """Yields the outcomes of a task's dependencies."""
         for part in self._parts[wire.uuid_of(task)]:
-            ended = self._ended[part]
+            ended, store = self._ended.get(part, pb.CompleteTaskRequest()), self._stores[part]
             result = wire.result(ended.result, self._codec) if ended.HasField("result") else None
-            yield Part(uuid=part, state="completed", is_over=True, result=result, error=ended.result_missing)
+            yield Part(uuid=part, state=store.outcome, is_over=True, result=result, error=store.error)
 
     def result(self, task: Task | str | UUID, **_: Any) -> Any:
         """Returns the return value of a task's function."""
         known = next((each for each in self.tasks if each.uuid == wire.uuid_of(task)), None)
         if known is None:
             raise errors.TaskFailed("task not found", "")
+        if (store := self._stores[known.uuid]).outcome != "completed":
+            raise errors.TaskFailed(store.error or f"the task is {store.outcome or 'still live'}", store.outcome)
         ended = self._ended[known.uuid]
         if missing := ended.result_missing or ("" if known.keep_result else errors.NOT_ASKED_FOR):
             raise errors.ResultMissing(missing)
@@ -174,6 +218,8 @@ class InPlace:
         return wire.result(ended.result, self._codec, function) if ended.HasField("result") else None
 
     def __getattr__(self, name: str) -> Any:
+        if name in _MESSAGING:
+            return lambda *args, **kwargs: run_blocking(getattr(self.messaging(blocks=True), name)(*args, **kwargs))
         raise RuntimeError(
             f"`{name}` requires a server, which `in_place` does not provide; use the `corndogs` fixture to start one"
         )
@@ -204,16 +250,15 @@ class AsyncInPlace:
         return self._calls.result(task)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._calls, name)
+        return getattr(self._calls.messaging(blocks=False) if name in _MESSAGING else self._calls, name)
 
 
 async def _drained(call: Awaitable[Any], journal: Journal) -> Any:
-    """Awaits a function, and the steps that are still running when it is interrupted."""
+    """Awaits a function, and the steps that are still running when it ends."""
     try:
         return await call
     finally:
-        if journal.interruption is not None:
-            await journal.drain()
+        await journal.drain()
 
 
 def _finished(result: Any) -> Any:

@@ -5,6 +5,7 @@ from contextlib import AbstractContextManager
 from typing import Any
 
 from .._protocol.wire import FUNCTION
+from ..errors import TaskFailed
 from ..function import TaskFunction, is_same
 from ..model import Task
 
@@ -15,6 +16,7 @@ class Registry:
     def __init__(self, name: str, around: Callable[[], AbstractContextManager[Any]]) -> None:
         self.name = name
         self.around = around
+        self.on_dead: Callable[[Task, TaskFailed], object] | None = None
         self.functions: dict[str, TaskFunction[Any, Any]] = {}
 
     def add(self, function: TaskFunction[Any, Any]) -> None:

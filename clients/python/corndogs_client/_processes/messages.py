@@ -4,7 +4,7 @@ import asyncio
 import pickle
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import Any, BinaryIO, Literal, NamedTuple
+from typing import BinaryIO, NamedTuple
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
@@ -13,13 +13,26 @@ from ..model import Progress
 _LENGTH_BYTES = 8
 
 
+class StartedTask(NamedTuple):
+    message: pb.Task
+    steps: Sequence[Step]
+    open_waits: Sequence[str]
+    has_recovery: bool
+
+
 class Start(NamedTuple):
-    tasks: list[tuple[pb.Task, Sequence[Step]]]
+    tasks: list[StartedTask]
     is_batch: bool
 
 
 class Cancel(NamedTuple):
     position: int
+
+
+class Notice(NamedTuple):
+    position: int
+    is_worker_stopping: bool
+    is_task_canceling: bool
 
 
 class StoreResult(NamedTuple):
@@ -46,8 +59,7 @@ class Spend(NamedTuple):
 class StoreCall(NamedTuple):
     position: int
     call_id: int
-    method: Literal["save", "suspend"]
-    arguments: tuple[Any, ...]
+    act: pb.WorkAct
 
 
 class Ended(NamedTuple):

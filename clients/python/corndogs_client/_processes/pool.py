@@ -14,7 +14,6 @@ from .._runtime import logs
 from .._worker import outcomes
 from .._worker.held_task import HeldTask, Lease
 from .._worker.link import Link
-from ..errors import StepError
 from ..job import Retry
 from . import messages
 from .process_handle import ProcessHandle
@@ -50,6 +49,11 @@ class _Process(ProcessHandle):
 
     def is_cancelled(self) -> bool:
         return all(held.cancelled.is_requested for held in reversed(self.tasks))
+
+    def forward_notices(self, position: int) -> None:
+        state = self.tasks[position].cancelled
+        if state.is_worker_stopping or state.is_task_canceling:
+            self.send(messages.Notice(position, state.is_worker_stopping, state.is_task_canceling))
 
 
 class ProcessPool:
@@ -91,7 +95,13 @@ class ProcessPool:
         elif tasks := [held for held in tasks if held.begin()]:
             process.tasks = tasks
             self._process_of.update((held.task.uuid, process) for held in tasks)
-            process.send(messages.Start([(held.message, held.steps) for held in tasks], tasks[0].batch is not None))
+            started = [
+                messages.StartedTask(held.message, held.steps, held.open_waits, held.has_recovery) for held in tasks
+            ]
+            process.send(messages.Start(started, tasks[0].batch is not None))
+            for position, held in enumerate(tasks):
+                held.forward_notices = partial(process.forward_notices, position)
+                held.forward_notices()
 
     def cancel(self, held: HeldTask) -> None:
         process = self._process_of[held.task.uuid]
@@ -151,12 +161,9 @@ class ProcessPool:
                 process.tasks[position].report(progress)
             case messages.Spend(position, units):
                 process.tasks[position].spend(units)
-            case messages.StoreCall(position, call_id, method, arguments):
-                call = getattr(self._link.leases.store(process.tasks[position]), method)
-                try:
-                    call(*arguments).add_done_callback(partial(_send_store_result, process, call_id))
-                except StepError as error:
-                    process.send(messages.StoreResult(call_id, error))
+            case messages.StoreCall(position, call_id, act):
+                call = self._link.leases.store(process.tasks[position]).send(act)
+                call.add_done_callback(partial(_send_store_result, process, call_id))
             case messages.Ended():
                 self._finish(process, message)
 

@@ -12,7 +12,6 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, Literal
 
 from .. import _fork
 from .._proto import corndogs_pb2 as pb
@@ -81,13 +80,15 @@ class TaskProcess:
                         self._start(message)
                     case messages.Cancel(position):
                         self.handler.cancel(self._tasks[position])
+                    case messages.Notice(position, is_worker_stopping, is_task_canceling):
+                        self._tasks[position].notify(is_worker_stopping, is_task_canceling)
                     case messages.StoreResult():
                         _resolve(self._store_calls.pop(message.call_id), message)
         finally:
             self._call_in_main_thread(None)
 
     def _start(self, start: messages.Start) -> None:
-        self._tasks = [_ForwardedTask(self, position, *task) for position, task in enumerate(start.tasks)]
+        self._tasks = [_ForwardedTask(self, position, task) for position, task in enumerate(start.tasks)]
         for held in self._tasks:
             held.batch = held.policy.batch if start.is_batch else None
             if held.batch is None:
@@ -105,20 +106,18 @@ class TaskProcess:
                 return True
         return False
 
-    def call_store(
-        self, held: "_ForwardedTask", method: Literal["save", "suspend"], *arguments: Any
-    ) -> "Future[Sequence[Step]]":
-        """Calls a method of the task's step store, which is in the worker."""
+    def call_store(self, held: "_ForwardedTask", act: pb.WorkAct) -> "Future[Sequence[Step]]":
+        """Sends an operation to the task's step store, which is in the worker."""
         call_id = next(self._call_ids)
         result = self._store_calls[call_id] = Future()
         result.set_running_or_notify_cancel()
-        if not self.send(held, messages.StoreCall(held.position, call_id, method, arguments)):
+        if not self.send(held, messages.StoreCall(held.position, call_id, act)):
             self._store_calls.pop(call_id).set_exception(Suspended("the attempt has ended"))
         return result
 
     def journal(self, held: HeldTask) -> Journal:
         assert isinstance(held, _ForwardedTask)
-        return Journal(held, self._codec, held.steps)
+        return Journal(held, held.attempt(self._codec))
 
     def ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         self._outcomes[held] = act
@@ -134,11 +133,11 @@ class TaskProcess:
 class _ForwardedTask(HeldTask):
     """Forwards progress, usage and steps from the calling thread, so that they arrive even if it then holds the GIL."""
 
-    def __init__(self, process: TaskProcess, position: int, message: pb.Task, steps: Sequence[Step]) -> None:
-        super().__init__(message, process.handler.policy, process)
+    def __init__(self, process: TaskProcess, position: int, task: messages.StartedTask) -> None:
+        super().__init__(task.message, process.handler.policy, process)
         # The worker has already checked the expiry.
         self.start_by = math.inf
-        self.steps = steps
+        self.steps, self.open_waits, self.has_recovery = task.steps, task.open_waits, task.has_recovery
         self.position = position
         self.is_reported = False
         self._task_process = process
@@ -161,11 +160,10 @@ class _ForwardedTask(HeldTask):
         super().spend(units)
         self._task_process.send(self, messages.Spend(self.position, dict(units)))
 
-    def save(self, name: str, value: bytes) -> "Future[Sequence[Step]]":
-        return self._task_process.call_store(self, "save", name, value)
-
-    def suspend(self, waits: Sequence[pb.Wait], for_all: bool) -> "Future[Sequence[Step]]":
-        return self._task_process.call_store(self, "suspend", list(waits), for_all)
+    def send(self, act: pb.WorkAct) -> "Future[Sequence[Step]]":
+        # A suspension carries the latest progress.
+        self._send_progress()
+        return self._task_process.call_store(self, act)
 
 
 def _resolve(future: "Future[Sequence[Step]]", result: messages.StoreResult) -> None:

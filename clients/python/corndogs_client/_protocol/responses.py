@@ -42,7 +42,7 @@ def result(answer: pb.GetTaskResponse, codec: Codec[Any]) -> Any:
             why = f"the task is {state}; last error: {why}"
         if state == "dead" and not answer.task.last_error:
             why += f": its last lease, held by {answer.task.worker or 'an unnamed worker'}, expired before completion"
-        raise errors.TaskFailed(why, state)
+        raise errors.TaskFailed(why, state, answer.error_details.error_type, answer.error_details.stack_trace)
     if answer.result_missing:
         raise errors.ResultMissing(answer.result_missing)
     if not answer.task.keep_result:

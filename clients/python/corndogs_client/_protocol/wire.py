@@ -23,7 +23,8 @@ FUNCTION = "function"
 _MAX_MESSAGE_BYTES = 1024
 _MAX_NAME_BYTES = 255
 # The server would drop a larger result, or reject the whole message.
-_MAX_RESULT_BYTES = 65_536
+MAX_RESULT_BYTES = 65_536
+_MAX_CHILD_RESULT_BYTES = 256 << 10
 # The maximum number of tasks that one completion can submit, and the maximum size of its message.
 _MAX_NEXT_TASKS = 1000
 _MAX_NEXT_BYTES = 4 << 20
@@ -99,6 +100,7 @@ def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = Fal
     made.used = _dict(message.used)
     made.failed_attempts = message.failed_attempts
     made.step_count = message.step_count
+    made.is_canceling = message.is_canceling
     made.__class__ = Task
     return cast(Task, made)
 
@@ -154,7 +156,7 @@ def result(data: bytes, codec: Codec[Any], function: str = "") -> Any:
     """Decodes a result of this function. A person's answer may not be JSON, in which case it is returned as a
     string.
     """
-    codec = _of_results(codec, function)
+    codec = result_codec(codec, function)
     try:
         return codec.decode(data)
     except Exception:
@@ -163,7 +165,8 @@ def result(data: bytes, codec: Codec[Any], function: str = "") -> Any:
         raise
 
 
-def _of_results(codec: Codec[Any], function: str) -> Codec[Any]:
+def result_codec(codec: Codec[Any], function: str) -> Codec[Any]:
+    """Returns the codec for the results of a function."""
     return codec.of_results(function) if isinstance(codec, AppValues) else codec
 
 
@@ -189,17 +192,22 @@ def complete(held: Task, then: Submit | None, codec: Codec[Any], result: Any = N
     )
     if held.keep_result and result is not None:
         try:
-            encoded = _of_results(codec, held.metadata.get(FUNCTION, "")).encode(result)
-            if len(encoded) <= _MAX_RESULT_BYTES:
+            encoded = result_codec(codec, held.metadata.get(FUNCTION, "")).encode(result)
+            # Only the server knows whether the task is a child.
+            if len(encoded) <= _MAX_CHILD_RESULT_BYTES:
                 request.result = encoded
             else:
-                request.result_missing = (
-                    f"the result is too large to store: {len(encoded)} bytes, maximum {_MAX_RESULT_BYTES}"
-                )
+                request.result_missing = result_too_large(len(encoded))
         except Exception as error:
             # The task is still completed, because the work is done.
             request.result_missing = message(f"the result cannot be encoded: {type(error).__name__}: {error}")
     return request
+
+
+def result_too_large(size: int) -> str:
+    """Explains why a result is missing."""
+    limits = f"maximum {MAX_RESULT_BYTES} ({_MAX_CHILD_RESULT_BYTES} for a child task)"
+    return f"the result is too large to store: {size} bytes, {limits}"
 
 
 def complete_gathered(

@@ -1,19 +1,49 @@
-"""The request that a handler should stop."""
+"""The requests that a handler should stop, and which of its steps have seen them."""
+
+from contextvars import ContextVar
+from dataclasses import dataclass
+
+from . import thread_context
 
 
 class Cancellation:
     """Records whether the handler has seen the request: if it hasn't, whatever it returns is finished work."""
 
-    __slots__ = ("has_returned", "is_requested", "was_seen")
-
-    def __init__(self) -> None:
-        self.is_requested = False
-        self.was_seen = False
-        self.has_returned = False
-        """Whether the handler has ended. Threads and coroutines that it started then no longer belong to its task."""
+    is_requested = False
+    was_seen = False
+    was_seen_between_steps = False
+    """If so, the handler may have told any of its running steps."""
+    has_returned = False
+    """Whether the handler has ended. Threads and coroutines that it started then no longer belong to its task."""
+    is_worker_stopping = False
+    is_task_canceling = False
+    """Whether the task was canceled, and its handler is to compensate. This doesn't interrupt the attempt."""
 
     def check(self) -> bool:
         """Tells the handler whether it should stop."""
         if self.is_requested:
             self.was_seen = True
+            if (step := running_step.get()) is None:
+                self.was_seen_between_steps = True
+            while step is not None:
+                step.was_interrupted, step = True, step.outer
         return self.was_seen
+
+
+@dataclass(eq=False)
+class RunningStep:
+    """One call of a step's function."""
+
+    name: str
+    cancellation: Cancellation
+    outer: "RunningStep | None"
+    was_interrupted: bool = False
+
+    @property
+    def may_be_partial(self) -> bool:
+        """Whether the function may have returned early because of an interruption."""
+        return self.was_interrupted or self.cancellation.was_seen_between_steps
+
+
+running_step: ContextVar[RunningStep | None] = ContextVar("corndogs_step", default=None)
+thread_context.inherited_variables.append(running_step)

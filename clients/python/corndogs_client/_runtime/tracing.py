@@ -8,7 +8,7 @@ Without OpenTelemetry, it is only passed through.
 import traceback
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -43,6 +43,11 @@ class Scope:
 def scope() -> Scope:
     """Returns the scope of the current task, or an empty one."""
     return _scope.get(None) or Scope()
+
+
+def scope_in(other: Context) -> Scope | None:
+    """Returns the scope of another thread or coroutine."""
+    return other.get(_scope)
 
 
 class TracedTask(Protocol):

@@ -1,79 +1,129 @@
 """One attempt's view of its task's named values: which steps are running, and when the task may suspend.
 
-The coroutines here serve threads too. With `blocks`, they never yield to an event loop, but block instead.
+The coroutines of this package serve threads too. With `blocks`, they never yield to an event loop, but block instead.
 """
 
 import asyncio
+import sys
 import threading
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
-from dataclasses import dataclass
-from typing import Any, Protocol, TypeVar
+from dataclasses import dataclass, field
+from typing import Any, NoReturn, Protocol
 
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import Step
-from .._runtime import thread_context, tracing
+from .._proto import steps_pb2
+from .._proto.steps_pb2 import BeginStepRequest, SaveStepRequest, Step
+from .._protocol.wire import FUNCTION
+from .._runtime import thread_context
+from .._runtime.cancellation import Cancellation, running_step
+from .._runtime.warn_once import warn_once
 from ..codec import Codec
-from ..errors import StepError, Suspended
+from ..errors import Canceled, StepError, Suspended
+from ..model import Task
+from . import branches, names
+from .failures import RaisedErrors, leaves
 
-T = TypeVar("T")
-
-_MAX_NAME_BYTES = 255
-_MAX_VALUE_BYTES = 256 << 10
-# How often a wait yields to the event loop before it suspends, so that sibling coroutines can start their steps.
-_SETTLE_TURNS = 10
-
-running_step: ContextVar[tuple["Journal", str] | None] = ContextVar("corndogs_step", default=None)
-thread_context.inherited_variables.append(running_step)
+deferring_cancel: ContextVar["Journal | None"] = ContextVar("corndogs_uncancelable", default=None)
+thread_context.inherited_variables.append(deferring_cancel)
 
 
 class Store(Protocol):
-    """The storage of a task's values. Any thread may call it; a future fails with Suspended to end the attempt."""
+    """The storage of a task's values."""
 
-    def save(self, name: str, value: bytes) -> "Future[Sequence[Step]]":
-        """Saves a step. The result contains the stored one."""
+    def send(self, act: pb.WorkAct) -> "Future[Sequence[Step]]":
+        """Begins or saves a step, or suspends the task. Any thread may call it. The result contains the stored values;
+        the future fails with Suspended to end the attempt.
+        """
         ...
 
-    def suspend(self, waits: Sequence[pb.Wait], for_all: bool) -> "Future[Sequence[Step]]":
-        """Suspends the task, unless its condition already holds. The result then contains the awaited values."""
-        ...
+
+@dataclass(frozen=True)
+class Attempt:
+    """What a journal starts with."""
+
+    task: Task
+    codec: Codec[Any]
+    """Encodes the payloads of children, and decodes their results."""
+    steps: Sequence[Step] = ()
+    open_waits: Sequence[str] = ()
+    cancellation: Cancellation = field(default_factory=Cancellation)
+    has_recovery: bool = True
+    """Whether the server has the capability `step_recovery`."""
+    handles_cancel: bool = False
+    fallback_max_attempts: int = 0
 
 
 @dataclass(eq=False)
 class _Condition:
     waits: Sequence[pb.Wait]
     for_all: bool
+    branch: object
 
 
 class Journal:
-    """Runs steps and waits against a store. Thread-safe."""
+    """Orders the operations of a handler, and sends them to a store. Thread-safe."""
 
-    def __init__(self, store: Store, codec: Codec[Any], saved: Iterable[Step] = ()) -> None:
-        self.codec = codec
-        """Encodes the payloads of children, and decodes their results."""
-        self.values = {step.name: step for step in saved}
-        self.has_saved = False
+    def __init__(self, store: Store, attempt: Attempt) -> None:
+        task = attempt.task
+        self.attempt = attempt
+        self.values = {step.name: step for step in attempt.steps}
+        self.names = names.Names(attempt.steps, attempt.open_waits, task.attempt - 1 if task.failed_attempts else None)
+        self.errors = RaisedErrors()
+        self.has_progress = False
+        """Whether the server has reset the task's count of failures."""
+        self.has_raised_canceled = False
         self.interruption: Suspended | None = None
         """Set once the handler was told to unwind. Whatever it returns or raises afterwards is ignored."""
         self._store = store
         self._lock = threading.RLock()
-        self._names: set[str] = set()
-        self._running: dict[Future[None], int] = {}
-        """The end of each running step, and its thread."""
+        self._running: dict[Future[None], tuple[str, int]] = {}
+        """The end of each running operation, with its name and thread."""
         self._conditions: list[_Condition] = []
         self._suspension: Future[None] | None = None
+        self._is_suspended = False
         self._is_closed = False
+        if attempt.handles_cancel and not attempt.has_recovery:
+            self.warn("handles_cancel has no effect until the cluster version is 6")
+
+    def warn(self, text: str) -> None:
+        """Logs a warning once for each function."""
+        warn_once(f"{self.attempt.task.metadata.get(FUNCTION, self.attempt.task.queue)}: {text}")
+
+    def require_recovery(self, operation: str) -> None:
+        if not self.attempt.has_recovery:
+            raise StepError(f"{operation} requires cluster version 6; upgrade all nodes, and then requeue the task")
+
+    @property
+    def enclosing_step(self) -> str:
+        """The name of the step whose function is the caller, or an empty string."""
+        step = running_step.get()
+        return step.name if step is not None and step.cancellation is self.attempt.cancellation else ""
+
+    def check_between_steps(self, action: str) -> None:
+        if self.enclosing_step:
+            raise StepError(f"cannot {action} inside the step {self.enclosing_step!r}; do that between steps")
+
+    def on_cancel(self, defers: bool = False) -> "steps_pb2.OnCancel":
+        """Returns how the caller's next operation responds to the task's cancellation."""
+        if not self.attempt.handles_cancel or not self.attempt.has_recovery:
+            return steps_pb2.ON_CANCEL_STOP
+        if defers or deferring_cancel.get() is self or self.enclosing_step:
+            return steps_pb2.ON_CANCEL_DEFER
+        return steps_pb2.ON_CANCEL_RAISE
 
     def reserve(self, name: str) -> None:
         """Raises StepError if the name is invalid, or was already used in this attempt."""
-        if not isinstance(name, str) or not 0 < len(name.encode(errors="replace")) <= _MAX_NAME_BYTES:
-            raise StepError(f"a step's name must be a string of 1 to {_MAX_NAME_BYTES} bytes, got {name!r}")
+        self.names.ask(name)
         with self._lock:
-            self._check_open()
-            if name in self._names:
-                raise StepError(f'the step name {name!r} is used twice; in a loop, number it, as in f"page-{{n}}"')
-            self._names.add(name)
+            self._check_open(name)
+            if name in self.names.used:
+                raise names.used_twice(name)
+            self.names.used.add(name)
+
+    def is_final(self, name: str) -> bool:
+        return name in self.values and self.values[name].source != "pending"
 
     def close(self) -> None:
         """Prevents further steps and waits. Running steps are still saved."""
@@ -82,109 +132,208 @@ class Journal:
     async def drain(self) -> None:
         """Closes the journal, and waits until the running steps are saved."""
         self.close()
-        for ended in list(self._running):
-            await _result(ended, blocks=False)
+        await self.join(blocks=False)
 
-    async def step(self, name: str, produce: Callable[[], Awaitable[bytes]], blocks: bool) -> Step:
-        """Returns the value of a reserved name. If there is none, produces and saves it first."""
-        if name in self.values:
-            return self.values[name]
-        ended: Future[None] = Future()
-        while (suspension := self._begin_step(ended)) is not None:
-            await _result(suspension, blocks)
-        token = running_step.set((self, name))
-        try:
-            with tracing.span(f"step {name}"):
-                value = await produce()
-                if len(value) > _MAX_VALUE_BYTES:
-                    raise StepError(f"step {name!r}: a value may have at most 256 KiB, got {len(value)} bytes")
-                await _result(self._recorded(self._store.save(name, value)), blocks)
-        except Exception:
-            # Nothing was saved, so the handler may try the step again.
-            self._names.discard(name)
-            raise
-        finally:
-            running_step.reset(token)
+    async def join(self, blocks: bool) -> None:
+        """Waits until the steps of other branches are saved. An error would make a TaskGroup cancel them."""
+        while not self.enclosing_step:
+            blocked = threading.get_ident() if blocks else None
+            others = [ended for ended, (_, thread) in self._running.copy().items() if thread != blocked]
+            if not others:
+                return
+            await _result(others[0], blocks)
+            if not blocks:
+                await branches.yield_turns()
+
+    def interrupt(self, why: str, cause: Exception | None = None) -> NoReturn:
+        """Unwinds the handler. The task fails with `cause`, or else is released."""
+        with self._lock:
+            if self.interruption is None and not self._is_closed:
+                self.interruption = Suspended(why)
+                self.interruption.__cause__ = cause
+        raise self.interruption or Suspended(why)
+
+    async def raise_canceled(self, error: Canceled, blocks: bool) -> NoReturn:
+        """Delivers the task's cancellation, once the handler can know what it has to compensate."""
+        if not blocks:
+            await branches.yield_turns()
+        await self.join(blocks)
+        self._check_open()
+        self.has_raised_canceled = True
+        raise error
+
+    def is_cancellation(self, error: BaseException) -> bool:
+        """Whether the handler ends with the cancellation that it was told of, which is not a failure."""
+        return self.has_raised_canceled and all(isinstance(each, Canceled) for each in leaves(error))
+
+    async def enter(self, name: str, blocks: bool) -> "Future[None]":
+        """Admits an operation that writes a name. The task doesn't suspend until `leave`."""
+        while True:
             with self._lock:
-                del self._running[ended]
+                if (suspension := self._pending_suspension(name)) is None:
+                    self._check_capacity(name)
+                    return self.hold(name)
+            await _result(suspension, blocks)
+
+    def hold(self, name: str) -> "Future[None]":
+        """Like `enter`, for an operation that is already running."""
+        ended: Future[None] = Future()
+        with self._lock:
+            self._running[ended] = name, threading.get_ident()
+        return ended
+
+    def leave(self, ended: "Future[None]") -> None:
+        with self._lock:
+            was_running = self._running.pop(ended, None)
+        if was_running:
             ended.set_result(None)
-        if self.interruption is not None:
-            raise self.interruption
-        self.has_saved = True
-        return self.values[name]
+
+    def _check_capacity(self, name: str) -> None:
+        stored = self.names.stored
+        if name not in stored and len(stored) + len(self._running) >= names.MAX_NAMES:
+            running = (each for each, _ in self._running.values())
+            if len(stored.union(running)) >= names.MAX_NAMES:
+                raise names.too_many(name)
+
+    async def caught_before(self, name: str, blocks: bool) -> list[steps_pb2.CaughtError]:
+        """Returns the errors that the server must know before the work of this name begins."""
+        if not self.attempt.has_recovery or not self.errors.unreported():
+            return []
+        if not blocks:
+            # The error of another branch may be about to end the handler.
+            await branches.yield_turns()
+            self._check_open()
+        caught = self.errors.unreported()
+        return caught if name not in self.names.stored or any(each.HasField("failure") for each in caught) else []
+
+    async def begin(self, name: str, blocks: bool, has_function: bool = True) -> None:
+        """Announces a step, if the server needs to know."""
+        caught, on_cancel = await self.caught_before(name, blocks), self.on_cancel(defers=not has_function)
+        if caught or (has_function and on_cancel != steps_pb2.ON_CANCEL_STOP):
+            request = BeginStepRequest(name=name, on_cancel=on_cancel, caught=caught)
+            await self.confirmed(self.send(pb.WorkAct(begin_step=request)), blocks)
+            if self.attempt.cancellation.is_requested:
+                self._check_open()
+
+    def save(self, request: SaveStepRequest) -> "Future[None]":
+        request.is_marker &= self.attempt.has_recovery
+        request.has_diverged = self.attempt.has_recovery and self.names.has_diverged
+        return self.send(pb.WorkAct(save_step=request))
+
+    async def write(self, request: SaveStepRequest, blocks: bool) -> Step:
+        """Saves a value that needs no function, unless its name has one. Returns the stored value."""
+        self.names.ask(request.name)
+        if not self.is_final(request.name):
+            ended = await self.enter(request.name, blocks)
+            try:
+                if not request.is_marker:
+                    await self.begin(request.name, blocks, has_function=False)
+                await self.confirmed(self.save(request), blocks)
+            finally:
+                self.leave(ended)
+        return self.values[request.name]
 
     async def wait(self, waits: Sequence[pb.Wait], for_all: bool, blocks: bool) -> None:
         """Returns once any or all of the names have a value. Raises Suspended if they don't yet."""
-        if (inside := running_step.get()) is not None and inside[0] is self:
-            raise StepError(f"cannot wait for {waits[0].name!r} inside the step {inside[1]!r}; wait between steps")
-        condition = _Condition(waits, for_all)
+        self.check_between_steps(f"wait for {waits[0].name!r}")
+        condition = _Condition(waits, for_all, None if blocks else asyncio.current_task())
         with self._lock:
             self._conditions.append(condition)
         try:
             while not self._holds(condition):
-                for _ in range(0 if blocks else _SETTLE_TURNS):
-                    await asyncio.sleep(0)
+                if not blocks:
+                    await branches.settle(lambda: self._is_idle() and not self._holds(condition), self._parked)
                 if (event := self._next_event(condition, blocks)) is not None:
                     await _result(event, blocks)
+        except Suspended:
+            await self.join(blocks)
+            raise
         finally:
             with self._lock:
                 self._conditions.remove(condition)
 
+    def _has_ended(self, wait: pb.Wait) -> bool:
+        return wait.name in self.values and not self.values[wait.name].is_backing_off
+
     def _holds(self, condition: _Condition) -> bool:
-        return (all if condition.for_all else any)(wait.name in self.values for wait in condition.waits)
+        return (all if condition.for_all else any)(map(self._has_ended, condition.waits))
 
-    def _check_open(self) -> None:
-        if self._is_closed and self.interruption is None:
-            self.interruption = Suspended("the attempt was cancelled or has ended")
-        if self.interruption is not None:
-            raise self.interruption
+    def _parked(self) -> set[object]:
+        return {each.branch for each in list(self._conditions) if not self._holds(each)}
 
-    def _pending_suspension(self) -> "Future[None] | None":
+    def _is_idle(self) -> bool:
+        return self._pending_suspension() is None and not self._running
+
+    def _check_open(self, name: str = "") -> None:
+        if self.interruption is None and not self._is_closed and not self.attempt.cancellation.is_requested:
+            return
+        is_unwinding = not isinstance(sys.exc_info()[1], Exception | None)
+        if name and self._is_suspended and name not in self.names.stored and not is_unwinding:
+            self.warn(f"{name!r} was reached after the task had suspended, and runs only once the task resumes")
+        self.interrupt("the attempt was cancelled or has ended")
+
+    def _pending_suspension(self, name: str = "") -> "Future[None] | None":
         # In this order: a suspension records its interruption before it is done.
         pending = None if self._suspension is None or self._suspension.done() else self._suspension
-        self._check_open()
+        self._check_open(name)
         return pending
-
-    def _begin_step(self, ended: "Future[None]") -> "Future[None] | None":
-        """Registers a running step, or returns the suspension whose response must arrive first."""
-        with self._lock:
-            if (suspension := self._pending_suspension()) is None:
-                self._running[ended] = threading.get_ident()
-            return suspension
 
     def _next_event(self, condition: _Condition, blocks: bool) -> "Future[None] | None":
         """Returns the end of a running step or, if there is none, the suspension for all current waits."""
         with self._lock:
-            if blocks and threading.get_ident() in self._running.values():
+            if blocks and any(thread == threading.get_ident() for _, thread in self._running.values()):
                 raise StepError("a blocking wait would stop this event loop's steps; use await_, asleep or acall")
-            if event := self._pending_suspension() or next(iter(self._running), None):
-                return event
             if self._holds(condition):
                 return None
+            if event := self._pending_suspension() or next(iter(self._running), None):
+                return event
             unmet = [each for each in self._conditions if not self._holds(each)]
-            waits = {wait.name: wait for each in unmet for wait in each.waits if wait.name not in self.values}
-            for_all = len(unmet) == 1 and condition.for_all
-            self._suspension = self._recorded(self._store.suspend(list(waits.values()), for_all))
+            waits = {wait.name: wait for each in unmet for wait in each.waits if not self._has_ended(wait)}
+            request = pb.SuspendTaskRequest(waits=waits.values(), wait_for_all=len(unmet) == 1 and condition.for_all)
+            if self.attempt.has_recovery and not self.names.stored.issuperset(waits):
+                request.caught.extend(self.errors.unreported())
+            self._suspension = self.send(pb.WorkAct(suspend=request))
             return self._suspension
 
-    def _recorded(self, call: "Future[Sequence[Step]]") -> "Future[None]":
-        """Records the store's response, even if the caller is cancelled in the meantime."""
+    def send(self, act: pb.WorkAct) -> "Future[None]":
+        """Sends an operation, and records its response even if the caller is cancelled in the meantime."""
+        if any(each.HasField("failure") for each in (*act.begin_step.caught, *act.suspend.caught)):
+            self.warn("a step whose error was caught may run again in a replay; run it with job.retrying(…).step")
         recorded: Future[None] = Future()
 
-        def record(_: object) -> None:
+        def record(call: "Future[Sequence[Step]]") -> None:
             try:
                 with self._lock:
-                    self.values.update({step.name: step for step in call.result()})
+                    self._record(act, call.result())
             except Suspended as interruption:
+                self._is_suspended = act.HasField("suspend") and interruption.__cause__ is None
                 self.interruption = interruption
             except Exception as error:
                 recorded.set_exception(error)
                 return
             recorded.set_result(None)
 
-        call.add_done_callback(record)
+        self._store.send(act).add_done_callback(record)
         return recorded
 
+    async def confirmed(self, sent: "Future[None]", blocks: bool) -> None:
+        """Waits for the response to an operation. Raises Suspended if the attempt has ended."""
+        await _result(sent, blocks)
+        if self.interruption is not None:
+            raise self.interruption
 
-async def _result(future: "Future[T]", blocks: bool) -> T:
+    def _record(self, act: pb.WorkAct, steps: Sequence[Step]) -> None:
+        self.values.update({step.name: step for step in steps})
+        self.names.stored.update((step.name for step in steps), (wait.name for wait in act.suspend.waits))
+        self.errors.confirm((*act.begin_step.caught, *act.suspend.caught))
+        if saves_value(act) and not act.save_step.has_diverged and not self.errors.has_reported_plain_failure:
+            self.has_progress = True
+
+
+def saves_value(act: pb.WorkAct) -> bool:
+    """Whether an operation saves finished work of the handler."""
+    return act.HasField("save_step") and not act.save_step.is_marker and not act.save_step.HasField("failure")
+
+
+async def _result(future: "Future[None]", blocks: bool) -> None:
     return future.result() if blocks or future.done() else await asyncio.shield(asyncio.wrap_future(future))

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from .._proto import corndogs_pb2 as pb
-from .._runtime import job_context, tracing
+from .._runtime import job_context, sentry, tracing
 from .._runtime.cancellation import Cancellation
 from .._runtime.event_loops import CallPoster
 from ..codec import Codec
@@ -36,12 +36,12 @@ class BatchRun:
             held.cancel_batch = self._cancel
 
     def run(self) -> None:
-        with self._running() as items, django_connections.fresh():
+        with sentry.isolated(self._tasks[0].task), self._running() as items, django_connections.fresh():
             self._record(self._policy.call(items) if items else [])
 
     async def arun(self) -> None:
         self._coroutine = asyncio.current_task()
-        with self._running() as items:
+        with sentry.isolated(self._tasks[0].task), self._running() as items:
             self._record(await self._policy.call(items) if items else [])
 
     @contextmanager
@@ -92,7 +92,7 @@ class BatchRun:
     def _fail_all(self, error: BaseException) -> None:
         if self._cancelled.is_requested or not self._tasks:
             return
-        outcomes.log_failure(f"batch of {len(self._tasks)} with {self._tasks[0]}", self._tasks[0].task.attempt, error)
+        outcomes.log_failure(f"batch of {len(self._tasks)} with {self._tasks[0]}", self._tasks[0].task, error)
         # Which task is to blame shows once each runs alone.
         is_ambiguous = isinstance(error, Dead) and len(self._tasks) > 1
         failure = outcomes.Failure(RuntimeError(str(error)) if is_ambiguous else error)

@@ -28,8 +28,13 @@ def of(error: BaseException) -> pb.ErrorDetails:
     return pb.ErrorDetails(
         error_type=_shortened(name, _MAX_NAME_BYTES, b"..."),
         location=_shortened(_location(error), _MAX_NAME_BYTES, b"..."),
-        stack_trace=_shortened("".join(parts), _MAX_TRACE_BYTES, _GAP),
+        stack_trace=shortened_trace("".join(parts)),
     )
+
+
+def shortened_trace(text: str) -> str:
+    """Returns a formatted traceback within the server's bound."""
+    return _shortened(text, _MAX_TRACE_BYTES, _GAP)
 
 
 def _location(error: BaseException) -> str:

@@ -12,9 +12,10 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, Generic, TypeVar
 
-from .._runtime import event_loops, tracing
+from .._runtime import event_loops, sentry, tracing
 from .._runtime.job_context import running, set_current_job
 from ..codec import Codec
+from ..errors import Suspended
 from ..job import Job
 from ..model import Task
 from . import django_connections, outcomes
@@ -97,6 +98,8 @@ class Handler(Generic[T]):
         self._loop_thread = threading.get_ident()
         self.post = event_loops.CallPoster(self._loop, self._context)
         self.post_back = event_loops.CallPoster(event_loops.loop())
+        if isinstance(self._function, Dispatcher):
+            self._function.open(loop)
 
     def start(self, tasks: list[HeldTask]) -> None:
         """Runs the function on a task or a batch, and passes each outcome to `held.end`."""
@@ -114,7 +117,7 @@ class Handler(Generic[T]):
     async def _work(self, held: HeldTask) -> None:
         if held.begin():
             try:
-                with tracing.working(held.task):
+                with tracing.working(held.task), sentry.isolated(held.task):
                     await self._finish(held, self._await(held))
             except Exception as error:
                 self._fail_unexpectedly(held, error)
@@ -130,11 +133,10 @@ class Handler(Generic[T]):
         set_current_job(job)
         try:
             return await self._function(job)
-        except Exception:
+        except (Exception, Suspended, asyncio.CancelledError):
             # When one step of an `asyncio.gather` fails, the others continue, and are paid for.
-            if held.journal is not None and held.journal.interruption is None:
+            if held.journal is not None:
                 await held.journal.drain()
-                held.journal.interruption = None
             raise
 
     async def _finish_in_run(self, held: HeldTask, call: Awaitable[Any]) -> None:
@@ -159,7 +161,7 @@ class Handler(Generic[T]):
                 self._fail_unexpectedly(held, error)
 
     def _run(self, held: HeldTask) -> None:
-        with tracing.working(held.task):
+        with tracing.working(held.task), sentry.isolated(held.task):
             running.add(held)
             try:
                 job = self._job(held)

@@ -6,14 +6,15 @@ import os
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum, auto
-from typing import Protocol
+from typing import Any, Protocol
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
 from .._protocol import cost_units, wire
 from .._runtime import event_loops
 from .._runtime.cancellation import Cancellation
-from .._steps.journal import Journal
+from .._steps.journal import Attempt, Journal
+from ..codec import Codec
 from ..model import Progress, Task
 from .policy import BatchPolicy, Policy
 
@@ -58,6 +59,14 @@ class HeldTask:
     """
 
     _lock = threading.Lock()
+    has_recovery = False
+    """Whether the server has the capability `step_recovery`."""
+    open_waits: Sequence[str] = ()
+    saved_at = 0.0
+    """When its latest step was saved, which restarts the time limit."""
+    latest_progress: Progress | None = None
+    forward_notices: Callable[[], None] | None = None
+    """Passes the effect of `notify` to the process that runs its function."""
 
     def __init__(
         self, message: pb.Task, policy: Callable[[Task], Policy], owner: Owner, until: float = math.inf
@@ -82,6 +91,7 @@ class HeldTask:
         self.timeout_report: asyncio.Task[None] | None = None
 
         self.cancelled = Cancellation()
+        self.cancelled.is_task_canceling = self.task.is_canceling
         self.cancel_batch: Callable[[], None] | None = None
         """Cancels the function of its batch, if all tasks of that batch are cancelled."""
         self.running: asyncio.Task[None] | None = None
@@ -150,13 +160,25 @@ class HeldTask:
         """Returns the journal of its durable steps, which most tasks never need. Thread-safe."""
         with self._lock:
             self.journal = self.journal or self._owner.journal(self)
-        if self.cancelled.is_requested or self.cancelled.has_returned:
+        if self.cancelled.has_returned:
             self.journal.close()
         return self.journal
 
+    def attempt(self, codec: Codec[Any]) -> Attempt:
+        """Returns what its journal starts with."""
+        options = self.has_recovery, self.policy.handles_cancel, self.policy.max_attempts
+        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options)
+
+    def notify(self, is_worker_stopping: bool = False, is_task_canceling: bool = False) -> None:
+        """Informs its durable steps, without interrupting its function."""
+        self.cancelled.is_worker_stopping |= is_worker_stopping
+        self.cancelled.is_task_canceling |= is_task_canceling
+        if self.forward_notices is not None and self.state is State.RUNNING:
+            self.forward_notices()
+
     def report(self, progress: Progress) -> None:
         """Records progress; the latest value is sent at most once per second. Thread-safe."""
-        self.progress = progress
+        self.progress = self.latest_progress = progress
 
     def spend(self, units: Mapping[str, float]) -> None:
         """Adds to the attempt's usage. Thread-safe."""

@@ -17,6 +17,7 @@ from .._runtime import event_loops, logs
 from .._steps.journal import Journal, Store
 from ..client import Client
 from ..job import Retry
+from ..messaging import load_steps
 from . import outcomes, steps
 from .handler import Handler
 from .held_task import HeldTask, Lease, State
@@ -92,6 +93,7 @@ class Leases:
         # The task may have arrived at any time since the last check.
         held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))
         self._held[held.task.uuid, held.task.attempt] = held
+        held.has_recovery = "step_recovery" in self.session.server.capabilities
         is_late = is_late or held.since < self._doubt_leases_until
         if is_late or held.task.step_count or _legacy.may_omit_failures(message, self.session.server.capabilities):
             self.slots.add(held, 0)
@@ -118,14 +120,15 @@ class Leases:
         return steps.ServerStore(self._client._nodes, self.reporter, held)
 
     def journal(self, held: HeldTask) -> Journal:
-        return Journal(self.store(held), self._client._codec, held.steps)
+        return Journal(self.store(held), held.attempt(self._client._codec))
 
     async def _load(self, held: HeldTask, is_late: bool) -> None:
         server = self.session.server
         try:
             await server.legacy.count_failures(held.message, server.capabilities, held.policy.batch is not None)
             if held.task.step_count:
-                held.steps = await steps.load(server.nodes, held.task.uuid)
+                loaded = await load_steps(server.nodes, held.task.uuid)
+                held.steps, held.open_waits = list(loaded.steps), [wait.name for wait in loaded.waits]
                 # The values are also empty if the task has just been canceled.
                 is_late = is_late or not any(step.value for step in held.steps)
         except errors.CorndogsError as error:
@@ -227,7 +230,7 @@ class Leases:
         if held.abandon_at is not None:
             if now > held.abandon_at:
                 self.abandon(held)
-        elif limit is not None and now - held.began > limit.total_seconds():
+        elif limit is not None and now - max(held.began, held.saved_at) > limit.total_seconds():
             held.timeout_failure = outcomes.failed(
                 held, TimeoutError(f"the attempt exceeded its time limit of {limit}")
             )
@@ -268,7 +271,9 @@ class Leases:
 
     async def _heartbeat(self, held: HeldTask, request: pb.ExtendTaskRequest) -> bool:
         try:
-            if await self.session.send(held, pb.WorkAct(extend=request), held.until - event_loops.now()):
+            if answer := await self.session.send(held, pb.WorkAct(extend=request), held.until - event_loops.now()):
+                if answer.is_canceling:
+                    held.notify(is_task_canceling=True)
                 return True
         except errors.LeaseLost:
             pass

@@ -70,6 +70,8 @@ class Link:
         """
         self.leases.is_stopping = True
         self._stopping.set()
+        for held in self.leases.held():
+            held.notify(is_worker_stopping=True)
         if is_hurried:
             self._is_hurried.set()
         if grace is not None:

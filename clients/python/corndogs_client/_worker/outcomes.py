@@ -12,9 +12,10 @@ from typing import Any
 from .._proto import corndogs_pb2 as pb
 from .._proto import queues_pb2
 from .._protocol import scalars, wire
-from .._runtime import logs, tracing
+from .._runtime import logs, sentry, tracing
 from .._runtime.warn_once import warn_once
-from ..codec import Codec
+from .._steps.failures import leaves
+from ..codec import RAW, Codec
 from ..errors import StepError, Suspended
 from ..job import Dead, Done, Gather, Next, Retry
 from ..model import RetryBackoff, Submit, Task
@@ -52,7 +53,10 @@ def returned(held: HeldTask, result: Any, codec: Codec[Any]) -> pb.WorkAct | Non
         completion = _completed(held.task, result, codec)
     except Exception as error:
         return raised(held, Rejected(error))
-    if forgotten := tracing.scope().unsubmitted:
+    if held.has_recovery and (held.journal or held.steps or completion.complete.HasField("next_task")):
+        completion.complete.read_signals.SetInParent()
+        completion.complete.read_signals.names.extend(held.journal.names.read_signals if held.journal else ())
+    if (forgotten := tracing.scope().unsubmitted) and not (held.journal and held.journal.has_raised_canceled):
         warn_once(f"a handler built {forgotten}.task(…), but neither returned nor submitted it")
     return completion
 
@@ -61,6 +65,8 @@ def raised(held: HeldTask, error: BaseException) -> pb.WorkAct | None:
     """Returns the operation for a function's exception, or None to release the task."""
     if held.journal is not None and held.journal.interruption is not None:
         error = held.journal.interruption.__cause__ or held.journal.interruption
+    elif held.journal is not None and held.journal.is_cancellation(error):
+        return returned(held, None, RAW)
     held.close()
     if isinstance(error, Suspended):
         return None
@@ -95,7 +101,7 @@ def failed(held: HeldTask, error: BaseException) -> pb.WorkAct:
         return pb.WorkAct(
             release=pb.ReleaseTaskRequest(uuid=task.uuid, attempt=task.attempt, cause=error.cause, message=text)
         )
-    log_failure(str(held), task.attempt, error)
+    log_failure(str(held), task, error)
     return Failure(error).of(held)
 
 
@@ -145,6 +151,8 @@ class Failure:
         """Builds the operation that fails a task."""
         request = pb.FailTaskRequest(**wire.target(held.task), fallback_max_attempts=held.policy.max_attempts)
         request.MergeFrom(self._request)
+        if held.has_recovery and held.journal is not None:
+            request.failed_step = held.journal.errors.step_of(self._why)
         if isinstance(self._why, Dead | Rejected) or _is_step_error(self._why):
             request.retry_after = -1
         elif isinstance(self._why, Retry) and self._why.delay is not None:
@@ -159,17 +167,19 @@ class Failure:
 
 def _is_step_error(error: BaseException) -> bool:
     """Whether an error is a StepError, or an exception group that contains one."""
-    inside = getattr(error, "exceptions", None)
-    return isinstance(error, StepError) or (isinstance(inside, tuple) and any(map(_is_step_error, inside)))
+    return any(isinstance(each, StepError) for each in (error, *leaves(error)))
 
 
-def log_failure(name: str, attempt: int, why: BaseException) -> None:
-    """Logs a failure."""
+def log_failure(name: str, task: Task, why: BaseException) -> None:
+    """Logs a failure. Reports it to Sentry too, unless the handler has asked for a retry and gets one."""
+    attempt = task.attempt
+    if not isinstance(why, Retry) or (why.counts and 0 < task.max_attempts <= task.failed_attempts + 1):
+        sentry.capture(task, _trim_traceback((why.__cause__ or why) if isinstance(why, Retry | Dead) else why))
     if isinstance(why, Retry | Dead):
         level = logging.WARNING if isinstance(why, Retry) and not why.counts else logging.INFO
         log.log(level, "%s, attempt %d: ended by the handler: %s", name, attempt, why)
     else:
-        log.error("%s, attempt %d: failed", name, attempt, exc_info=_trim_traceback(why))
+        log.error("%s, attempt %d: failed", name, attempt, exc_info=_trim_traceback(why), extra=sentry.REPORTED)
 
 
 def describe_error(error: BaseException, causes: int = _MAX_CAUSES) -> str:

@@ -1,5 +1,6 @@
 """Specifies how a task's function runs: in a thread or a coroutine, alone or in batches, and with which retries."""
 
+import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -7,6 +8,7 @@ from datetime import timedelta
 from typing import Any
 
 from ..model import RetryBackoff, Task
+from .dead_hook import DeadHook
 
 
 @dataclass(frozen=True, eq=False)
@@ -30,10 +32,15 @@ class Policy:
     backoff: RetryBackoff | Callable[[int], timedelta] | None = None
     max_attempts: int = 0
     batch: BatchPolicy | None = None
+    on_dead: DeadHook | None = None
+    handles_cancel: bool = False
 
 
 class Dispatcher(ABC):
     """A handler that consists of several functions."""
+
+    def open(self, loop: asyncio.AbstractEventLoop) -> None:  # noqa: B027  # It is optional.
+        """Receives the application's event loop, before the first task."""
 
     @abstractmethod
     def policy(self, task: Task) -> Policy:

@@ -29,6 +29,7 @@ _CALLS: dict[str, tuple[str, Any]] = {
     "release": ("ReleaseTask", pb.ReleaseTaskResponse),
     "extend": ("ExtendTask", pb.ExtendTaskResponse),
     "update": ("UpdateTask", pb.UpdateTaskResponse),
+    "begin_step": ("BeginStep", steps_pb2.BeginStepResponse),
     "save_step": ("SaveStep", steps_pb2.SaveStepResponse),
     "suspend": ("SuspendTask", pb.SuspendTaskResponse),
 }
@@ -104,10 +105,13 @@ class Poller:
         answer = await self._nodes.call(
             method, request, kind, fenced=True, headers=self._headers, retry_for_s=max(timeout_s, 0.1)
         )
-        if not answer.HasField("step" if what == "save_step" else "task"):
+        is_step = what in ("begin_step", "save_step")
+        if not answer.HasField("step" if is_step else "task"):
             return pb.WorkAnswer(code=Code.NOT_FOUND)
-        if what == "save_step":
+        if is_step:
             return pb.WorkAnswer(steps=[answer.step])
+        if what == "extend":
+            return pb.WorkAnswer(is_canceling=answer.task.is_canceling)
         if what == "suspend":
             return pb.WorkAnswer(steps=answer.steps, suspended=answer.suspended)
-        return pb.WorkAnswer(warnings=getattr(answer, "warnings", ()))
+        return pb.WorkAnswer(warnings=getattr(answer, "warnings", ()), state=answer.task.current_state)

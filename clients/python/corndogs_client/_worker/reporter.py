@@ -84,8 +84,13 @@ class Reporter:
             getattr(act, act.WhichOneof("act") or "").used.update(used)
 
         try:
-            if not await self.deliver(held, act, sent) and not act.HasField("release"):
+            answer = await self.deliver(held, act, sent)
+            if not answer and not act.HasField("release"):
                 log.warning("task %s: no longer exists; abandoning the attempt", name)
+            elif answer and held.policy.on_dead and act.HasField("fail"):
+                state = answer.state or await self._session.server.legacy.state_after_failure(held.message)
+                if state == "dead":
+                    await held.policy.on_dead(held.task, act.fail)
         except errors.LeaseLost as error:
             log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)
         except errors.CorndogsError as error:

@@ -1,4 +1,4 @@
-"""Loads and saves a held task's durable steps on the server."""
+"""Saves a held task's durable steps on the server."""
 
 import asyncio
 from collections.abc import Sequence
@@ -7,28 +7,19 @@ from datetime import timedelta
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import GetStepsRequest, GetStepsResponse, SaveStepRequest, Step
+from .._proto.steps_pb2 import Step
+from .._protocol import wire
 from .._runtime import event_loops
 from .._status import Code
+from .._steps.journal import saves_value
 from .._transport.nodes import Nodes
 from ..job import Retry
+from ..messaging import load_steps
 from .held_task import HeldTask, Lease
 from .reporter import Reporter, is_permanent
 
 _MAX_MESSAGE_BYTES = 4 << 20
 _RETRY = timedelta(seconds=2)
-
-
-async def load(nodes: Nodes, uuid: str) -> list[Step]:
-    """Returns all of a task's values, in the order in which they were written."""
-    steps: list[Step] = []
-    request = GetStepsRequest(uuid=uuid)
-    while True:
-        page = await nodes.call("GetSteps", request, GetStepsResponse, changes=False)
-        steps += page.steps
-        request.page_token = page.next_page_token
-        if not page.next_page_token:
-            return steps
 
 
 class ServerStore:
@@ -39,29 +30,35 @@ class ServerStore:
         self._reporter = reporter
         self._held = held
 
-    def save(self, name: str, value: bytes) -> "Future[Sequence[Step]]":
-        request = SaveStepRequest(uuid=self._held.task.uuid, attempt=self._held.task.attempt, name=name, value=value)
-        return asyncio.run_coroutine_threadsafe(self._save(request), event_loops.loop())
+    def send(self, act: pb.WorkAct) -> "Future[Sequence[Step]]":
+        request = getattr(act, act.WhichOneof("act") or "")
+        request.uuid, request.attempt = self._held.task.uuid, self._held.task.attempt
+        work = self._suspend(request) if act.HasField("suspend") else self._write(request.name, act)
+        return asyncio.run_coroutine_threadsafe(work, event_loops.loop())
 
-    def suspend(self, waits: Sequence[pb.Wait], for_all: bool) -> "Future[Sequence[Step]]":
-        task = self._held.task
-        request = pb.SuspendTaskRequest(uuid=task.uuid, attempt=task.attempt, waits=waits, wait_for_all=for_all)
-        request.used.update(self._held.used())
-        if (size := request.ByteSize()) > _MAX_MESSAGE_BYTES:
-            raise errors.StepError(f"step {waits[0].name!r}: child tasks must total at most 4 MiB, got {size} bytes")
-        return asyncio.run_coroutine_threadsafe(self._suspend(request), event_loops.loop())
-
-    async def _save(self, request: SaveStepRequest) -> Sequence[Step]:
-        answer = await self._send(request.name, pb.WorkAct(save_step=request))
-        # As on the server, progress resets the count.
-        self._held.message.failed_attempts = 0
+    async def _write(self, name: str, act: pb.WorkAct) -> Sequence[Step]:
+        answer = await self._send(name, act)
+        if saves_value(act):
+            self._held.saved_at = event_loops.now()
+            if not act.save_step.has_diverged:
+                # As on the server, progress resets the count.
+                self._held.message.failed_attempts = 0
         return answer.steps
 
     async def _suspend(self, request: pb.SuspendTaskRequest) -> Sequence[Step]:
+        name = request.waits[0].name
+        request.used.update(self._held.used())
+        if self._held.has_recovery and (progress := self._held.latest_progress) is not None:
+            request.progress.CopyFrom(wire.progress_request(self._held.task, progress).progress)
+        if (size := request.ByteSize()) > _MAX_MESSAGE_BYTES:
+            raise errors.StepError(f"step {name!r}: child tasks must total at most 4 MiB, got {size} bytes")
+        if request.keeps_lease:
+            return await self._write(name, pb.WorkAct(suspend=request))
+
         if self._held.lease is Lease.HELD:
             self._held.lease = Lease.SUSPENDING
         try:
-            answer = await self._send(request.waits[0].name, pb.WorkAct(suspend=request))
+            answer = await self._send(name, pb.WorkAct(suspend=request))
         finally:
             if self._held.lease is Lease.SUSPENDING:
                 self._held.lease = Lease.HELD
@@ -69,8 +66,9 @@ class ServerStore:
             self._held.lease = Lease.SETTLED
             self._held.unwind()
             raise errors.Suspended("the task is suspended")
-        is_truncated = len(answer.steps) < (len(request.waits) if request.wait_for_all else 1)
-        return await load(self._nodes, request.uuid) if is_truncated else answer.steps
+        ended = sum(not step.is_backing_off for step in answer.steps)
+        is_truncated = ended < (len(request.waits) if request.wait_for_all else 1)
+        return (await load_steps(self._nodes, request.uuid)).steps if is_truncated else answer.steps
 
     async def _send(self, name: str, act: pb.WorkAct) -> pb.WorkAnswer:
         try:

@@ -12,7 +12,7 @@ import time
 from datetime import timedelta
 from pathlib import Path
 
-from corndogs_client import App, current_job
+from corndogs_client import App, Canceled, current_job
 
 SECOND = timedelta(seconds=1)
 app = App(os.environ.get("QUEUE", "isolated"))
@@ -68,6 +68,27 @@ def workflow() -> list:
     doubled = job.call_all("double", [double.task(number) for number in range(3)])
     job.used(tokens=7)
     return [first_attempt, doubled]
+
+
+@app.task(handles_cancel=True)
+def saga() -> None:
+    job = current_job()
+
+    def copy() -> None:
+        while not job.cancel_requested:
+            job.report(text="copying")
+            time.sleep(0.01)
+        raise Canceled
+
+    try:
+        job.step("copy", copy)
+    except Canceled:
+        job.report(text="undoing")
+        job.publish("undone", not job.cancel_requested)
+        job.wait("confirmed")
+        job.step("deploy", lambda: os.kill(int(Path("worker").read_text()), signal.SIGTERM))
+        for number in range(900):
+            job.step(f"row-{number}", time.sleep, 0.1)
 
 
 @app.batch(size=3, linger=600 * SECOND)

@@ -110,3 +110,16 @@ def test_steps_batches_coroutines_and_usage_work_in_the_main_thread(app, work):
     task = submit(app, "workflow")
     assert result(app, task) == [1, [0, 2, 4]]
     assert app.client.get(task).used == {"tokens": 7}
+
+
+def test_steps_learn_of_a_cancellation_and_of_a_shutdown(app, work, tmp_path):
+    worker = work("--grace", "600")
+    (tmp_path / "worker").write_text(str(worker.pid))
+    task = submit(app, "saga")
+    eventually(lambda: app.client.get(task).progress)
+    assert app.cancel(task).is_canceling
+    eventually(lambda: (waiting := app.client.tasks.why_waiting(task)) and "confirmed" in waiting.awaited)
+    assert (app.value(task, "undone"), app.client.get(task).progress.text) == (True, "undoing")
+    app.signal(task, "confirmed")
+    assert worker.wait(PATIENCE) == 0
+    assert (app.client.get(task).current_state, app.steps(task)[-1].source) == ("submitted", "worker")
