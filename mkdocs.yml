@@ -68,6 +68,10 @@ nav:
       - guides/results.md
       - guides/workflows.md
       - guides/durable-steps.md
+      - guides/step-failures.md
+      - guides/step-messages.md
+      - guides/step-versioning.md
+      - guides/step-testing.md
       - guides/batch-handlers.md
       - guides/http-push.md
       - guides/rate-limits.md
@@ -82,16 +86,20 @@ nav:
   - Python:
       - python/README.md
       - python/django.md
+      - python/django-tasks.md
       - python/flask.md
       - python/fastapi.md
       - python/limits.md
       - python/questions.md
       - python/production.md
       - python/celery.md
+      - python/celery-porting.md
       - Python client library: clients/python/README.md
   - TypeScript:
       - typescript/README.md
       - typescript/steps-and-batches.md
+      - typescript/step-patterns.md
+      - typescript/nestjs.md
       - typescript/bullmq.md
       - TypeScript client library: clients/typescript/README.md
   - Go:

@@ -35,8 +35,9 @@ def publish(text: str) -> str:
 def write_post(topic: str) -> str:
     """Runs from the top after each wait or crash, and skips the steps that it has saved."""
     job = current_job()
-    notes = [job.step(f"research-{n}", ask_llm, f"find fact {n} about {topic}").text for n in (1, 2)]
-    draft = job.step("draft", ask_llm, f"write a post from {' and '.join(notes)}")
+    llm = job.retrying(max_attempts=5)
+    notes = [llm.step(f"research-{n}", ask_llm, f"find fact {n} about {topic}").text for n in (1, 2)]
+    draft = llm.step("draft", ask_llm, f"write a post from {' and '.join(notes)}")
     job.step("notify", print, f"to approve: corndogs task signal {job.task.uuid} approved --value true")
     if not job.wait("approved", bool, timeout=timedelta(days=3), default=False):
         return "rejected"
@@ -48,8 +49,8 @@ def main(topic: str = "corndogs") -> None:
     """Starts the agent on one worker, approves its draft while no worker runs, and finishes it on another."""
     task = write_post.submit(topic)
     with app.working():
-        while not ((waiting := app.client.tasks.why_waiting(task)) and waiting.awaited):
-            time.sleep(0.1)
+        app.value(task, "notify")
+    print("the draft is", app.value(task, "draft", Reply).text)
     print("the worker has stopped; approving the draft")
     write_post.signal({"topic": topic}, "approved", True)
     with app.working():
