@@ -6,7 +6,7 @@ import typing
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
-from typing import Any, Literal, NoReturn, SupportsIndex, TypedDict, TypeVar
+from typing import Any, Generic, Literal, NoReturn, SupportsIndex, TypedDict, TypeVar
 
 from ._protocol import scalars
 from ._protocol.cost_units import Costs
@@ -40,7 +40,8 @@ class BatchOptions(TypedDict, total=False):
     costs: Costs | None
 
 
-class BatchFunction(TaskFunction[[T], Any]):
+# Python 3.10 doesn't find a type variable inside a parameter list.
+class BatchFunction(TaskFunction[[T], Any], Generic[T]):
     """A task function whose `submit` and `task` take one item. Calling it directly passes a list to the function."""
 
     def __init__(
