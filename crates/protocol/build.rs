@@ -90,6 +90,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
             "corndogs/v1alpha1/corndogs.proto",
             "corndogs/v1alpha1/schedules.proto",
             "corndogs/v1alpha1/queues.proto",
+            "corndogs/v1alpha1/records.proto",
             "corndogs/cluster/v1alpha1/cluster.proto",
         ],
         [PROTO_DIR],
@@ -112,6 +113,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .message_attribute(".corndogs.v1alpha1.SubmitTaskRequest", DERIVE_DESERIALIZE)
         .message_attribute(".corndogs.v1alpha1.CompleteTaskRequest", DERIVE_DESERIALIZE)
         .message_attribute(".corndogs.v1alpha1.RetryBackoff", DERIVE_DESERIALIZE)
+        .message_attribute(".corndogs.v1alpha1.ReadSignals", DERIVE_DESERIALIZE)
         .message_attribute(".corndogs.cluster.v1alpha1.AuditRecord", DERIVE_SERIALIZE)
         .message_attribute(".corndogs.cluster.v1alpha1.AuditResponse", DERIVE_SERIALIZE)
         .message_attribute(".corndogs.cluster.v1alpha1.LastBackup", DERIVE_SERIALIZE)

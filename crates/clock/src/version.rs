@@ -97,7 +97,11 @@ gates! {
     6 RETRY_FALLBACKS "A failure can supply the backoff and the maximum attempts of a task that has none."
     6 DECLINED_TASKS "A task that one worker cannot run is offered to other workers."
     6 QUEUE_WEIGHTS "A claim can weight its queues."
+    6 RECORDS "Keyed records are available."
     6 QUEUE_RATE_LIMITS "A queue's settings include a rate limit with a sliding window."
+    6 STEP_RECOVERY "Steps have retry policies and saved failures, handlers can handle cancellation, and tasks have inboxes."
+    6 RESUMED_COSTS "A resumed task reserves its costs again, and reported usage replaces them."
+    6 HELD_ORDERING_KEYS "A task holds its ordering key while it waits for its next claim."
 }
 
 /// Enables the test version in debug builds.

@@ -40,6 +40,7 @@ async fn errors(api: &Api, task: &Task) -> Vec<(&'static str, Option<Status>)> {
         queue: queue.clone(),
         current_state,
         attempt: 0,
+        ..Default::default()
     };
     let claim = GetNextTaskRequest {
         queue: queue.clone(),

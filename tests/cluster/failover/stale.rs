@@ -292,6 +292,7 @@ async fn ask(mut api: Api, act: Act, task: &Task) -> Result<Option<Task>, tonic:
                 queue,
                 current_state,
                 attempt,
+                ..Default::default()
             })
             .await
         }

@@ -212,6 +212,7 @@ impl Walk {
                     queue: QUEUE.into(),
                     current_state: task.current_state,
                     attempt: 0,
+                    ..Default::default()
                 };
                 self.api.cancel(cancel).await
             } else {

@@ -289,6 +289,7 @@ async fn answers(api: &Api, task: &Task) -> Vec<String> {
         queue: task.queue.clone(),
         current_state: task.current_state.clone(),
         attempt: 9,
+        ..Default::default()
     };
     let stale = client
         .cancel_task(with_idempotency_key("stale", stale))

@@ -64,6 +64,7 @@ async fn a_node_that_is_behind_cancels_no_more_and_no_less() {
         let request = CancelRunRequest {
             run: run.clone(),
             undo: false,
+            ..Default::default()
         };
         let mut client = far.client;
         let canceled = tokio::spawn(async move { client.cancel_run(by("mail", request)).await });

@@ -92,7 +92,11 @@ async fn round(apis: &[Api], number: usize) {
     })
     .await
     .unwrap();
-    let cancel = CancelRunRequest { run, undo: false };
+    let cancel = CancelRunRequest {
+        run,
+        undo: false,
+        ..Default::default()
+    };
     call(apis, async |mut api| {
         Ok(api.client.cancel_run(cancel.clone()).await?.into_inner())
     })

@@ -116,7 +116,10 @@ impl Prepared {
             filter: Some(filter),
             ..Default::default()
         });
-        let request = CancelTasksRequest { target };
+        let request = CancelTasksRequest {
+            target,
+            ..Default::default()
+        };
         self.api.client.cancel_tasks(request).await.unwrap();
     }
 

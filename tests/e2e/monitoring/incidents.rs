@@ -73,7 +73,10 @@ async fn act(api: &mut Api, chance: &mut Random) {
             match chance.below(2) {
                 0 => drop(
                     api.client
-                        .cancel_tasks(CancelTasksRequest { target })
+                        .cancel_tasks(CancelTasksRequest {
+                            target,
+                            ..Default::default()
+                        })
                         .await
                         .unwrap(),
                 ),

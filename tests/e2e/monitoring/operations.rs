@@ -140,6 +140,7 @@ async fn some_of_everything(api: &mut Api, queue: &str) {
         queue: queue(),
         current_state: state(),
         attempt: 0,
+        ..Default::default()
     };
     assert!(api.cancel(cancel).await.unwrap().is_some());
     assert_eq!(

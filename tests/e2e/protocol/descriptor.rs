@@ -212,7 +212,7 @@ const CALLS: &str = "SubmitTask GetTaskStateByID GetNextTask UpdateTask Complete
                      GetTask GetTaskHistory GetParts GetRun ListRuns CancelRun ListTasks ListDeadCauses ListCauses CancelTasks RequeueTasks UpdateTasks \
                      GetOverview GetQueueFigures GetWorkers GetHistory \
                      SetQueue GetQueue ListQueueSettings SetLimit GetLimits PauseLimit \
-                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers ReleaseTask";
+                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers ReleaseTask BeginStep GetStep SendMessage";
 
 /// The messages and fields that came with cluster version 5.
 const VERSION_5_FIELDS: &str = "
@@ -273,6 +273,14 @@ GetNextTasksResponse: capabilities 2 repeated string
 CompleteTaskResponse: reason 6
 SubmitResult: reason 5
 FailTaskRequest: fallback_backoff 11 RetryBackoff, fallback_max_attempts 12 int64
+WriteRecordsRequest: namespace 1, writes 2 repeated RecordWrite
+RecordWrite: key 1, entry 2, append 3 bool, value 4 bytes, ttl 5 int64, amount 6 int64, is_final 7 bool
+WriteRecordsResponse: results 1 repeated RecordWriteResult
+RecordWriteResult: is_applied 1 bool, total 2 int64
+ReadRecordsRequest: namespace 1, queries 2 repeated RecordQuery, wait_ms 3 int64
+RecordQuery: key 1, after_revision 2 int64, entries 3 bool, after_entry 4
+ReadRecordsResponse: records 1 repeated Record, has_more 2 bool
+Record: key 1, entry 2, value 3 bytes, revision 4 int64
 ReleaseTaskRequest: uuid 1, attempt 2 int64, has_begun 3 bool, used 4 map string int64, cause 5 ReleaseCause, message 6
 ReleaseTaskResponse: task 1 Task, warnings 2 repeated string
 WorkAct: release 11 ReleaseTaskRequest
@@ -282,6 +290,34 @@ RateLimit: amount 1 int64, per 2 int64
 QueueSettings: rate_limit 20 RateLimit
 SetQueueRequest: rate_limit 20 RateLimit
 GetQueueResponse: accepts_rate_limit 7 bool
+Task: is_canceling 29 bool
+CompleteTaskRequest: read_signals 10 ReadSignals
+CancelTaskRequest: force 5 bool
+FailTaskRequest: failed_step 13
+SuspendTaskRequest: caught 6 repeated CaughtError, keeps_lease 7 bool, progress 8 Progress
+Wait: topic 5, cancel_child 6, on_cancel 7 OnCancel, has_own_priority 8 bool
+SendMessageRequest: uuid 1, queue 2, unique_key 3, submit 4 SubmitTaskRequest, topic 5, value 6 bytes
+SendMessageResponse: uuid 1, queue 2, unique_key 3, message_id 4, submitted 5 bool
+WorkAct: begin_step 12 BeginStepRequest
+WorkAnswer: is_canceling 10 bool
+CancelRunRequest: force 3 bool
+CancelTasksRequest: force 2 bool
+Step: number 10 int64, failure 11 StepFailure, is_handled 12 bool, was_awaited 13 bool, topic 14, message_id 15, is_backing_off 16 bool
+StepFailure: error_type 1, message 2, count 3 int64, has_policy 4 bool
+StepRetry: max_attempts 1 int64, backoff 2 RetryBackoff
+CaughtError: name 1, failure 2 StepFailure, fallback_max_attempts 3 int64, value 4 bytes
+BeginStepRequest: uuid 1, attempt 2 int64, name 3, on_cancel 4 OnCancel, caught 5 repeated CaughtError
+BeginStepResponse: step 1 Step
+SaveStepRequest: failure 5 StepFailure, retry 6 StepRetry, is_marker 7 bool, has_diverged 8 bool, is_published 9 bool, reply_to 10
+SignalTaskRequest: ends_wait 6 bool
+GetStepsRequest: from_step 4
+GetStepsResponse: unread 4 repeated Unread, dropped 5 DroppedSteps
+OpenWait: topic 7
+Unread: name 1, source 2, count 3 int64
+ReadSignals: names 1 repeated string
+GetStepRequest: uuid 1, queue 2, unique_key 3, name 4, is_prefix 5 bool, message_id 6, wait_ms 7 int64
+GetStepResponse: step 1 Step, uuid 2, state 3, has_ended 4 bool
+DroppedSteps: names 1 repeated string, canceled_children 2 repeated string
 ";
 
 const SCHEDULE_CALLS: &str = "PutSchedule GetSchedule ListSchedules DeleteSchedule RunSchedule";
@@ -455,8 +491,9 @@ fn keda_finds_its_protocol() {
 fn every_call_has_its_messages() {
     let file = public_file();
     let services: Vec<_> = file.service.iter().map(|service| service.name()).collect();
-    assert_eq!(services, ["CorndogsService", "ScheduleService"]);
-    let calls = [CALLS, SCHEDULE_CALLS];
+    let names = ["CorndogsService", "ScheduleService", "RecordService"];
+    assert_eq!(services, names);
+    let calls = [CALLS, SCHEDULE_CALLS, "WriteRecords ReadRecords"];
     for (service, calls) in file.service.iter().zip(calls) {
         assert_calls(service, calls);
     }

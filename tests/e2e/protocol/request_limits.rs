@@ -80,6 +80,7 @@ async fn bad_acts(api: &mut Api, task: &Task) -> Vec<Refused> {
             queue: queue(),
             current_state: current_state(),
             attempt,
+            ..Default::default()
         };
         refused.push(Refused(api.cancel(cancel).await.map(drop), field(), limit));
         if attempt == 0 {

@@ -167,6 +167,7 @@ async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
         attempt: task.attempt,
         name: "step".into(),
         value: vec![7; 100_000].into(),
+        ..Default::default()
     };
     api.client.save_step(step).await.unwrap();
     let failure = FailTaskRequest {

@@ -384,7 +384,11 @@ async fn fill_with_joins(server: &Server) {
     };
     api.submit(other).await.unwrap();
     let run = "canceled".into();
-    let cancel = CancelRunRequest { run, undo: false };
+    let cancel = CancelRunRequest {
+        run,
+        undo: false,
+        ..Default::default()
+    };
     api.client.cancel_run(cancel).await.unwrap();
 }
 

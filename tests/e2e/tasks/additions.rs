@@ -79,6 +79,7 @@ async fn an_old_attempt_is_fenced_off() {
         queue,
         current_state: "wherever".into(),
         attempt: 3,
+        ..Default::default()
     };
     let refused = [
         api.complete(complete(&task, 1)).await.unwrap_err(),

@@ -32,6 +32,7 @@ async fn many_tasks_are_canceled_in_steps() {
     let held = api.claim(claim("w")).await.unwrap().unwrap();
     let cancel = CancelTasksRequest {
         target: target("q"),
+        ..Default::default()
     };
     let done = api.client.cancel_tasks(cancel.clone()).await.unwrap();
     let expected = CancelTasksResponse {
@@ -47,7 +48,10 @@ async fn many_tasks_are_canceled_in_steps() {
     assert_eq!(api.get(&held.uuid).await.unwrap(), Some(held));
     let mut with_held = target("q");
     with_held.as_mut().unwrap().include_in_flight = true;
-    let cancel = CancelTasksRequest { target: with_held };
+    let cancel = CancelTasksRequest {
+        target: with_held,
+        ..Default::default()
+    };
     let done = api
         .client
         .cancel_tasks(cancel.clone())
@@ -97,7 +101,10 @@ async fn an_act_on_many_goes_on_where_it_reached_its_limit() {
     let done = api.client.update_tasks(request).await.unwrap().into_inner();
     let mut cancel = target("q");
     cancel.as_mut().unwrap().page_token = done.next_page_token;
-    let cancel = CancelTasksRequest { target: cancel };
+    let cancel = CancelTasksRequest {
+        target: cancel,
+        ..Default::default()
+    };
     let status = api.client.cancel_tasks(cancel).await.unwrap_err();
     assert!(error_mentions(&status, &["target.page_token"]), "{status}");
 }
@@ -181,7 +188,10 @@ async fn bad_acts_on_many_are_refused() {
         ("target.max_tasks", negative),
         ("target.filter.queue", target("\0")),
     ] {
-        let cancel = CancelTasksRequest { target };
+        let cancel = CancelTasksRequest {
+            target,
+            ..Default::default()
+        };
         let status = api.client.cancel_tasks(cancel).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument, "{field}");
         assert!(error_mentions(&status, &[field]), "{status}");

@@ -48,6 +48,7 @@ pub fn cancel(task: &Task) -> CancelTaskRequest {
         queue,
         current_state,
         attempt: 0,
+        ..Default::default()
     }
 }
 

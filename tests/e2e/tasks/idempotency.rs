@@ -69,6 +69,7 @@ async fn every_changing_call_is_done_once() {
         queue: "next".into(),
         current_state: "submitted".into(),
         attempt: 0,
+        ..Default::default()
     };
     let canceled = ask!(api, cancel_task, "x", cancel.clone()).unwrap();
     assert!(canceled.task.is_some());

@@ -184,6 +184,7 @@ async fn the_archive_forgets() {
         queue: "q".into(),
         current_state: "submitted".into(),
         attempt: 0,
+        ..Default::default()
     };
     api.cancel(cancel).await.unwrap().unwrap();
     assert!(api.get(&task.uuid).await.unwrap().is_some());

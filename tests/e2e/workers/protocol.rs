@@ -8,13 +8,14 @@ use tonic::{Request, Status};
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, http_call, wait_until};
 
-const CAPABILITIES: [&str; 7] = [
+const CAPABILITIES: [&str; 8] = [
     "reasons",
     "further_tasks",
     "steps",
     "release",
     "retry_fallback",
     "queue_weights",
+    "step_recovery",
     "ordered_queues",
 ];
 
@@ -83,7 +84,7 @@ async fn capabilities_come_with_tasks_and_after_changes() {
     worker
         .send_operations(vec![Some(Act::Release(release(&tasks[1])))])
         .await;
-    assert_eq!(worker.capabilities, [&CAPABILITIES[..6], &CAPABILITIES[..]]);
+    assert_eq!(worker.capabilities, [&CAPABILITIES[..7], &CAPABILITIES[..]]);
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});
     assert_eq!(

@@ -167,6 +167,7 @@ async fn a_lost_lease_ends_all_that_a_handler_started() {
         queue: now.queue,
         current_state: now.current_state,
         attempt: 0,
+        ..Default::default()
     };
     api.client.cancel_task(cancel).await.unwrap();
     wait_until("the end of both processes", async || {

@@ -30,6 +30,7 @@ fn cancel_of(run: &str) -> CancelRunRequest {
     CancelRunRequest {
         run: run.into(),
         undo: false,
+        ..Default::default()
     }
 }
 

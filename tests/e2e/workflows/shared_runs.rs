@@ -61,7 +61,11 @@ async fn state(client: &mut Client, uuid: &str) -> String {
 
 async fn cancel(client: &mut Client, token: &str, run: &str, undo: bool) -> (bool, bool) {
     let run = run.into();
-    let request = CancelRunRequest { run, undo };
+    let request = CancelRunRequest {
+        run,
+        undo,
+        ..Default::default()
+    };
     let answer = client.cancel_run(by(token, request)).await.unwrap();
     let answer = answer.into_inner();
     (answer.is_known, answer.others_left)

@@ -25,6 +25,7 @@ fn save(task: &Task, name: &str, bytes: usize) -> SaveStepRequest {
         attempt: task.attempt,
         name: name.into(),
         value: vec![b'x'; bytes].into(),
+        ..Default::default()
     }
 }
 
@@ -33,8 +34,8 @@ fn suspend(task: &Task, waits: Vec<Wait>) -> SuspendTaskRequest {
         uuid: task.uuid.clone(),
         attempt: task.attempt,
         waits,
-        used: Default::default(),
         wait_for_all: true,
+        ..Default::default()
     }
 }
 
@@ -149,7 +150,7 @@ async fn invalid_waits_name_the_field_and_keep_the_lease() {
         (vec![wait("")], "waits[0].name"),
         (
             vec![Wait {
-                timeout: -1,
+                timeout: -2,
                 ..wait("a")
             }],
             "waits[0].timeout",
@@ -199,6 +200,7 @@ async fn steps_need_roles_on_the_queue_and_signals_are_audited_without_their_val
         unique_key: key.into(),
         name: "go".into(),
         value: "secret".into(),
+        ..Default::default()
     };
     let child = Wait {
         child: Some(submit("elsewhere")),
@@ -253,4 +255,136 @@ async fn steps_need_roles_on_the_queue_and_signals_are_audited_without_their_val
         records[0].subject.contains("go") && !records[0].subject.contains("value"),
         "{records:?}"
     );
+}
+
+fn message(uuid: &str, queue: &str, key: &str) -> SendMessageRequest {
+    SendMessageRequest {
+        uuid: uuid.into(),
+        queue: queue.into(),
+        unique_key: key.into(),
+        topic: "chat".into(),
+        value: "secret".into(),
+        ..Default::default()
+    }
+}
+
+fn reply_to(sent: &SendMessageResponse) -> GetStepRequest {
+    GetStepRequest {
+        uuid: sent.uuid.clone(),
+        queue: sent.queue.clone(),
+        unique_key: sent.unique_key.clone(),
+        message_id: sent.message_id.clone(),
+        wait_ms: MINUTE_MS,
+        ..Default::default()
+    }
+}
+
+#[tokio::test]
+async fn wait_for_a_reply_follows_the_unique_key_and_ends_with_the_last_task() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let first = running_task(&mut api).await;
+    let mut replies = Vec::new();
+    for _ in 0..2 {
+        let mut client = api.client.clone();
+        let sent = client.send_message(message("", "q", "key")).await.unwrap();
+        let request = reply_to(sent.get_ref());
+        replies.push(tokio::spawn(async move {
+            client.get_step(request).await.unwrap().into_inner()
+        }));
+    }
+    let complete = |task: &Task, next_task| CompleteTaskRequest {
+        uuid: task.uuid.clone(),
+        next_task,
+        ..Default::default()
+    };
+    api.client
+        .complete_task(complete(&first, Some(submit("q"))))
+        .await
+        .unwrap();
+
+    let task = api.claim(claim("q", 0)).await.unwrap().unwrap();
+    let receive = Wait {
+        topic: "chat".into(),
+        ..wait("turn")
+    };
+    let received = api
+        .client
+        .suspend_task(suspend(&task, vec![receive]))
+        .await
+        .unwrap();
+    let reply = SaveStepRequest {
+        reply_to: received.get_ref().steps[0].message_id.clone(),
+        ..save(&task, "turn/reply", 2)
+    };
+    api.client.save_step(reply).await.unwrap();
+    assert_eq!(replies.remove(0).await.unwrap().step.unwrap().value, "xx");
+
+    api.client
+        .complete_task(complete(&task, None))
+        .await
+        .unwrap();
+    let unanswered = replies.remove(0).await.unwrap();
+    assert_eq!((unanswered.step, unanswered.has_ended), (None, true));
+    let history = api
+        .client
+        .get_task_history(GetTaskHistoryRequest { uuid: task.uuid })
+        .await;
+    let last = history.unwrap().into_inner().transitions.pop().unwrap();
+    assert_eq!(last.error, r#"unread: message "chat""#);
+}
+
+#[tokio::test]
+async fn messages_and_replies_need_roles_on_the_queue_and_are_audited_without_their_contents() {
+    let rules = caller("worker", &role("work", "q"))
+        + &caller("web", &role("submit", "q"))
+        + &caller("other", &role("operate", "elsewhere"))
+        + &caller("ops", &role("admin", "*"));
+    let guarded = Guarded::start(&rules).await;
+    let mut client = guarded.server.api().await.client;
+    let starting = |queue| SendMessageRequest {
+        submit: Some(submit(queue)),
+        ..message("", "q", "key")
+    };
+    let sent = client.send_message(by("web", starting("q"))).await;
+    let sent = sent.unwrap().into_inner();
+    let claimed = client.get_next_task(by("worker", claim("q", 0))).await;
+    let task = claimed.unwrap().into_inner().task.unwrap();
+    let mut reply = save(&task, "reply", 1);
+    reply.reply_to = sent.message_id.clone();
+    client.save_step(by("worker", reply)).await.unwrap();
+
+    for request in [
+        starting("q"),
+        message("", "q", "key"),
+        message(&task.uuid, "", ""),
+    ] {
+        let denied = client.send_message(by("other", request)).await;
+        assert_eq!(code(&denied), Code::PermissionDenied);
+    }
+    let mixed = client.send_message(by("other", starting("elsewhere")));
+    assert_eq!(code(&mixed.await), Code::InvalidArgument);
+    let wrong_queue = client.send_message(by("other", message(&task.uuid, "elsewhere", "")));
+    assert_eq!(wrong_queue.await.unwrap().into_inner().uuid, "");
+    let end = SignalTaskRequest {
+        uuid: task.uuid,
+        ends_wait: true,
+        ..Default::default()
+    };
+    let denied = client.signal_task(by("web", end)).await;
+    assert_eq!(code(&denied), Code::PermissionDenied);
+
+    let mut by_id = reply_to(&sent);
+    (by_id.uuid, by_id.unique_key) = Default::default();
+    for (name, may_read) in [("web", true), ("other", false)] {
+        let found = client.get_step(by(name, by_id.clone())).await.unwrap();
+        assert_eq!(found.into_inner().step.is_some(), may_read);
+    }
+
+    let mut admin = cluster(&guarded.server).await;
+    let audit = admin.audit(by("ops", AuditRequest::default())).await;
+    let mut records = audit.unwrap().into_inner().records;
+    records.retain(|record| record.call == "SendMessage" && record.caller == "web");
+    let subject = &records[0].subject;
+    assert!(subject.contains("chat") && !subject.contains("value"));
 }

@@ -80,7 +80,7 @@ impl Node {
         let answered = key.as_ref().map(|key| {
             let mut state = self.store.lock();
             let name = idempotency_records::record_key(&*state, key);
-            state.await_response(&name)
+            state.await_row(&name)
         });
         if self.has_idempotency_record(key.as_ref()).await? {
             return self.claim_now(kind, key).await;

@@ -101,12 +101,17 @@ impl Node {
 }
 
 fn advances_task(kind: &Kind) -> bool {
+    if let Kind::SendMessage(send) = kind {
+        return send.submit.is_none();
+    }
     matches!(
         kind,
         Kind::SaveStep(_)
+            | Kind::BeginStep(_)
             | Kind::Signal(_)
             | Kind::Suspend(_)
             | Kind::Update(_)
+            | Kind::WriteRecords(_)
             | Kind::Complete(_)
             | Kind::CompleteTasks(_)
     )
@@ -145,8 +150,13 @@ fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
     match kind {
         Kind::Submit(_) | Kind::SubmitTasks(_) => true,
         Kind::PutSchedule(_) | Kind::RunSchedule(_) => true,
-        Kind::SaveStep(_) | Kind::Signal(_) => true,
-        Kind::Suspend(suspend) => suspend.waits.iter().any(|wait| wait.child.is_some()),
+        Kind::BeginStep(_) | Kind::SaveStep(_) | Kind::SendMessage(_) => true,
+        Kind::Signal(signal) => !signal.ends_wait,
+        Kind::Suspend(suspend) => {
+            suspend.waits.iter().any(|wait| wait.child.is_some())
+                || suspend.caught.iter().any(|error| error.failure.is_some())
+        }
+        Kind::WriteRecords(batch) => batch.writes.iter().any(|write| write.ttl_s > 0),
         Kind::Tick(tick) => !tick.is_skipped,
         Kind::Update(Update {
             target, payload, ..

@@ -2,18 +2,30 @@
 //! support them.
 
 use super::{Node, NodeError};
-use crate::proto::durable::{CancelRun, Command, Complete, OrderBy, Submit, bulk, command::Kind};
+use crate::proto::durable::{
+    CancelRun, Command, Complete, OrderBy, Submit, Wait, bulk, command::Kind,
+};
 use crate::queue::base::queue_scope;
 use corndogs_clock::version;
 
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 9] = [
+const REQUIREMENTS: [Requirement; 11] = [
     (
         |kind| matches!(kind, Kind::Release(_)),
         version::RELEASES,
         "releasing a task requires cluster version 6; finish the upgrade of all nodes and retry",
+    ),
+    (
+        |kind| matches!(kind, Kind::WriteRecords(_)),
+        version::RECORDS,
+        "records require cluster version 6; finish the upgrade of all nodes and retry",
+    ),
+    (
+        uses_step_recovery,
+        version::STEP_RECOVERY,
+        "this feature of durable steps requires cluster version 6; finish the upgrade of all nodes and retry",
     ),
     (
         uses_retry_fallback,
@@ -96,6 +108,33 @@ fn uses_limit_options(kind: &Kind) -> bool {
 
 fn uses_retry_fallback(kind: &Kind) -> bool {
     matches!(kind, Kind::Fail(fail) if fail.fallback_backoff.is_some() || fail.fallback_max_attempts > 0)
+}
+
+/// `force`, `failed_step` and `read_signals` are ignored instead of rejected, because a task must be able to end.
+fn uses_step_recovery(kind: &Kind) -> bool {
+    let is_new = |wait: &Wait| {
+        wait.timeout_s < 0
+            || wait.on_cancel != 0
+            || !wait.topic.is_empty()
+            || !wait.cancel_child.is_empty()
+    };
+    match kind {
+        Kind::BeginStep(_) | Kind::SendMessage(_) => true,
+        Kind::SaveStep(save) => {
+            save.failure.is_some()
+                || save.is_marker
+                || save.has_diverged
+                || save.retention.is_some()
+        }
+        Kind::Signal(signal) => signal.ends_wait,
+        Kind::Suspend(suspend) => {
+            suspend.keeps_lease
+                || suspend.progress.is_some()
+                || !suspend.caught.is_empty()
+                || suspend.waits.iter().any(is_new)
+        }
+        _ => false,
+    }
 }
 
 fn uses_steps(kind: &Kind) -> bool {

@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 use super::base::document;
 use super::base::payloads::PayloadBudget;
-use super::limits::{consumption, group_review};
-use super::rules::unique_keys;
-use super::steps::{children, discard};
+use super::limits::{consumption, group_review, ordering, paid_costs};
+use super::rules::{cancellation, unique_keys};
+use super::steps::{children, discard, recovery};
 use super::workflows::{cancel_run, joins, links, retained_parts, runs};
-use crate::proto::durable::{EndedSteps, ReleasedParts};
+use crate::proto::durable::{Canceling, EndedSteps, ReleasedParts};
 use crate::store::reserved::{CHANGED_PARTS, ENDED_STEPS};
 use crate::store::rows::{LinkKey, Name};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -46,6 +46,24 @@ pub(super) fn record_within(
         then.record(store, change)?;
     }
     then.propagate(store, budget)
+}
+
+/// Cancels or requeues children, one after the other.
+pub(super) fn change_children(
+    store: &mut impl ViewMut,
+    operations: Vec<children::ChildOperation>,
+) -> Result<(), StoreError> {
+    if operations.is_empty() {
+        return Ok(());
+    }
+    let mut then = Cascade::default();
+    for operation in operations {
+        if let Some(change) = operation.plan(&*store)? {
+            then.record(store, change)?;
+        }
+    }
+    let mut budget = PayloadBudget::for_step(store);
+    then.propagate(store, &mut budget)
 }
 
 /// Continues the work that earlier steps deferred. Costs nothing if there is none.
@@ -119,6 +137,12 @@ struct Cascade {
     children: VecDeque<children::EndedChild>,
     /// Archived tasks whose steps must be deleted.
     steps: VecDeque<EndedSteps>,
+    /// Softly canceled tasks that have no work left to finish.
+    stopped: VecDeque<Uuid>,
+    revivals: VecDeque<recovery::Revival>,
+    lane_moves: VecDeque<ordering::LaneMove>,
+    /// Resumed tasks whose estimated costs must be refunded.
+    refunds: VecDeque<Uuid>,
     changes: usize,
 }
 
@@ -139,6 +163,11 @@ impl Cascade {
             .extend(cancel_run::submitted_to_canceled_run(&*store, &change)?);
         self.children.extend(children::ended_by(&change));
         self.steps.extend(discard::ended_by(&change));
+        self.stopped.extend(cancellation::stopped_by(&change));
+        self.revivals.extend(recovery::revivals(&*store, &change));
+        self.lane_moves
+            .extend(ordering::move_after(&*store, &change));
+        self.refunds.extend(paid_costs::resumed_by(&change));
         self.runs.add(&change);
         let forgotten = links::unlink_parts(&*store, &change)?;
         self.released
@@ -184,23 +213,34 @@ impl Cascade {
         budget: &mut PayloadBudget,
     ) -> Result<(), StoreError> {
         loop {
+            while let Some(lane_move) = self.lane_moves.pop_front() {
+                lane_move.record(store)?;
+            }
             let changes = if let Some(ended) = self.ended.pop_front() {
                 unique_keys::release_key(&*store, ended)?
+            } else if let Some(task) = self.stopped.pop_front() {
+                let task = store.live(task)?;
+                Vec::from_iter(task.and_then(|task| cancellation::cancel_softly(&*store, task)))
+            } else if let Some(revival) = self.revivals.pop_front() {
+                revival.plan(&*store)?
             } else if let Some(ended) = self.children.pop_front() {
                 children::report_to_parent(&*store, ended)?
             } else if let Some(ended) = self.steps.pop_front() {
                 match self.has_capacity(budget) {
                     true => discard::delete_all(&*store, ended, budget)?,
-                    false => vec![discard::defer(&*store, ended)],
+                    false => vec![discard::defer(&*store, &ended)],
                 }
             } else if let Some(part) = self.parts.pop_front() {
                 self.evaluate_part(&*store, &part, budget)?
+            } else if let Some(task) = self.refunds.pop_front() {
+                paid_costs::refund(&*store, task)?
             } else if let Some(key) = self.new_links.pop_front() {
                 joins::evaluate_new_link(&*store, key)?
             } else if let Some(task) = self.unwanted.pop_front() {
                 let task = store.live(task)?;
-                let canceled = task.map(|task| cancel_run::cancel_task(&*store, task, ""));
-                canceled.into_iter().collect()
+                let canceled =
+                    task.map(|task| cancel_run::cancel_task(&*store, task, &Canceling::default()));
+                Vec::from_iter(canceled.transpose()?.flatten())
             } else {
                 retained_parts::release(store, self.released)?;
                 let remembered = std::mem::take(&mut self.runs).into_changes(&*store)?;

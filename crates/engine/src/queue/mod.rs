@@ -11,6 +11,7 @@ mod cascade;
 pub mod limits;
 pub mod maintenance;
 pub mod read;
+pub mod records;
 pub mod rules;
 pub mod schedule;
 pub mod steps;
@@ -25,7 +26,8 @@ mod tests;
 use crate::now::Now;
 use crate::proto::durable::{Command, LogEntry, command::Kind};
 use crate::store::rows::Position;
-use crate::store::{StoreError, ViewMut};
+use crate::store::{StoreError, View, ViewMut};
+use crate::version;
 
 /// Applies one log entry. First, delayed tasks that are due become claimable, and tasks that missed their start
 /// deadline expire. Then the commands are applied in order, and each sees the changes of the previous ones.
@@ -59,10 +61,13 @@ pub fn apply_each(
     let now = admin::clock_epoch::begin_entry(store, entry)?;
     store.release_due_capacity()?;
     let mut outcomes = Vec::with_capacity(commands.len());
-    for change in
-        base::step::due_before_commands(&*store, (before, now), maintenance::delayed::promote_due)?
-    {
-        store.record(change)?;
+    let promoted =
+        base::step::due_before_commands(&*store, (before, now), maintenance::delayed::promote_due)?;
+    match store.has(version::HELD_ORDERING_KEYS) && !promoted.is_empty() {
+        true => cascade::record_all(store, promoted)?,
+        false => promoted
+            .into_iter()
+            .try_for_each(|change| store.record(change))?,
     }
     for change in limits::set_queue::resume_due(store, now) {
         store.record(change)?;
@@ -133,8 +138,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         tasks::claim::set_aside_oversized(store, now, claim)?;
     }
     let view = &*store;
-    let has_steps = view.has(crate::version::STEPS);
-    let has_releases = view.has(crate::version::RELEASES);
+    let mut operations = Vec::new();
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let submitted = match &kind {
         Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),
@@ -145,7 +149,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::Claim(claim)) => tasks::claim::step(view, now, claim),
         Some(Kind::Update(update)) => tasks::update::step(view, now, update),
         Some(Kind::Complete(complete)) => tasks::complete::step(view, now, complete),
-        Some(Kind::Cancel(cancel)) => tasks::cancel::step(view, now, cancel),
+        Some(Kind::Cancel(cancel)) => tasks::cancel::step(view, cancel),
         Some(Kind::TimeOut(time_out)) => maintenance::timeout::step(view, now, time_out),
         Some(Kind::PurgeArchive(purge)) => maintenance::purge_archive::step(view, purge),
         Some(Kind::Extend(extend)) => tasks::extend::step(view, now, extend),
@@ -169,7 +173,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::PlanTick(plan)) => schedule::plan_tick(view, now, plan),
         Some(Kind::RunSchedule(run)) => schedule::run(view, now, run),
         Some(Kind::Forget(forget)) => maintenance::purge_expired::step(view, now, forget),
-        Some(Kind::Bulk(bulk)) => tasks::bulk::step(view, now, bulk),
+        Some(Kind::Bulk(bulk)) => tasks::bulk::step(view, now, bulk, &mut operations),
         Some(Kind::SetQueue(set)) => limits::set_queue::step(view, now, set),
         Some(Kind::Regroup(regroup)) => limits::regroup::step(view, regroup),
         Some(Kind::RaiseVersion(raise)) => admin::raise_version::step(view, raise),
@@ -178,25 +182,43 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::CancelRun(run)) => workflows::cancel_run::step(view, run),
         Some(Kind::SetRemovals(set)) => admin::lineage::set_removals(view, set),
         Some(Kind::NoteBackup(note)) => admin::backup_status::step(view, note),
+        Some(Kind::WriteRecords(write)) => return records::apply(store, now, write),
         Some(Kind::SetLimit(set)) => limits::set_limit::step(view, set),
         Some(Kind::PauseLimit(pause)) => limits::pause_limit::step(view, now, pause),
-        Some(Kind::SaveStep(save)) if has_steps => steps::save::save(view, now, save),
-        Some(Kind::Signal(signal)) if has_steps => steps::save::signal(view, now, signal),
-        Some(Kind::Suspend(suspend)) if has_steps => tasks::suspend::step(view, now, suspend),
-        Some(Kind::Release(release)) if has_releases => tasks::release::step(view, now, release),
-        Some(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_) | Kind::Release(_)) | None => {
-            Ok(base::step::reject(Rejection::Malformed {
-                reason: "this version does not support its kind",
-            }))
-        }
+        kind => plan_gated(view, now, kind, &mut operations),
     };
     let (outcome, mut changes) = step?;
     changes.extend(limits::queue_limits::count_rejected(
         view, &outcome, submitted,
     ));
     cascade::record_all(store, changes)?;
+    cascade::change_children(store, operations)?;
     match may_end_more {
         true => workflows::cancel_run::refresh_outcome(store, outcome),
         false => Ok(outcome),
+    }
+}
+
+/// Plans the commands that earlier cluster versions reject.
+fn plan_gated(
+    view: &impl View,
+    now: Now,
+    kind: Option<Kind>,
+    operations: &mut Vec<steps::children::ChildOperation>,
+) -> Result<base::step::Step, StoreError> {
+    let [has_steps, has_releases, has_recovery] =
+        [version::STEPS, version::RELEASES, version::STEP_RECOVERY].map(|gate| view.has(gate));
+    match kind {
+        Some(Kind::SaveStep(save)) if has_steps => steps::save::save(view, &save),
+        Some(Kind::Signal(signal)) if has_steps => steps::save::signal(view, &signal),
+        Some(Kind::Suspend(suspend)) if has_steps => {
+            tasks::suspend::step(view, &suspend, operations)
+        }
+        Some(Kind::Release(release)) if has_releases => tasks::release::step(view, now, release),
+        Some(Kind::BeginStep(begin)) if has_recovery => steps::save::begin(view, &begin),
+        Some(Kind::SendMessage(send)) if has_recovery => tasks::send_message::step(view, now, send),
+        _ => Ok(base::step::reject(Rejection::Malformed {
+            reason: "this version does not support its kind",
+        })),
     }
 }

@@ -41,7 +41,7 @@ impl Capacity {
     };
 
     /// No capacity until an attempt ends.
-    const EXHAUSTED: Self = Self {
+    pub const EXHAUSTED: Self = Self {
         tasks: 0,
         soon: 0,
         changes_ns: None,
@@ -119,6 +119,17 @@ pub fn admits_early(view: &(impl View + ?Sized), task: &Task, now_ns: i64) -> Re
         }
     }
     Ok(true)
+}
+
+/// Whether `key` is an ordering key that a claimable task holds, so that it admits no other task.
+pub fn awaits_holder(view: &(impl View + ?Sized), queue: &Name, key: &str) -> bool {
+    let control = view.controls().get(queue);
+    let usage = || {
+        view.ledger()
+            .usage()
+            .get(&UsageScope::Order(queue.clone()), key)
+    };
+    control.is_some_and(|control| control.is_ordered(key)) && usage().holders > 0
 }
 
 /// A pending retry blocks its ordering key, but not itself: `own_retries` are not counted.

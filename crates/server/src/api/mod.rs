@@ -8,6 +8,7 @@ pub(crate) mod grpc_router;
 pub mod monitoring;
 pub mod queues;
 mod raw_codec;
+mod records;
 pub(crate) mod request;
 pub(crate) mod routes;
 mod tasks;

@@ -12,6 +12,7 @@ use super::monitoring::{
 };
 use super::queues::{counts, limit_changes, limit_usage, schedules, settings};
 use super::raw_codec::{CallHandler, box_reply, box_reply_stream, decode_request};
+use super::records;
 use super::request::audit::{AuditContext, summarize_request, summarize_settings_request};
 use super::request::authorization::{
     ADMIN, ANY_ROLE, AccessControlled, CANCEL, OPERATE, READ, RoleCheck, SUBMIT, WORK,
@@ -20,7 +21,7 @@ use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{bulk, completions, inspect, lifecycle, steps, submit, submit_each};
 use super::workflows::{cancel_run, get_run, list_runs, parts};
-use crate::access::{AccessDenied, RoleScope};
+use crate::access::{AccessDenied, Role, RoleScope};
 use crate::proto::cluster::*;
 use crate::proto::v1alpha1::*;
 
@@ -152,6 +153,8 @@ calls! {
             },
             audit: |r, act| is_in_future(r, act.now_ns).then(|| summarize_request(r));
 
+        BeginStep: run_write(steps::begin),
+            BeginStepRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, "", r.attempt);
         SaveStep: run_write(steps::save),
             SaveStepRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, "", r.attempt);
         SuspendTask: run_write(steps::suspend),
@@ -160,11 +163,26 @@ calls! {
                 r.waits.iter().flat_map(|wait| &wait.child).try_for_each(|child| child.check(needs))
             };
         SignalTask: run_audited(steps::signal),
-            SignalTaskRequest: |r, needs| match r.unique_key.is_empty() {
-                true => needs.require_on_task(SUBMIT, &r.uuid, &r.queue, 0),
-                false => needs.require_on_queue(SUBMIT, &r.queue),
+            SignalTaskRequest: |r, needs| {
+                let role = if r.ends_wait { OPERATE } else { SUBMIT };
+                match r.unique_key.is_empty() {
+                    true => needs.require_on_task(role, &r.uuid, &r.queue, 0),
+                    false => needs.require_on_queue(role, &r.queue),
+                }
             },
             audit: |r, _| Some(summarize_request(&SignalTaskRequest { value: Default::default(), ..r.clone() }));
+        SendMessage: run_audited(steps::send),
+            SendMessageRequest: |r, needs| match &r.submit {
+                Some(submit) => submit.check(needs),
+                None if r.unique_key.is_empty() => needs.require_on_task(SUBMIT, &r.uuid, &r.queue, 0),
+                None => needs.require_on_queue(SUBMIT, &r.queue),
+            },
+            audit: |r, _| Some(steps::audit_subject(r));
+        GetStep: run_long_poll(steps::get_one),
+            GetStepRequest: |r, needs| match r.unique_key.is_empty() {
+                true => needs.require_on_task(ANY_ROLE, &r.uuid, "", 0),
+                false => needs.require_on_queue(ANY_ROLE, &r.queue),
+            };
         GetSteps: run_read(steps::get),
             GetStepsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
 
@@ -193,7 +211,7 @@ calls! {
         // The command carries the queues on which the caller has the role (`cancel_run`).
         CancelRun: run_audited(cancel_run::cancel),
             CancelRunRequest: |_, needs| needs.require(CANCEL, RoleScope::AnyQueue),
-            audit: |r, act| (act.is_by_hand || act.is_operator_change(0)).then(|| format!("{}{}", r.run, if r.undo { ", undone" } else { "" }));
+            audit: |r, act| (act.is_by_hand || act.is_operator_change(0)).then(|| format!("{}{}", r.run, if r.undo { ", undone" } else if r.force { ", forced" } else { "" }));
 
         CancelTasks: run_audited(bulk::cancel_tasks),
             CancelTasksRequest: |r, needs| needs.require_for_bulk(r.target.as_ref()),
@@ -250,6 +268,13 @@ calls! {
         PauseLimit: run_audited(setting_changes::pause_limit),
             PauseLimitRequest: |_, needs| needs.require(OPERATE, RoleScope::AnyQueue),
             audit: |r, _| Some(summarize_request(r));
+    }
+
+    "corndogs.v1alpha1.RecordService" {
+        WriteRecords: run_write(records::write),
+            WriteRecordsRequest: |r, needs| needs.require(&[Role::Submit, Role::Work], RoleScope::Queue(&r.namespace));
+        ReadRecords: run_long_poll(records::read),
+            ReadRecordsRequest: |r, needs| needs.require(ANY_ROLE, RoleScope::Queue(&r.namespace));
     }
 
     "corndogs.v1alpha1.ScheduleService" {

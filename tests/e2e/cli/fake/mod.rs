@@ -534,6 +534,18 @@ impl CorndogsService for FakeServer {
         }))
     }
 
+    async fn begin_step(&self, _: Request<BeginStepRequest>) -> RpcResult<BeginStepResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn send_message(&self, _: Request<SendMessageRequest>) -> RpcResult<SendMessageResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn get_step(&self, _: Request<GetStepRequest>) -> RpcResult<GetStepResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
     async fn save_step(&self, _: Request<SaveStepRequest>) -> RpcResult<SaveStepResponse> {
         Err(Status::unimplemented("as on a released server"))
     }

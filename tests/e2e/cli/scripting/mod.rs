@@ -195,7 +195,7 @@ fn fields_arrive() {
         "metadata": {"x": "y"}, "unique_key": "k", "claim_timeout": 3, "max_attempts": 4,
         "retry_backoff": {"initial": 60, "cap": 3600, "factor_percent": 150, "jitter_percent": 20},
         "last_error": "", "keep_result": false, "start_by": 0, "progress": null, "join": null, "run": "",
-        "costs": {"tokens": 5}, "used": {}, "failed_attempts": 0, "step_count": 0,
+        "costs": {"tokens": 5}, "used": {}, "failed_attempts": 0, "step_count": 0, "is_canceling": false,
     }});
     assert_eq!(ran.json(), expected);
     expected["task"]["worker"] = json!("");

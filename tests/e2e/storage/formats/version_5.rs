@@ -93,6 +93,7 @@ impl Fixture {
             attempt: task.attempt,
             name: "charge".into(),
             value: "receipt".into(),
+            ..Default::default()
         };
         self.api.client.save_step(save).await.unwrap();
         task
@@ -109,6 +110,7 @@ impl Fixture {
             timeout,
             child,
             is_sleep: name == "sleep",
+            ..Default::default()
         };
         let suspend = SuspendTaskRequest {
             uuid: parent.uuid,

@@ -1,4 +1,4 @@
-//! Deletes the oldest idempotency responses and finished runs when they exceed their size limits.
+//! Deletes the oldest idempotency responses, finished runs and keyed records when they exceed their size limits.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use super::{as_ns, may_enforce_size};
 use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Envelope, Node, NodeError};
 use crate::proto::durable::{ExpiringKey, ForgetEarly, command::Kind};
-use crate::queue::Outcome;
 use crate::queue::workflows::runs;
+use crate::queue::{Outcome, records};
 use crate::store::rows::{ExpiringKind, Expiry};
 use crate::store::{StoreError, View};
 
@@ -19,9 +19,11 @@ const MIN_AGE: Duration = Duration::from_secs(60);
 /// Runs until the node stops.
 pub(super) async fn enforce_size(node: Node) {
     let window_ns = as_ns(node.history.options.idempotency_window);
+    let max_ttl_ns = as_ns(Duration::from_secs(records::MAX_TTL_S.into()));
     let mut kinds = [
         Evictor::new(ExpiringKind::Response, window_ns),
         Evictor::new(ExpiringKind::Run, runs::RETENTION_NS),
+        Evictor::new(ExpiringKind::Record, max_ttl_ns),
     ];
     loop {
         if !may_enforce_size(&node).await {
@@ -39,7 +41,7 @@ pub(super) async fn enforce_size(node: Node) {
 /// Deletes rows of one kind.
 struct Evictor {
     kind: ExpiringKind,
-    /// How long after its last change such a row expires.
+    /// How long after its last change such a row expires, at most.
     lifetime_ns: i64,
     /// The scan position, in order of expiry. New rows of this kind sort after it, so rows of other kinds are skipped
     /// only once.
@@ -65,7 +67,13 @@ impl Evictor {
             return Ok(());
         };
         let now_ns = node.clock.now().steady_ns;
-        let until_ns = now_ns.saturating_add(self.lifetime_ns - as_ns(MIN_AGE));
+        let mut until_ns = now_ns.saturating_add(self.lifetime_ns - as_ns(MIN_AGE));
+        if self.kind == ExpiringKind::Record {
+            // Lifetimes differ, so each scan starts again. It skips short-lived rows, such as unread broadcasts.
+            let soon_ns = now_ns.saturating_add(as_ns(MIN_AGE));
+            self.after = Some(records::expiry_position(soon_ns));
+            until_ns = records::expiry_position(until_ns).expires_ns;
+        }
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
         while let Some(mut rows) =
             node.read_local(|view| self.oldest_rows(view, max_bytes, until_ns))?

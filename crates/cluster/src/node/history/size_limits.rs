@@ -123,12 +123,13 @@ impl Node {
         }
     }
 
-    /// The size limit of idempotency responses or of runs; `None` if they are unlimited.
+    /// The size limit of the rows of one kind; `None` if they are unlimited.
     pub fn max_bytes_of(&self, kind: ExpiringKind) -> Option<u64> {
         match kind {
             ExpiringKind::Response if self.history.options.is_window_explicit => None,
             ExpiringKind::Response => self.volume_fraction(RESPONSES_DIVISOR),
             ExpiringKind::Run => self.volume_fraction(RUNS_DIVISOR),
+            ExpiringKind::Record => Some(self.max_result_bytes()).filter(|max| *max < u64::MAX),
         }
     }
 }

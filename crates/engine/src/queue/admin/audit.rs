@@ -142,6 +142,7 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
 fn kind_of(view: &impl View, record: &AuditRecord) -> u8 {
     match &*record.call {
         _ if record.is_refusal => REJECTIONS.0,
+        "SendMessage" if view.has(version::STEP_RECOVERY) => SIGNALS.0,
         "SignalTask" if view.has(version::STEPS) => SIGNALS.0,
         _ => OPERATIONS.0,
     }

@@ -156,7 +156,7 @@ pub enum Outcome {
         /// Whether more tasks were archived before the given time.
         more: bool,
     },
-    /// Save step and signal.
+    /// Begin step, save step and signal.
     Step {
         /// The name's value, or `None` if no live task matched.
         step: Option<Box<StepValue>>,
@@ -169,6 +169,21 @@ pub enum Outcome {
         task: TaskRow,
         /// The values that exist among the names.
         steps: Vec<StepValue>,
+    },
+    /// Write records: for each write, the record's total, or `None` if it changed nothing.
+    Records(Vec<Option<i64>>),
+    /// Send message, if a task matched.
+    Sent {
+        /// The task whose inbox has the message.
+        uuid: Uuid,
+        /// Its queue.
+        queue: Name,
+        /// Its unique key.
+        unique_key: Name,
+        /// The message's id.
+        id: Uuid,
+        /// Whether the command submitted the task.
+        is_submitted: bool,
     },
 }
 
@@ -200,6 +215,7 @@ impl Outcome {
             | Self::Refused(
                 Rejection::QueueFull { .. }
                 | Rejection::GroupFull { .. }
+                | Rejection::InboxFull { .. }
                 | Rejection::NeverFits { .. }
                 | Rejection::TooManyQueues { .. }
                 | Rejection::TooManySchedules { .. }
@@ -492,6 +508,24 @@ pub enum Rejection {
         field: Name,
         /// The missing setting.
         required: Name,
+    },
+    /// A task's inbox has no capacity for a message.
+    #[error("the inbox of task {uuid} is full: it holds at most {messages} messages and {} MiB", bytes >> 20)]
+    InboxFull {
+        /// The task.
+        uuid: Uuid,
+        /// The maximum number of messages.
+        messages: u32,
+        /// Their maximum size.
+        bytes: u64,
+    },
+    /// A name is not the kind of wait that a signal requires.
+    #[error("name: {name:?} {reason}")]
+    WrongWait {
+        /// The name.
+        name: Name,
+        /// What it is instead.
+        reason: Name,
     },
     /// A command that this version can't decode, because it is newer or corrupt. This variant is never encoded, so it
     /// must remain the last one: bincode numbers only the variants that are encoded.

@@ -51,6 +51,15 @@ impl PayloadBudget {
         }
     }
 
+    /// Counts a scan of a task's steps.
+    pub(crate) fn charge_steps(&mut self, task: &Task) {
+        const ROW_BYTES: u64 = 1024;
+        if let Some(steps) = &task.extras.steps {
+            let bytes = steps.bytes + ROW_BYTES * u64::from(steps.names);
+            self.charge_bytes(usize::try_from(bytes).unwrap_or(usize::MAX));
+        }
+    }
+
     pub(crate) fn charge_bytes(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
     }

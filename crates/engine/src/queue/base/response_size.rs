@@ -98,10 +98,12 @@ fn added_fields_len(task: &Task) -> usize {
         // Counted by `step_fields_len`.
         failures: _,
         steps: _,
+        cancellation: _,
         // Not included in responses that list several tasks.
         group: _,
         error_details: _,
         parents: _,
+        step_state: _,
         next_task: _,
         session: _,
         previous_task: _,
@@ -113,6 +115,7 @@ fn added_fields_len(task: &Task) -> usize {
         unstarted_attempts: _,
         has_unlimited_attempts: _,
         declined: _,
+        charged_costs: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])
@@ -124,9 +127,13 @@ fn added_fields_len(task: &Task) -> usize {
         })
 }
 
-/// The encoded size of fields 27 and 28.
+/// The encoded size of fields 27 to 29. No task has field 29 before cluster version 6.
 fn step_fields_len(task: &Task) -> usize {
-    numbers_len(&[(27, task.extras.failures), (28, task.step_count().into())])
+    numbers_len(&[
+        (27, task.extras.failures),
+        (28, task.step_count().into()),
+        (29, task.extras.cancellation.is_canceling().into()),
+    ])
 }
 
 /// The encoded size of a map from units to numbers. Each entry is a message.

@@ -11,6 +11,7 @@ use crate::store::keyed_limits::Limit;
 use crate::store::leaky_bucket::DrainRate;
 use crate::store::rows::{Costs, SharedExtras, Task, group_key};
 use crate::store::{Change, StoreError, View, limit_capacity};
+use crate::version;
 
 /// The units that one event charges to a limit's key.
 struct Charge {
@@ -67,14 +68,14 @@ pub(crate) fn charge_attempt_end(
     };
     let mut changes = Vec::new();
     if before.is_in_flight() && !after.is_in_flight() {
+        let has_succeeded =
+            matches!(change, Change::Complete { .. }) || after.last_attempt_suspended();
+        let used = |unit: &str| reported_usage(after, unit, has_succeeded);
         for (limit, key) in
             applicable_limits(view, before).filter(|(limit, _)| limit.charges_on_end())
         {
-            let used = after
-                .costs()
-                .and_then(|costs| costs.used.get(&limit.kept.unit));
             let declared = limit.cost_of(before.costs());
-            let spent = used.copied().unwrap_or(declared);
+            let spent = used(&limit.kept.unit).unwrap_or(declared);
             let charge = Charge {
                 spent,
                 added: spent,
@@ -82,9 +83,23 @@ pub(crate) fn charge_attempt_end(
             };
             changes.extend(consume(view, limit, key, &charge)?);
         }
-        changes.extend(fair_groups::charge_usage(view, after)?);
+        // Earlier versions compare the usage with the costs of the next attempt.
+        let declared_by = match view.has(version::RESUMED_COSTS) {
+            true => before,
+            false => after,
+        };
+        changes.extend(fair_groups::charge_usage(view, declared_by, used)?);
     }
     Ok(changes)
+}
+
+/// The usage of a task's last attempt, if it is known. Once a suspension has reported a unit, a successful attempt
+/// without a report has used none of it.
+fn reported_usage(task: &Task, unit: &str, has_succeeded: bool) -> Option<u64> {
+    let charged = task.extras.charged_costs.as_ref();
+    let has_reported = charged.is_some_and(|charged| charged.reported.contains(unit));
+    let used = task.costs()?.used.get(unit).copied();
+    used.or((has_reported && has_succeeded).then_some(0))
 }
 
 fn consume(

@@ -72,20 +72,21 @@ pub(super) fn charge_claim(
 }
 
 /// Returns the changes that replace a finished attempt's declared cost with its reported usage.
-pub(super) fn charge_usage(view: &impl View, task: &Task) -> Result<Vec<Change>, StoreError> {
+pub(super) fn charge_usage(
+    view: &impl View,
+    task: &Task,
+    used: impl Fn(&str) -> Option<u64>,
+) -> Result<Vec<Change>, StoreError> {
     let (Some((group, weight)), Some(quota)) =
         (weighted_group(view, task), shared_quota(view, &task.queue))
     else {
         return Ok(Vec::new());
     };
     let declared = quota.cost_of(task.costs());
-    let used = task
-        .costs()
-        .and_then(|costs| costs.used.get(&quota.kept.unit));
-    let Some(used) = used.filter(|used| **used != declared) else {
+    let Some(used) = used(&quota.kept.unit).filter(|used| *used != declared) else {
         return Ok(Vec::new());
     };
-    let [used, declared] = [*used, declared].map(|cost| step_for(quota, cost).div_ceil(weight));
+    let [used, declared] = [used, declared].map(|cost| step_for(quota, cost).div_ceil(weight));
     let mut time = group.load(view)?;
     time.turn = time.turn.saturating_add(used).saturating_sub(declared);
     group.save(view, time)

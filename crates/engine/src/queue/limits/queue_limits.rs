@@ -103,7 +103,9 @@ pub(crate) fn blocking_settings(view: &dyn View, task: &Task, now: Now) -> Vec<&
         settings.order_by.len(),
     );
     let waits_for_order = |others: KeyUsage| {
-        others.in_flight + others.retries > 0 || (settings.dead_stops_order && others.dead > 0)
+        others.in_flight + others.retries > u64::from(task.waits_for_retry())
+            || (others.holders > 0 && !task.is_in_holder_lane())
+            || (settings.dead_stops_order && others.dead > 0)
     };
     let all = [
         ("paused", settings.is_paused),

@@ -46,7 +46,7 @@ pub(crate) fn promote_due(
                 // All of its steps are read, so each counts like a task.
                 left = left.saturating_sub(steps.names as usize);
                 budget.charge_bytes(usize::try_from(steps.bytes).unwrap_or(usize::MAX));
-                changes.extend(timeouts::time_out_waits(view, now, before)?);
+                changes.extend(timeouts::time_out_waits(view, before)?);
                 continue;
             }
             left -= 1;

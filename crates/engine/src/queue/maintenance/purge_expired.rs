@@ -1,12 +1,12 @@
-//! Forget: deletes expired idempotency records and runs in order of expiry, and expired results.
+//! Forget: deletes expired idempotency records and runs in order of expiry, and expired results and keyed records.
 
 use std::collections::BTreeSet;
 
 use crate::now::Now;
 use crate::proto::durable::{Forget, ForgetEarly};
-use crate::queue::Outcome;
 use crate::queue::base::step::{Step, limit_or_default};
 use crate::queue::workflows::{results, runs};
+use crate::queue::{Outcome, records};
 use crate::store::rows::{ExpiringKind, Expiry, Footprint, Name};
 use crate::store::{Change, StoreError, View};
 
@@ -17,7 +17,8 @@ use crate::store::{Change, StoreError, View};
 pub fn is_due(view: &(impl View + ?Sized), steady_ns: i64) -> Result<bool, StoreError> {
     let first = view.next_expiry(None)?;
     let is_over = first.is_some_and(|(expiry, _)| expiry.expires_ns <= steady_ns);
-    Ok(is_over || results::any_expired(view, steady_ns)?)
+    let has_record = !records::expired(view, steady_ns, 1)?.is_empty();
+    Ok(is_over || has_record || results::any_expired(view, steady_ns)?)
 }
 
 pub(crate) fn step(view: &impl View, now: Now, forget: Forget) -> Result<Step, StoreError> {
@@ -48,6 +49,14 @@ pub(crate) fn step(view: &impl View, now: Now, forget: Forget) -> Result<Step, S
         false => results::purge_expired(view, now, limit.saturating_sub(changes.len()).max(1))?,
     };
     changes.extend(results);
+    let room = limit.saturating_sub(changes.len());
+    let mut records = records::expired(view, now.steady_ns, room.saturating_add(1))?;
+    // The first loop reaches the range of records if the clock is decades ahead.
+    records.retain(|(expiry, _)| expiry.expires_ns > now.steady_ns);
+    let more = more || records.len() > room;
+    for (expiry, footprint) in records.into_iter().take(room) {
+        changes.push(Change::Forget { expiry, footprint });
+    }
     let mut answers = 0u64;
     for change in &changes {
         match change {
@@ -60,7 +69,7 @@ pub(crate) fn step(view: &impl View, now: Now, forget: Forget) -> Result<Step, S
     Ok((Outcome::Forgotten { answers, more }, changes))
 }
 
-/// Deletes the given idempotency responses and finished runs before they expire.
+/// Deletes the given idempotency responses, finished runs and keyed records before they expire.
 pub(crate) fn purge_early(view: &impl View, forget: ForgetEarly) -> Result<Step, StoreError> {
     let rows: BTreeSet<_> = forget
         .rows

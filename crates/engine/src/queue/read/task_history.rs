@@ -1,5 +1,6 @@
 //! A task's history in the form that clients see.
 
+use crate::queue::steps::inbox;
 use crate::store::rows::{MIN_RETAINED_TRANSITIONS, Name, Task, TransitionKind};
 
 /// A transition as clients see it.
@@ -17,7 +18,7 @@ pub struct HistoryEntry {
     pub worker: Name,
     /// How often the task had been claimed at that point.
     pub attempt: i64,
-    /// Why the attempt failed.
+    /// Why the attempt failed, or what the archived task left unread.
     pub error: Name,
     /// The operator who made the change.
     pub operator: Name,
@@ -33,6 +34,9 @@ pub fn entries(task: &Task) -> (Vec<HistoryEntry>, u64) {
         let error = match transition.kind {
             TransitionKind::Failed | TransitionKind::Released => {
                 find_text(&task.extras.errors, &transition.attempt)
+            }
+            TransitionKind::Completed | TransitionKind::Canceled | TransitionKind::Expired => {
+                describe_unread(task)
             }
             _ => Name::default(),
         };
@@ -64,6 +68,22 @@ pub fn entries(task: &Task) -> (Vec<HistoryEntry>, u64) {
     shown.reverse();
     let dropped = all - shown.len() as u64;
     (shown, dropped)
+}
+
+fn describe_unread(task: &Task) -> Name {
+    const MAX_BYTES: usize = 200;
+    let unread = inbox::unread(task, true).into_iter();
+    let items: Vec<_> = unread
+        .map(|(source, name, count)| match count {
+            1 => format!("{source} {name:?}"),
+            _ => format!("{count} {source}s {name:?}"),
+        })
+        .collect();
+    if items.is_empty() {
+        return Name::default();
+    }
+    let text = format!("unread: {}", items.join(", "));
+    text[..text.floor_char_boundary(MAX_BYTES)].into()
 }
 
 /// The text with that number; empty if there is none.

@@ -23,7 +23,7 @@ const MAX_LISTED_PARTS: usize = 3;
 /// task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WaitReasons {
-    /// When its delay ends, nanoseconds since 1970; 0 if it is not delayed.
+    /// When its delay ends, nanoseconds since 1970; 0 if it is not delayed, or suspended without a deadline.
     pub delayed_until_ns: i64,
     /// The names of the queue settings that currently prevent it from being claimed.
     pub limits: Vec<&'static str>,
@@ -61,7 +61,10 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
     };
     match task.condition() {
         TaskCondition::Delayed => {
-            waits.delayed_until_ns = task.delay_timer().map_or(0, |(timer, due)| {
+            let timer = task
+                .delay_timer()
+                .filter(|(_, due)| due.at_ns < i64::MAX || !task.is_suspended());
+            waits.delayed_until_ns = timer.map_or(0, |(timer, due)| {
                 until_ns(due.at_ns.saturating_sub(timer.now_ns(applied)))
             });
         }
@@ -117,7 +120,13 @@ fn own_capacity(view: &dyn View, head: &Task, task: &Task, now: Now) -> Result<u
     let mut tasks = u64::MAX;
     for depth in 1..=group_key::depth(group) {
         let key = group_key::prefix(group, depth).unwrap_or_default();
-        if Some(key) != group_key::prefix(&task.extras.group, depth) {
+        let is_shared = Some(key) == group_key::prefix(&task.extras.group, depth);
+        let follows_holder =
+            !head.is_in_holder_lane() && limit_capacity::awaits_holder(view, &head.queue, key);
+        if follows_holder && (!is_shared || task.is_in_holder_lane()) {
+            return Ok(0);
+        }
+        if !is_shared {
             tasks = tasks
                 .min(limit_capacity::at_key(view, lane, key, head.costs(), now.steady_ns)?.tasks);
         }

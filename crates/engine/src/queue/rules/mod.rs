@@ -2,9 +2,11 @@
 
 pub(super) mod archive;
 pub(super) mod backoff;
+pub(super) mod cancellation;
 pub(super) mod declined;
 pub mod idempotency_records;
 pub mod release;
+pub(super) mod requeue;
 pub(super) mod stored_outcome;
 pub mod transition;
 pub(super) mod unique_keys;

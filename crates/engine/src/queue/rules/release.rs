@@ -39,6 +39,19 @@ impl RetryPolicy {
         }
     }
 
+    /// The task's own policy, completed by a worker's fallbacks.
+    pub fn with_fallback(task: &Task, backoff: Option<Backoff>, max_attempts: i64) -> Self {
+        let mut policy = Self::of(task);
+        // A backoff without a maximum means unlimited attempts, also in tasks that were stored before version 6.
+        if policy.backoff.is_none() {
+            policy.backoff = backoff;
+            if policy.max_attempts == 0 && !task.extras.has_unlimited_attempts {
+                policy.max_attempts = max_attempts;
+            }
+        }
+        policy
+    }
+
     /// Returns the retry delay after this many failures, in nanoseconds, or `None` if there is no delay.
     pub fn delay_ns(&self, task: &Task, retry: &Retry, failures: i64) -> Option<i64> {
         match retry {

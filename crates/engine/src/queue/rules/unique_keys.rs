@@ -210,7 +210,8 @@ pub(crate) struct EndedHolder {
     uuid: Uuid,
     follower: Uuid,
     is_over: bool,
-    /// Whether the holder's worker reported a failure, or its lease timed out.
+    /// Whether the holder's worker reported a failure, or its lease timed out. A holder that handles cancellation is
+    /// retried instead of superseded, which would skip its compensation.
     has_failed: bool,
 }
 
@@ -224,7 +225,7 @@ pub(crate) fn ended_holder(change: &Change) -> Option<EndedHolder> {
         uuid: before.uuid,
         follower,
         is_over: after.is_none_or(|after| after.is_dead()),
-        has_failed: is_failure && before.is_in_flight(),
+        has_failed: is_failure && before.is_in_flight() && !before.extras.cancellation.is_handled,
     };
     (holder.is_over || holder.has_failed).then_some(holder)
 }

@@ -1,27 +1,42 @@
-//! Deletes steps: all of them when their task is archived, and the later ones when it is requeued from a step.
+//! Deletes the steps and messages of an archived task.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use super::rows;
-use crate::proto::durable::EndedSteps;
+use bytes::Bytes;
+
+use super::{children, inbox, published, rows};
+use crate::proto::durable::{EndedSteps, Publisher, Retention};
+use crate::queue::base::document;
 use crate::queue::base::payloads::PayloadBudget;
-use crate::queue::base::{document, interned_names};
-use crate::queue::rules::archive::to_archived;
-use crate::queue::rules::release::with_error;
+use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::store::reserved::ENDED_STEPS;
-use crate::store::rows::{StepRow, Task, TransitionKind};
+use crate::store::rows::StepRow;
 use crate::store::{Change, StoreError, View};
 
 /// Returns the steps to delete if a change archives a task that has some.
 pub(crate) fn ended_by(change: &Change) -> Option<EndedSteps> {
-    let (Change::Complete { before, .. } | Change::Cancel { before, .. }) = change else {
+    let (Change::Complete { after, .. } | Change::Cancel { after, .. }) = change else {
         return None;
     };
+    let state = after.extras.step_state.as_ref();
     Some(EndedSteps {
-        seq: before.seq,
-        names: before.extras.steps.as_ref()?.names,
+        seq: after.seq,
+        names: after.extras.steps.as_ref()?.names,
         is_canceled: matches!(change, Change::Cancel { .. }),
+        is_forced: after.extras.cancellation.is_forced,
+        inbox: state.map_or(0, |state| state.inbox.id),
+        messages: state.map_or(0, |state| state.inbox.count()),
+        publisher: state
+            .and_then(|state| state.retention)
+            .map(|(kept_ns, most_bytes)| Publisher {
+                uuid: Bytes::copy_from_slice(after.uuid.as_bytes()),
+                queue: after.queue.to_string(),
+                unique_key: after.extras.unique_key.to_string(),
+                retention: Some(Retention {
+                    kept_ns,
+                    most_bytes,
+                }),
+            }),
     })
 }
 
@@ -32,17 +47,19 @@ pub(crate) fn delete_all(
     mut ended: EndedSteps,
     budget: &mut PayloadBudget,
 ) -> Result<Vec<Change>, StoreError> {
-    let (mut changes, mut children) = (Vec::new(), BTreeMap::new());
+    let (mut changes, mut live_children, mut kept) = (Vec::new(), BTreeMap::new(), Vec::new());
+    for message in inbox::scan(view, ended.inbox, std::mem::take(&mut ended.messages))? {
+        budget.charge_bytes(message.bytes());
+        changes.push(rows::remove(&message.key(ended.inbox), &message)?);
+    }
+
     for row in rows::scan(view, ended.seq, ended.names)? {
         if budget.is_spent() {
-            changes.push(defer(view, ended));
+            changes.push(defer(view, &ended));
             break;
         }
         ended.names -= 1;
-        changes.push(rows::remove(ended.seq, &row)?);
-        if let StepRow::Written(step) = &row {
-            budget.charge_bytes(step.value.len());
-        }
+        changes.push(rows::remove(&rows::row_key(ended.seq, row.name()), &row)?);
         let child = row
             .child()
             .filter(|child| child.is_owned && ended.is_canceled);
@@ -50,34 +67,33 @@ pub(crate) fn delete_all(
             && let Some(task) = view.live(child.uuid)?
         {
             budget.charge(&task);
-            children.insert(task.uuid, task);
+            live_children.insert(task.uuid, task);
+        }
+        if let StepRow::Written(step) = row {
+            budget.charge_bytes(step.value.len());
+            kept.extend(step.details.is_published.then_some(step));
         }
     }
-    for before in children.into_values() {
-        if is_orphan(view, &before, ended.seq)? {
-            let state = interned_names::canceled();
-            let after = to_archived(view.header().now, &before, TransitionKind::Canceled, state);
-            let after = Arc::new(with_error(after, "its parent task was canceled"));
-            changes.push(Change::Cancel { before, after });
+    if let Some(publisher) = &ended.publisher {
+        changes.extend(published::retain(view, publisher, ended.seq, kept)?);
+    }
+
+    let options = CancelOptions {
+        force: ended.is_forced,
+        reason: "its parent task was canceled",
+        ..CancelOptions::default()
+    };
+    for child in live_children.into_values() {
+        if !child.is_dead() && children::has_only_parent(view, &child, ended.seq)? {
+            changes.extend(cancellation::cancel(view, child, options));
         }
     }
     Ok(changes)
 }
 
-/// Whether a task is an unfinished child of the given parent, and no live task waits for it.
-fn is_orphan(view: &impl View, child: &Task, parent_seq: u64) -> Result<bool, StoreError> {
-    let parents = &child.extras.parents;
-    for other in parents.iter().filter(|other| other.seq != parent_seq) {
-        if view.live(other.uuid)?.is_some() {
-            return Ok(false);
-        }
-    }
-    Ok(!child.is_dead() && parents.iter().any(|parent| parent.seq == parent_seq))
-}
-
 /// The change that leaves the deletion to a later log entry.
-pub(crate) fn defer(view: &impl View, ended: EndedSteps) -> Change {
-    document::write(view, ENDED_STEPS, format!("{:016x}", ended.seq), &ended)
+pub(crate) fn defer(view: &impl View, ended: &EndedSteps) -> Change {
+    document::write(view, ENDED_STEPS, format!("{:016x}", ended.seq), ended)
 }
 
 /// Returns deferred deletions of about `limit` rows in total, each with the change that removes its document.
@@ -88,47 +104,14 @@ pub(crate) fn take_deferred(
     let (mut taken, mut names) = (Vec::new(), 0);
     for (name, value) in view.documents().of_kind(ENDED_STEPS) {
         let ended: EndedSteps = document::decode(ENDED_STEPS, value)?;
+        names += (ended.names + ended.messages).max(1) as usize;
         taken.push((
             ended,
             document::replace(view, ENDED_STEPS, name.clone(), None),
         ));
-        names += ended.names.max(1) as usize;
         if names >= limit {
             break;
         }
     }
     Ok(taken)
-}
-
-/// Drops a step from a task that is being requeued, with all later values and waits. Returns the changes to the steps'
-/// rows, or `None` if the name has no value.
-pub(crate) fn delete_from(
-    view: &impl View,
-    task: &mut Task,
-    name: &str,
-) -> Result<Option<Vec<Change>>, StoreError> {
-    let Some(StepRow::Written(first)) = rows::get(view, task, name)? else {
-        return Ok(None);
-    };
-    let mut totals = task.extras.steps.as_deref().cloned().unwrap_or_default();
-    let mut changes = Vec::new();
-    for row in rows::scan(view, task.seq, totals.names)? {
-        match &row {
-            StepRow::Written(step) if step.number >= first.number => {
-                totals.bytes -= step.value.len() as u64
-            }
-            StepRow::Open(wait) if wait.values_before > first.number => {}
-            _ => continue,
-        }
-        totals.names -= 1;
-        changes.push(rows::remove(task.seq, &row)?);
-    }
-    (totals.values, totals.missing) = (first.number, 0);
-    totals.discarded_attempt = task.attempt;
-    totals.timeline.retain(|step| step.number < first.number);
-    task.extras = task.extras.with(|extras| {
-        extras.steps = Some(Box::new(totals));
-        extras.restore_paid_costs();
-    });
-    Ok(Some(changes))
 }

@@ -1,5 +1,6 @@
 //! Changes the steps of one task, and keeps the task's totals and suspension consistent with them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,32 +8,110 @@ use bytes::Bytes;
 use super::{MAX_NAMES, MAX_TOTAL_BYTES, rows};
 use crate::now::Now;
 use crate::queue::Rejection;
-use crate::store::rows::{Name, OpenWait, StepRow, StepSource, StepTotals, StepValue, Task};
-use crate::store::{Change, StoreError};
+use crate::queue::base::lookup::Lookup;
+use crate::queue::base::step::{Step, reject};
+use crate::store::rows::{
+    Cancellation, Name, OpenWait, StepRow, StepSource, StepState, StepTotals, StepValue, Task,
+    ValueDetails,
+};
+use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// The number of steps that remain in an archived task's timeline.
 const MAX_TIMELINE_STEPS: usize = 100;
 
-/// Planned changes to a task's steps. Each name may be changed once.
-pub(crate) struct StepEditor {
-    now: Now,
-    before: Arc<Task>,
-    /// The new row, apart from its totals.
-    pub task: Task,
-    /// The new totals.
-    pub totals: StepTotals,
-    changes: Vec<Change>,
+/// The reason why planned changes are discarded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditError {
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
-impl StepEditor {
-    pub fn new(now: Now, before: Arc<Task>) -> Self {
+impl EditError {
+    pub fn into_step(self) -> Result<Step, StoreError> {
+        match self {
+            Self::Rejected(rejection) => Ok(reject(rejection)),
+            Self::Store(error) => Err(error),
+        }
+    }
+}
+
+/// Planned changes to a task's steps. Reads through the editor see them.
+pub(crate) struct StepEditor<'a> {
+    pub view: &'a dyn View,
+    pub now: Now,
+    before: Arc<Task>,
+    /// The new row, apart from the next three fields.
+    pub task: Task,
+    pub totals: StepTotals,
+    pub state: StepState,
+    pub cancellation: Cancellation,
+    /// The rows that were read or changed.
+    rows: BTreeMap<Name, Option<StepRow>>,
+    /// For each topic, the key of the last message that was taken.
+    pub(super) taken_messages: BTreeMap<Name, Name>,
+    pub changes: Vec<Change>,
+}
+
+impl<'a> StepEditor<'a> {
+    pub fn new(view: &'a dyn View, before: Arc<Task>) -> Self {
+        let totals = before.extras.steps.as_deref().cloned().unwrap_or_default();
+        let mut state = before
+            .extras
+            .step_state
+            .as_deref()
+            .cloned()
+            .unwrap_or_default();
+        state.next_number = state.next_number.max(totals.values);
         Self {
-            now,
+            view,
+            now: view.header().now,
             task: Task::clone(&before),
-            totals: before.extras.steps.as_deref().cloned().unwrap_or_default(),
+            totals,
+            state,
+            cancellation: before.extras.cancellation,
             before,
+            rows: BTreeMap::new(),
+            taken_messages: BTreeMap::new(),
             changes: Vec::new(),
         }
+    }
+
+    /// Edits a command's target, if it exists.
+    pub fn of_target(view: &'a dyn View, found: Lookup) -> Result<Option<Self>, Rejection> {
+        match found {
+            Lookup::Live(task) => Ok(Some(Self::new(view, task))),
+            Lookup::Nothing => Ok(None),
+            Lookup::Refused(rejection) => Err(rejection),
+        }
+    }
+
+    pub fn has_recovery(&self) -> bool {
+        self.view.has(version::STEP_RECOVERY)
+    }
+
+    pub fn get(&mut self, name: &str) -> Result<Option<StepRow>, StoreError> {
+        if let Some(row) = self.rows.get(name) {
+            return Ok(row.clone());
+        }
+        let row = rows::get(self.view, &self.before, name)?;
+        self.rows.insert(name.into(), row.clone());
+        Ok(row)
+    }
+
+    /// The name's row, unless it has a value.
+    pub fn get_open(&mut self, name: &str) -> Result<Option<OpenWait>, StoreError> {
+        Ok(match self.get(name)? {
+            Some(StepRow::Open(wait)) => Some(wait),
+            _ => None,
+        })
+    }
+
+    /// The name's value or pending step.
+    pub fn get_value(&mut self, name: &str) -> Result<Option<StepValue>, StoreError> {
+        Ok(self.get(name)?.and_then(|row| row.to_value()))
     }
 
     /// Rejects additions that would exceed the limits of a task.
@@ -48,80 +127,165 @@ impl StepEditor {
         Ok(())
     }
 
-    /// Stores a row in place of the name's open wait, if it has one.
-    pub fn put(&mut self, replaced: Option<OpenWait>, row: &StepRow) -> Result<(), StoreError> {
-        match replaced {
-            Some(wait) => self
-                .changes
-                .push(rows::remove(self.task.seq, &StepRow::Open(wait))?),
-            None => self.totals.names += 1,
+    /// Checks the capacity for a name and its value.
+    pub fn check_fits(&mut self, name: &str, bytes: usize) -> Result<(), EditError> {
+        let is_new = self.get(name)?.is_none();
+        Ok(self.check_capacity(is_new.into(), bytes)?)
+    }
+
+    /// Removes the name's row, if it has one.
+    pub fn remove(&mut self, name: &str) -> Result<(), StoreError> {
+        let Some(row) = self.get(name)? else {
+            return Ok(());
+        };
+        self.totals.names -= 1;
+        if let Some(step) = row.to_value() {
+            self.totals.values -= 1;
+            self.totals.bytes -= step.value.len() as u64;
+            self.totals
+                .timeline
+                .retain(|other| other.number != step.number);
         }
-        self.changes.push(rows::insert(self.task.seq, row)?);
+        self.changes
+            .push(rows::remove(&rows::row_key(self.task.seq, name), &row)?);
+        self.rows.insert(name.into(), None);
         Ok(())
     }
 
-    /// Writes the value of a name that has none, and resumes the task if that was the last value that it needed.
+    /// Stores a row in place of the name's previous one.
+    pub fn put(&mut self, row: StepRow) -> Result<(), StoreError> {
+        self.remove(row.name())?;
+        self.totals.names += 1;
+        if let Some(step) = row.to_value() {
+            self.totals.values += 1;
+            self.totals.bytes += step.value.len() as u64;
+            self.state.next_number = self.state.next_number.max(step.number.saturating_add(1));
+            self.add_to_timeline(step);
+        }
+        self.changes.push(rows::insert(
+            rows::row_key(self.task.seq, row.name()),
+            &row,
+        )?);
+        self.rows.insert(row.name().clone(), Some(row));
+        Ok(())
+    }
+
+    /// A wait that begins now, and on which the task is not suspended.
+    pub fn new_wait(&self, name: &str) -> OpenWait {
+        OpenWait {
+            name: name.into(),
+            since_ns: self.now.wall_ns,
+            values_before: self.state.next_number,
+            ..OpenWait::default()
+        }
+    }
+
+    pub fn deadline_after(&self, delay_ns: i64) -> Now {
+        Now {
+            wall_ns: self.now.wall_ns.saturating_add(delay_ns),
+            steady_ns: self.now.steady_ns.saturating_add(delay_ns),
+        }
+    }
+
+    /// Writes the value of a name, and resumes the task if that was the last value that it needed.
     pub fn write(
         &mut self,
-        name: Name,
-        wait: Option<OpenWait>,
+        name: &str,
         source: StepSource,
         value: Bytes,
-    ) -> Result<StepValue, StoreError> {
-        let step = StepValue {
-            name,
-            number: self.totals.values,
+    ) -> Result<(), StoreError> {
+        self.write_with(name, source, value, ValueDetails::default())
+    }
+
+    pub fn write_with(
+        &mut self,
+        name: &str,
+        source: StepSource,
+        value: Bytes,
+        mut details: ValueDetails,
+    ) -> Result<(), StoreError> {
+        let wait = self.get_open(name)?;
+        if let Some(wait) = &wait {
+            self.count_as_ended(wait);
+            if self.has_recovery() {
+                details.began = Some(wait.values_before);
+                details.was_awaited = wait.details.pending.is_none();
+                details.is_handled |= wait.details.is_abandoned;
+            }
+        }
+        self.put(StepRow::Written(StepValue {
+            name: name.into(),
+            number: self.state.next_number,
             value,
             source,
             at_ns: self.now.wall_ns,
             attempt: self.task.attempt,
-            child: wait.as_ref().and_then(|wait| wait.child),
-        };
-        if wait.as_ref().is_some_and(|wait| self.before.awaits(wait)) {
+            child: wait.and_then(|wait| wait.child),
+            details,
+        }))
+    }
+
+    /// Ends a wait without a value.
+    pub fn end_wait(&mut self, wait: OpenWait) -> Result<(), StoreError> {
+        self.count_as_ended(&wait);
+        self.put(StepRow::Open(OpenWait {
+            deadline: None,
+            attempt: 0,
+            ..wait
+        }))
+    }
+
+    fn count_as_ended(&mut self, wait: &OpenWait) {
+        if self.task.awaits(wait) {
             self.totals.missing = self.totals.missing.saturating_sub(1);
             if self.totals.missing == 0 {
-                // Time spent suspended doesn't count as waiting for a worker.
-                self.task.delay(self.now, self.now.wall_ns);
+                self.resume();
             }
         }
-        self.put(wait, &StepRow::Written(step.clone()))?;
-        self.totals.values += 1;
-        self.totals.bytes += step.value.len() as u64;
-        self.add_to_timeline(step.clone());
-        Ok(step)
+    }
+
+    /// Makes the task claimable if it is suspended. Its handler waits again for the values that are still missing.
+    pub fn resume(&mut self) {
+        if self.task.is_suspended() {
+            self.totals.missing = 0;
+            // Time spent suspended doesn't count as waiting for a worker.
+            self.task.delay(self.now, self.now.wall_ns);
+        }
     }
 
     fn add_to_timeline(&mut self, mut step: StepValue) {
         step.value = Bytes::new();
-        if let StepSource::Child { error, .. } = &mut step.source {
-            *error = Name::default();
+        match &mut step.source {
+            StepSource::Pending { .. } => return,
+            StepSource::Child { error, .. } => *error = Name::default(),
+            StepSource::Failure(failure) => failure.message = Name::default(),
+            _ => {}
         }
-        if self.totals.timeline.len() == MAX_TIMELINE_STEPS {
-            self.totals.timeline.remove(0);
+        let timeline = &mut self.totals.timeline;
+        timeline.insert(
+            timeline.partition_point(|other| other.number < step.number),
+            step,
+        );
+        if timeline.len() > MAX_TIMELINE_STEPS {
+            timeline.remove(0);
         }
-        self.totals.timeline.push(step);
     }
 
-    /// Writes the value of a wait whose deadline has passed.
-    pub fn time_out(&mut self, wait: OpenWait) -> Result<StepValue, StoreError> {
-        self.write(
-            wait.name.clone(),
-            Some(wait),
-            StepSource::Timeout,
-            Bytes::new(),
-        )
+    /// Ends a wait or a step's backoff because of its deadline.
+    pub fn time_out(&mut self, wait: OpenWait) -> Result<(), StoreError> {
+        match wait.details.pending {
+            Some(_) => self.end_wait(wait),
+            None => self.write(&wait.name, StepSource::Timeout, Bytes::new()),
+        }
     }
 
-    /// Times out the waits that are due, earliest first. Returns their values, and the other waits.
-    pub fn time_out_due(
-        &mut self,
-        waits: Vec<OpenWait>,
-    ) -> Result<(Vec<StepValue>, Vec<OpenWait>), StoreError> {
+    /// Times out the waits that are due, earliest first. Returns the other waits.
+    pub fn time_out_due(&mut self, waits: Vec<OpenWait>) -> Result<Vec<OpenWait>, StoreError> {
         let (mut due, open): (Vec<_>, _) =
             waits.into_iter().partition(|wait| wait.is_due(self.now));
         due.sort_by_key(|wait| wait.deadline.map(|deadline| deadline.steady_ns));
-        let values = due.into_iter().map(|wait| self.time_out(wait));
-        Ok((values.collect::<Result<_, _>>()?, open))
+        due.into_iter().try_for_each(|wait| self.time_out(wait))?;
+        Ok(open)
     }
 
     /// Delays the task until the earliest deadline of the waits, or indefinitely.
@@ -136,22 +300,56 @@ impl StepEditor {
         });
     }
 
-    /// Gives the task all its attempts again, since it has made progress.
-    pub fn reset_failures(&mut self) {
-        if self.task.extras.failures > 0 && !self.task.is_dead() {
+    /// Gives the task all its attempts again, unless its handler is only cleaning up after a failure.
+    pub fn record_progress(&mut self) {
+        if self.task.extras.failures > 0
+            && !self.task.is_dead()
+            && self.state.caught_attempt != self.task.attempt
+        {
             self.task.extras = self.task.extras.with(|extras| extras.failures = 0);
         }
     }
 
+    /// Records whether the handler handles cancellation.
+    pub fn set_handles_cancel(&mut self, handles_cancel: bool) {
+        self.cancellation.is_handled = handles_cancel || self.cancellation.is_delivered;
+        self.cancellation.is_inherited = false;
+        self.state.reports_caught |= handles_cancel;
+    }
+
+    /// Whether the next operation that allows it reports a cancellation to the handler.
+    pub fn must_deliver_cancel(&self) -> bool {
+        self.cancellation.is_undelivered() && !self.state.is_compensating
+    }
+
+    pub fn deliver_cancel(&mut self, name: &str) -> Result<(), EditError> {
+        self.check_fits(name, 0)?;
+        self.cancellation.is_delivered = true;
+        Ok(self.write(name, StepSource::Canceled, Bytes::new())?)
+    }
+
+    /// Returns the task's new row, and the changes to other rows.
+    pub fn into_parts(mut self) -> (Task, Vec<Change>) {
+        if self.state.next_number == self.totals.values {
+            self.state.next_number = 0;
+        }
+        self.task.extras = self.task.extras.with(|extras| {
+            extras.steps = Some(Box::new(self.totals));
+            extras.step_state = (self.state != StepState::default()).then(|| Box::new(self.state));
+            extras.cancellation = self.cancellation;
+        });
+        (self.task, self.changes)
+    }
+
     /// Returns the task's new row, and all changes.
-    pub fn finish(mut self) -> (Arc<Task>, Vec<Change>) {
-        let totals = Some(Box::new(self.totals));
-        self.task.extras = self.task.extras.with(|extras| extras.steps = totals);
-        let after = Arc::new(self.task);
-        self.changes.push(Change::Amend {
-            before: self.before,
+    pub fn finish(self) -> (Arc<Task>, Vec<Change>) {
+        let before = self.before.clone();
+        let (after, mut changes) = self.into_parts();
+        let after = Arc::new(after);
+        changes.push(Change::Amend {
+            before,
             after: after.clone(),
         });
-        (after, self.changes)
+        (after, changes)
     }
 }

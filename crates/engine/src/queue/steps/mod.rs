@@ -1,5 +1,5 @@
-//! Durable steps: a live task has named values, each of which is written once, by its worker, a signal, a child task or
-//! a timeout.
+//! Durable steps: a live task has named values, each of which is written once, by its worker, a signal, a message, a
+//! child task, a timeout or a cancellation.
 //!
 //! A suspended task is a delayed task whose delay ends at the earliest deadline of its waits, or never. It therefore
 //! holds no lease, is invisible to claims and autoscaling, and keeps its unique key and its place in an ordering key.
@@ -7,9 +7,15 @@
 pub(super) mod children;
 pub(super) mod discard;
 pub(super) mod editor;
+pub(super) mod failures;
+pub(super) mod handover;
+pub mod inbox;
+pub mod published;
+pub mod recovery;
 pub mod rows;
 pub(super) mod save;
 pub(super) mod timeouts;
+pub(super) mod waits;
 
 /// The maximum size of a value.
 pub const MAX_VALUE_BYTES: usize = 256 << 10;

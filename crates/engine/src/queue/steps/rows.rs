@@ -1,16 +1,18 @@
 //! Reads and writes the rows of steps. They are expiring rows that never expire, keyed by the task's `seq` and the name.
 
+use serde::Serialize;
+
 use crate::store::rows::encoding::{decode, encode};
 use crate::store::rows::{ExpiringKey, ExpiringRow, Name, OpenWait, StepRow, StepValue, Task};
 use crate::store::{Change, StoreError, View};
 
-fn row_key(seq: u64, name: &str) -> Name {
+pub(super) fn row_key(seq: u64, name: &str) -> Name {
     ExpiringKey::Step(seq, name).name()
 }
 
 /// Returns the row of one of a live task's names.
 pub(crate) fn get(
-    view: &impl View,
+    view: &(impl View + ?Sized),
     task: &Task,
     name: &str,
 ) -> Result<Option<StepRow>, StoreError> {
@@ -28,24 +30,40 @@ pub(crate) fn scan(
     seq: u64,
     names: u32,
 ) -> Result<Vec<StepRow>, StoreError> {
-    let prefix = row_key(seq, "");
-    let mut after = Name::from(prefix.trim_end_matches(':'));
-    let mut rows = Vec::new();
-    for _ in 0..names {
-        let next = view.next_expiring_row(&after)?;
-        let Some((key, row)) = next.filter(|(key, _)| key.starts_with(&*prefix)) else {
-            return Err(StoreError::corrupt(
-                "steps",
-                format!("task number {seq} lacks a step"),
-            ));
-        };
-        rows.push(decode("a step", &row.value)?);
+    let rows = with_prefix(view, &row_key(seq, ""), names)?;
+    if rows.len() < names as usize {
+        return Err(StoreError::corrupt(
+            "steps",
+            format!("task number {seq} lacks a step"),
+        ));
+    }
+    rows.iter()
+        .map(|row| decode("a step", &row.value))
+        .collect()
+}
+
+/// Returns up to `limit` expiring rows whose keys begin with a prefix.
+pub(super) fn with_prefix(
+    view: &(impl View + ?Sized),
+    prefix: &Name,
+    limit: u32,
+) -> Result<Vec<ExpiringRow>, StoreError> {
+    if limit == 0 {
+        return Ok(Vec::new());
+    }
+    let mut rows = Vec::from_iter(view.expiring_row(prefix)?);
+    let mut after = prefix.clone();
+    while rows.len() < limit as usize
+        && let Some((key, row)) = view.next_expiring_row(&after)?
+        && key.starts_with(&**prefix)
+    {
+        rows.push(row);
         after = key;
     }
     Ok(rows)
 }
 
-/// Returns a live task's values in the order in which they were written, and its open waits, oldest first.
+/// Returns a live task's values and pending steps in the order of writing, and its open waits, oldest first.
 ///
 /// # Errors
 /// If the view can't be read.
@@ -56,9 +74,11 @@ pub fn list(
     let names = task.extras.steps.as_ref().map_or(0, |steps| steps.names);
     let (mut values, mut waits) = (Vec::new(), Vec::new());
     for row in scan(view, task.seq, names)? {
-        match row {
-            StepRow::Written(value) => values.push(value),
-            StepRow::Open(wait) => waits.push(wait),
+        values.extend(row.to_value());
+        if !row.is_ready()
+            && let StepRow::Open(wait) = row
+        {
+            waits.push(wait);
         }
     }
     values.sort_unstable_by_key(|value| value.number);
@@ -79,27 +99,25 @@ pub fn awaited(view: &(impl View + ?Sized), task: &Task) -> Result<Vec<OpenWait>
     Ok(waits)
 }
 
-fn to_stored(seq: u64, row: &StepRow) -> Result<(Name, ExpiringRow), StoreError> {
-    let stored = ExpiringRow {
+fn to_stored(value: &impl Serialize) -> Result<ExpiringRow, StoreError> {
+    Ok(ExpiringRow {
         request_digest: 0,
         expires_ns: i64::MAX,
-        value: encode(row)?.into(),
+        value: encode(value)?.into(),
         payloads: Vec::new(),
-    };
-    Ok((row_key(seq, row.name()), stored))
+    })
 }
 
-/// The change that adds a row under an unused name.
-pub(crate) fn insert(seq: u64, row: &StepRow) -> Result<Change, StoreError> {
-    let (key, stored) = to_stored(seq, row)?;
-    Ok(Change::insert_expiring(key, stored))
+/// The change that adds a row under an unused key.
+pub(super) fn insert(key: Name, value: &impl Serialize) -> Result<Change, StoreError> {
+    Ok(Change::insert_expiring(key, to_stored(value)?))
 }
 
 /// The change that removes a row, which must be given as it was read.
-pub(crate) fn remove(seq: u64, row: &StepRow) -> Result<Change, StoreError> {
-    let (key, stored) = to_stored(seq, row)?;
+pub(super) fn remove(key: &Name, value: &impl Serialize) -> Result<Change, StoreError> {
+    let stored = to_stored(value)?;
     Ok(Change::Forget {
-        expiry: stored.expiry(&key),
-        footprint: stored.footprint(&key),
+        expiry: stored.expiry(key),
+        footprint: stored.footprint(key),
     })
 }

@@ -1,104 +1,189 @@
-//! Save step and signal: a worker or another client writes a named value.
+//! Begin step, save step and signal: a worker or another client writes a named value.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-
-use super::editor::StepEditor;
-use super::rows;
-use crate::now::Now;
-use crate::proto::durable::{SaveStep, Signal};
-use crate::queue::base::lookup::{Lookup, find_target, load_indexed};
-use crate::queue::base::step::{Step, reject};
+use super::editor::{EditError, StepEditor};
+use super::{failures, published};
+use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
+use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
+use crate::queue::base::step::Step;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{Name, StepRow, StepSource, Task};
+use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, ValueDetails};
 use crate::store::{StoreError, View};
 
-/// The lease may have expired: work that was paid for is kept until another attempt has begun.
-pub(crate) fn save(view: &impl View, now: Now, save: SaveStep) -> Result<Step, StoreError> {
-    let task = match live_task(find_target(view, save.target.as_ref())?) {
-        Ok(task) => task,
-        Err(outcome) => return Ok((*outcome, Vec::new())),
-    };
-    let discarded = task
-        .extras
-        .steps
-        .as_ref()
-        .map(|steps| steps.discarded_attempt);
-    if discarded == Some(task.attempt) {
-        return Ok(reject(Rejection::lease_ended(&task)));
-    }
-    write_once(
-        view,
-        now,
-        task,
-        save.name.into(),
-        StepSource::Worker,
-        save.value,
-    )
-}
-
-pub(crate) fn signal(view: &impl View, now: Now, signal: Signal) -> Result<Step, StoreError> {
-    let found = match signal.unique_key.as_str() {
-        "" => find_target(view, signal.target.as_ref())?,
-        key => match view.unique_key_holder(&signal.queue, key)? {
-            Some(uuid) => Lookup::Live(load_indexed(view, "unique keys", uuid)?),
-            None => Lookup::Nothing,
-        },
-    };
-    let source = StepSource::Signal {
-        caller: signal.caller.into(),
-    };
-    match live_task(found) {
-        Ok(task) => write_once(view, now, task, signal.name.into(), source, signal.value),
-        Err(outcome) => Ok((*outcome, Vec::new())),
-    }
-}
-
-fn live_task(found: Lookup) -> Result<Arc<Task>, Box<Outcome>> {
-    Err(Box::new(match found {
-        Lookup::Live(task) => return Ok(task),
-        Lookup::Nothing => Outcome::Step {
-            step: None,
-            is_accepted: false,
-        },
-        Lookup::Refused(rejection) => Outcome::Refused(rejection),
-    }))
-}
-
-fn write_once(
+/// Edits a name of a command's target, and responds with its value. `edit` returns whether it accepted the command.
+fn edit_name(
     view: &impl View,
-    now: Now,
-    task: Arc<Task>,
-    name: Name,
-    source: StepSource,
-    value: Bytes,
+    found: Lookup,
+    name: &str,
+    edit: impl FnOnce(&mut StepEditor) -> Result<bool, EditError>,
 ) -> Result<Step, StoreError> {
-    let outcome = |step, is_accepted| Outcome::Step {
-        step: Some(Box::new(step)),
-        is_accepted,
+    let plan = || {
+        let Some(mut editor) = StepEditor::of_target(view, found)? else {
+            return Ok((
+                Outcome::Step {
+                    step: None,
+                    is_accepted: false,
+                },
+                Vec::new(),
+            ));
+        };
+        let is_accepted = edit(&mut editor)?;
+        let step = editor.get_value(name)?.map(Box::new);
+        let changes = match is_accepted || !editor.changes.is_empty() {
+            true => editor.finish().1,
+            false => Vec::new(),
+        };
+        Ok((Outcome::Step { step, is_accepted }, changes))
     };
-    let row = rows::get(view, &task, &name)?;
-    let mut editor = StepEditor::new(now, task);
-    let is_worker = source == StepSource::Worker;
-    let wait = match row {
-        Some(StepRow::Written(step)) => return Ok((outcome(step, false), Vec::new())),
-        // No timer runs for a wait on which the task isn't suspended.
-        Some(StepRow::Open(wait)) if wait.is_due(now) => {
-            return Ok((outcome(editor.time_out(wait)?, false), editor.finish().1));
+    plan().or_else(EditError::into_step)
+}
+
+/// Returns a name's row after applying its deadline, since no timer runs for a wait on which the task isn't suspended.
+fn current_row(editor: &mut StepEditor, name: &str) -> Result<Option<StepRow>, StoreError> {
+    let wait = editor
+        .get_open(name)?
+        .filter(|wait| wait.details.topic.is_empty());
+    editor.time_out_due(wait.into_iter().collect())?;
+    editor.get(name)
+}
+
+pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreError> {
+    let found = find_target(view, begin.target.as_ref())?;
+    edit_name(view, found, &begin.name, |editor| {
+        if !editor.task.is_in_flight() {
+            return Err(Rejection::lease_ended(&editor.task).into());
         }
-        Some(StepRow::Open(wait)) if !is_worker && (wait.is_sleep || wait.child.is_some()) => {
-            return Ok(reject(Rejection::AcceptsNoSignal { name }));
+        failures::record_caught(editor, &begin.caught)?;
+        if begin.on_cancel() != OnCancel::Stop {
+            editor.set_handles_cancel(true);
         }
-        Some(StepRow::Open(wait)) => Some(wait),
-        None => None,
+
+        let (is_running, is_backing_off) = match current_row(editor, &begin.name)? {
+            Some(StepRow::Written(_)) => return Ok(true),
+            Some(StepRow::Open(wait)) => wait.details.pending.map_or((false, false), |step| {
+                (step.is_running, wait.deadline.is_some())
+            }),
+            None => (false, false),
+        };
+        // A step that was cut off may have had its effect, which the handler can only undo if it gets the value.
+        if begin.on_cancel() == OnCancel::Raise && editor.must_deliver_cancel() && !is_running {
+            editor.deliver_cancel(&begin.name)?;
+        } else if !is_backing_off {
+            failures::put_pending(editor, &begin.name, None, None)?;
+        }
+        Ok(true)
+    })
+}
+
+/// The lease may have expired: work that was paid for is kept until another attempt has begun.
+pub(crate) fn save(view: &impl View, save: &SaveStep) -> Result<Step, StoreError> {
+    let found = find_target(view, save.target.as_ref())?;
+    edit_name(view, found, &save.name, |editor| {
+        if editor.task.extras.steps.is_some()
+            && editor.totals.discarded_attempt == editor.task.attempt
+        {
+            return Err(Rejection::lease_ended(&editor.task).into());
+        }
+        match (current_row(editor, &save.name)?, &save.failure) {
+            (Some(StepRow::Written(step)), failure)
+                if failure.is_some() || !may_overwrite(&step) =>
+            {
+                return Ok(false);
+            }
+            (_, Some(failure)) => failures::record_with_policy(editor, save, failure)?,
+            (_, None) => {
+                save_value(editor, save)?;
+                published::save_reply(view, editor, save)?;
+            }
+        }
+        Ok(true)
+    })
+}
+
+/// A handler can retry a step without a policy in a loop of its own.
+fn may_overwrite(step: &StepValue) -> bool {
+    matches!(&step.source, StepSource::Failure(failure) if !failure.has_policy)
+}
+
+fn save_value(editor: &mut StepEditor, save: &SaveStep) -> Result<(), EditError> {
+    editor.check_fits(&save.name, save.value.len())?;
+    if !save.is_marker && !save.has_diverged {
+        editor.record_progress();
+    }
+    editor.state.reports_caught |= save.is_marker;
+    if let Some(retention) = save.retention.filter(|_| save.is_published) {
+        editor.state.retention = Some((retention.kept_ns, retention.most_bytes));
+    }
+
+    let details = ValueDetails {
+        is_marker: save.is_marker,
+        is_published: save.is_published,
+        ..ValueDetails::default()
     };
-    if let Err(rejection) = editor.check_capacity(wait.is_none().into(), value.len()) {
-        return Ok(reject(rejection));
+    Ok(editor.write_with(&save.name, StepSource::Worker, save.value.clone(), details)?)
+}
+
+/// Looks up the task that holds a unique key or, without a key, the target.
+pub(crate) fn find_recipient(
+    view: &impl View,
+    target: Option<&Target>,
+    queue: &str,
+    key: &str,
+) -> Result<Lookup, StoreError> {
+    match key {
+        "" => find_target(view, target),
+        key => Ok(find_by_key(view, queue, key)?.map_or(Lookup::Nothing, Lookup::Live)),
     }
-    if is_worker {
-        editor.reset_failures();
+}
+
+pub(crate) fn signal(view: &impl View, signal: &Signal) -> Result<Step, StoreError> {
+    let found = find_recipient(
+        view,
+        signal.target.as_ref(),
+        &signal.queue,
+        &signal.unique_key,
+    )?;
+    let name = signal.name.as_str();
+    edit_name(view, found, name, |editor| {
+        let row = current_row(editor, name)?;
+        let is_ready = row.as_ref().is_some_and(StepRow::is_ready);
+        match row {
+            Some(StepRow::Written(_)) => return Ok(false),
+            Some(StepRow::Open(wait)) if signal.ends_wait && !is_ready => {
+                editor.time_out(wait)?;
+                return Ok(true);
+            }
+            _ if signal.ends_wait => {
+                return Err(wrong_wait(name, "is not an open wait of this task").into());
+            }
+            Some(StepRow::Open(wait)) => check_accepts_signal(wait)?,
+            None => {}
+        }
+
+        editor.check_fits(name, signal.value.len())?;
+        let caller = signal.caller.as_str().into();
+        editor.write(name, StepSource::Signal { caller }, signal.value.clone())?;
+        Ok(true)
+    })
+}
+
+fn check_accepts_signal(wait: OpenWait) -> Result<(), Rejection> {
+    if wait.is_sleep || wait.child.is_some() {
+        Err(Rejection::AcceptsNoSignal { name: wait.name })
+    } else if wait.details.pending.is_some() {
+        Err(wrong_wait(&wait.name, "is a step, and accepts no signal"))
+    } else if !wait.details.topic.is_empty() {
+        Err(wrong_wait(
+            &wait.name,
+            "waits for a message, and accepts no signal",
+        ))
+    } else {
+        Ok(())
     }
-    let step = editor.write(name, wait, source, value)?;
-    Ok((outcome(step, true), editor.finish().1))
+}
+
+fn wrong_wait(name: &str, reason: &str) -> Rejection {
+    Rejection::WrongWait {
+        name: name.into(),
+        reason: reason.into(),
+    }
 }

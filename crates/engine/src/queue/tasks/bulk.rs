@@ -12,11 +12,13 @@ use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
 use crate::queue::base::{filter, interned_names, queue_scope};
 use crate::queue::maintenance::delayed;
-use crate::queue::rules::archive::to_archived;
+use crate::queue::rules::cancellation::{self, CancelOptions};
+use crate::queue::rules::requeue::to_requeued;
 use crate::queue::rules::{declined, transition, unique_keys};
-use crate::queue::steps::discard;
+use crate::queue::steps::children::ChildOperation;
+use crate::queue::steps::recovery;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{CachedHash, Direction, Name, Task, TaskCondition, TransitionKind};
+use crate::store::rows::{CachedHash, Direction, Name, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -26,7 +28,12 @@ const FROM_STEP_LIMIT: usize = 16;
 /// Scans up to `limit` tasks and changes those that match.
 ///
 /// Tasks submitted after the first step are excluded, so the operation terminates even while new tasks keep arriving.
-pub(crate) fn step(view: &impl View, now: Now, bulk: durable::Bulk) -> Result<Step, StoreError> {
+pub(crate) fn step(
+    view: &impl View,
+    now: Now,
+    bulk: durable::Bulk,
+    operations: &mut Vec<ChildOperation>,
+) -> Result<Step, StoreError> {
     let Some(act) = &bulk.act else {
         return Ok(reject(Rejection::Malformed {
             reason: "it specifies no operation",
@@ -46,6 +53,7 @@ pub(crate) fn step(view: &impl View, now: Now, bulk: durable::Bulk) -> Result<St
         matched: bulk.already_matched,
         changes: Vec::new(),
         notes: Vec::new(),
+        operations: Vec::new(),
         taken_keys: Vec::new(),
         budget: PayloadBudget::for_step(view),
         most: match bulk.max_tasks {
@@ -88,6 +96,7 @@ pub(crate) fn step(view: &impl View, now: Now, bulk: durable::Bulk) -> Result<St
         after,
     };
     found.changes.extend(found.notes);
+    *operations = found.operations;
     Ok((outcome, found.changes))
 }
 
@@ -96,6 +105,7 @@ struct Matches {
     changes: Vec<Change>,
     /// Changes that don't count as a changed task: deleted steps, and notes on why a task was skipped.
     notes: Vec<Change>,
+    operations: Vec<ChildOperation>,
     /// The unique keys that dead tasks have reclaimed, as queue, key and task.
     taken_keys: Vec<(Name, Name, Uuid)>,
     most: u64,
@@ -171,13 +181,18 @@ fn plan_change(
     before: &Arc<Task>,
     found: &mut Matches,
 ) -> Result<Result<Option<Change>, Uuid>, StoreError> {
+    if before.is_dead() || from_step(act).is_some() {
+        found.budget.charge_steps(before);
+    }
     let after = match act {
-        Act::Cancel(_) => Some(to_archived(
-            now,
-            before,
-            TransitionKind::Canceled,
-            interned_names::canceled(),
-        )),
+        Act::Cancel(cancel) => {
+            let options = CancelOptions {
+                force: cancel.force,
+                operator: &bulk.operator,
+                reason: "",
+            };
+            return Ok(Ok(cancellation::cancel(view, before.clone(), options)));
+        }
         Act::Requeue(requeue) => to_requeued(view, now, requeue, before),
         Act::Change(change) => {
             let written = change.payload.as_ref().map_or(0, bytes::Bytes::len);
@@ -186,30 +201,26 @@ fn plan_change(
             Some(declined::reset_if_corrected(before, after, now))
         }
     };
-    let Some(mut after) = after else {
+    let Some(after) = after else {
         return Ok(Ok(None));
     };
-    let deleted_steps = match from_step(act) {
-        Some(name) => discard::delete_from(view, &mut after, name)?,
-        None => Some(Vec::new()),
+    let dropped = from_step(act).map(|name| recovery::dropped_from(view, before, name));
+    let dropped = match dropped.transpose()? {
+        Some(None) => return Ok(Ok(None)),
+        dropped => dropped.flatten(),
     };
-    let Some(deleted_steps) = deleted_steps else {
-        return Ok(Ok(None));
+    let mut after = match unique_keys::reclaim_key(view, after, &mut found.taken_keys)? {
+        Ok(after) => after,
+        Err(holder) => return Ok(Err(holder)),
     };
-    let after = match act {
-        Act::Cancel(_) => after,
-        _ => match unique_keys::reclaim_key(view, after, &mut found.taken_keys)? {
-            Ok(after) => after,
-            Err(holder) => return Ok(Err(holder)),
-        },
-    };
-    found.notes.extend(deleted_steps);
+    if let Some(dropped) = dropped {
+        let deleted;
+        (after, deleted) = dropped.apply(view, after, &mut found.operations)?;
+        found.notes.extend(deleted);
+    }
     let after = transition::with_operator(view, after, &bulk.operator);
     let (before, after) = (before.clone(), Arc::new(after));
-    Ok(Ok(Some(match act {
-        Act::Cancel(_) => Change::Cancel { before, after },
-        Act::Requeue(_) | Act::Change(_) => Change::Amend { before, after },
-    })))
+    Ok(Ok(Some(Change::Amend { before, after })))
 }
 
 /// Records in a task's last error that it stays dead because another task holds its unique key. Returns `None` if that
@@ -226,71 +237,6 @@ fn annotate_key_conflict(before: &Arc<Task>, holder: Uuid) -> Option<Change> {
     Some(amend(before.clone(), |extras| {
         extras.last_error = why.into();
     }))
-}
-
-/// The requeued row: claimable now, without a lease, and with no failures.
-///
-/// `attempt` isn't reset, since it is the fencing token.
-fn to_requeued(
-    view: &impl View,
-    now: Now,
-    requeue: &durable::Requeue,
-    before: &Task,
-) -> Option<Task> {
-    if let TaskCondition::HeldBack | TaskCondition::Behind = before.condition() {
-        // The task becomes claimable only when the tasks that it waits for have ended.
-        return None;
-    }
-    let state = |name: &str| {
-        let known = [&before.current_state, &before.auto_target_state];
-        interned_names::state(view.counts(), &before.queue, &known, name)
-    };
-    let (current_state, auto_target_state) = match requeue.new_state.as_str() {
-        "" if !requeue.from_step.is_empty() && !before.is_dead() && !before.is_in_flight() => (
-            before.current_state.clone(),
-            before.auto_target_state.clone(),
-        ),
-        "" => states_before_claim(before)?,
-        new_state => (state(new_state), state(&requeue.auto_target_state)),
-    };
-    Some(Task {
-        current_state,
-        auto_target_state,
-        timeout_s: 0,
-        update_time_ns: now.wall_ns,
-        timed_from: now,
-        claimed_ns: 0,
-        is_delayed: false,
-        not_before_ns: match before.is_delayed {
-            true => 0,
-            false => before.not_before_ns,
-        },
-        queue: before.queue.clone(),
-        history: transition::append(before, TransitionKind::Requeued, now.wall_ns),
-        extras: before.extras.with(|extras| extras.failures = 0),
-        payload: before.payload.clone(),
-        worker: before.worker.clone(),
-        known_hash: CachedHash::default(),
-        ..*before
-    })
-}
-
-/// Returns the state and auto target state that a dead or in-flight task had when it was claimed, or `None` if there is
-/// no state to return to.
-fn states_before_claim(before: &Task) -> Option<(Name, Name)> {
-    let dead = interned_names::dead();
-    let back = before.auto_target_state.clone();
-    if before.current_state != dead {
-        let is_held = before.is_in_flight();
-        return is_held.then(|| (back, before.current_state.clone()));
-    }
-    // A task that was claimed from `dead` for inspection was in the state `back` meanwhile, but didn't die there.
-    let mut left = before.history.newest_first().map(|one| &one.from);
-    let died_in = match left.find(|from| **from != dead && **from != back) {
-        Some(died_in) => died_in.clone(),
-        None => Name::from(format!("{back}-working")),
-    };
-    (back != dead).then_some((back, died_in))
 }
 
 fn to_updated(view: &impl View, now: Now, change: &durable::Change, before: &Task) -> Task {

@@ -12,6 +12,7 @@ use crate::queue::base::{interned_names, lookup};
 use crate::queue::limits::consumption;
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::transition;
+use crate::queue::steps::handover;
 use crate::queue::workflows::results;
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{Task, TransitionKind};
@@ -41,29 +42,25 @@ pub(crate) fn decide(
         Lookup::Nothing => return Ok(Ok((previous_completion(view, &complete)?, Vec::new()))),
         Lookup::Refused(refusal) => return Ok(Err(refusal)),
     };
+    if before.extras.cancellation.is_delivered {
+        let after = Arc::new(archive(view, now, &before, &mut complete, None)?.0);
+        let completion = Completion {
+            task: Some(TaskRow::Archived(after.clone())),
+            next_task: None,
+        };
+        return Ok(Ok((completion, vec![Change::Cancel { before, after }])));
+    }
     let kept = results::save(view, now, &before, &complete)?;
     let PlannedSuccessors {
         last: next,
         is_new,
+        heir,
         mut changes,
     } = match plan_successors(view, now, &mut complete, &before)? {
         Ok(submits) => submits,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let mut after = to_archived(
-        now,
-        &before,
-        TransitionKind::Completed,
-        interned_names::completed(),
-    );
-    if view.has(version::LIMITS) {
-        after.extras =
-            consumption::with_used_costs(&after.extras, std::mem::take(&mut complete.used));
-    }
-    let is_told = !complete.unless_held || !before.is_in_flight();
-    if is_told && view.has(version::COMPLETION_OPERATORS) {
-        after = transition::with_operator(view, after, &complete.operator);
-    }
+    let (mut after, handover) = archive(view, now, &before, &mut complete, heir)?;
     if let Some(next) = &next {
         after.extras = after
             .extras
@@ -89,8 +86,37 @@ pub(crate) fn decide(
     };
     changes.insert(first, completed);
     changes.extend(kept);
+    changes.extend(handover);
     let task = Some(task);
     Ok(Ok((Completion { task, next_task }, changes)))
+}
+
+/// Returns the archived row, and the changes that pass its unread messages and signals to `heir`.
+fn archive(
+    view: &impl View,
+    now: Now,
+    before: &Task,
+    complete: &mut Complete,
+    heir: Option<Arc<Task>>,
+) -> Result<(Task, Vec<Change>), StoreError> {
+    let (kind, state) = match before.extras.cancellation.is_delivered {
+        true => (TransitionKind::Canceled, interned_names::canceled()),
+        false => (TransitionKind::Completed, interned_names::completed()),
+    };
+    let mut after = to_archived(now, before, kind, state);
+    if view.has(version::LIMITS) {
+        after.extras =
+            consumption::with_used_costs(&after.extras, std::mem::take(&mut complete.used));
+    }
+    let is_told = !complete.unless_held || !before.is_in_flight();
+    if is_told && view.has(version::COMPLETION_OPERATORS) {
+        after = transition::with_operator(view, after, &complete.operator);
+    }
+    let changes = match after.extras.steps.is_some() && view.has(version::STEP_RECOVERY) {
+        true => handover::pass_on(view, &mut after, complete.read_signals.as_ref(), heir)?,
+        false => Vec::new(),
+    };
+    Ok((after, changes))
 }
 
 /// The tasks that a completion submits.
@@ -100,6 +126,8 @@ struct PlannedSuccessors {
     last: Option<TaskRow>,
     /// Whether the last task is newly created.
     is_new: bool,
+    /// The task that continues under the unique key.
+    heir: Option<Arc<Task>>,
     /// The changes that submit all of them.
     changes: Vec<Change>,
 }
@@ -119,16 +147,25 @@ fn plan_successors(
         submits.clear();
     }
     submits.extend(complete.next_task.take());
-    if submits.is_empty() {
+    submits.retain(|next| !handover::escapes_cancellation(ending, next));
+    let resubmission = match submits.iter().any(|next| handover::continues(ending, next)) {
+        true => None,
+        false => handover::resubmission(view, ending)?,
+    };
+    if submits.is_empty() && resubmission.is_none() {
         return Ok(Ok(PlannedSuccessors::default()));
     }
     let again = (submits.len() > 1).then(|| submits.clone());
     let mut planned = SubmitPlanner::new(view);
-    let (mut last, mut is_new) = (None, false);
+    let (mut last, mut is_new, mut heir) = (None, false, None);
     for submit in submits {
         let next_seq = planned.header().next_seq;
+        let continues = handover::continues(ending, &submit);
         match planned.add(now, submit, Some(ending))? {
-            Ok(task) => last = Some(task),
+            Ok(task) => {
+                heir = heir.or(continues.then_some(task.uuid));
+                last = Some(task);
+            }
             Err(full @ Rejection::QueueFull { .. }) => {
                 let never = check_fits_empty_queues(view, now, again.unwrap_or_default(), ending)?;
                 return Ok(Err(never.unwrap_or(full)));
@@ -137,10 +174,21 @@ fn plan_successors(
         }
         is_new = planned.header().next_seq > next_seq;
     }
+    if let Some(submit) = resubmission {
+        // The messages have been accepted already.
+        planned.has_room = true;
+        heir = planned
+            .add(now, submit, Some(ending))?
+            .ok()
+            .map(|task| task.uuid);
+    }
+    let heir = heir.filter(|heir| *heir != ending.uuid);
+    let heir = heir.map(|heir| planned.live(heir)).transpose()?.flatten();
     let changes = planned.into_changes();
     Ok(Ok(PlannedSuccessors {
         last,
         is_new,
+        heir,
         changes,
     }))
 }
@@ -163,7 +211,12 @@ fn check_fits_empty_queues(
 
 /// The earlier result if this is a retry of the completion, otherwise an empty one.
 fn previous_completion(view: &impl View, complete: &Complete) -> Result<Completion, StoreError> {
-    let ended = find_already_ended(view, complete.target.as_ref(), &interned_names::completed())?;
+    let ended_as = |state| find_already_ended(view, complete.target.as_ref(), &state);
+    let ended = match ended_as(interned_names::completed())? {
+        None => ended_as(interned_names::canceled())?
+            .filter(|task| task.extras.cancellation.is_delivered),
+        completed => completed,
+    };
     let next = ended.as_ref().and_then(|task| task.extras.next_task);
     let next_task = match next {
         Some(next) => lookup::find_by_uuid(view, next)?,

@@ -46,7 +46,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
     Ok((outcome, vec![Change::Replace { before, after }]))
 }
 
-fn to_progress(said: durable::Progress) -> Progress {
+pub(super) fn to_progress(said: durable::Progress) -> Progress {
     Progress {
         done: said.done,
         total: said.total,

@@ -9,6 +9,7 @@ use crate::queue::base::step::{Step, reject};
 use crate::queue::limits::{consumption, pause_limit};
 use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error, zero_usage};
 use crate::queue::rules::transition;
+use crate::queue::steps::failures;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{ErrorDetails, Task, TransitionKind};
@@ -60,6 +61,8 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         let limits = &fail.pause_limits;
         changes = pause_limit::pause_for_task(view, now, &before, limits, pause_s, &fail.message)?;
     }
+    let (after, steps) = failures::record_uncaught(view, after, &fail.failed_step)?;
+    changes.extend(steps);
     let after = Arc::new(transition::with_operator(view, after, &fail.operator));
     let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
     // Recorded after the pauses, because ending the attempt charges the same limits.
@@ -67,15 +70,13 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     Ok((outcome, changes))
 }
 
-/// The task's own policy, completed by the worker's fallbacks.
 fn retry_policy(view: &impl View, task: &Task, fail: &Fail) -> RetryPolicy {
-    let mut policy = RetryPolicy::of(task);
-    // A backoff without a maximum means unlimited attempts, also in tasks that were stored before version 6.
-    if view.has(version::RETRY_FALLBACKS) && policy.backoff.is_none() {
-        policy.backoff = fail.fallback_backoff.map(Into::into);
-        if policy.max_attempts == 0 && !task.extras.has_unlimited_attempts {
-            policy.max_attempts = fail.fallback_max_attempts;
-        }
+    match view.has(version::RETRY_FALLBACKS) {
+        true => RetryPolicy::with_fallback(
+            task,
+            fail.fallback_backoff.map(Into::into),
+            fail.fallback_max_attempts,
+        ),
+        false => RetryPolicy::of(task),
     }
-    policy
 }

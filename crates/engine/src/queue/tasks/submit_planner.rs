@@ -44,7 +44,7 @@ pub(crate) struct SubmitPlanner<'a, V> {
     /// Maps a submit's uuid to the existing task that was returned instead of a new one. A join waits for that task.
     answered: BTreeMap<Bytes, Bytes>,
     /// Whether all queues are treated as empty.
-    has_room: bool,
+    pub(crate) has_room: bool,
     changes: Vec<Change>,
 }
 

@@ -2,287 +2,209 @@
 
 use std::collections::BTreeSet;
 
-use super::submit_planner::SubmitPlanner;
-use crate::now::Now;
-use crate::proto::durable::{Submit, Suspend, Wait};
-use crate::queue::base::lookup::{Lookup, find_target};
+use super::{extend, open_waits};
+use crate::proto::durable::{Suspend, Wait};
+use crate::queue::base::lookup::find_target;
 use crate::queue::base::payloads;
-use crate::queue::base::step::{Step, reject};
-use crate::queue::limits::consumption;
+use crate::queue::base::step::Step;
+use crate::queue::limits::{consumption, paid_costs};
 use crate::queue::rules::release::{Retry, to_released};
-use crate::queue::steps::editor::StepEditor;
-use crate::queue::steps::{children, rows};
+use crate::queue::steps::children::{ChildOperation, ChildOperationKind};
+use crate::queue::steps::editor::{EditError, StepEditor};
+use crate::queue::steps::failures;
+use crate::queue::steps::waits::{Condition, deadline_of};
 use crate::queue::{Outcome, Rejection, TaskRow};
-use crate::store::rows::{
-    ChildTask, OpenWait, ParentLink, StepRow, StepSource, StepValue, Task, TransitionKind,
-    group_key,
-};
+use crate::store::rows::{OpenWait, StepRow, StepValue, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 
-const NS_PER_S: i64 = 1_000_000_000;
-/// The metadata keys that describe a single task, which its children therefore don't inherit.
-const OWN_METADATA: [&str; 5] = [
-    "function",
-    "traceparent",
-    "tracestate",
-    "corndogs.schedule",
-    "corndogs.tick",
-];
-/// The API's limits on metadata, which also hold after inheritance.
-const MAX_METADATA: (usize, usize) = (64, 16 << 10);
-/// The maximum number of waits that share one child through its unique key.
-const MAX_PARENTS: usize = 1000;
 /// The size of the steps in an outcome, which must fit into a response of the worker stream.
 const MAX_OUTCOME_BYTES: usize = 512 << 10;
 
-type Planned<T> = Result<Result<T, Rejection>, StoreError>;
+pub(crate) fn step(
+    view: &impl View,
+    suspend: &Suspend,
+    operations: &mut Vec<ChildOperation>,
+) -> Result<Step, StoreError> {
+    plan(view, suspend, operations).or_else(EditError::into_step)
+}
 
-pub(crate) fn step(view: &impl View, now: Now, suspend: Suspend) -> Result<Step, StoreError> {
-    let before = match find_target(view, suspend.target.as_ref())? {
-        Lookup::Live(task) => task,
-        Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
-        Lookup::Refused(rejection) => return Ok(reject(rejection)),
+fn plan(
+    view: &impl View,
+    suspend: &Suspend,
+    operations: &mut Vec<ChildOperation>,
+) -> Result<Step, EditError> {
+    let found = find_target(view, suspend.target.as_ref())?;
+    let Some(mut editor) = StepEditor::of_target(view, found)? else {
+        return Ok((Outcome::Task(None), Vec::new()));
     };
     let names: BTreeSet<_> = suspend.waits.iter().map(|wait| &wait.name).collect();
     if names.is_empty() || names.len() < suspend.waits.len() {
         let reason = "it has no waits, or two with the same name";
-        return Ok(reject(Rejection::Malformed { reason }));
+        return Err(Rejection::Malformed { reason }.into());
     }
-    let (mut values, mut open, mut new) = (Vec::new(), Vec::new(), Vec::new());
-    for wait in suspend.waits {
-        match rows::get(view, &before, &wait.name)? {
-            Some(StepRow::Written(value)) => values.push(value),
-            Some(StepRow::Open(wait)) => open.push(wait),
-            None => new.push(wait),
-        }
+    if editor.task.last_attempt_suspended() {
+        let values = values_of(&mut editor, &suspend.waits)?;
+        return Ok((outcome(&editor.task, values), Vec::new()));
     }
-    if before.last_attempt_suspended() {
-        return Ok((outcome(&before, values), Vec::new()));
+    if !editor.task.is_in_flight() {
+        return Err(Rejection::lease_ended(&editor.task).into());
     }
-    if !before.is_in_flight() {
-        return Ok(reject(Rejection::lease_ended(&before)));
-    }
-    let mut editor = StepEditor::new(now, before.clone());
-    let (timed_out, open) = editor.time_out_due(open)?;
-    values.extend(timed_out);
-    let missing = match suspend.wait_for_all {
-        true => open.len() + new.len(),
-        false => values.is_empty().into(),
+
+    let condition = Condition {
+        waits: &suspend.waits,
+        needs_all: suspend.wait_for_all || suspend.keeps_lease,
     };
+    let canceled_children = resolve(&mut editor, suspend, &condition)?;
     let mut submits = Vec::new();
-    if missing > 0 {
-        if let Err(rejection) = editor.check_capacity(new.len(), 0) {
-            return Ok(reject(rejection));
-        }
-        let opened;
-        (opened, submits) = match open_waits(view, now, &editor, new)? {
-            Ok(planned) => planned,
-            Err(rejection) => return Ok(reject(rejection)),
-        };
-        editor.totals.missing = missing as u32;
-        editor.task.extras = consumption::with_used_costs(&editor.task.extras, suspend.used);
-        release(view, now, &mut editor, open, opened)?;
+    if !canceled_children.is_empty() {
+        let kind = ChildOperationKind::Cancel;
+        operations.extend(
+            canceled_children
+                .iter()
+                .filter_map(|wait| operation(&editor, wait, kind)),
+        );
+        release(view, &mut editor, suspend, canceled_children, true)?;
+    } else if !condition.holds(&mut editor)? {
+        submits = wait(view, &mut editor, suspend, &condition, operations)?;
     }
+
+    let values = values_of(&mut editor, &suspend.waits)?;
     let (after, mut changes) = editor.finish();
     changes.extend(submits);
     Ok((outcome(&after, values), changes))
 }
 
-/// Ends the lease, and suspends the task on its earlier and new waits.
+/// Writes the values that are available now. Returns the waits whose children a cancellation must stop first.
+fn resolve(
+    editor: &mut StepEditor,
+    suspend: &Suspend,
+    condition: &Condition,
+) -> Result<Vec<OpenWait>, EditError> {
+    if editor.has_recovery() {
+        failures::record_caught(editor, &suspend.caught)?;
+        condition.register(editor)?;
+        editor.state.reports_caught |= suspend.keeps_lease;
+        if editor.state.is_compensating && !suspend.keeps_lease {
+            editor.state.is_compensating = !condition.ends_compensation(editor)?;
+        }
+        if let Some(progress) = suspend.progress.clone().map(extend::to_progress) {
+            editor.task.extras = editor
+                .task
+                .extras
+                .with(|extras| extras.progress = Some(progress));
+        }
+    }
+
+    if editor.cancellation.is_requested {
+        condition.report_canceled_children(editor)?;
+    }
+    if editor.must_deliver_cancel() {
+        condition.time_out(editor)?;
+        let children = condition.deliver_cancel(editor, suspend.keeps_lease)?;
+        if !children.is_empty() {
+            return Ok(children);
+        }
+    }
+    if !suspend.keeps_lease {
+        condition.receive(editor)?;
+    }
+    condition.time_out(editor)?;
+    Ok(Vec::new())
+}
+
+/// Opens the new waits, and suspends the task if it still needs values. Returns the changes that submit its children.
+fn wait(
+    view: &impl View,
+    editor: &mut StepEditor,
+    suspend: &Suspend,
+    condition: &Condition,
+    operations: &mut Vec<ChildOperation>,
+) -> Result<Vec<Change>, EditError> {
+    let unresolved = condition.unresolved(editor)?.into_iter();
+    let new: Vec<_> = unresolved
+        .filter_map(|(wait, open)| open.is_none().then_some(wait))
+        .collect();
+    let submits = open_waits::open(view, editor, &new)?;
+    condition.time_out(editor)?;
+
+    let suspends = !suspend.keeps_lease && !condition.holds(editor)?;
+    let mut awaited = Vec::new();
+    for (wait, open) in condition.unresolved(editor)? {
+        let Some(mut open) = open else { continue };
+        if open.details.cancels_child && open.child.is_some_and(|child| child.is_owned) {
+            operations.extend(operation(editor, &open, ChildOperationKind::Cancel));
+        }
+        if open.details.retries_child && suspends {
+            operations.extend(operation(editor, &open, ChildOperationKind::Requeue));
+        }
+        if open.details.is_reopened {
+            open.deadline = deadline_of(editor, wait);
+        }
+        awaited.push(open);
+    }
+    if suspends {
+        release(view, editor, suspend, awaited, suspend.wait_for_all)?;
+    }
+    Ok(submits)
+}
+
+fn operation(
+    editor: &StepEditor,
+    wait: &OpenWait,
+    kind: ChildOperationKind,
+) -> Option<ChildOperation> {
+    Some(ChildOperation {
+        child: wait.child?.uuid,
+        parent_seq: editor.task.seq,
+        kind,
+    })
+}
+
+/// Ends the lease, and suspends the task on these waits.
 fn release(
     view: &impl View,
-    now: Now,
     editor: &mut StepEditor,
-    earlier: Vec<OpenWait>,
-    new: Vec<OpenWait>,
+    suspend: &Suspend,
+    waits: Vec<OpenWait>,
+    needs_all: bool,
 ) -> Result<(), StoreError> {
-    let attempt = editor.task.attempt;
+    editor.task.extras = consumption::with_used_costs(&editor.task.extras, suspend.used.clone());
     editor.task = to_released(
-        now,
+        editor.now,
         &editor.task,
         TransitionKind::Suspended,
         &Retry::Untried(0),
     );
-    editor.totals.suspended_attempt = attempt;
-    editor.delay_until_first_deadline(&[&earlier[..], &new[..]].concat());
-    if !new.is_empty() {
-        editor.reset_failures();
+    editor.totals.suspended_attempt = editor.task.attempt;
+    editor.totals.missing = if needs_all { waits.len() as u32 } else { 1 };
+    editor.delay_until_first_deadline(&waits);
+    if waits
+        .iter()
+        .any(|wait| wait.attempt == 0 && wait.details.pending.is_none())
+    {
+        editor.record_progress();
     }
-    for wait in earlier {
-        editor.put(
-            Some(wait.clone()),
-            &StepRow::Open(OpenWait { attempt, ..wait }),
-        )?;
+
+    editor.state.receivers.clear();
+    for mut wait in waits {
+        if !wait.details.topic.is_empty() {
+            editor
+                .state
+                .receivers
+                .entry(wait.details.topic.clone())
+                .or_insert_with(|| wait.name.clone());
+        }
+        wait.attempt = editor.task.attempt;
+        (wait.details.is_reopened, wait.details.retries_child) = (false, false);
+        editor.put(StepRow::Open(wait))?;
     }
-    for wait in new {
-        editor.put(None, &StepRow::Open(wait))?;
-    }
-    set_aside_paid_costs(view, editor);
+    paid_costs::set_aside(view, &mut editor.task, &mut editor.totals);
     Ok(())
 }
 
-/// The end of this attempt charges the declared costs to quotas, so the resumed task doesn't declare them again. A unit
-/// that a concurrency limit counts stays declared, because the resumed task occupies it again.
-fn set_aside_paid_costs(view: &impl View, editor: &mut StepEditor) {
-    let task = &editor.task;
-    let Some(mut costs) = task.extras.costs.clone() else {
-        return;
-    };
-    let is_paid = |unit: &String| {
-        let limits = consumption::applicable_limits(view, task).map(|(limit, _)| limit);
-        let mut limits = limits.filter(|limit| limit.kept.unit == *unit).peekable();
-        limits.peek().is_some() && limits.all(|limit| limit.charges_on_end())
-    };
-    for (unit, cost) in &mut costs.most {
-        if *cost > 0 && is_paid(unit) {
-            editor
-                .totals
-                .paid_costs
-                .insert(unit.clone(), std::mem::take(cost));
-        }
-    }
-    editor.task.extras = editor.task.extras.with(|extras| extras.costs = Some(costs));
-}
-
-/// Plans new waits, and the changes that submit their children: all of them or none.
-fn open_waits(
-    view: &impl View,
-    now: Now,
-    editor: &StepEditor,
-    waits: Vec<Wait>,
-) -> Planned<(Vec<OpenWait>, Vec<Change>)> {
-    let mut planner = SubmitPlanner::new(view);
-    Ok(match plan_waits(&mut planner, now, editor, &waits)? {
-        Ok(opened) => Ok((opened, planner.into_changes())),
-        Err(full @ Rejection::QueueFull { .. }) => {
-            let mut planner = SubmitPlanner::with_empty_queues(view);
-            let other = plan_waits(&mut planner, now, editor, &waits)?.err();
-            Err(other
-                .or_else(|| planner.find_overfull_queue())
-                .unwrap_or(full))
-        }
-        Err(rejection) => Err(rejection),
-    })
-}
-
-fn plan_waits(
-    planner: &mut SubmitPlanner<'_, impl View>,
-    now: Now,
-    editor: &StepEditor,
-    waits: &[Wait],
-) -> Planned<Vec<OpenWait>> {
-    let mut opened = Vec::with_capacity(waits.len());
-    for wait in waits {
-        let child = wait.child.clone();
-        let child = child.map(|child| submit_child(planner, now, &editor.task, &wait.name, child));
-        let child = match child.transpose()?.transpose() {
-            Ok(child) => child,
-            Err(rejection) => return Ok(Err(rejection)),
-        };
-        let timeout_ns = wait.timeout_s.saturating_mul(NS_PER_S);
-        opened.push(OpenWait {
-            name: wait.name.as_str().into(),
-            since_ns: now.wall_ns,
-            values_before: editor.totals.values,
-            deadline: (timeout_ns > 0).then(|| Now {
-                wall_ns: now.wall_ns.saturating_add(timeout_ns),
-                steady_ns: now.steady_ns.saturating_add(timeout_ns),
-            }),
-            is_sleep: wait.is_sleep,
-            child,
-            attempt: editor.task.attempt,
-        });
-    }
-    Ok(Ok(opened))
-}
-
-/// Plans a child. If another task holds its unique key, the parent waits for that task.
-fn submit_child(
-    planner: &mut SubmitPlanner<'_, impl View>,
-    now: Now,
-    parent: &Task,
-    name: &str,
-    mut submit: Submit,
-) -> Planned<ChildTask> {
-    if let Err(reason) = inherit(parent, &mut submit) {
-        let (name, reason) = (name.into(), reason.into());
-        return Ok(Err(Rejection::InvalidChild { name, reason }));
-    }
-    let next_seq = planner.header().next_seq;
-    planner
-        .default_runs
-        .insert(submit.uuid.clone(), parent.uuid.to_string().into());
-    // As with next tasks, a rejection would make one group's parents occupy all worker slots.
-    planner.may_overfill_groups = true;
-    let child = match planner.add(now, submit, None)? {
-        Ok(TaskRow::Live(child)) if child.uuid != parent.uuid => child,
-        Ok(task) => return Ok(Err(Rejection::UuidTaken { uuid: task.uuid })),
-        Err(rejection) => return Ok(Err(rejection)),
-    };
-    if shares_ordering_key(planner, parent, &child) {
-        let reason =
-            "has its parent's queue and ordering key, so it could never start; use another queue"
-                .into();
-        return Ok(Err(Rejection::InvalidChild {
-            name: name.into(),
-            reason,
-        }));
-    }
-    let (uuid, is_owned) = (child.uuid, child.seq == next_seq);
-    if child.extras.parents.len() >= MAX_PARENTS {
-        return Ok(Err(Rejection::TooManyLinks {
-            uuid,
-            limit: MAX_PARENTS as u64,
-        }));
-    }
-    let parent = ParentLink {
-        uuid: parent.uuid,
-        seq: parent.seq,
-        name: name.into(),
-    };
-    planner.add_change(children::link(child, parent));
-    Ok(Ok(ChildTask { uuid, is_owned }))
-}
-
-fn shares_ordering_key(view: &impl View, parent: &Task, child: &Task) -> bool {
-    let control = view.controls().get(&parent.queue);
-    let depth = control.map_or(0, |control| control.settings.order_by.len());
-    let [of_parent, of_child] =
-        [parent, child].map(|task| group_key::prefix(&task.extras.group, depth));
-    parent.extras.is_in_order && parent.queue == child.queue && of_parent == of_child
-}
-
-/// Gives a child its parent's run and labels, so that the same limits apply to it.
-fn inherit(parent: &Task, child: &mut Submit) -> Result<(), &'static str> {
-    if !child.after.is_empty() || !child.before.is_empty() {
-        return Err("cannot have after or before");
-    }
-    if *parent.queue == *child.queue
-        && parent
-            .unique_key()
-            .is_some_and(|key| **key == *child.unique_key)
-    {
-        return Err("has its parent's unique key, so the parent would wait for itself");
-    }
-    if child.run.is_empty() {
-        child.run = parent.extras.run.to_string();
-    }
-    for (key, value) in &parent.extras.metadata {
-        if !OWN_METADATA.contains(&key.as_str()) {
-            child
-                .metadata
-                .entry(key.clone())
-                .or_insert_with(|| value.clone());
-        }
-    }
-    let bytes = child
-        .metadata
-        .iter()
-        .map(|(key, value)| key.len() + value.len());
-    match child.metadata.len() > MAX_METADATA.0 || bytes.sum::<usize>() > MAX_METADATA.1 {
-        true => Err("has more than 64 entries or 16 KiB of metadata, including its parent's"),
-        false => Ok(()),
-    }
+fn values_of(editor: &mut StepEditor, waits: &[Wait]) -> Result<Vec<StepValue>, StoreError> {
+    let values = waits.iter().map(|wait| editor.get_value(&wait.name));
+    values.filter_map(Result::transpose).collect()
 }
 
 fn outcome(task: &Task, mut steps: Vec<StepValue>) -> Outcome {
@@ -290,12 +212,7 @@ fn outcome(task: &Task, mut steps: Vec<StepValue>) -> Outcome {
     steps.sort_unstable_by_key(|step| step.number);
     let mut bytes = 0;
     steps.retain(|step| {
-        bytes += FIXED_BYTES + step.name.len() + step.value.len();
-        if let StepSource::Signal { caller: text } | StepSource::Child { error: text, .. } =
-            &step.source
-        {
-            bytes += text.len();
-        }
+        bytes += FIXED_BYTES + step.name.len() + step.value.len() + step.source.text_bytes();
         bytes <= MAX_OUTCOME_BYTES
     });
     Outcome::Suspension {

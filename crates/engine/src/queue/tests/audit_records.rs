@@ -69,7 +69,7 @@ fn end(record: AuditRecord, changed: i64) -> Command {
 
 fn cancel(limit: u32, max_tasks: u64, already_changed: u64) -> Kind {
     Kind::Bulk(Bulk {
-        act: Some(Act::Cancel(CancelAll {})),
+        act: Some(Act::Cancel(CancelAll::default())),
         limit,
         max_tasks,
         already_changed,

@@ -220,7 +220,7 @@ impl Run {
             Act::CancelAll => Kind::Bulk(Bulk {
                 filter: all,
                 include_in_flight: true,
-                act: Some(bulk::Act::Cancel(durable::CancelAll {})),
+                act: Some(bulk::Act::Cancel(durable::CancelAll::default())),
                 ..Bulk::default()
             }),
             Act::CancelRun(run) => cancel_run(RUNS[*run], false),

@@ -60,7 +60,7 @@ fn bulk_operation_takes_several_steps_from_version_6_on() {
         let mut stores = with_large_tasks(TwoStores::at_version(Now::from_ns(S), version), |_| {});
         stores.restart();
         let mut bulk = durable::Bulk {
-            act: Some(durable::bulk::Act::Cancel(durable::CancelAll {})),
+            act: Some(durable::bulk::Act::Cancel(durable::CancelAll::default())),
             ..Default::default()
         };
         for step in steps {

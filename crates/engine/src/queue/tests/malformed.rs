@@ -124,7 +124,7 @@ fn an_act_on_many_that_says_nothing_or_starts_nowhere_is_refused() {
     for length in [0, 15, 17] {
         let uuid = Bytes::from(vec![b'a'; length]);
         let bulk = durable::Bulk {
-            act: Some(durable::bulk::Act::Cancel(durable::CancelAll {})),
+            act: Some(durable::bulk::Act::Cancel(durable::CancelAll::default())),
             after: Some(durable::BulkCursor {
                 uuid,
                 before_seq: 1,

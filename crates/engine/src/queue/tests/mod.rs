@@ -29,6 +29,7 @@ mod property;
 mod queue_settings_model;
 mod random_log;
 mod recent_activity;
+mod records;
 mod resolver;
 mod script;
 mod stats;

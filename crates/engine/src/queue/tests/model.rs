@@ -212,7 +212,11 @@ impl Model {
                 }
                 Err(refused) => refused,
             },
-            Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_) => {
+            Kind::BeginStep(_)
+            | Kind::SendMessage(_)
+            | Kind::SaveStep(_)
+            | Kind::Signal(_)
+            | Kind::Suspend(_) => {
                 panic!("steps have their own model")
             }
             Kind::Fail(fail) => self.fail(fail),
@@ -245,6 +249,7 @@ impl Model {
             }
             // The model's logs have only one clock epoch.
             Kind::PlanTick(_) => ModelResponse::Schedule(None),
+            Kind::WriteRecords(_) => unreachable!("the model has no records"),
             Kind::SetLimit(_) | Kind::PauseLimit(_) => unreachable!("the model has no limits"),
             Kind::RunTimers(_) | Kind::TrimArchive(_) | Kind::ForgetEarly(_) => {
                 unreachable!("the model has no bursts")

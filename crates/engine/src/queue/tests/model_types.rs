@@ -343,11 +343,11 @@ impl From<&Outcome> for ModelResponse {
             Outcome::Forgotten { answers, more } => ModelResponse::Forgotten(*answers, *more),
             Outcome::Regrouped { tasks, more } => ModelResponse::Regrouped(*tasks, *more),
             Outcome::Run(_) | Outcome::CanceledRun { .. } => unreachable!("the model has no runs"),
-            Outcome::Limit { .. } | Outcome::Trimmed { .. } => {
+            Outcome::Limit { .. } | Outcome::Trimmed { .. } | Outcome::Records(_) => {
                 unreachable!("the model has no limits")
             }
             Outcome::Queue(_) | Outcome::Version(_) => ModelResponse::Set,
-            Outcome::Step { .. } | Outcome::Suspension { .. } => {
+            Outcome::Step { .. } | Outcome::Sent { .. } | Outcome::Suspension { .. } => {
                 unreachable!("steps have their own model")
             }
             Outcome::Refused(refusal) => ModelResponse::from(refusal),
@@ -393,6 +393,8 @@ impl From<&Rejection> for ModelResponse {
             | Rejection::TooManySteps { .. }
             | Rejection::StepsTooLarge { .. }
             | Rejection::AcceptsNoSignal { .. }
+            | Rejection::WrongWait { .. }
+            | Rejection::InboxFull { .. }
             | Rejection::InvalidChild { .. }
             | Rejection::GroupFull { .. }
             | Rejection::Requires { .. }

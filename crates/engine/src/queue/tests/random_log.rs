@@ -404,7 +404,7 @@ pub fn bulk() -> impl Strategy<Value = Bulk> {
         payload: payload.map(Into::into),
     });
     let act = prop_oneof![
-        1 => Just(bulk::Act::Cancel(CancelAll {})),
+        1 => Just(bulk::Act::Cancel(CancelAll::default())),
         3 => requeue.prop_map(bulk::Act::Requeue),
         2 => change.prop_map(bulk::Act::Change),
     ];

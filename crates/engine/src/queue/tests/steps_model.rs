@@ -1,6 +1,8 @@
 //! Random histories of durable steps, compared with an independent model that keeps one list per task and re-evaluates
 //! everything after each command.
 
+mod families;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -136,6 +138,7 @@ fn wait(name: String, timeout_s: i64, has_child: bool) -> durable::Wait {
         timeout_s,
         child,
         is_sleep: false,
+        ..Default::default()
     }
 }
 
@@ -146,6 +149,7 @@ fn perform(stores: &mut TwoStores, action: &Action) {
             target: parent,
             name: name.to_string(),
             value: "v".into(),
+            ..Default::default()
         }),
         Action::Signal(name) => Kind::Signal(durable::Signal {
             target: parent,
@@ -160,6 +164,7 @@ fn perform(stores: &mut TwoStores, action: &Action) {
                 .collect(),
             used: Default::default(),
             wait_for_all: *all,
+            ..Default::default()
         }),
         Action::EndChild(name) => Kind::Complete(durable::Complete {
             target: target(&name.to_string()),
@@ -187,12 +192,10 @@ fn cancel(stores: &mut TwoStores, name: &str) {
 
 fn assert_nothing_remains(stores: &TwoStores) {
     assert_eq!(stores.memory.counts().total(), 0);
-    assert!(
-        !stores
-            .memory
-            .expiring_rows()
-            .any(|(key, _)| matches!(ExpiringKey::parse(key), Some(ExpiringKey::Step(..))))
-    );
+    assert!(!stores.memory.expiring_rows().any(|(key, _)| matches!(
+        ExpiringKey::parse(key),
+        Some(ExpiringKey::Step(..) | ExpiringKey::Message(..))
+    )));
     assert_consistent(&stores.memory);
 }
 
@@ -235,6 +238,7 @@ fn large_tree_is_canceled_over_several_log_entries_and_a_restart() {
                 .collect(),
             used: Default::default(),
             wait_for_all: true,
+            ..Default::default()
         }));
         assert!(matches!(outcome, Outcome::Suspension { .. }), "{outcome:?}");
     };

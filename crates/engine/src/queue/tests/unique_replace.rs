@@ -165,7 +165,7 @@ impl Run {
             Act::CancelAll => Kind::Bulk(Bulk {
                 filter: Some(durable::Filter::default()),
                 include_in_flight: true,
-                act: Some(bulk::Act::Cancel(durable::CancelAll {})),
+                act: Some(bulk::Act::Cancel(durable::CancelAll::default())),
                 ..Bulk::default()
             }),
             Act::TimeOut => {

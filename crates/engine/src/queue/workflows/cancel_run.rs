@@ -9,18 +9,15 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::runs;
-use crate::now::Now;
 use crate::proto::durable::{CancelMark, CancelRun, Canceling, Queues, Run};
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::queue_scope::{contains, is_unrestricted};
 use crate::queue::base::step::Step;
-use crate::queue::base::{document, interned_names, lookup};
-use crate::queue::rules::archive::to_archived;
-use crate::queue::rules::release::with_error;
-use crate::queue::rules::transition;
+use crate::queue::base::{document, lookup};
+use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::reserved::{CANCELED_RUNS, SEPARATOR};
-use crate::store::rows::{Direction, Name, Task, TaskList, TransitionKind};
+use crate::store::rows::{Direction, Name, Task, TaskList};
 use crate::store::run_counts::RunCounts;
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -70,8 +67,9 @@ pub(crate) fn step(view: &impl View, cancel: CancelRun) -> Result<Step, StoreErr
     let mut run = before.clone();
     record_cancellation(&mut run, cancel.queues.clone(), cancel.undo);
     let others_left = is_live_in(&|queue| !is_ours(queue) && !is_canceled_in(&run, queue));
+    let force = cancel.force && view.has(version::STEP_RECOVERY);
     // Queues that were canceled earlier are already being processed.
-    let is_more = is_live_in(&|queue| is_ours(queue) && !is_canceled_in(&before, queue));
+    let is_more = is_live_in(&|queue| is_ours(queue) && (force || !is_canceled_in(&before, queue)));
     let mut changes = runs::save(view, &cancel.run, &run)?;
     if is_more && !cancel.undo {
         let name = unused_document_name(view, &cancel.run);
@@ -79,6 +77,7 @@ pub(crate) fn step(view: &impl View, cancel: CancelRun) -> Result<Step, StoreErr
             operator: cancel.operator,
             upto: Bytes::new(),
             queues: cancel.queues,
+            force,
         };
         changes.push(document::write(view, CANCELED_RUNS, name, &canceling));
     }
@@ -176,7 +175,10 @@ pub(crate) fn cancel_next_batch(view: &impl View, limit: usize) -> Result<Vec<Ch
         budget.charge(&task);
         last = Some(*uuid);
         if is_wanted(&task.queue) {
-            changes.push(cancel_task(view, task, &canceling.operator));
+            if task.is_dead() {
+                budget.charge_steps(&task);
+            }
+            changes.extend(cancel_task(view, task, &canceling)?);
         }
     }
     let is_end = uuids.len() < looks && last == uuids.last().copied();
@@ -257,19 +259,36 @@ pub(crate) fn refresh_outcome(view: &impl View, outcome: Outcome) -> Result<Outc
 }
 
 /// Cancels a task of a canceled run.
-pub(crate) fn cancel_task(view: &impl View, before: Arc<Task>, operator: &str) -> Change {
-    let now: Now = view.header().now;
-    let why = match view.has(version::RUN_SCOPES) {
+pub(crate) fn cancel_task(
+    view: &impl View,
+    task: Arc<Task>,
+    canceling: &Canceling,
+) -> Result<Option<Change>, StoreError> {
+    if !canceling.force && is_left_to_ancestor(view, &task)? {
+        return Ok(None);
+    }
+    let reason = match view.has(version::RUN_SCOPES) {
         true => "its run was canceled; `cancel-run --undo` lets later tasks of the run go on",
         false => "its run was canceled",
     };
-    let after = to_archived(
-        now,
-        &before,
-        TransitionKind::Canceled,
-        interned_names::canceled(),
-    );
-    let after = with_error(after, why);
-    let after = Arc::new(transition::with_operator(view, after, operator));
-    Change::Cancel { before, after }
+    let options = CancelOptions {
+        force: canceling.force,
+        operator: &canceling.operator,
+        reason,
+    };
+    Ok(cancellation::cancel(view, task, options))
+}
+
+/// An ancestor that handles the run's cancellation cancels its own children, and may need new ones to compensate.
+fn is_left_to_ancestor(view: &impl View, task: &Task) -> Result<bool, StoreError> {
+    if task.extras.parents.is_empty() || task.is_dead() {
+        return Ok(false);
+    }
+    let run = runs::get(view, &task.extras.run)?.unwrap_or_default();
+    Ok(lookup::ancestors(view, task)?.iter().any(|ancestor| {
+        ancestor.extras.cancellation.is_handled
+            && ancestor.seq < task.seq
+            && ancestor.extras.run == task.extras.run
+            && is_canceled_in(&run, &ancestor.queue)
+    }))
 }

@@ -5,17 +5,19 @@
 //! are deleted when they expire or when newer results need the space. Results that a live join needs are retained
 //! regardless of the size limit.
 
+use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
 
 use super::links;
 use crate::now::Now;
-use crate::proto::durable::{Complete, Found, ResultsHeld};
+use crate::proto::durable::{Complete, Found, ResultsHeld, Retention};
 use crate::queue::base::document;
 use crate::queue::base::payloads::PayloadBudget;
-use crate::store::reserved::RESULT_BYTES;
+use crate::store::reserved::{RESULT_BYTES, SEPARATOR};
 use crate::store::rows::{ExpiringKey, ExpiringRow, Expiry, Footprint, Name, Task};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// The offset added to a result's expiry time, so that results sort after idempotency records in the expiry index.
 const EXPIRY_OFFSET_NS: i64 = 1 << 62;
@@ -53,8 +55,12 @@ pub fn get(
         return Ok(None);
     }
     let answer = view.expiring_row(&row_key(task.uuid))?;
-    let kept = answer.filter(|answer| answer.expires_ns - EXPIRY_OFFSET_NS > now.steady_ns);
+    let kept = answer.filter(|answer| is_retained(answer, now));
     kept.map(decode).transpose()
+}
+
+pub(crate) fn is_retained(row: &ExpiringRow, now: Now) -> bool {
+    row.expires_ns - EXPIRY_OFFSET_NS > now.steady_ns
 }
 
 /// Returns a result that is still stored. Parents and joins get their results however short the retention is.
@@ -79,26 +85,52 @@ pub(crate) fn save(
     let Some(found) = complete.found.as_ref().filter(|_| task.extras.keeps_result) else {
         return Ok(Vec::new());
     };
-    let name = row_key(task.uuid);
-    let answer = ExpiringRow {
-        request_digest: 0,
-        expires_ns: now
-            .steady_ns
-            .saturating_add(complete.kept_ns)
-            .saturating_add(EXPIRY_OFFSET_NS),
-        value: found.encode_to_vec().into(),
-        payloads: Vec::new(),
+    let is_child = !task.extras.parents.is_empty() && view.has(version::STEP_RECOVERY);
+    let value = match is_child && !complete.child_result.is_empty() {
+        true => Found {
+            result: complete.child_result.clone(),
+            ..Found::default()
+        }
+        .encode_to_vec(),
+        false => found.encode_to_vec(),
     };
+    let retention = Retention {
+        kept_ns: complete.kept_ns,
+        most_bytes: complete.most_bytes,
+    };
+    store(view, now, &[(row_key(task.uuid), value.into())], retention)
+}
+
+/// Returns the changes that store rows with distinct keys as results, and evict the oldest results if necessary.
+pub(crate) fn store(
+    view: &impl View,
+    now: Now,
+    rows: &[(Name, Bytes)],
+    retention: Retention,
+) -> Result<Vec<Change>, StoreError> {
     let mut held = ResultBytes::read(view)?;
-    let mut changes = Vec::new();
-    // An earlier task with the same uuid may have left a result and since been purged from the archive.
-    if let Some(earlier) = view.expiring_row(&name)? {
-        changes.push(held.remove(earlier.expiry(&name), earlier.footprint(&name)));
+    let (mut changes, mut inserts) = (Vec::new(), Vec::new());
+    for (name, value) in rows {
+        let row = ExpiringRow {
+            request_digest: 0,
+            expires_ns: now
+                .steady_ns
+                .saturating_add(retention.kept_ns)
+                .saturating_add(EXPIRY_OFFSET_NS),
+            value: value.clone(),
+            payloads: Vec::new(),
+        };
+        // An earlier task with the same uuid may have left a result and since been purged from the archive.
+        if let Some(earlier) = view.expiring_row(name)? {
+            changes.push(held.remove(earlier.expiry(name), earlier.footprint(name)));
+        }
+        held.bytes += row.footprint(name).disk_bytes();
+        inserts.push(Change::insert_expiring(name.clone(), row));
     }
-    held.bytes += answer.footprint(&name).disk_bytes();
+
     let mut next = next_to_expire(view)?;
     let mut needed = 0;
-    while held.bytes > complete.most_bytes
+    while held.bytes > retention.most_bytes
         && changes.len() < MAX_EVICTIONS
         && needed < MAX_PINNED_SKIPS
         && let Some((expiry, footprint)) = next
@@ -106,13 +138,13 @@ pub(crate) fn save(
         && task_of(&expiry).is_some()
     {
         next = view.next_expiry(Some(&expiry))?;
-        if expiry.key != name
+        if rows.iter().all(|(name, _)| expiry.key != *name)
             && !held.evict_or_extend(view, now, (expiry, footprint), &mut changes)?
         {
             needed += 1;
         }
     }
-    changes.push(Change::insert_expiring(name, answer));
+    changes.extend(inserts);
     changes.push(held.write(view));
     Ok(changes)
 }
@@ -194,6 +226,11 @@ impl ResultBytes {
         (expiry, footprint): (Expiry, Footprint),
         changes: &mut Vec<Change>,
     ) -> Result<bool, StoreError> {
+        // No join needs a published value.
+        if task_of(&expiry).is_some_and(|key| key.contains(SEPARATOR)) {
+            changes.push(self.remove(expiry, footprint));
+            return Ok(true);
+        }
         let task = task_of(&expiry).and_then(|task| Uuid::parse_str(task).ok());
         let Some(task) = task else {
             return Err(StoreError::corrupt(

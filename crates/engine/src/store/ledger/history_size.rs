@@ -24,6 +24,7 @@ pub struct HistorySize {
     archive_bytes: u64,
     response_bytes: u64,
     run_bytes: u64,
+    record_bytes: u64,
 }
 
 impl HistorySize {
@@ -42,6 +43,7 @@ impl HistorySize {
         match kind {
             ExpiringKind::Response => self.response_bytes,
             ExpiringKind::Run => self.run_bytes,
+            ExpiringKind::Record => self.record_bytes,
         }
     }
 
@@ -93,6 +95,7 @@ impl HistorySize {
         Some(match ExpiringKind::of(key)? {
             ExpiringKind::Response => &mut self.response_bytes,
             ExpiringKind::Run => &mut self.run_bytes,
+            ExpiringKind::Record => &mut self.record_bytes,
         })
     }
 }

@@ -22,6 +22,8 @@ pub struct KeyUsage {
     pub suspended: u64,
     /// Tasks awaiting a retry. Only ordered tasks are counted.
     pub retries: u64,
+    /// The claimable tasks that hold their ordering key.
+    pub holders: u64,
     /// Dead tasks.
     pub dead: u64,
 }
@@ -40,6 +42,7 @@ impl KeyUsage {
             delayed: task.is_delayed.into(),
             suspended: (task.is_suspended() && task.group().is_some()).into(),
             retries: task.waits_for_retry().into(),
+            holders: (condition == TaskCondition::Claimable && task.is_in_holder_lane()).into(),
             dead: (condition == TaskCondition::Dead).into(),
         }
     }
@@ -53,11 +56,12 @@ impl KeyUsage {
             delayed: lane.delayed,
             suspended: 0,
             retries: 0,
+            holders: 0,
             dead: if is_dead { lane.claimable() } else { 0 },
         }
     }
 
-    fn fields_mut(&mut self) -> [&mut u64; 7] {
+    fn fields_mut(&mut self) -> [&mut u64; 8] {
         let Self {
             in_flight,
             reserved,
@@ -65,10 +69,11 @@ impl KeyUsage {
             delayed,
             suspended,
             retries,
+            holders,
             dead,
         } = self;
         [
-            in_flight, reserved, waiting, delayed, suspended, retries, dead,
+            in_flight, reserved, waiting, delayed, suspended, retries, holders, dead,
         ]
     }
 
@@ -207,7 +212,10 @@ impl Usage {
         let lanes = groups.into_iter().flat_map(|groups| groups.lanes());
         let mut in_groups: HashMap<&Name, KeyUsage> = HashMap::new();
         for (state, group, lane) in lanes {
-            let sum = plain(KeyUsage::of_lane(state, lane));
+            let mut sum = plain(KeyUsage::of_lane(state, lane));
+            if group_key::is_holder_lane(group) {
+                sum.holders = sum.waiting;
+            }
             in_groups.entry(state).or_default().add(sum);
             if let Some(key) = group_key::prefix(group, depth) {
                 self.add(measure.clone(), key, sum);

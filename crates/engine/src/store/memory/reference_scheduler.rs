@@ -60,7 +60,19 @@ pub fn first_at_key(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Opt
             }
         }
     }
-    Ok(found.into_iter().min_by_key(|task| task.claim_order()))
+    Ok(found
+        .into_iter()
+        .min_by_key(|task| order_within(store, key, task)))
+}
+
+/// The order of the tasks of one key. Within an ordering key, the task that holds it comes first.
+fn order_within(store: &MemoryStore, key: &str, task: &Task) -> (bool, ClaimOrder) {
+    let control = store.controls().get(&task.queue);
+    let is_ordered = control.is_some_and(|control| control.is_ordered(key));
+    (
+        !(is_ordered && task.is_in_holder_lane()),
+        task.claim_order(),
+    )
 }
 
 /// The heads of lanes that cost more than a limit's whole amount.
@@ -148,7 +160,9 @@ impl Rules<'_> {
                 let best = ranked.into_iter().min_by_key(|(rank, _)| *rank);
                 return Ok(best.map(|(_, task)| task));
             }
-            _ => found.into_iter().min_by_key(|task| task.claim_order()),
+            _ => found
+                .into_iter()
+                .min_by_key(|task| order_within(self.store, key, task)),
         };
         match best {
             Some(best) if self.capacity(key, best)? > 0 => Ok(Some(best)),
@@ -163,8 +177,9 @@ impl Rules<'_> {
         for (key, tasks) in inside {
             count += self.count_admissible(&key, &tasks)?;
         }
-        match (key, tasks.first()) {
-            ("", _) | (_, None) => Ok(count),
+        match (key, self.best(key, tasks)?) {
+            ("", _) => Ok(count),
+            (_, None) => Ok(0),
             (_, Some(task)) => Ok(count.min(self.capacity(key, task)?)),
         }
     }
@@ -300,6 +315,7 @@ fn waits_for(settings: &QueueSettings, task: &Task, other: &Task) -> bool {
         TaskCondition::InFlight => true,
         TaskCondition::Delayed => other.attempt > 0 && *other.current_state != *DEAD,
         TaskCondition::Dead => settings.dead_stops_order && *task.current_state != *DEAD,
+        TaskCondition::Claimable => other.is_in_holder_lane() && !task.is_in_holder_lane(),
         _ => false,
     }
 }

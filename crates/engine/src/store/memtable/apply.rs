@@ -70,6 +70,9 @@ impl ViewMut for StoreState {
         self.signal_freed_capacity(&change);
         let (before, after) = change.live_rows();
         self.watched.notify(before, after);
+        if let Some(before) = before {
+            self.task_changes.notify(&before.uuid);
+        }
         self.troubled
             .record(before.map(Arc::as_ref), after.map(Arc::as_ref));
         if let Some(before) = before

@@ -69,6 +69,8 @@ pub struct StoreState {
     pub(in crate::store) awaited: Waiters<Name>,
     /// Callers waiting for a task to end.
     pub(in crate::store) ends: Waiters<Uuid>,
+    /// Callers that wait for any change of a task.
+    pub(in crate::store) task_changes: Waiters<Uuid>,
     /// Callers waiting for a run to finish.
     pub(in crate::store) run_ends: Waiters<Name>,
     /// Callers waiting for a worker to decline any task.
@@ -135,6 +137,7 @@ impl StoreState {
             notes: WakeupCollector::default(),
             awaited: Waiters::default(),
             ends: Waiters::default(),
+            task_changes: Waiters::default(),
             run_ends: Waiters::default(),
             declines: Waiters::default(),
             watched: WatchedSessions::default(),
@@ -249,14 +252,19 @@ impl StoreState {
         self.troubled.take()
     }
 
-    /// Waits until a response is stored under this idempotency key.
-    pub fn await_response(&mut self, key: &str) -> Waiter {
+    /// Waits until an expiring row is stored under this key.
+    pub fn await_row(&mut self, key: &str) -> Waiter {
         self.awaited.subscribe(key.into())
     }
 
     /// Waits until a task has ended or is dead.
     pub fn await_end(&mut self, uuid: Uuid) -> Waiter {
         self.ends.subscribe(uuid)
+    }
+
+    /// Waits until a live task changes or ends.
+    pub fn await_change(&mut self, uuid: Uuid) -> Waiter {
+        self.task_changes.subscribe(uuid)
     }
 
     /// Waits until a worker declines a task.

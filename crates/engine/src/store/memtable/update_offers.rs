@@ -49,7 +49,7 @@ impl StoreState {
             }
             let keeps_others = |task: &&&Arc<Task>| match task.condition() {
                 TaskCondition::InFlight | TaskCondition::Dead => true,
-                _ => task.waits_for_retry(),
+                _ => task.waits_for_retry() || task.is_in_holder_lane(),
             };
             for task in grouped.iter().filter(keeps_others) {
                 offers.evaluate_shared_keys(look, &task.queue, &task.extras.group)?;

@@ -56,6 +56,12 @@ impl<K: Ord> Waiters<K> {
 #[derive(Debug)]
 pub struct Waiter(watch::Receiver<bool>);
 
+impl From<Waiter> for Vec<Waiter> {
+    fn from(waiter: Waiter) -> Self {
+        vec![waiter]
+    }
+}
+
 impl Waiter {
     /// Returns once the key is notified. Never returns if the state is replaced first.
     pub async fn notified(self) {

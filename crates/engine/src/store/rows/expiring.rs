@@ -114,17 +114,20 @@ pub enum ExpiringKind {
     Response,
     /// The record of a run, or of its tasks in one queue.
     Run,
+    /// A keyed record, or one of its entries.
+    Record,
 }
 
 impl ExpiringKind {
-    /// Both kinds.
-    pub const ALL: [Self; 2] = [Self::Response, Self::Run];
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Response, Self::Run, Self::Record];
 
     /// The name in metrics and logs.
     pub fn name(self) -> &'static str {
         match self {
             Self::Response => "idempotency_keys",
             Self::Run => "runs",
+            Self::Record => "records",
         }
     }
 
@@ -133,6 +136,7 @@ impl ExpiringKind {
         match ExpiringKey::parse(key)? {
             ExpiringKey::Response(..) | ExpiringKey::GlobalResponse(_) => Some(Self::Response),
             ExpiringKey::Run(_) | ExpiringKey::RunQueue(..) => Some(Self::Run),
+            ExpiringKey::Record(..) => Some(Self::Record),
             _ => None,
         }
     }

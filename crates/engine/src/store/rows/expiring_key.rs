@@ -11,7 +11,9 @@ const RUN: &str = "\u{1f}\u{1e}";
 const LIMIT: &str = "\u{1f}\u{1d}";
 const VIRTUAL_TIME: &str = "\u{1f}\u{1c}";
 const STEP: &str = "\u{1f}\u{18}";
+const MESSAGE: &str = "\u{1f}\u{16}";
 const DECLINES: &str = "\u{1f}\u{17}";
+const RECORD: &str = "\u{1f}\u{10}";
 /// Distinguishes a digest of queue weights from a queue name.
 const WEIGHTS_MARK: char = '\u{1e}';
 /// Distinguishes a limit's number from a queue name, which contains no control characters.
@@ -24,7 +26,7 @@ pub enum ExpiringKey<'a> {
     Response(&'a str, &'a str),
     /// A response from before idempotency keys were scoped to their callers.
     GlobalResponse(&'a str),
-    /// A result, by the hyphenated uuid of its task.
+    /// A result, by the hyphenated uuid of its task; or a published value, by a key that contains a separator.
     Result(&'a str),
     /// A run's record.
     Run(&'a str),
@@ -38,8 +40,12 @@ pub enum ExpiringKey<'a> {
     VirtualTime(VirtualClock<'a>),
     /// A durable step, by its task's `seq` and its name.
     Step(u64, &'a str),
+    /// An unread message, by its inbox and its position there.
+    Message(u64, &'a str),
     /// The classes of tasks that a worker has declined, by worker and queue.
     Declines(u64, &'a str),
+    /// A keyed record, by namespace, key and entry. The entry is empty for the record itself.
+    Record(&'a str, &'a str, &'a str),
 }
 
 /// Identifies a virtual time.
@@ -74,6 +80,15 @@ impl<'a> ExpiringKey<'a> {
             Some((STEP, rest)) => {
                 let (seq, step) = rest.split_once(':')?;
                 Self::Step(u64::from_str_radix(seq, 16).ok()?, step)
+            }
+            Some((RECORD, rest)) => {
+                let (namespace, rest) = rest.split_once(SEPARATOR)?;
+                let (key, entry) = rest.split_once(SEPARATOR)?;
+                Self::Record(namespace, key, entry)
+            }
+            Some((MESSAGE, rest)) => {
+                let (inbox, position) = rest.split_once(':')?;
+                Self::Message(u64::from_str_radix(inbox, 16).ok()?, position)
             }
             Some((DECLINES, rest)) => {
                 let (worker, queue) = rest.split_once(':')?;
@@ -136,6 +151,10 @@ impl fmt::Display for ExpiringKey<'_> {
                 }
             },
             Self::Step(seq, step) => write!(f, "{STEP}{seq:016x}:{step}"),
+            Self::Record(namespace, key, entry) => {
+                write!(f, "{RECORD}{namespace}{SEPARATOR}{key}{SEPARATOR}{entry}")
+            }
+            Self::Message(inbox, position) => write!(f, "{MESSAGE}{inbox:016x}:{position}"),
             Self::Declines(worker, queue) => write!(f, "{DECLINES}{worker}:{queue}"),
         }
     }
@@ -165,7 +184,9 @@ mod tests {
             (VirtualTime(Limit(26)), "\x1f\x1c\x1d26"),
             (VirtualTime(Share(26, "q")), "\x1f\x1c\x1d26\x1fq"),
             (VirtualTime(Weights(26)), "\x1f\x1c\x1e26"),
+            (Record("n", "k", ""), "\x1f\x10n\x1fk\x1f"),
             (Declines(26, "q:1"), "\x1f\x1726:q:1"),
+            (Message(26, "t:1"), "\x1f\x16000000000000001a:t:1"),
             (Step(26, "s:1"), "\x1f\x18000000000000001a:s:1"),
         ] {
             assert_eq!(&*key.name(), stored);

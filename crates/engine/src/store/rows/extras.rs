@@ -1,6 +1,6 @@
 //! Fields that few tasks have. They take space in memory and on disk only if they are set.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
 use super::name::Name;
-use super::steps::{ParentLink, StepTotals};
+use super::steps::{Cancellation, ParentLink, StepState, StepTotals};
 use crate::now::Now;
 use crate::proto::durable;
 
@@ -120,6 +120,12 @@ rare_fields! {
     UnlimitedAttempts has_unlimited_attempts: bool;
     /// The latest release by a worker that could not run the task.
     Declined declined: Option<Box<Declined>>;
+    /// What its suspensions have charged to quotas.
+    ChargedCosts charged_costs: Option<Box<ChargedCosts>>;
+    /// Its inbox, and the errors that its handler has caught.
+    StepState step_state: Option<Box<StepState>>;
+    /// Whether its handler handles cancellation, and whether it was canceled.
+    Cancellation cancellation: Cancellation;
 }
 
 impl Extras {
@@ -225,6 +231,17 @@ pub struct Costs {
     pub most: BTreeMap<String, u64>,
     /// The actual cost of the last attempt, for the units that its worker reported.
     pub used: BTreeMap<String, u64>,
+}
+
+/// What the suspensions of a task have charged to quotas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChargedCosts {
+    /// The declared units in which a suspension has reported usage.
+    pub reported: BTreeSet<String>,
+    /// The declared costs of the other units, until the task resumes.
+    pub estimated: BTreeMap<String, u64>,
+    /// When they were charged, steady time.
+    pub at_ns: i64,
 }
 
 /// The latest of a series of attempts that workers declined.

@@ -21,6 +21,16 @@ pub fn side_lane(key: &str, costs_digest: u128) -> Name {
     }
 }
 
+/// The key of the side lane for a task of `key` that holds its ordering key.
+pub fn holder_lane(key: &str) -> Name {
+    format!("{key}{SEPARATOR}{SIDE_LANE_MARK}").into()
+}
+
+/// Whether this is the key of a [`holder_lane`].
+pub fn is_holder_lane(key: &str) -> bool {
+    key.ends_with(SIDE_LANE_MARK)
+}
+
 /// Whether this is the key of a side lane.
 pub fn is_side_lane(key: &str) -> bool {
     key.contains(SIDE_LANE_MARK)

@@ -43,6 +43,8 @@ pub enum TransitionKind {
     Suspended,
     /// Its worker ended the lease without using an attempt.
     Released,
+    /// It was canceled, and stays live so that its handler can compensate.
+    Canceling,
 }
 
 impl TransitionKind {
@@ -59,6 +61,7 @@ impl TransitionKind {
             Self::Expired => "expired",
             Self::Suspended => "suspended",
             Self::Released => "released",
+            Self::Canceling => "canceling",
         }
     }
 }

@@ -55,6 +55,9 @@ pub use name::Name;
 pub use record::Record;
 pub use schema::TableSchema;
 pub use sizes::{MIN_BLOB_BYTES, RowSizes, find_blobs};
-pub use steps::{ChildTask, OpenWait, ParentLink, StepRow, StepSource, StepTotals, StepValue};
+pub use steps::{
+    Cancellation, ChildTask, Inbox, OpenWait, ParentLink, PendingStep, StepFailure, StepRow,
+    StepSource, StepState, StepTotals, StepValue, ValueDetails, WaitDetails,
+};
 pub use table::Table;
 pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, Task, TaskCondition, answered};

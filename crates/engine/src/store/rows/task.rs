@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::encoding::{HASH_BUFFER_BYTES, HashedBytes, append};
 use super::extras::{Costs, Join, SharedExtras};
+use super::group_key;
 use super::history::{History, Transition, TransitionKind};
 use super::name::Name;
 use super::steps::OpenWait;
@@ -245,6 +246,11 @@ impl Task {
         waits && self.condition() == TaskCondition::Delayed && *self.current_state != *DEAD
     }
 
+    /// Whether the task has been claimed before, and so precedes all others of its ordering key.
+    pub fn is_in_holder_lane(&self) -> bool {
+        group_key::is_holder_lane(&self.extras.group)
+    }
+
     /// The session of the worker stream that holds the task; `None` if it is not in flight or its worker has no stream.
     pub fn session(&self) -> Option<&Name> {
         let session = &self.extras.session;
@@ -305,7 +311,11 @@ impl Task {
         let trace = trace.map_or(0, |details| details.stack_trace.len());
         let timeline = extras.steps.iter().flat_map(|steps| &steps.timeline);
         let parents = extras.parents.iter().map(|parent| &parent.name);
-        let steps = timeline.map(|step| &step.name).chain(parents);
+        let others = extras.step_state.iter().flat_map(|state| {
+            let topics = state.inbox.topics.keys().chain(state.receivers.keys());
+            topics.chain(state.unread_signals.iter().flatten())
+        });
+        let steps = timeline.map(|step| &step.name).chain(parents).chain(others);
         let steps: usize = steps.map(|name| STEP_BYTES + name.len()).sum();
         self.payload.len() + names + metadata + trace + steps
     }

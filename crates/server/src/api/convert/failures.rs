@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::limit_fields::{MAX_UNITS, validate_required_name};
 use super::steps::attempt_target;
-use super::submit::translate_backoff;
+use super::submit::backoff_or_default;
 use super::translator::parse_target;
 use super::validate::{self, CheckResult, MAX_MESSAGE_BYTES};
 use crate::api::wire::entry_counts::{MAX_COSTS, MAX_QUEUES};
@@ -13,9 +13,6 @@ use crate::proto::{durable, v1alpha1 as api};
 
 /// The size to which a stack trace is truncated.
 const MAX_STACK_TRACE_BYTES: usize = 8 << 10;
-/// The retry delays of all workers, unless the task, its queue or the worker specifies a backoff.
-const DEFAULT_BACKOFF_INITIAL_S: i64 = 1;
-const DEFAULT_BACKOFF_CAP_S: i64 = 300;
 
 /// Translates a failure.
 ///
@@ -50,9 +47,13 @@ pub fn translate_fail(
         error_details: request.error_details.map(translate_error_details),
         fallback_backoff: request
             .fallback_backoff
-            .map(translate_fallback)
+            .map(|backoff| backoff_or_default("fallback_backoff", backoff))
             .transpose()?,
         fallback_max_attempts: request.fallback_max_attempts,
+        // No step has an invalid name.
+        failed_step: Some(request.failed_step)
+            .filter(|name| validate::name("failed_step", name).is_ok())
+            .unwrap_or_default(),
         operator: String::new(),
     })
 }
@@ -80,18 +81,6 @@ pub fn translate_release(
         message,
         worker_id,
     })
-}
-
-/// The default is part of the command, so changing it needs no new cluster version.
-fn translate_fallback(mut backoff: api::RetryBackoff) -> CheckResult<durable::Backoff> {
-    if backoff.initial == 0 {
-        backoff.initial = DEFAULT_BACKOFF_INITIAL_S;
-        if backoff.cap == 0 {
-            backoff.cap = DEFAULT_BACKOFF_CAP_S;
-        }
-    }
-    validate::backoff("fallback_backoff", &backoff)?;
-    Ok(translate_backoff(backoff))
 }
 
 fn valid_usage(used: BTreeMap<String, i64>, warnings: &mut Vec<String>) -> BTreeMap<String, u64> {

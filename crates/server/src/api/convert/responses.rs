@@ -60,6 +60,7 @@ pub fn task_to_proto(row: &TaskRow) -> api::Task {
         run: copy_name(&extras.run),
         failed_attempts: extras.failures,
         step_count: task.step_count().into(),
+        is_canceling: matches!(row, TaskRow::Live(_)) && extras.cancellation.is_canceling(),
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),

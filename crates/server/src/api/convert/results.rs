@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::validate::{self, CheckResult};
-use crate::proto::durable::{Complete, Found};
+use crate::proto::durable::{Complete, Found, Retention};
+use crate::queue::steps::MAX_VALUE_BYTES;
 
-/// The maximum size of a result.
+/// The maximum size of a result, unless it becomes the value of a parent's step.
 pub const MAX_RESULT_BYTES: usize = 64 << 10;
 
 /// The retention period and storage limit of results.
@@ -34,10 +35,13 @@ impl ResultLimits {
         missing: String,
     ) -> CheckResult<Complete> {
         validate::message("result_missing", &missing)?;
+        let child_result = result
+            .clone()
+            .filter(|result| (MAX_RESULT_BYTES + 1..=MAX_VALUE_BYTES).contains(&result.len()));
         let found = match (result, missing) {
             (Some(result), _) if result.len() > MAX_RESULT_BYTES => Some(Found {
                 missing: format!(
-                    "the result has {} bytes, of which at most {MAX_RESULT_BYTES} are kept",
+                    "the result has {} bytes, of which at most {MAX_RESULT_BYTES} are kept, or {MAX_VALUE_BYTES} for a child task",
                     result.len()
                 ),
                 ..Found::default()
@@ -52,14 +56,26 @@ impl ResultLimits {
             }),
             _ => None,
         };
-        Ok(match found {
-            None => complete,
-            Some(found) => Complete {
-                found: Some(found),
-                kept_ns: i64::try_from(self.kept.as_nanos()).unwrap_or(i64::MAX),
-                most_bytes: (self.most_bytes)(),
-                ..complete
-            },
+        if found.is_none() {
+            return Ok(complete);
+        }
+        let Retention {
+            kept_ns,
+            most_bytes,
+        } = self.retention();
+        Ok(Complete {
+            found,
+            kept_ns,
+            most_bytes,
+            child_result: child_result.unwrap_or_default(),
+            ..complete
         })
+    }
+
+    pub(super) fn retention(&self) -> Retention {
+        Retention {
+            kept_ns: i64::try_from(self.kept.as_nanos()).unwrap_or(i64::MAX),
+            most_bytes: (self.most_bytes)(),
+        }
     }
 }

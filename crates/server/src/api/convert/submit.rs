@@ -11,6 +11,9 @@ use crate::proto::{durable, v1alpha1 as api};
 
 /// The default backoff factor: each delay is twice the previous one.
 const DEFAULT_BACKOFF_FACTOR_PERCENT: i64 = 200;
+/// The retry delays of all workers, unless the task, its queue or the worker specifies a backoff.
+const DEFAULT_BACKOFF_INITIAL_S: i64 = 1;
+const DEFAULT_BACKOFF_CAP_S: i64 = 300;
 
 impl Translator {
     /// Translates a submit. `new_uuid` generates the task's uuid if the client specifies none.
@@ -208,6 +211,21 @@ pub fn translate_backoff(request: api::RetryBackoff) -> durable::Backoff {
         },
         jitter_percent: request.jitter_percent,
     }
+}
+
+/// The default is part of the command, so changing it needs no new cluster version.
+pub(super) fn backoff_or_default(
+    field: &str,
+    mut backoff: api::RetryBackoff,
+) -> CheckResult<durable::Backoff> {
+    if backoff.initial == 0 {
+        backoff.initial = DEFAULT_BACKOFF_INITIAL_S;
+        if backoff.cap == 0 {
+            backoff.cap = DEFAULT_BACKOFF_CAP_S;
+        }
+    }
+    validate::backoff(field, &backoff)?;
+    Ok(translate_backoff(backoff))
 }
 
 /// Parses a field's uuids into their stored form.

@@ -161,6 +161,10 @@ impl Translator {
             next_task,
             further_tasks,
             used: limit_fields::parse_costs("used", request.used)?,
+            read_signals: request
+                .read_signals
+                .map(translate_read_signals)
+                .transpose()?,
             ..durable::Complete::default()
         };
         self.results
@@ -192,6 +196,7 @@ impl Translator {
         let target = self.apply_legacy_matching(target!(request)?);
         Ok(durable::Cancel {
             target: Some(target),
+            force: request.force,
             ..durable::Cancel::default()
         })
     }
@@ -235,7 +240,7 @@ pub fn translate_extend(request: api::ExtendTaskRequest) -> CheckResult<durable:
     })
 }
 
-fn translate_progress(said: api::Progress) -> CheckResult<durable::Progress> {
+pub(super) fn translate_progress(said: api::Progress) -> CheckResult<durable::Progress> {
     validate::not_negative("progress.done", said.done)?;
     validate::not_negative("progress.total", said.total)?;
     validate::name("progress.text", &said.text)?;
@@ -244,6 +249,14 @@ fn translate_progress(said: api::Progress) -> CheckResult<durable::Progress> {
         total: said.total,
         text: said.text,
     })
+}
+
+fn translate_read_signals(read: api::ReadSignals) -> CheckResult<durable::ReadSignals> {
+    let names = read.names;
+    names
+        .iter()
+        .try_for_each(|name| validate::name("read_signals.names", name))?;
+    Ok(durable::ReadSignals { names })
 }
 
 /// Parses the weights of a claim's queues.

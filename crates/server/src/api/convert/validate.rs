@@ -14,7 +14,7 @@ use crate::proto::durable::Submit;
 use crate::proto::v1alpha1::RetryBackoff;
 
 /// The maximum length of a queue, state or worker name, in bytes.
-const MAX_NAME_BYTES: usize = 255;
+pub(super) const MAX_NAME_BYTES: usize = 255;
 /// The maximum time that a claim can wait.
 const MAX_WAIT_MS: i64 = 60_000;
 /// The maximum size of a task's metadata in bytes, including keys and values.

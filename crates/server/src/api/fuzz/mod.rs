@@ -115,6 +115,8 @@ impl Server {
             // The node rejects these before they are proposed.
             Some(Ok(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)))
                 if !self.store.has(version::STEPS) => {}
+            Some(Ok(Kind::BeginStep(_) | Kind::SendMessage(_)))
+                if !self.store.has(version::STEP_RECOVERY) => {}
             Some(Ok(Kind::Release(_))) if !self.store.has(version::RELEASES) => {}
             Some(Ok(kind)) => self.execute(kind, method),
             Some(Err(invalid)) => assert_short_error(&invalid.into()),
@@ -232,6 +234,13 @@ fn check_read<M: Message + Default>(bytes: &[u8], look: impl FnOnce(M) -> CheckR
     }
 }
 
+fn decode_then<M: Message + Default>(
+    bytes: &[u8],
+    kind: impl FnOnce(M) -> CheckResult<Kind>,
+) -> Option<CheckResult<Kind>> {
+    Some(kind(M::decode(bytes).ok()?))
+}
+
 /// The command for a mutating call; `None` for other calls, or if the bytes are not a request.
 fn decode_command(
     method: u8,
@@ -247,12 +256,6 @@ fn decode_command(
         next.set(next.get() + 1);
         Uuid::from_u128(new_uuid().as_u128() + next.get())
     };
-    fn decode_then<M: Message + Default>(
-        bytes: &[u8],
-        kind: impl FnOnce(M) -> CheckResult<Kind>,
-    ) -> Option<CheckResult<Kind>> {
-        Some(kind(M::decode(bytes).ok()?))
-    }
     match method {
         0 => decode_then(request, |r| {
             translator.submit(r, new_uuid).map(Kind::Submit)
@@ -285,7 +288,7 @@ fn decode_command(
         }),
         11 => decode_then(request, |r| settings::translate_set(r).map(Kind::SetQueue)),
         12 => decode_then(request, |r: api::CancelTasksRequest| {
-            let act = Act::Cancel(durable::CancelAll {});
+            let act = Act::Cancel(durable::CancelAll::default());
             bulk_command("CancelTasks", r.target, act)
         }),
         13 => decode_then(request, |r: api::RequeueTasksRequest| {
@@ -306,6 +309,10 @@ fn decode_command(
         }),
         43 => decode_then(request, |r| {
             failures::translate_release(r, 0, &mut Vec::new()).map(Kind::Release)
+        }),
+        45 => decode_then(request, |r| translator.begin_step(r).map(Kind::BeginStep)),
+        46 => decode_then(request, |r| {
+            translator.send_message(r, new_uuids).map(Kind::SendMessage)
         }),
         16 | 17 => limit_checks::decode_limit_command(method, request),
         _ => None,

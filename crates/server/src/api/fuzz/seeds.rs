@@ -95,6 +95,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         queue: queue(),
         current_state: "submitted".into(),
         attempt: 0,
+        ..Default::default()
     };
     call(4, &cancel);
     call(5, &CleanUpTimedOutRequest::default());
@@ -104,6 +105,7 @@ pub fn requests() -> Vec<Vec<u8>> {
         reads_seed(),
         limits_seed(),
         steps_seed(),
+        recovery_seed(),
     ]
 }
 
@@ -154,7 +156,13 @@ fn batch_seed() -> Vec<u8> {
         ..RequeueTasksRequest::default()
     };
     call(13, &requeue);
-    call(12, &CancelTasksRequest { target });
+    call(
+        12,
+        &CancelTasksRequest {
+            target,
+            ..Default::default()
+        },
+    );
     let put = PutScheduleRequest {
         name: "nightly".into(),
         cron: "@daily".into(),
@@ -181,6 +189,7 @@ fn steps_seed() -> Vec<u8> {
             attempt,
             name: "a".into(),
             value: "1".into(),
+            ..Default::default()
         },
     );
     let waits = [
@@ -193,6 +202,7 @@ fn steps_seed() -> Vec<u8> {
         timeout,
         child,
         is_sleep: false,
+        ..Default::default()
     });
     call(
         42,
@@ -202,6 +212,7 @@ fn steps_seed() -> Vec<u8> {
             waits: waits.into(),
             used: Default::default(),
             wait_for_all: true,
+            ..Default::default()
         },
     );
     call(
@@ -228,6 +239,45 @@ fn steps_seed() -> Vec<u8> {
         },
     );
     call(12, &CancelTasksRequest::default());
+    input.bytes()
+}
+
+/// A task that a message submits, and that handles its cancellation.
+fn recovery_seed() -> Vec<u8> {
+    let mut input = InputBuilder::default();
+    let mut call = |method: u8, request: &dyn Encoded| {
+        input.byte(method).byte(1).chunk(&request.encoded());
+    };
+    let task = SubmitTaskRequest {
+        uuid: UUIDS[0].into(),
+        unique_key: "k".into(),
+        ..Default::default()
+    };
+    let send = SendMessageRequest {
+        submit: Some(task),
+        topic: "t".into(),
+        ..Default::default()
+    };
+    let caught = CaughtError {
+        name: "a".into(),
+        failure: Some(StepFailure::default()),
+        ..Default::default()
+    };
+    let begin = BeginStepRequest {
+        uuid: UUIDS[0].into(),
+        attempt: 1,
+        name: "b".into(),
+        on_cancel: OnCancel::Raise.into(),
+        caught: vec![caught],
+    };
+    let cancel = CancelTaskRequest {
+        uuid: UUIDS[0].into(),
+        ..Default::default()
+    };
+    call(46, &send);
+    call(1, &GetNextTaskRequest::default());
+    call(45, &begin);
+    call(4, &cancel);
     input.bytes()
 }
 
@@ -370,6 +420,7 @@ fn fail() -> FailTaskRequest {
         pause_limits: vec!["tokens".into()],
         fallback_backoff: Some(Default::default()),
         fallback_max_attempts: 3,
+        ..Default::default()
     }
 }
 

@@ -23,7 +23,7 @@ use crate::api::wire::deadline::{max_wait, parse_deadline, with_deadline};
 use crate::api::wire::status;
 use crate::clock;
 use crate::node::WaitTime;
-use crate::proto::v1alpha1::{GetRunRequest, GetTaskRequest, SubmitTaskRequest};
+use crate::proto::v1alpha1::{GetRunRequest, GetStepRequest, GetTaskRequest, SubmitTaskRequest};
 use corndogs_engine::traces::{Context, context};
 
 /// A long-lived stream, for which no latency is recorded.
@@ -331,6 +331,12 @@ pub trait LongPollRequest {
 }
 
 impl LongPollRequest for GetTaskRequest {
+    fn wait_ms(&self) -> i64 {
+        self.wait_ms
+    }
+}
+
+impl LongPollRequest for GetStepRequest {
     fn wait_ms(&self) -> i64 {
         self.wait_ms
     }

@@ -76,11 +76,16 @@ impl CommandContext {
             Kind::Complete(complete) => &mut complete.target,
             Kind::Extend(extend) => &mut extend.target,
             Kind::Release(release) => &mut release.target,
+            Kind::BeginStep(begin) => &mut begin.target,
             Kind::SaveStep(save) => &mut save.target,
             Kind::Suspend(suspend) => &mut suspend.target,
             Kind::Signal(signal) => {
                 signal.caller = self.operator;
                 &mut signal.target
+            }
+            Kind::SendMessage(send) => {
+                send.caller = self.operator;
+                &mut send.target
             }
             Kind::CancelRun(run) => {
                 run.operator = self.operator;

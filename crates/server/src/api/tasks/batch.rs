@@ -196,7 +196,8 @@ mod tests {
     use crate::now::Now;
     use crate::queue::base::response_size::response_bytes;
     use crate::store::rows::{
-        Backoff, Costs, Extras, IfPartFails, Join, Predecessor, Progress, StepTotals, Task,
+        Backoff, Cancellation, Costs, Extras, IfPartFails, Join, Predecessor, Progress, StepTotals,
+        Task,
     };
 
     /// Checks the computed size, and collects the fields that are set in the response.
@@ -286,6 +287,11 @@ mod tests {
             backoff: Some(Backoff::from([number, number, 200, number])),
             last_error: name.as_str().into(),
             failures: number,
+            cancellation: Cancellation {
+                is_handled: true,
+                is_requested: true,
+                ..Cancellation::default()
+            },
             steps: Some(Box::new(StepTotals {
                 values: len as u32,
                 ..StepTotals::default()

@@ -51,7 +51,9 @@ pub async fn cancel_tasks(
     request: api::CancelTasksRequest,
     terms: CommandContext,
 ) -> Result<(api::CancelTasksResponse, i64), Status> {
-    let act = Act::Cancel(durable::CancelAll {});
+    let act = Act::Cancel(durable::CancelAll {
+        force: request.force,
+    });
     run(backend, "CancelTasks", request.target, act, terms).await
 }
 

@@ -8,19 +8,33 @@ use tonic::Status;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::steps::{step_to_proto, wait_to_proto};
 use crate::api::convert::{responses, validate};
+use crate::api::request::audit::summarize_request;
 use crate::api::request::authorization::ANY_ROLE;
 use crate::api::request::backend::Backend;
+use crate::api::request::call_runner::LongPoll;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::*;
 use crate::queue::base::lookup;
-use crate::queue::steps::{MAX_NAMES, rows};
+use crate::queue::steps::{MAX_NAMES, inbox, recovery, rows};
 use crate::queue::{Outcome, TaskRow};
-use crate::store::View;
+use crate::store::rows::StepValue;
+use crate::store::waiters::Waiters;
+use crate::store::{StoreError, StoreState, View};
 
 /// A page ends with the step that takes it over this size.
 const PAGE_BYTES: usize = 2 << 20;
+
+pub async fn begin(
+    backend: &Backend,
+    request: BeginStepRequest,
+    context: CommandContext,
+) -> Result<BeginStepResponse, Status> {
+    let begin = Kind::BeginStep(backend.translator.begin_step(request)?);
+    let (step, _) = step_from_outcome(backend.execute(begin, context).await?)?;
+    Ok(BeginStepResponse { step })
+}
 
 pub async fn save(
     backend: &Backend,
@@ -40,6 +54,51 @@ pub async fn signal(
     let signal = Kind::Signal(backend.translator.signal(request)?);
     let (step, accepted) = step_from_outcome(backend.execute(signal, context).await?)?;
     Ok((SignalTaskResponse { step, accepted }, accepted.into()))
+}
+
+pub async fn send(
+    backend: &Backend,
+    request: SendMessageRequest,
+    context: CommandContext,
+) -> Result<(SendMessageResponse, i64), Status> {
+    let send = backend
+        .translator
+        .send_message(request, backend.uuid_generator())?;
+    match backend.execute(Kind::SendMessage(send), context).await? {
+        Outcome::Sent {
+            uuid,
+            queue,
+            unique_key,
+            id,
+            is_submitted,
+        } => {
+            let response = SendMessageResponse {
+                uuid: uuid.to_string(),
+                queue: queue.to_string(),
+                unique_key: unique_key.to_string(),
+                message_id: id.to_string(),
+                submitted: is_submitted,
+            };
+            Ok((response, 1))
+        }
+        Outcome::Task(None) => Ok(Default::default()),
+        Outcome::Refused(rejection) => Err(to_status(rejection)),
+        _ => Err(unexpected_outcome()),
+    }
+}
+
+/// A message's recipient and topic, without its contents.
+pub fn audit_subject(request: &SendMessageRequest) -> String {
+    let submit = request.submit.as_ref();
+    summarize_request(&SendMessageRequest {
+        uuid: request.uuid.clone(),
+        queue: submit.map_or(&request.queue, |task| &task.queue).clone(),
+        unique_key: submit
+            .map_or(&request.unique_key, |task| &task.unique_key)
+            .clone(),
+        topic: request.topic.clone(),
+        ..SendMessageRequest::default()
+    })
 }
 
 fn step_from_outcome(outcome: Outcome) -> Result<(Option<Step>, bool), Status> {
@@ -79,33 +138,14 @@ pub async fn get(
 ) -> Result<GetStepsResponse, Status> {
     let uuid = validate::uuid("uuid", &request.uuid)?;
     let (first, page_size) = parse_page(&request)?;
-    let read = |view: &dyn View| {
-        let row = lookup::find_by_uuid(view, uuid)?;
-        Ok(
-            match row.filter(|row| caller.has_role(ANY_ROLE, RoleScope::Queue(&row.queue))) {
-                Some(TaskRow::Live(task)) => {
-                    let (values, waits) = rows::list(view, &task)?;
-                    (
-                        values,
-                        waits
-                            .iter()
-                            .map(|wait| wait_to_proto(&task, wait))
-                            .collect(),
-                    )
-                }
-                Some(TaskRow::Archived(task)) => {
-                    let timeline = task
-                        .extras
-                        .steps
-                        .as_ref()
-                        .map(|steps| steps.timeline.clone());
-                    (timeline.unwrap_or_default(), Vec::new())
-                }
-                None => (Vec::new(), Vec::new()),
-            },
-        )
+    validate::name("from_step", &request.from_step)?;
+    let read = |view: &dyn View| match lookup::find_by_uuid(view, uuid)? {
+        Some(row) if caller.has_role(ANY_ROLE, RoleScope::Queue(&row.queue)) => {
+            read_steps(view, &row, &request.from_step)
+        }
+        _ => Ok(Default::default()),
     };
-    let (values, waits) = backend.node.read(read).await.map_err(to_status)?;
+    let (values, last_page) = backend.node.read(read).await.map_err(to_status)?;
     let (mut page, mut bytes) = (GetStepsResponse::default(), 0);
     for step in values.into_iter().filter(|step| step.number >= first) {
         if page.steps.len() == page_size || bytes > PAGE_BYTES {
@@ -116,7 +156,81 @@ pub async fn get(
         bytes += step.encoded_len();
         page.steps.push(step);
     }
-    Ok(GetStepsResponse { waits, ..page })
+    Ok(GetStepsResponse {
+        steps: page.steps,
+        ..last_page
+    })
+}
+
+/// Returns a task's values, and the other fields of the last page.
+fn read_steps(
+    view: &dyn View,
+    row: &TaskRow,
+    from_step: &str,
+) -> Result<(Vec<StepValue>, GetStepsResponse), StoreError> {
+    let is_archived = matches!(row, TaskRow::Archived(_));
+    let unread = inbox::unread(row, is_archived).into_iter();
+    let unread = unread.map(|(source, name, count)| Unread {
+        name: name.to_string(),
+        source: source.to_owned(),
+        count: count.into(),
+    });
+    let mut page = GetStepsResponse {
+        unread: unread.collect(),
+        ..GetStepsResponse::default()
+    };
+    if is_archived {
+        let timeline = row
+            .extras
+            .steps
+            .as_ref()
+            .map(|steps| steps.timeline.clone());
+        return Ok((timeline.unwrap_or_default(), page));
+    }
+
+    let (values, waits) = rows::list(view, row)?;
+    page.waits = waits.iter().map(|wait| wait_to_proto(row, wait)).collect();
+    if !from_step.is_empty() {
+        page.dropped = recovery::dropped_from(view, row, from_step)?.map(|dropped| DroppedSteps {
+            names: dropped.names.iter().map(ToString::to_string).collect(),
+            canceled_children: dropped.children.iter().map(ToString::to_string).collect(),
+        });
+    }
+    Ok((values, page))
+}
+
+/// Reads one value and, if requested, waits until it exists or its task has ended.
+pub async fn get_one(
+    backend: &Backend,
+    request: GetStepRequest,
+    poll: LongPoll,
+) -> Result<GetStepResponse, Status> {
+    let node = &backend.node;
+    let query = backend.translator.value_query(request)?;
+    let read = |view: &dyn View| {
+        let (task, value) = query.read(view, node.clock().now())?;
+        let task = task.filter(|task| poll.asker.can_see(&task.queue));
+        let value = value.filter(|value| poll.asker.can_see(&value.queue));
+        let has_ended = task.as_ref().is_none_or(TaskRow::is_finished);
+        let (uuid, state) = task
+            .map(|task| (task.uuid.to_string(), task.current_state.to_string()))
+            .unwrap_or_default();
+        Ok(GetStepResponse {
+            step: value.map(|value| step_to_proto(value.step)),
+            uuid,
+            state,
+            has_ended,
+        })
+    };
+    let next_change = |state: &mut StoreState| match query.resolve(&*state) {
+        Ok(Some(uuid)) if matches!(state.live(uuid), Ok(Some(_))) => state.await_change(uuid),
+        // A closed waiter repeats the read, in case another task takes the unique key first.
+        _ => Waiters::default().subscribe(()),
+    };
+    let is_final =
+        |found: &GetStepResponse| poll.longest.is_zero() || found.step.is_some() || found.has_ended;
+    let found = node.read_when_finished(next_change, poll.longest, &poll.waited, read, is_final);
+    found.await.map_err(to_status)
 }
 
 /// Returns the number of the page's first step, and the page size.

@@ -127,10 +127,12 @@ impl GrpcError for Rejection {
         match self {
             Rejection::StaleAttempt { .. }
             | Rejection::LeaseEnded { .. }
+            | Rejection::WrongWait { .. }
             | Rejection::AcceptsNoSignal { .. } => Code::FailedPrecondition,
             Rejection::UuidTaken { .. } | Rejection::KeyTaken { .. } => Code::AlreadyExists,
             Rejection::QueueFull { .. }
             | Rejection::GroupFull { .. }
+            | Rejection::InboxFull { .. }
             | Rejection::TooManyQueues { .. }
             | Rejection::TooManyLimits { .. }
             | Rejection::TooManySchedules { .. } => Code::ResourceExhausted,
@@ -160,6 +162,7 @@ impl GrpcError for Rejection {
             Rejection::KeyTaken { .. } => Reason::UniqueKeyTaken,
             Rejection::QueueFull { .. } => Reason::QueueFull,
             Rejection::GroupFull { .. } => Reason::GroupFull,
+            Rejection::InboxFull { .. } => Reason::InboxFull,
             Rejection::NoPart { .. } => Reason::DependencyNotFound,
             Rejection::KeyReused => Reason::IdempotencyKeyReused,
             _ => return None,

@@ -57,6 +57,7 @@ pub async fn cancel(
     let kind = Kind::CancelRun(durable::CancelRun {
         run: request.run,
         undo: request.undo,
+        force: request.force,
         ..durable::CancelRun::default()
     });
     let (is_known, others_left) = match backend.execute(kind, terms).await? {
@@ -107,7 +108,7 @@ async fn cancel_current_tasks(
         let bulk = durable::Bulk {
             filter: Some(filter),
             include_in_flight: true,
-            act: Some(Act::Cancel(durable::CancelAll {})),
+            act: Some(Act::Cancel(durable::CancelAll::default())),
             operator: operator.clone(),
             ..durable::Bulk::default()
         };

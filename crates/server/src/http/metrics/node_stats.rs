@@ -110,7 +110,7 @@ fn write_replication(text: &mut MetricsText, node: &Node) {
     );
 }
 
-/// The archive, idempotency keys and runs.
+/// The archive, idempotency keys, runs and records.
 fn write_history(text: &mut MetricsText, node: &Node) {
     let sizes = node.read_local(|view| {
         Ok(ExpiringKind::ALL.map(|kind| (kind, view.ledger().history().bytes_of(kind))))
@@ -141,7 +141,7 @@ fn write_history(text: &mut MetricsText, node: &Node) {
     };
     text.gauges(
         "corndogs_history_bytes",
-        "Approximate size of the archive, idempotency keys and runs, in bytes",
+        "Approximate size of the archive, idempotency keys, runs and records, in bytes",
         all().map(|(kind, bytes, _)| ([("kind", kind)], bytes)),
     );
     text.gauges(

@@ -114,6 +114,7 @@ fn make_uuids_new(command: &mut Command, index: u64) {
             let further = complete.further_tasks.iter_mut();
             further.chain(&mut complete.next_task).collect()
         }
+        Some(Kind::SendMessage(send)) => send.submit.iter_mut().collect(),
         Some(Kind::Suspend(suspend)) => suspend
             .waits
             .iter_mut()

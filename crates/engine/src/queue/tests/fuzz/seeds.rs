@@ -9,9 +9,9 @@ use super::{S, START_NS};
 use crate::proto::durable::{
     self, Audit, AuditRecord, Backoff, BackupAttempt, Bulk, CancelAll, Claim, ClaimTasks, Command,
     Complete, CompleteTasks, Extend, Fail, Forget, NoteBackup, OrderBy, PauseLimit, Progress,
-    PurgeArchive, PutSchedule, RaiseVersion, Regroup, Release, Ripen, RunSchedule, Schedule,
-    SetLimit, SetQueue, SetRemovals, SubmitTasks, TakeOver, Target, Tick, TimeOut, Update,
-    bulk::Act, command::Kind,
+    PurgeArchive, PutSchedule, RaiseVersion, RecordWrite, Regroup, Release, Ripen, RunSchedule,
+    Schedule, SetLimit, SetQueue, SetRemovals, SubmitTasks, TakeOver, Target, Tick, TimeOut,
+    Update, WriteRecords, bulk::Act, command::Kind,
 };
 use crate::queue::tests::{request_key, submit, uuid_of};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -141,6 +141,7 @@ fn tasks() -> Vec<Kind> {
             error_details: Some(Default::default()),
             fallback_backoff: Some(Default::default()),
             fallback_max_attempts: 3,
+            ..Default::default()
         }),
         Kind::Release(Release {
             target: target("d", working),
@@ -199,6 +200,14 @@ fn settings_and_schedules() -> Vec<Kind> {
             version: 2,
             ..RaiseVersion::default()
         }),
+        Kind::WriteRecords(WriteRecords {
+            namespace: "n".into(),
+            writes: vec![RecordWrite {
+                append: true,
+                ttl_s: 1,
+                ..RecordWrite::default()
+            }],
+        }),
         Kind::TakeOver(TakeOver::default()),
         Kind::SetRemovals(SetRemovals {
             removed: [(3, true)].into(),
@@ -233,7 +242,7 @@ fn settings_and_schedules() -> Vec<Kind> {
             ..Default::default()
         }))),
         Kind::Bulk(bulk(Act::Requeue(Default::default()))),
-        Kind::Bulk(bulk(Act::Cancel(CancelAll {}))),
+        Kind::Bulk(bulk(Act::Cancel(CancelAll::default()))),
     ]
 }
 

@@ -222,7 +222,7 @@ fn released_task_command(chance: &mut SeededRng, store: &MemoryStore, name: &str
 
 fn bulk(chance: &mut SeededRng) -> Bulk {
     let act = match chance.below(4) {
-        0 => bulk::Act::Cancel(CancelAll {}),
+        0 => bulk::Act::Cancel(CancelAll::default()),
         1 => bulk::Act::Change(crate::proto::durable::Change {
             new_state: "later".into(),
             auto_target_state: "submitted-working".into(),

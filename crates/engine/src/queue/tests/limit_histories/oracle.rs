@@ -207,6 +207,10 @@ impl Oracle {
             // An oversized task is no reason for others to wait, unless they are ordered.
             waiting.retain(|task| task.extras.is_in_order || !is_too_large(store, task));
         }
+        let is_blocked = |task: &Task| {
+            let mut limits = store.controls().limits().for_queue(queue);
+            limits.any(|limit| self.lacks_room(store, limit, task, Bound::Most))
+        };
         for task in &waiting {
             for limit in store.controls().limits().for_queue(queue) {
                 if self.lacks_room(store, limit, task, Bound::Most)
@@ -223,7 +227,13 @@ impl Oracle {
             if let Some(key) = of_order {
                 let mut others = others()
                     .filter(|other| values(&settings.order_by, other).as_ref() == Some(&key));
-                if others.any(|other| holds_back(other, state, settings.dead_stops_order)) {
+                let holds_key = |other: &Task| {
+                    let cannot_start = *other.current_state != *state || is_blocked(other);
+                    other.is_in_holder_lane() && cannot_start
+                };
+                if others.any(|other| {
+                    holds_key(other) || holds_back(other, state, settings.dead_stops_order)
+                }) {
                     stops.insert(key);
                 }
             }

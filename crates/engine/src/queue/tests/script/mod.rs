@@ -112,6 +112,7 @@ scripts!(
     limits_changes,
     limits_ends,
     limits_pauses,
+    limits_resumed,
     limits_tasks,
     limits_units,
     limits_versions,
@@ -127,6 +128,7 @@ scripts!(
     queue_max_in_flight,
     queue_max_waiting,
     queue_order,
+    queue_order_holders,
     queue_pause,
     queue_rate_limit,
     queue_retention,
@@ -143,9 +145,17 @@ scripts!(
     schedule,
     schedule_ticks,
     set_clock,
+    steps_cancel,
+    steps_cancel_children,
     steps_children,
+    steps_failures,
+    steps_handover,
+    steps_inbox,
     steps_limits,
+    steps_published,
+    steps_requeue,
     steps_scheduling,
+    steps_started_children,
     steps_signals,
     steps_values,
     submit_tasks,
@@ -310,6 +320,10 @@ impl Script {
                     .unique_key_holder(queue, args.next_pos().ok_or("no key")?)?;
                 output = holder.map_or_else(|| "nobody".to_owned(), name_of);
             }
+            "status" => {
+                output = steps::print_status(&self.store, args.next_pos().ok_or("no task")?)?
+            }
+            "value" => output = steps::print_value(&self.store, self.now, args)?,
             "steps" => output = steps::print_steps(&self.store, args.next_pos().ok_or("no name")?)?,
             "links" => write!(output, "{} links", self.store.links().count())?,
             "answers" => {
@@ -402,7 +416,7 @@ impl Script {
     fn read(&self, name: &str, args: &mut ArgumentConsumer) -> Result<Kind> {
         Ok(match name {
             "submit" => Kind::Submit(read_submit(args.next_pos().ok_or("no name")?, args)?),
-            "save" | "signal" | "suspend" => steps::read_command(name, args)?,
+            "begin" | "send" | "save" | "signal" | "suspend" => steps::read_command(name, args)?,
             "claim" => Kind::Claim(read_claim(args)?),
             "claim_tasks" => Kind::ClaimTasks(durable::ClaimTasks {
                 max_tasks: read_number(args, "max")?.try_into()?,
@@ -423,6 +437,7 @@ impl Script {
                 message: args.take_key("message").unwrap_or_default().into(),
                 operator: args.take_key("operator").unwrap_or_default().into(),
                 error_details: None,
+                failed_step: args.take_key("step").unwrap_or_default().into(),
                 not_tried: args.take_key("tried") == Some("no"),
                 used: take_pairs(args, "used")?,
                 pause_limits: read_names(args.take_key("pause_limits").unwrap_or_default()),
@@ -473,12 +488,21 @@ impl Script {
                     kept_ns: args.take_key("kept").map_or(Ok(i64::MAX), read_time)?,
                     most_bytes: args.take_key("room").map_or(Ok(u64::MAX), str::parse)?,
                     operator: args.take_key("operator").unwrap_or_default().into(),
+                    read_signals: args.take_key("read").map(|names| durable::ReadSignals {
+                        names: read_names(names),
+                    }),
+                    child_result: args
+                        .take_key("child_result")
+                        .unwrap_or_default()
+                        .to_owned()
+                        .into(),
                     unless_held: args.take_key("unless_held") == Some("yes"),
                     used: take_pairs(args, "used")?,
                     ..durable::Complete::default()
                 })
             }
             "cancel" => Kind::Cancel(durable::Cancel {
+                force: args.take_key("force") == Some("yes"),
                 target: Some(self.read_target(args)?),
                 operator: args.take_key("operator").unwrap_or_default().into(),
             }),
@@ -494,6 +518,7 @@ impl Script {
                 run: args.next_pos().ok_or("no run")?.into(),
                 operator: args.take_key("operator").unwrap_or_default().into(),
                 queues: vec![read_queues(args.take_key("queues").unwrap_or("*"))],
+                force: args.take_key("force") == Some("yes"),
                 undo: args.take_key("undo") == Some("yes"),
             }),
             "forget" => Kind::Forget(durable::Forget {

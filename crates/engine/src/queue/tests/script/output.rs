@@ -101,7 +101,7 @@ pub fn print_task(task: &Task) -> Result<String> {
         write!(out, " unique={}", extras.unique_key)?;
     }
     if !extras.group.is_empty() {
-        write!(out, " group={}", group_key::to_text(&extras.group))?;
+        write!(out, " group={}", print_group(&extras.group))?;
     }
     out += &print_costs(task)?;
     for (key, value) in &extras.metadata {
@@ -204,6 +204,13 @@ pub fn only_if(is_so: bool, said: &str) -> &str {
     if is_so { said } else { "" }
 }
 
+fn print_group(group: &str) -> String {
+    match group_key::is_holder_lane(group) {
+        true => group_key::to_text(group_key::parent(group)),
+        false => group_key::to_text(group),
+    }
+}
+
 pub fn print_outcome(outcome: &Outcome) -> Result<String> {
     Ok(match outcome {
         Outcome::Run(Some(_)) => "canceled".to_owned(),
@@ -252,7 +259,7 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
         Outcome::Purged { tasks, more, .. } => {
             format!("{tasks} forgotten{}", only_if(*more, ", there are more"))
         }
-        Outcome::Trimmed { .. } => format!("{outcome:?}"),
+        Outcome::Trimmed { .. } | Outcome::Records(_) => format!("{outcome:?}"),
         Outcome::Ripened { tasks, more } => {
             let more = only_if(*more, ", more are due");
             format!("{tasks} became claimable{more}")
@@ -269,6 +276,7 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
             )
         }
         Outcome::Step { step, is_accepted } => print_write(step.as_deref(), *is_accepted),
+        Outcome::Sent { is_submitted, .. } => print_sent(*is_submitted),
         Outcome::Suspension { task, steps } => print_suspension(task, steps),
         Outcome::Queue(settings) => print_settings(settings)?,
         Outcome::Limit { is_known } => if *is_known { "limit" } else { "no limit" }.into(),
@@ -358,6 +366,7 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         | Rejection::TooManySteps { .. }
         | Rejection::StepsTooLarge { .. }
         | Rejection::AcceptsNoSignal { .. }
+        | Rejection::WrongWait { .. }
         | Rejection::InvalidChild { .. }
         | Rejection::NeverFits { .. }
         | Rejection::NeverHas { .. }
@@ -382,6 +391,7 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         Rejection::TooManyLinks { uuid, limit } => {
             format!("refused: {} has {limit} links", name_of(*uuid))
         }
+        Rejection::InboxFull { .. } => "refused: the inbox is full".into(),
         Rejection::Malformed { reason } => format!("refused: {reason}"),
     }
 }
@@ -396,6 +406,17 @@ pub fn print_step(step: &StepValue) -> String {
         (StepSource::Child { outcome, error }, Some(child)) => {
             format!("child {} {outcome} {error}", name_of(child.uuid))
         }
+        (
+            StepSource::Pending {
+                failure: Some(failure),
+                is_backing_off,
+            },
+            _,
+        ) => format!(
+            "pending after {}{}",
+            failure.count,
+            only_if(*is_backing_off, ", backing off")
+        ),
         (source, _) => source.name().to_owned(),
     };
     format!(
@@ -425,4 +446,8 @@ pub fn print_suspension(task: &TaskRow, steps: &[StepValue]) -> String {
     };
     let steps = steps.iter().map(|step| format!("; {}", print_step(step)));
     verdict.to_owned() + &steps.collect::<String>()
+}
+
+fn print_sent(is_submitted: bool) -> String {
+    format!("sent{}", only_if(is_submitted, " and submitted"))
 }

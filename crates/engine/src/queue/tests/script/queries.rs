@@ -58,7 +58,9 @@ pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>
     let mut text = |key: &str| args.take_key(key).unwrap_or_default().to_owned();
     let (new_state, auto_target_state) = (text("to"), text("auto"));
     let act = match name {
-        "cancel_tasks" => Act::Cancel(durable::CancelAll {}),
+        "cancel_tasks" => Act::Cancel(durable::CancelAll {
+            force: text("force") == "yes",
+        }),
         "requeue_tasks" => Act::Requeue(durable::Requeue {
             from_step: text("from_step"),
             new_state,

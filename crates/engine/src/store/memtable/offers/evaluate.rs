@@ -8,7 +8,7 @@ use super::{Node, Offer, OfferSource, Offers, Rank};
 use crate::store::error::Result;
 use crate::store::limit_capacity::{self, Capacity};
 use crate::store::memtable::claim_wakeups::Lane;
-use crate::store::rows::{Costs, Name, group_key};
+use crate::store::rows::{ClaimOrder, Costs, Name, group_key};
 use crate::store::view::AdmissibleCount;
 
 /// The context for an update of the offers.
@@ -167,10 +167,14 @@ impl Offers {
         };
         let own = head.filter(|_| limit_capacity::may_fit(state, queue, key, costs.as_deref()));
         let below = node.and_then(|node| node.offers.first_key_value());
-        let below = below.map(|(rank, offer)| (rank.place, offer.clone()));
+        let below = below.map(|(rank, offer)| (*rank, offer.clone()));
         let first = own.map(|head| {
-            let (uuid, costs) = (head.uuid, costs.clone());
-            (head.place, Offer { uuid, costs })
+            let offer = Offer {
+                uuid: head.uuid,
+                is_holder: group_key::is_holder_lane(key),
+                costs: costs.clone(),
+            };
+            (Rank::unweighted(head.place), offer)
         });
         let first = match (first, below) {
             (Some(own), Some(below)) => Some(if own.0 < below.0 { own } else { below }),
@@ -179,19 +183,13 @@ impl Offers {
         let waiting = AdmissibleCount::from(own.map_or(0, |head| head.claimable));
         let waiting =
             waiting.saturating_add(node.map_or_else(AdmissibleCount::default, |node| node.below));
-        let now_ns = state.header().now.steady_ns;
-        // A side lane's parent enforces the limits of their common key.
-        let is_side_lane = group_key::is_side_lane(key);
         let room = match &first {
-            Some((_, Offer { costs, .. })) if !is_side_lane => {
-                limit_capacity::at_key(state, (queue, state_name), key, costs.as_deref(), now_ns)?
-            }
-            _ => Capacity::UNLIMITED,
+            Some((_, offer)) => capacity_for(state, lane, key, offer)?,
+            None => Capacity::UNLIMITED,
         };
         let first = first.filter(|_| room.is_available());
-        let offer = first.map(|(place, offer)| match group_key::depth(key) {
-            1 if !is_side_lane => Ok((Rank::of(state, queue, key, place)?, offer)),
-            _ => Ok((Rank::unweighted(place), offer)),
+        let offer = first.map(|(rank, offer)| {
+            rank_in_parent(state, queue, key, rank.place, &offer).map(|rank| (rank, offer))
         });
         Ok(Some(NodeEvaluation {
             offer: offer.transpose()?,
@@ -345,6 +343,49 @@ impl Offers {
             self.timers.insert((at_ns, lane.clone(), key.clone()));
         }
     }
+}
+
+fn capacity_for(
+    state: &impl OfferSource,
+    (queue, state_name): &Lane,
+    key: &str,
+    offer: &Offer,
+) -> Result<Capacity> {
+    // A side lane's parent enforces the limits of their common key.
+    if group_key::is_side_lane(key) {
+        return Ok(Capacity::UNLIMITED);
+    }
+    if !offer.is_holder && limit_capacity::awaits_holder(state, queue, key) {
+        return Ok(Capacity::EXHAUSTED);
+    }
+    let now_ns = state.header().now.steady_ns;
+    limit_capacity::at_key(
+        state,
+        (queue, state_name),
+        key,
+        offer.costs.as_deref(),
+        now_ns,
+    )
+}
+
+fn rank_in_parent(
+    state: &impl OfferSource,
+    queue: &str,
+    key: &str,
+    place: ClaimOrder,
+    offer: &Offer,
+) -> Result<Rank> {
+    if group_key::depth(key) == 1 && !group_key::is_side_lane(key) {
+        return Rank::of(state, queue, key, place);
+    }
+    let is_parent_ordered = || {
+        let control = state.controls().get(queue);
+        control.is_some_and(|control| control.is_ordered(group_key::parent(key)))
+    };
+    Ok(Rank {
+        follows_holder: !(offer.is_holder && is_parent_ordered()),
+        ..Rank::unweighted(place)
+    })
 }
 
 /// The result of evaluating a node.

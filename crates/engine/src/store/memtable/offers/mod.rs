@@ -79,6 +79,8 @@ struct Node {
 /// The sort order of offers. `load` and `turn` are 0 except for the groups of a fair queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
+    /// False only within an ordering key, for the task that holds it.
+    follows_holder: bool,
     inverted_priority: i64,
     /// The group's in-flight tasks divided by its weight; 0 under a shared quota, where only cost counts.
     load: u64,
@@ -90,6 +92,7 @@ pub struct Rank {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Offer {
     uuid: Uuid,
+    is_holder: bool,
     costs: Option<Box<Costs>>,
 }
 
@@ -97,6 +100,7 @@ impl Rank {
     /// A rank that follows the claim order alone.
     fn unweighted(place: ClaimOrder) -> Self {
         Self {
+            follows_holder: true,
             inverted_priority: place.inverted_priority,
             load: 0,
             turn: 0,
@@ -166,10 +170,10 @@ impl Offers {
         let lanes = lanes.filter(|lane| limit.covers(&lane.0) && *lane.1 != *DEAD);
         let firsts = lanes.flat_map(|(queue, state_name)| {
             let own = state.group_heads().get(queue, state_name, key);
-            let own = own.map(|head| (head.place, head.uuid));
+            let own = own.map(|head| (Rank::unweighted(head.place), head.uuid));
             let tree = self.tree(queue, state_name);
             let below = tree.and_then(|tree| tree.nodes.get(key)?.offers.first_key_value());
-            let below = below.map(|(rank, offer)| (rank.place, offer.uuid));
+            let below = below.map(|(rank, offer)| (*rank, offer.uuid));
             own.into_iter().chain(below)
         });
         firsts.min().map(|(_, uuid)| uuid)

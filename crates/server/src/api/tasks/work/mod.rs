@@ -55,6 +55,7 @@ impl AccessControlled for WorkAct {
             Some(Act::Release(act)) => act.check(needs),
             Some(Act::Extend(act)) => act.check(needs),
             Some(Act::Update(act)) => act.check(needs),
+            Some(Act::BeginStep(act)) => act.check(needs),
             Some(Act::SaveStep(act)) => act.check(needs),
             Some(Act::Suspend(act)) => act.check(needs),
             Some(Act::Cancel(act)) => act.check(needs),

@@ -118,6 +118,10 @@ impl OperationTranslator<'_> {
                 let key = self.idempotency_key("UpdateTask", key, &act)?;
                 (key, Kind::Update(translator.update(act)?))
             }
+            Act::BeginStep(act) => {
+                let key = self.idempotency_key("BeginStep", key, &act)?;
+                (key, Kind::BeginStep(translator.begin_step(act)?))
+            }
             Act::SaveStep(act) => {
                 let key = self.idempotency_key("SaveStep", key, &act)?;
                 (key, Kind::SaveStep(translator.save_step(act)?))
@@ -237,6 +241,7 @@ impl PendingOperation {
     pub fn to_response(&self, outcome: Outcome) -> WorkAnswer {
         let uuid = |row: Option<TaskRow>| row.map(|row| row.uuid.to_string()).unwrap_or_default();
         let id = self.id;
+        let is_canceling = matches!(&outcome, Outcome::Task(Some(TaskRow::Live(task))) if task.extras.cancellation.is_canceling());
         let uuid = match outcome {
             Outcome::Task(None)
             | Outcome::Completed { task: None, .. }
@@ -279,6 +284,7 @@ impl PendingOperation {
         WorkAnswer {
             id,
             uuid,
+            is_canceling,
             ..Default::default()
         }
     }

@@ -32,9 +32,14 @@ const MAX_LENIENT_ENTRIES: usize = 1000;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 27] = [
+const ENTRY_LIMITS: [(&str, usize); 32] = [
+    ("BeginStepRequest.caught", MAX_BATCH_TASKS),
+    ("ReadSignals.names", MAX_BATCH_TASKS),
+    ("SuspendTaskRequest.caught", MAX_BATCH_TASKS),
     ("SuspendTaskRequest.used", MAX_COSTS),
     ("SuspendTaskRequest.waits", MAX_BATCH_TASKS),
+    ("WriteRecordsRequest.writes", MAX_BATCH_TASKS),
+    ("ReadRecordsRequest.queries", MAX_BATCH_TASKS),
     ("SubmitTasksRequest.tasks", MAX_BATCH_TASKS),
     ("SubmitEachRequest.submits", MAX_BATCH_TASKS),
     ("CompleteTasksRequest.tasks", MAX_BATCH_TASKS),

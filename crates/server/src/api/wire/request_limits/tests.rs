@@ -153,7 +153,14 @@ fn one_entry_more_is_refused_wherever_it_is() {
         ..Default::default()
     });
     let why = "target.filter.uuids: at most 1000 entries, got more";
-    assert_rejected("CancelTasks", &CancelTasksRequest { target }, why);
+    assert_rejected(
+        "CancelTasks",
+        &CancelTasksRequest {
+            target,
+            ..Default::default()
+        },
+        why,
+    );
 }
 
 /// Singular fields may occur repeatedly, and unknown fields are skipped. Millions of either would be slow to decode.

@@ -1,0 +1,187 @@
+//! Keyed records: expiring values, and sets of entries, which frameworks use for results, counting and broadcasts.
+//!
+//! Each record and each entry is an expiring row, and is visible until the leader's clean-up deletes it. Writing an
+//! entry also rewrites its record, so a reader waits for only one row.
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::now::Now;
+use crate::proto::durable::{RecordWrite, StoredRecord, WriteRecords};
+use crate::queue::{Outcome, Rejection};
+use crate::store::rows::{ExpiringKey, ExpiringKind, ExpiringRow, Expiry, Footprint, Name};
+use crate::store::{Change, StoreError, View, ViewMut};
+use crate::version;
+
+/// Added to expiry times, so that records have their own range of the expiry index, before that of results.
+const EXPIRY_OFFSET_NS: i64 = 1 << 61;
+/// The longest time to live, in seconds.
+pub const MAX_TTL_S: u32 = 365 * 86_400;
+
+/// The row key of a record, or of its entry if `entry` isn't empty.
+pub fn row_key(namespace: &str, key: &str, entry: &str) -> Name {
+    ExpiringKey::Record(namespace, key, entry).name()
+}
+
+/// Reads the record with this row key.
+///
+/// # Errors
+/// If the store can't read it.
+pub fn get(view: &dyn View, row_key: &str) -> Result<Option<StoredRecord>, StoreError> {
+    view.expiring_row(row_key)?.as_ref().map(decode).transpose()
+}
+
+/// The first entry whose name sorts after `after`, in the record with this row key.
+///
+/// # Errors
+/// If the store can't read it.
+pub fn next_entry(
+    view: &dyn View,
+    row_key: &str,
+    after: &str,
+) -> Result<Option<(String, StoredRecord)>, StoreError> {
+    if let Some((name, row)) = view.next_expiring_row(&format!("{row_key}{after}"))?
+        && let Some(entry) = name.strip_prefix(row_key)
+    {
+        return Ok(Some((entry.to_owned(), decode(&row)?)));
+    }
+    Ok(None)
+}
+
+fn decode(row: &ExpiringRow) -> Result<StoredRecord, StoreError> {
+    StoredRecord::decode(row.value.clone())
+        .map_err(|error| StoreError::corrupt("records", error.to_string()))
+}
+
+/// The position in the expiry index before the records that expire at this steady time.
+pub fn expiry_position(steady_ns: i64) -> Expiry {
+    Expiry {
+        expires_ns: steady_ns.saturating_add(EXPIRY_OFFSET_NS),
+        key: Name::default(),
+    }
+}
+
+/// Up to `limit` rows that have expired.
+pub(crate) fn expired(
+    view: &(impl View + ?Sized),
+    steady_ns: i64,
+    limit: usize,
+) -> Result<Vec<(Expiry, Footprint)>, StoreError> {
+    let (mut rows, mut after) = (Vec::new(), expiry_position(0));
+    while rows.len() < limit
+        && let Some((expiry, footprint)) = view.next_expiry(Some(&after))?
+        && expiry.expires_ns - EXPIRY_OFFSET_NS <= steady_ns
+        && ExpiringKind::of(&expiry.key) == Some(ExpiringKind::Record)
+    {
+        after = expiry.clone();
+        rows.push((expiry, footprint));
+    }
+    Ok(rows)
+}
+
+pub(crate) fn apply(
+    store: &mut impl ViewMut,
+    now: Now,
+    command: WriteRecords,
+) -> Result<Outcome, StoreError> {
+    if !store.has(version::RECORDS) {
+        let reason = "this version does not support its kind";
+        return Ok(Outcome::Refused(Rejection::Malformed { reason }));
+    }
+    let WriteRecords { namespace, writes } = command;
+    let totals = writes.into_iter().map(|write| match write.ttl_s {
+        0 => {
+            let row = Row::read(store, row_key(&namespace, &write.key, &write.entry))?;
+            Ok(row.delete(store)?.then_some(0))
+        }
+        _ => put(store, now, &namespace, write),
+    });
+    totals.collect::<Result<_, _>>().map(Outcome::Records)
+}
+
+/// Returns the record's total, or `None` if the target is final.
+fn put(
+    store: &mut impl ViewMut,
+    now: Now,
+    namespace: &str,
+    write: RecordWrite,
+) -> Result<Option<i64>, StoreError> {
+    let mut record = Row::read(store, row_key(namespace, &write.key, ""))?;
+    if record.content.is_final {
+        return Ok(None);
+    }
+    let ttl_ns = i64::from(write.ttl_s.min(MAX_TTL_S)) * 1_000_000_000;
+    let mut expires_ns = expiry_position(now.steady_ns.saturating_add(ttl_ns)).expires_ns;
+    // The time keeps revisions increasing after the record has expired, and after a restore.
+    let revision = record.content.revision.saturating_add(1).max(now.wall_ns);
+    let mut total = record.content.amount;
+    let content = |amount| StoredRecord {
+        value: write.value,
+        revision,
+        amount,
+        is_final: write.is_final,
+    };
+    let name = match write.append {
+        true => format!("{revision:019}"),
+        false => write.entry,
+    };
+    if name.is_empty() {
+        record.content = content(total);
+    } else {
+        let mut entry = Row::read(store, row_key(namespace, &write.key, &name))?;
+        if entry.content.is_final {
+            return Ok(None);
+        }
+        total = total.wrapping_add(write.amount.wrapping_sub(entry.content.amount));
+        entry.content = content(write.amount);
+        entry.save(store, expires_ns)?;
+        record.content = StoredRecord {
+            value: Bytes::new(),
+            revision,
+            amount: total,
+            is_final: false,
+        };
+        expires_ns = expires_ns.max(record.stored.as_ref().map_or(0, |row| row.expires_ns));
+    }
+    record.save(store, expires_ns)?;
+    Ok(Some(total))
+}
+
+/// A record or an entry that is being changed.
+struct Row {
+    key: Name,
+    stored: Option<ExpiringRow>,
+    content: StoredRecord,
+}
+
+impl Row {
+    fn read(view: &impl View, key: Name) -> Result<Self, StoreError> {
+        let stored = view.expiring_row(&key)?;
+        let content = stored.as_ref().map(decode).transpose()?.unwrap_or_default();
+        Ok(Self {
+            key,
+            stored,
+            content,
+        })
+    }
+
+    /// Returns whether the row existed.
+    fn delete(&self, store: &mut impl ViewMut) -> Result<bool, StoreError> {
+        if let Some(row) = &self.stored {
+            let (expiry, footprint) = (row.expiry(&self.key), row.footprint(&self.key));
+            store.record(Change::Forget { expiry, footprint })?;
+        }
+        Ok(self.stored.is_some())
+    }
+
+    fn save(self, store: &mut impl ViewMut, expires_ns: i64) -> Result<(), StoreError> {
+        self.delete(store)?;
+        let row = ExpiringRow {
+            request_digest: 0,
+            expires_ns,
+            value: self.content.encode_to_vec().into(),
+            payloads: Vec::new(),
+        };
+        store.record(Change::insert_expiring(self.key, row))
+    }
+}

@@ -1,0 +1,73 @@
+//! Builds the row of a task that is requeued.
+
+use super::transition;
+use crate::now::Now;
+use crate::proto::durable;
+use crate::queue::base::interned_names;
+use crate::store::View;
+use crate::store::rows::{CachedHash, Name, Task, TaskCondition, TransitionKind};
+
+/// The requeued row: claimable now, without a lease, and with no failures.
+///
+/// `attempt` isn't reset, since it is the fencing token.
+pub(crate) fn to_requeued(
+    view: &impl View,
+    now: Now,
+    requeue: &durable::Requeue,
+    before: &Task,
+) -> Option<Task> {
+    if let TaskCondition::HeldBack | TaskCondition::Behind = before.condition() {
+        // The task becomes claimable only when the tasks that it waits for have ended.
+        return None;
+    }
+    let state = |name: &str| {
+        let known = [&before.current_state, &before.auto_target_state];
+        interned_names::state(view.counts(), &before.queue, &known, name)
+    };
+    let (current_state, auto_target_state) = match requeue.new_state.as_str() {
+        "" if !requeue.from_step.is_empty() && !before.is_dead() && !before.is_in_flight() => (
+            before.current_state.clone(),
+            before.auto_target_state.clone(),
+        ),
+        "" => states_before_claim(before)?,
+        new_state => (state(new_state), state(&requeue.auto_target_state)),
+    };
+    Some(Task {
+        current_state,
+        auto_target_state,
+        timeout_s: 0,
+        update_time_ns: now.wall_ns,
+        timed_from: now,
+        claimed_ns: 0,
+        is_delayed: false,
+        not_before_ns: match before.is_delayed {
+            true => 0,
+            false => before.not_before_ns,
+        },
+        queue: before.queue.clone(),
+        history: transition::append(before, TransitionKind::Requeued, now.wall_ns),
+        extras: before.extras.with(|extras| extras.failures = 0),
+        payload: before.payload.clone(),
+        worker: before.worker.clone(),
+        known_hash: CachedHash::default(),
+        ..*before
+    })
+}
+
+/// Returns the state and auto target state that a dead or in-flight task had when it was claimed, or `None` if there is
+/// no state to return to.
+fn states_before_claim(before: &Task) -> Option<(Name, Name)> {
+    let dead = interned_names::dead();
+    let back = before.auto_target_state.clone();
+    if before.current_state != dead {
+        let is_held = before.is_in_flight();
+        return is_held.then(|| (back, before.current_state.clone()));
+    }
+    // A task that was claimed from `dead` for inspection was in the state `back` meanwhile, but didn't die there.
+    let mut left = before.history.newest_first().map(|one| &one.from);
+    let died_in = match left.find(|from| **from != dead && **from != back) {
+        Some(died_in) => died_in.clone(),
+        None => Name::from(format!("{back}-working")),
+    };
+    (back != dead).then_some((back, died_in))
+}

@@ -1,0 +1,163 @@
+//! The end of a handler: unread messages and signals pass to the task that continues under its unique key.
+
+use std::mem::{replace, take};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::editor::StepEditor;
+use super::{inbox, rows};
+use crate::proto::durable::{ReadSignals, Submit};
+use crate::store::rows::{Inbox, StepSource, StepValue, Task, TaskCondition};
+use crate::store::{Change, StoreError, View};
+
+/// The metadata key that identifies a task's handler.
+const FUNCTION: &str = "function";
+
+/// Whether a next task has the queue and unique key of the task that ends.
+pub(crate) fn continues(ending: &Task, next: &Submit) -> bool {
+    *ending.queue == *next.queue
+        && ending
+            .unique_key()
+            .is_some_and(|key| **key == *next.unique_key)
+}
+
+/// A function that has stopped handling cancellation must not pass one on indefinitely, so inheriting takes one step.
+fn inherits_cancellation(ending: &Task, function: Option<&String>) -> bool {
+    let state = ending.extras.cancellation;
+    state.is_handled
+        && !state.is_inherited
+        && function.is_some()
+        && ending.extras.metadata.get(FUNCTION) == function
+}
+
+/// Whether a next task would continue a canceled task without learning of the cancellation.
+pub(crate) fn escapes_cancellation(ending: &Task, next: &Submit) -> bool {
+    ending.extras.cancellation.is_canceling()
+        && continues(ending, next)
+        && !inherits_cancellation(ending, next.metadata.get(FUNCTION))
+}
+
+/// Returns the submit of an unread message, which would have started a new task had it arrived a moment later.
+///
+/// The ending task must have received a message or be older than this one, or it could be resubmitted indefinitely.
+pub(crate) fn resubmission(view: &impl View, ending: &Task) -> Result<Option<Submit>, StoreError> {
+    let state = ending.extras.step_state.as_ref();
+    let Some(state) =
+        state.filter(|state| state.has_listened && !ending.extras.cancellation.is_requested)
+    else {
+        return Ok(None);
+    };
+    let mut messages = inbox::scan(view, state.inbox.id, state.inbox.count())?.into_iter();
+    let Some(message) = messages.find(|message| {
+        !message.submit.is_empty()
+            && (state.has_received || message.sent.wall_ns > ending.submit_time_ns)
+    }) else {
+        return Ok(None);
+    };
+
+    let submit = Submit::decode(message.submit)
+        .map_err(|error| StoreError::corrupt("messages", error.to_string()))?;
+    // One message can cause several submits, so its id alone is not unique.
+    let uuid = message.id.as_u128() ^ (u128::from(view.header().next_seq) << 16);
+    Ok(Some(Submit {
+        uuid: Bytes::copy_from_slice(&uuid.to_be_bytes()),
+        client_uuid: true,
+        ..submit
+    }))
+}
+
+/// Passes what an archived task left unread to `heir`, and records the rest in its row. Returns the changes to `heir`.
+pub(crate) fn pass_on(
+    view: &impl View,
+    ended: &mut Task,
+    read: Option<&ReadSignals>,
+    heir: Option<Arc<Task>>,
+) -> Result<Vec<Change>, StoreError> {
+    let mut state = ended.extras.step_state.clone().unwrap_or_default();
+    let mut signals = list_signals(view, ended)?;
+    let had_signals = !signals.is_empty();
+    signals.retain(|signal| match read {
+        Some(read) => read.names.iter().all(|name| **name != *signal.name),
+        None => signal.attempt == ended.attempt && !signal.details.was_awaited,
+    });
+
+    let mut changes = Vec::new();
+    if let Some(heir) = heir {
+        let mut editor = StepEditor::new(view, heir);
+        signals = inherit_signals(&mut editor, signals)?;
+        inherit_inbox(&mut editor, take(&mut state.inbox))?;
+        inherit_cancellation(&mut editor, ended);
+        changes = editor.finish().1;
+    }
+
+    state.unread_signals =
+        had_signals.then(|| signals.into_iter().map(|signal| signal.name).collect());
+    if had_signals || ended.extras.step_state.is_some() {
+        ended.extras = ended.extras.with(|extras| extras.step_state = Some(state));
+    }
+    Ok(changes)
+}
+
+fn list_signals(view: &impl View, task: &Task) -> Result<Vec<StepValue>, StoreError> {
+    let is_signal = |step: &StepValue| matches!(step.source, StepSource::Signal { .. });
+    let steps = task.extras.steps.as_ref();
+    if steps.is_none_or(|steps| {
+        steps.timeline.len() == steps.values as usize && !steps.timeline.iter().any(is_signal)
+    }) {
+        return Ok(Vec::new());
+    }
+    Ok(rows::list(view, task)?
+        .0
+        .into_iter()
+        .filter(is_signal)
+        .collect())
+}
+
+/// Returns the signals that the task cannot take.
+fn inherit_signals(
+    editor: &mut StepEditor,
+    signals: Vec<StepValue>,
+) -> Result<Vec<StepValue>, StoreError> {
+    let mut rejected = Vec::new();
+    for signal in signals {
+        match editor.get(&signal.name)?.is_none()
+            && editor.check_capacity(1, signal.value.len()).is_ok()
+        {
+            true => editor.write(&signal.name, signal.source, signal.value)?,
+            false => rejected.push(signal),
+        }
+    }
+    Ok(rejected)
+}
+
+/// A task that has waited for the unique key may have messages of its own, which follow the inherited ones.
+fn inherit_inbox(editor: &mut StepEditor, inherited: Inbox) -> Result<(), StoreError> {
+    if inherited.topics.is_empty() {
+        return Ok(());
+    }
+    let own = replace(&mut editor.state.inbox, inherited);
+    for message in inbox::scan(editor.view, own.id, own.count())? {
+        editor
+            .changes
+            .push(rows::remove(&message.key(own.id), &message)?);
+        inbox::append(editor, message)?;
+    }
+    editor.resume();
+    Ok(())
+}
+
+fn inherit_cancellation(editor: &mut StepEditor, ended: &Task) {
+    let extras = &editor.task.extras;
+    if extras.previous_task != Some(ended.uuid)
+        || !inherits_cancellation(ended, extras.metadata.get(FUNCTION))
+    {
+        return;
+    }
+    editor.cancellation = ended.extras.cancellation;
+    editor.cancellation.is_inherited = true;
+    if editor.cancellation.is_requested && editor.task.condition() == TaskCondition::Delayed {
+        editor.task.delay(editor.now, editor.now.wall_ns);
+    }
+}

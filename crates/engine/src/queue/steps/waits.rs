@@ -1,0 +1,187 @@
+//! Resolves the waits of a suspension with what is available already: messages, deadlines and a cancellation.
+
+use bytes::Bytes;
+
+use super::editor::{EditError, StepEditor};
+use super::inbox;
+use crate::now::Now;
+use crate::proto::durable::{OnCancel, Wait};
+use crate::queue::base::interned_names;
+use crate::store::StoreError;
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::rows::{OpenWait, StepRow, StepSource};
+
+/// The names that a handler waits for.
+pub(crate) struct Condition<'a> {
+    pub waits: &'a [Wait],
+    pub needs_all: bool,
+}
+
+/// A wait that has not ended, with its row unless it is new.
+type Unresolved<'a> = (&'a Wait, Option<OpenWait>);
+
+/// The deadline of a wait that begins now.
+pub(crate) fn deadline_of(editor: &StepEditor, wait: &Wait) -> Option<Now> {
+    (wait.timeout_s != 0)
+        .then(|| editor.deadline_after(wait.timeout_s.max(0).saturating_mul(NS_PER_S)))
+}
+
+impl<'a> Condition<'a> {
+    pub fn unresolved(&self, editor: &mut StepEditor) -> Result<Vec<Unresolved<'a>>, StoreError> {
+        let mut unresolved = Vec::new();
+        for wait in self.waits {
+            match editor.get(&wait.name)? {
+                Some(row) if row.is_ready() => {}
+                Some(StepRow::Open(open)) => unresolved.push((wait, Some(open))),
+                _ => unresolved.push((wait, None)),
+            }
+        }
+        Ok(unresolved)
+    }
+
+    pub fn holds(&self, editor: &mut StepEditor) -> Result<bool, StoreError> {
+        let unresolved = self.unresolved(editor)?.len();
+        Ok(unresolved == 0 || !self.needs_all && unresolved < self.waits.len())
+    }
+
+    /// Records that the handler has reached these waits.
+    pub fn register(&self, editor: &mut StepEditor) -> Result<(), StoreError> {
+        editor.set_handles_cancel(
+            self.waits
+                .iter()
+                .any(|wait| wait.on_cancel() != OnCancel::Stop),
+        );
+        for wait in self.waits {
+            editor.state.has_listened |= !wait.topic.is_empty();
+            match editor.get(&wait.name)? {
+                Some(StepRow::Written(mut step))
+                    if matches!(step.source, StepSource::Signal { .. })
+                        && !step.details.was_awaited =>
+                {
+                    step.details.was_awaited = true;
+                    editor.put(StepRow::Written(step))?;
+                }
+                // A deploy has turned a step into a child task or a receive.
+                Some(StepRow::Open(open))
+                    if open.details.pending.is_some()
+                        && (wait.child.is_some() || !wait.topic.is_empty()) =>
+                {
+                    editor.remove(&wait.name)?
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the handler waits for a signal, a message or a sleep. An earlier wait of a concurrent branch doesn't count.
+    pub fn ends_compensation(&self, editor: &mut StepEditor) -> Result<bool, StoreError> {
+        let is_idle = |(wait, open): &Unresolved| match open {
+            Some(open) => open.child.is_none() && open.details.pending.is_none(),
+            None => wait.child.is_none() && wait.cancel_child.is_empty(),
+        };
+        let unresolved = self.unresolved(editor)?;
+        let is_all_idle = unresolved.len() == self.waits.len() && unresolved.iter().all(is_idle);
+        Ok(is_all_idle || unresolved.iter().any(|one| one.1.is_none() && is_idle(one)))
+    }
+
+    /// Takes the messages that the condition needs, oldest first.
+    pub fn receive(&self, editor: &mut StepEditor) -> Result<(), EditError> {
+        if editor.state.inbox.topics.is_empty() || self.holds(editor)? {
+            return Ok(());
+        }
+        let unresolved = self.unresolved(editor)?;
+        let deadline = |open: &Option<OpenWait>| open.as_ref().and_then(|open| open.deadline);
+        let mut oldest: Option<(&Wait, inbox::Message)> = None;
+        for (wait, open) in &unresolved {
+            let topic = open
+                .as_ref()
+                .map_or(&*wait.topic, |open| &*open.details.topic);
+            let Some(message) =
+                inbox::peek(editor, topic)?.filter(|message| message.precedes(deadline(open)))
+            else {
+                continue;
+            };
+            if self.needs_all {
+                inbox::take(editor, &wait.name, message)?;
+            } else if oldest
+                .as_ref()
+                .is_none_or(|(_, other)| message.number < other.number)
+            {
+                oldest = Some((wait, message));
+            }
+        }
+        match oldest {
+            Some((wait, message))
+                if unresolved
+                    .iter()
+                    .all(|(_, open)| message.precedes(deadline(open))) =>
+            {
+                inbox::take(editor, &wait.name, message)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Times out the waits that are due, except those whose message arrived in time.
+    pub fn time_out(&self, editor: &mut StepEditor) -> Result<(), StoreError> {
+        let mut due = Vec::new();
+        for open in self
+            .unresolved(editor)?
+            .into_iter()
+            .filter_map(|(_, open)| open)
+        {
+            if open.is_due(editor.now)
+                && !inbox::peek(editor, &open.details.topic)?
+                    .is_some_and(|message| message.precedes(open.deadline))
+            {
+                due.push(open);
+            }
+        }
+        editor.time_out_due(due).map(drop)
+    }
+
+    /// Writes the values of canceled children under which the handler does not learn of its own cancellation.
+    pub fn report_canceled_children(&self, editor: &mut StepEditor) -> Result<(), StoreError> {
+        for (wait, open) in self.unresolved(editor)? {
+            let raises = wait.on_cancel() == OnCancel::Raise && editor.must_deliver_cancel();
+            if !raises && open.is_some_and(|open| open.details.is_child_canceled) {
+                let source = StepSource::Child {
+                    outcome: interned_names::canceled(),
+                    error: "its parent task was canceled".into(),
+                };
+                editor.write(&wait.name, source, Bytes::new())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports a cancellation to the handler, or returns the waits whose children must end first.
+    pub fn deliver_cancel(
+        &self,
+        editor: &mut StepEditor,
+        keeps_lease: bool,
+    ) -> Result<Vec<OpenWait>, EditError> {
+        if self.holds(editor)? {
+            return Ok(Vec::new());
+        }
+        let mut raising = self.unresolved(editor)?;
+        raising.retain(|(wait, open)| {
+            wait.on_cancel() == OnCancel::Raise && !(keeps_lease && open.is_some())
+        });
+        let has_live_child = |open: &OpenWait| {
+            open.child.is_some_and(|child| child.is_owned) && !open.details.is_child_canceled
+        };
+        let children: Vec<_> = raising
+            .iter()
+            .filter_map(|(_, open)| open.clone())
+            .filter(has_live_child)
+            .collect();
+        if children.is_empty() {
+            raising
+                .iter()
+                .try_for_each(|(wait, _)| editor.deliver_cancel(&wait.name))?;
+        }
+        Ok(children)
+    }
+}

@@ -1,0 +1,153 @@
+//! The calls of keyed records.
+
+use prost::Message;
+use tonic::Status;
+
+use crate::api::convert::validate::{self, CheckResult};
+use crate::api::request::backend::Backend;
+use crate::api::request::call_runner::{LongPoll, LongPollRequest};
+use crate::api::request::command_context::CommandContext;
+use crate::api::wire::entry_counts::MAX_BATCH_TASKS;
+use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::proto::durable::{self, command::Kind};
+use crate::proto::v1alpha1::{
+    ReadRecordsRequest, ReadRecordsResponse, Record, RecordQuery, RecordWrite, RecordWriteResult,
+    WriteRecordsRequest, WriteRecordsResponse,
+};
+use crate::queue::{Outcome, records};
+use crate::store::rows::Name;
+use crate::store::{StoreError, StoreState, View};
+
+/// Only a response with a single match can be larger.
+const PAGE_BYTES: usize = 2 << 20;
+
+pub async fn write(
+    backend: &Backend,
+    request: WriteRecordsRequest,
+    context: CommandContext,
+) -> Result<WriteRecordsResponse, Status> {
+    let WriteRecordsRequest { namespace, writes } = request;
+    require_name("namespace", &namespace)?;
+    let max_bytes = backend.translator.max_payload_bytes;
+    let writes = writes.into_iter().map(|write| translate(write, max_bytes));
+    let writes = writes.collect::<CheckResult<_>>()?;
+    let command = Kind::WriteRecords(durable::WriteRecords { namespace, writes });
+    let to_result = |total: Option<i64>| RecordWriteResult {
+        is_applied: total.is_some(),
+        total: total.unwrap_or_default(),
+    };
+    match backend.execute(command, context).await? {
+        Outcome::Records(totals) => Ok(WriteRecordsResponse {
+            results: totals.into_iter().map(to_result).collect(),
+        }),
+        Outcome::Refused(rejection) => Err(to_status(rejection)),
+        _ => Err(unexpected_outcome()),
+    }
+}
+
+fn require_name(field: &str, name: &str) -> CheckResult {
+    match name {
+        "" => validate::invalid(field, "is required"),
+        _ => validate::name(field, name),
+    }
+}
+
+fn translate(write: RecordWrite, max_bytes: usize) -> CheckResult<durable::RecordWrite> {
+    require_name("key", &write.key)?;
+    validate::name("entry", &write.entry)?;
+    validate::payload("value", &write.value, max_bytes)?;
+    // A forgotten `ttl` must not turn a write into a deletion.
+    let has_content =
+        write.append || write.is_final || write.amount != 0 || !write.value.is_empty();
+    let ttls = i64::from(has_content)..=i64::from(records::MAX_TTL_S);
+    validate::range("ttl", ttls, write.ttl)?;
+    if write.append && !write.entry.is_empty() {
+        return validate::invalid("entry", "cannot be combined with append");
+    }
+    if write.amount != 0 && !write.append && write.entry.is_empty() {
+        return validate::invalid("amount", "requires entry or append");
+    }
+    Ok(durable::RecordWrite {
+        key: write.key,
+        entry: write.entry,
+        append: write.append,
+        value: write.value,
+        ttl_s: u32::try_from(write.ttl).unwrap_or(records::MAX_TTL_S),
+        amount: write.amount,
+        is_final: write.is_final,
+    })
+}
+
+impl LongPollRequest for ReadRecordsRequest {
+    fn wait_ms(&self) -> i64 {
+        self.wait_ms
+    }
+}
+
+pub async fn read(
+    backend: &Backend,
+    request: ReadRecordsRequest,
+    poll: LongPoll,
+) -> Result<ReadRecordsResponse, Status> {
+    require_name("namespace", &request.namespace)?;
+    validate::wait_ms("wait_ms", request.wait_ms)?;
+    let mut queries = Vec::new();
+    for query in request.queries {
+        require_name("key", &query.key)?;
+        validate::name("after_entry", &query.after_entry)?;
+        queries.push((records::row_key(&request.namespace, &query.key, ""), query));
+    }
+    if queries.is_empty() {
+        validate::invalid::<()>("queries", "is required")?;
+    }
+    let subscribe = |state: &mut StoreState| {
+        let waiters = queries.iter().map(|(key, _)| state.await_row(key));
+        waiters.collect::<Vec<_>>()
+    };
+    let page = backend.node.read_when_finished(
+        subscribe,
+        poll.longest,
+        &poll.waited,
+        |view| read_page(view, &queries),
+        |page| !page.records.is_empty(),
+    );
+    let mut page = page.await.map_err(to_status)?;
+    // The role may have been revoked just before the write that ended the wait.
+    if !poll.asker.can_see(&request.namespace) {
+        page = ReadRecordsResponse::default();
+    }
+    Ok(page)
+}
+
+fn read_page(
+    view: &dyn View,
+    queries: &[(Name, RecordQuery)],
+) -> Result<ReadRecordsResponse, StoreError> {
+    let (mut page, mut bytes) = (ReadRecordsResponse::default(), 0);
+    for (row_key, query) in queries {
+        let record = records::get(view, row_key)?;
+        let mut next = match record.filter(|record| record.revision > query.after_revision) {
+            Some(_) if query.entries => records::next_entry(view, row_key, &query.after_entry)?,
+            record => record.map(|record| (String::new(), record)),
+        };
+        while let Some((entry, stored)) = next.take() {
+            if query.entries {
+                next = records::next_entry(view, row_key, &entry)?;
+            }
+            let record = Record {
+                key: query.key.clone(),
+                entry,
+                value: stored.value,
+                revision: stored.revision,
+            };
+            bytes += record.encoded_len();
+            let count = page.records.len();
+            page.has_more = count == MAX_BATCH_TASKS || count > 0 && bytes > PAGE_BYTES;
+            if page.has_more {
+                return Ok(page);
+            }
+            page.records.push(record);
+        }
+    }
+    Ok(page)
+}
