@@ -76,7 +76,24 @@ pub enum Error {
         /// The function's error.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The signal with this name did not arrive in time. If the handler returns this error, the task becomes dead.
+    /// A step has exhausted [its own retry policy](crate::Job::retrying). If the handler returns this error, the task
+    /// becomes dead.
+    #[error("step {name:?} failed on attempt {count}: {message}")]
+    StepFailed {
+        /// The step's name.
+        name: String,
+        /// The type of its function's last error.
+        error_type: String,
+        /// The text of that error.
+        message: String,
+        /// The number of failures.
+        count: i64,
+    },
+    /// The task was canceled, and its handler [handles that](crate::Job::handle_cancel). The task ends as canceled
+    /// when the handler completes it or returns this error.
+    #[error("this task was canceled")]
+    Canceled,
+    /// The signal or message with this name did not arrive in time. If the handler returns this error, the task becomes dead.
     #[error("the wait for {0:?} timed out")]
     WaitTimedOut(String),
     /// A child task did not complete. If the handler returns this error, the task becomes dead.

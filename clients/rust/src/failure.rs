@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::Task;
 use crate::convert::{to_s, truncate_utf8};
-use crate::proto::{ErrorDetails, FailTaskRequest};
+use crate::proto::{ErrorDetails, FailTaskRequest, RetryBackoff, StepRetry};
 
 /// The longest message that the server accepts.
 pub const MAX_MESSAGE_BYTES: usize = 1024;
@@ -18,7 +18,10 @@ pub const NO_RETRY: i64 = -1;
 
 /// Why an attempt failed, and when to retry the task. By default, the task is retried after its own backoff. If it
 /// has none, a worker applies its [retry delay](crate::Worker::retry_delay), and `Client::fail` applies no delay.
-#[derive(Debug, Clone, PartialEq, Eq)]
+///
+/// The function of a durable step can also return it as its error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 #[must_use = "pass it to `Client::fail`, or return it as `Outcome::Failed`"]
 pub struct Failure {
     message: String,
@@ -94,6 +97,23 @@ impl Failure {
     pub fn dead(mut self) -> Self {
         self.retry_after_s = NO_RETRY;
         self
+    }
+
+    /// Overrides a step's policy. Returns `None` if the failure applies to the task instead.
+    pub(crate) fn apply_to_step(&self, mut retry: StepRetry) -> Option<StepRetry> {
+        match self.retry_after_s {
+            _ if self.not_tried || !self.pause_limits.is_empty() => return None,
+            0 => {}
+            NO_RETRY => retry.max_attempts = 1,
+            initial => {
+                retry.backoff = Some(RetryBackoff {
+                    initial,
+                    factor_percent: 100,
+                    ..Default::default()
+                })
+            }
+        }
+        Some(retry)
     }
 
     /// Builds the request, with the task's current state and attempt as preconditions.

@@ -1,6 +1,7 @@
 //! JSON encoding that rejects values which would change in transit.
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_value::Value;
 
 /// Encodes a value.
@@ -16,6 +17,11 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, serde_json::E
         ));
     }
     Ok(encoded.into_bytes())
+}
+
+/// Decodes a task's named value, where an empty one means `null`.
+pub fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, serde_json::Error> {
+    serde_json::from_slice(if value.is_empty() { b"null" } else { value })
 }
 
 fn is_finite(value: &Value) -> bool {

@@ -70,7 +70,7 @@ pub use options::Options;
 pub use outbox::Row;
 pub use proto::IfPartFails;
 pub use queue_settings::QueueChange;
-pub use steps::{Awaited, Winner};
+pub use steps::{Awaited, Message, Receipt, TaskRef, Winner};
 pub use submit::Submit;
 pub use task::{Part, Progress, Run, Task};
 pub use testing::TestRun;

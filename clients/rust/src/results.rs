@@ -15,7 +15,7 @@ use crate::{Client, Error, Part, Run, Submit, Task, proto};
 const MAX_BATCH_TASKS: usize = 1000;
 
 /// How long the server waits for a task to finish in one call.
-const MAX_WAIT: Duration = Duration::from_secs(30);
+pub const MAX_WAIT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// Waits up to `within` for a task to finish, and returns its result. The task must have been submitted with
@@ -167,6 +167,7 @@ impl Client {
         let request = CancelRunRequest {
             run: run.to_owned(),
             undo,
+            ..Default::default()
         };
         let answer = self.write(request, NodeClient::cancel_run).await?;
         if answer.others_left {

@@ -67,6 +67,15 @@ impl CallPolicy {
         }
     }
 
+    /// The policy for a write with the application's own idempotency key.
+    pub fn with_key(key: String) -> Result<Self, Error> {
+        let invalid = |_| Error::Invalid("an idempotency key must be printable ASCII".into());
+        Ok(Self {
+            key: Some(MetadataValue::try_from(key).map_err(invalid)?),
+            ..Self::read()
+        })
+    }
+
     /// The idempotency key, which is empty for a read.
     pub fn key(&self) -> &str {
         let key = self.key.as_ref().and_then(|key| key.to_str().ok());

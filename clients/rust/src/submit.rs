@@ -11,7 +11,7 @@ use crate::proto::{IfPartFails, SubmitTaskRequest, UniqueMode};
 use crate::{Error, RetryBackoff, task_context};
 
 /// The default maximum number of attempts. After this many failures, another attempt is unlikely to succeed.
-const DEFAULT_MAX_ATTEMPTS: i64 = 25;
+pub const DEFAULT_MAX_ATTEMPTS: i64 = 25;
 
 /// A task to submit. One created by [`Client::submit`](crate::Client::submit) is bound to the client that sends it. One
 /// created by [`Submit::json`] or [`Submit::bytes`] has no client, and is meant for
@@ -23,6 +23,7 @@ pub struct Submit<C = ()> {
     request: Box<SubmitTaskRequest>,
     /// The error from serializing the payload, which is reported when the task is sent.
     fault: Option<std::sync::Arc<serde_json::Error>>,
+    pub(crate) has_priority: bool,
     pub(crate) client: C,
 }
 
@@ -51,6 +52,7 @@ impl Submit {
                 ..Default::default()
             }),
             fault: None,
+            has_priority: false,
             client: (),
         }
     }
@@ -60,15 +62,16 @@ impl Submit {
         Submit {
             request: self.request,
             fault: self.fault,
+            has_priority: self.has_priority,
             client,
         }
     }
 }
 
 impl<C> Submit<C> {
-    /// Tasks with a higher priority are claimed first; 0 by default.
+    /// Tasks with a higher priority are claimed first. The default is 0, or for a child task its parent's priority.
     pub fn priority(mut self, priority: i64) -> Self {
-        self.request.priority = priority;
+        (self.request.priority, self.has_priority) = (priority, true);
         self
     }
 

@@ -52,6 +52,8 @@ pub struct Task {
     pub failed_attempts: i64,
     /// The number of values that durable steps have stored.
     pub step_count: i64,
+    /// Whether the task was canceled, and is still live so that its handler can compensate.
+    pub is_canceling: bool,
     /// The delay after a failed or timed-out attempt; `None` means no delay.
     pub retry_backoff: Option<RetryBackoff>,
     /// The error message of the last attempt that a worker reported as failed; empty if there is none.
@@ -225,6 +227,7 @@ impl TryFrom<proto::Task> for Task {
             max_attempts: task.max_attempts,
             failed_attempts: task.failed_attempts,
             step_count: task.step_count,
+            is_canceling: task.is_canceling,
             retry_backoff: task.retry_backoff.map(RetryBackoff::from),
             last_error: task.last_error,
             keep_result: task.keep_result,

@@ -12,8 +12,8 @@ use crate::proto::{
 };
 use crate::{Progress, Task};
 
-/// The server would drop a larger result, or reject the whole message.
-const MAX_RESULT_BYTES: usize = 64 << 10;
+/// The limit for a child's result. The server applies the lower limit of other tasks.
+const MAX_RESULT_BYTES: usize = 256 << 10;
 
 macro_rules! requests {
     ($($request:ident),*) => {

@@ -1,21 +1,25 @@
 //! Runs a handler and its durable steps without a server.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
-use crate::proto::{Step, Wait};
-use crate::steps::{Halt, Journal, Pending, Source, Store};
-use crate::{Error, Job, Outcome, Submit, Task, Uuid, json, proto};
+use crate::proto::Step;
+use crate::steps::memory::{MemoryStore, MemoryTask, ROOT, child_step, step};
+use crate::steps::{Halt, Journal, Source, Uncaught};
+use crate::{Error, Job, Outcome, Submit, json};
 
-/// A task that runs in the test's own process. Sleeps are skipped, and a wait without a signal times out immediately.
+/// One attempt at a task in the test's own process. Whenever the task waits, a virtual clock jumps to the next deadline
+/// or input.
 #[derive(Debug)]
 #[must_use = "a test run does nothing until you call `run`"]
 pub struct TestRun {
     task: Submit,
     store: MemoryStore,
+    time: Duration,
     encoding_error: Option<serde_json::Error>,
 }
 
@@ -25,39 +29,84 @@ impl TestRun {
         Self {
             task,
             store: MemoryStore::default(),
+            time: Duration::ZERO,
             encoding_error: None,
         }
     }
 
+    /// Makes the inputs that follow arrive at this virtual time after the submit. The default is immediately.
+    pub fn at(self, time: Duration) -> Self {
+        Self { time, ..self }
+    }
+
     /// Supplies a signal.
     pub fn signal<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Self {
-        self.supply(name, Source::SIGNAL, value)
+        self.supply(step(name, Source::SIGNAL), value)
+    }
+
+    /// Supplies a message.
+    pub fn message<T: Serialize + ?Sized>(self, topic: &str, value: &T) -> Self {
+        let mut message = step("", Source::MESSAGE);
+        topic.clone_into(&mut message.topic);
+        self.supply(message, value)
     }
 
     /// Supplies the result of a child task.
     pub fn child_result<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Self {
-        self.supply(name, Source::CHILD, value)
+        self.supply(child_step(name, "completed"), value)
+    }
+
+    /// Cancels the task.
+    pub fn cancel(self) -> Self {
+        self.supply(step("", Source::CANCELED), &())
     }
 
     /// Restarts the handler after each step, which exposes side effects outside of steps.
-    pub fn replay(mut self) -> Self {
-        self.store.replays = true;
+    pub fn replay(self) -> Self {
+        self.store.lock().replays = true;
         self
     }
 
-    fn supply<T: Serialize + ?Sized>(mut self, name: &str, source: &str, value: &T) -> Self {
+    fn supply<T: Serialize + ?Sized>(mut self, mut input: Step, value: &T) -> Self {
         match json::encode(value) {
-            Ok(value) => drop(self.store.write(name, source, value.into())),
+            Ok(value) => input.value = value.into(),
             Err(error) => self.encoding_error = Some(error),
         }
+        self.store.lock().inputs.push((self.time, input));
         self
     }
 
-    /// Runs the handler until it ends without being suspended.
+    /// Runs the handler until it ends without being suspended. Neither children nor next tasks run.
     ///
     /// # Errors
     /// The handler's error. [`Error::Invalid`] if a step is misused, or the task would wait indefinitely.
+    /// [`Error::Canceled`] if the task ends as canceled.
     pub async fn run<F, E>(self, handler: impl Fn(Job) -> F) -> Result<Outcome, E>
+    where
+        F: Future<Output = Result<Outcome, E>>,
+        E: From<Error>,
+    {
+        self.run_tasks(handler, |_| String::new()).await
+    }
+
+    /// Like [`Self::run`], but the handler also runs the task's children, on the same clock.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub async fn run_with_children<F, E>(self, handler: impl Fn(Job) -> F) -> Result<Outcome, E>
+    where
+        F: Future<Output = Result<Outcome, E>>,
+        E: From<Error> + fmt::Display,
+    {
+        self.store.lock().runs_children = true;
+        self.run_tasks(handler, |error| format!("{error:#}")).await
+    }
+
+    async fn run_tasks<F, E>(
+        self,
+        handler: impl Fn(Job) -> F,
+        describe: fn(&E) -> String,
+    ) -> Result<Outcome, E>
     where
         F: Future<Output = Result<Outcome, E>>,
         E: From<Error>,
@@ -65,91 +114,71 @@ impl TestRun {
         if let Some(error) = self.encoding_error {
             return Err(Error::Payload(error).into());
         }
-        let request = self.task.into_request()?;
-        let mut task = Task::try_from(proto::Task {
-            uuid: Uuid::try_parse(&request.uuid)
-                .unwrap_or_else(|_| Uuid::new_v4())
-                .to_string(),
-            queue: request.queue,
-            payload: request.payload,
-            metadata: request.metadata,
-            unique_key: request.unique_key,
-            max_attempts: request.max_attempts,
-            run: request.run,
-            costs: request.costs,
-            ..Default::default()
-        })?;
-        loop {
-            task.attempt += 1;
-            let never = CancellationToken::new();
-            let journal = Journal::new(self.store.clone(), true, never.clone());
-            let job = Job::new(Arc::new(task.clone()), journal, never.clone(), never);
+        let (store, mut root_result) = (self.store, None);
+        store.lock().tasks = vec![MemoryTask::new(self.task.into_request()?)];
+        store.lock().take_inputs();
+        let next_ready = || store.lock().next_ready();
+        while let Some(id) = next_ready() {
+            let task = Arc::new(store.lock().tasks[id].claim()?);
+            let job = Job::new(Journal::new(
+                store.of_task(id),
+                task,
+                CancellationToken::new(),
+            ));
             let result = handler(job.clone()).await;
-            match job.journal.halt() {
-                None => return result,
-                Some(Halt::Suspended) => {}
-                Some(halt) => return Err(Error::from(halt).into()),
-            }
-        }
-    }
-}
-
-/// The server's limit, which also ends the replays of a handler whose step names keep changing.
-const MAX_VALUES: usize = 1000;
-
-#[derive(Debug, Clone, Default)]
-struct MemoryStore {
-    steps: Arc<Mutex<Vec<Step>>>,
-    replays: bool,
-}
-
-impl MemoryStore {
-    fn steps(&self) -> MutexGuard<'_, Vec<Step>> {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self, name: &str, source: &str, value: Bytes) -> Result<Step, Error> {
-        if self.steps().len() >= MAX_VALUES {
-            return Err(Error::Invalid(format!(
-                "a task has at most {MAX_VALUES} values"
-            )));
-        }
-        let step = Step {
-            name: name.to_owned(),
-            source: source.to_owned(),
-            value,
-            ..Default::default()
-        };
-        self.steps().push(step.clone());
-        Ok(step)
-    }
-}
-
-impl Store for MemoryStore {
-    fn load(&self) -> Pending<'_, Vec<Step>> {
-        Box::pin(async { Ok(self.steps().clone()) })
-    }
-
-    fn save(&self, name: String, value: Bytes) -> Pending<'_, Step> {
-        Box::pin(async move {
-            let step = self.write(&name, Source::WORKER, value)?;
-            if self.replays {
-                Err(Error::Suspended)
-            } else {
-                Ok(step)
-            }
-        })
-    }
-
-    fn suspend(&self, waits: Vec<Wait>, _: bool) -> Pending<'_, bool> {
-        Box::pin(async move {
-            let timed = waits.iter().filter(|wait| wait.timeout > 0);
-            let Some(wait) = timed.min_by_key(|wait| wait.timeout) else {
-                let why = "the task would wait indefinitely; use TestRun::signal or TestRun::child_result";
-                return Err(Error::Invalid(why.into()));
+            let mut world = store.lock();
+            let result = match (job.journal.halt(), result) {
+                (Some(Halt::Suspended | Halt::Released), _) => continue,
+                (Some(Halt::Failed(_, failure)), _) => Ok(Outcome::Failed(failure)),
+                (Some(halt), _) => Err(Error::from(halt).into()),
+                (None, Ok(outcome)) if world.tasks[id].was_told && completes(&outcome) => {
+                    Err(Error::Canceled.into())
+                }
+                (None, Ok(Outcome::Next(next))) if id != ROOT => {
+                    world.tasks[id] = MemoryTask::new(next.into_request()?);
+                    continue;
+                }
+                (None, result) => result,
             };
-            self.write(&wait.name, Source::TIMEOUT, Bytes::new())?;
-            Ok(self.replays)
+            world.end(id, to_child_step(&job, result.as_ref().map_err(describe)));
+            if id == ROOT {
+                root_result = Some(result);
+            }
+        }
+
+        let why = "the task would wait indefinitely; use TestRun::signal or TestRun::child_result";
+        root_result.unwrap_or_else(|| match store.lock().tasks[ROOT].has_ended {
+            true => Err(Error::Canceled.into()),
+            false => Err(Error::Invalid(why.into()).into()),
         })
+    }
+}
+
+const fn completes(outcome: &Outcome) -> bool {
+    matches!(
+        outcome,
+        Outcome::Done | Outcome::Result(_) | Outcome::Next(_) | Outcome::Gather { .. }
+    )
+}
+
+fn to_child_step(job: &Job, result: Result<&Outcome, String>) -> Step {
+    let child_error = match result {
+        Ok(Outcome::Result(value)) => {
+            return Step {
+                value: value.clone(),
+                ..child_step("", "completed")
+            };
+        }
+        Ok(outcome) if completes(outcome) => return child_step("", "completed"),
+        Ok(Outcome::Failed(failure)) => failure.to_string(),
+        Ok(outcome) => format!("the handler returned {outcome:?}"),
+        Err(message) => message,
+    };
+    match job.journal.uncaught(&child_error) {
+        Some((_, Uncaught::Canceled)) => child_step("", "canceled"),
+        _ => Step {
+            child_error,
+            ..child_step("", "dead")
+        },
     }
 }

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::fmt;
-use std::io::Write;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use corndogs_client::{Awaited, Client, Error, Failure, Job, Outcome, Progress, Submit, Uuid};
-use futures::future::try_join_all;
+use corndogs_client::{Client, Error, Failure, Job, Outcome, Progress, Submit, Uuid};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
+
+use crate::durable::{self, Durable};
+use crate::events::say;
 
 /// Whether handlers that wait may go on.
 pub static GO: AtomicBool = AtomicBool::new(false);
@@ -86,51 +87,16 @@ enum Step {
         s: f64,
         times: i64,
     },
-    Return {
-        value: Value,
-    },
     ReturnLong {
         bytes: usize,
     },
-    Together {
-        steps: Vec<Durable>,
+    Continue {
+        queue: String,
+        unique_key: String,
+        steps: Value,
     },
     #[serde(untagged)]
     Durable(Durable),
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "do", rename_all = "snake_case")]
-enum Durable {
-    Step {
-        name: String,
-        value: Value,
-        s: Option<f64>,
-    },
-    WaitSignal {
-        name: String,
-        timeout_s: Option<f64>,
-        after_s: Option<f64>,
-        swallow: Option<bool>,
-    },
-    Sleep {
-        name: String,
-        s: f64,
-    },
-    Call {
-        name: String,
-        queue: String,
-        steps: Value,
-    },
-    CallAll {
-        name: String,
-        queue: String,
-        children: Vec<Value>,
-    },
-    First {
-        name: String,
-        signals: Vec<String>,
-    },
 }
 
 /// An error with a cause.
@@ -153,14 +119,6 @@ impl StdError for Failed {
     }
 }
 
-pub fn say(said: &Value) {
-    let mut out = std::io::stdout().lock();
-    // Without anybody who listens, the test is over.
-    if writeln!(out, "{said}").and_then(|()| out.flush()).is_err() {
-        std::process::exit(0);
-    }
-}
-
 type AnyError = Box<dyn StdError + Send + Sync>;
 
 pub async fn handle(
@@ -172,6 +130,9 @@ pub async fn handle(
         let why = error.to_string();
         Ok(Outcome::InvalidArguments { why })
     };
+    if function.as_deref() == Some("cancelable") {
+        job.handle_cancel();
+    }
     match function.as_deref() {
         Some("values") => match job.json::<Values>() {
             Ok(values) => Ok(result(&told(&values))),
@@ -262,12 +223,14 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                 return Ok(Outcome::Failed(failure));
             }
             Step::FailFirst { .. } | Step::Refuse { .. } => {}
-            Step::Durable(step) => outcome = result(&run_durable(job, step).await?),
-            Step::Together { steps } => {
-                let all = try_join_all(steps.into_iter().map(|step| run_durable(job, step)));
-                outcome = result(&all.await?.into());
+            Step::Durable(step) => outcome = result(&durable::run(job, &step).await?),
+            Step::Continue {
+                queue,
+                unique_key,
+                steps,
+            } => {
+                outcome = Outcome::Next(durable::task(&queue, &steps).unique_key(unique_key));
             }
-            Step::Return { value } => outcome = result(&value),
             Step::ReturnLong { bytes } => outcome = result(&"x".repeat(bytes).into()),
         }
     }
@@ -306,56 +269,6 @@ async fn wait(job: &Job, stays: bool) -> Result<(), AnyError> {
         }
     }
     Ok(())
-}
-
-async fn run_durable(job: &Job, step: Durable) -> Result<Value, Error> {
-    let child = |queue: &str, steps: &Value| {
-        Submit::json(queue, &json!({ "steps": steps }))
-            .metadata("function", "act")
-            .max_attempts(1)
-    };
-    let seconds = Duration::from_secs_f64;
-    match step {
-        Durable::Step { name, value, s } => {
-            let (task, key) = (job.task().uuid, job.step_key(&name));
-            let event = json!({ "event": "step", "task": task, "name": name, "key": key });
-            let work = || async move {
-                say(&event);
-                sleep(seconds(s.unwrap_or_default())).await;
-                Ok::<_, Error>(value)
-            };
-            job.step(&name, work).await
-        }
-        Durable::WaitSignal {
-            name,
-            timeout_s,
-            after_s,
-            swallow,
-        } => {
-            sleep(seconds(after_s.unwrap_or_default())).await;
-            match job.wait::<i64>(&name, timeout_s.map(seconds)).await {
-                Err(Error::WaitTimedOut(_)) => Ok("timeout".into()),
-                Err(_) if swallow == Some(true) => Ok(Value::Null),
-                signal => signal.map(Value::from),
-            }
-        }
-        Durable::Sleep { name, s } => job.sleep(&name, seconds(s)).await.map(Value::from),
-        Durable::Call { name, queue, steps } => job.call(&name, child(&queue, &steps)).await,
-        Durable::CallAll {
-            name,
-            queue,
-            children,
-        } => {
-            let children = children.iter().map(|steps| child(&queue, steps)).collect();
-            job.call_all(&name, children).await.map(Value::Array)
-        }
-        Durable::First { name, signals } => {
-            let winner = job
-                .first(&name, signals.into_iter().map(Awaited::signal))
-                .await?;
-            Ok(json!({ "name": winner.name(), "value": winner.value::<i64>()? }))
-        }
-    }
 }
 
 /// The arguments of `bulk`.

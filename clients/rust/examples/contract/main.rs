@@ -5,14 +5,19 @@ use std::io::BufRead;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use corndogs_client::{Client, Error, Job, Options, RetryBackoff, Uuid, Worker};
+use corndogs_client::{
+    Client, Error, Job, Message, Options, Outcome, RetryBackoff, TaskRef, TestRun, Uuid, Worker,
+};
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use functions::{Act, GO, Values, bulk, handle, say};
+use events::{Response, say};
+use functions::{Act, GO, Values, bulk, handle};
 
+mod durable;
+mod events;
 mod functions;
 
 #[derive(Deserialize)]
@@ -30,18 +35,52 @@ enum What {
     SubmitConcurrently { submits: Vec<Wanted> },
     Result { uuid: Uuid, timeout_s: f64 },
     Work(Work),
-    Signal(Signal),
+    Signal(ToTask),
+    Send(ToTask),
+    Value(ToTask),
+    Steps { uuid: Uuid },
+    Cancel { uuid: Uuid, force: Option<bool> },
+    Respond(Response),
+    InPlace(InPlace),
     Go,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Signal {
+struct ToTask {
     uuid: Option<Uuid>,
     queue: String,
     unique_key: String,
     name: String,
     value: i64,
+    topic: String,
+    idempotency_key: Option<String>,
+    steps: Option<Value>,
+    timeout_s: Option<f64>,
+    prefix: bool,
+}
+
+#[derive(Deserialize)]
+struct InPlace {
+    function: String,
+    steps: Value,
+    #[serde(default)]
+    inputs: Vec<Value>,
+    #[serde(default)]
+    replay: bool,
+}
+
+impl ToTask {
+    fn task(&self) -> TaskRef {
+        self.uuid.map_or_else(
+            || TaskRef::by_key(&self.queue, &self.unique_key),
+            TaskRef::from,
+        )
+    }
+
+    fn within(&self) -> Duration {
+        Duration::from_secs_f64(self.timeout_s.unwrap_or_default())
+    }
 }
 
 #[derive(Deserialize)]
@@ -116,6 +155,10 @@ async fn main() -> Result<(), Error> {
                 std::thread::spawn(move || std::process::exit(here.block_on(worker)));
                 say(&json!({ "id": id, "ok": null }));
             }
+            What::Respond(response) => {
+                response.deliver();
+                respond(id, Ok(Value::Null));
+            }
             what => drop(tokio::spawn(answer(client.clone(), id, what))),
         }
     }
@@ -136,12 +179,13 @@ async fn answer(client: Client, id: u64, what: What) {
                 None => Ok(Value::Null),
             })
         }
-        What::Signal(Signal {
+        What::Signal(ToTask {
             uuid,
             queue,
             unique_key,
             name,
             value,
+            ..
         }) => match uuid {
             Some(uuid) => client.signal(uuid, &name, &value).await,
             None => {
@@ -151,9 +195,79 @@ async fn answer(client: Client, id: u64, what: What) {
             }
         }
         .map(Value::from),
+        What::InPlace(wanted) => run_in_place(&client, wanted).await,
+        What::Send(to) => send(&client, to).await,
+        What::Value(of) if of.prefix => client.latest_value(of.task(), &of.name, of.within()).await,
+        What::Value(of) => client.value(of.task(), &of.name, of.within()).await,
+        What::Steps { uuid } => client.steps(uuid).await.map(|all| {
+            let steps = all.steps.iter();
+            steps
+                .map(|step| json!({ "name": step.name, "source": step.source }))
+                .collect()
+        }),
+        What::Cancel { uuid, force } => client
+            .cancel_task(uuid, force == Some(true))
+            .await
+            .map(|_| Value::Null),
         _ => return,
     };
     respond(id, answer);
+}
+
+async fn run_in_place(client: &Client, wanted: InPlace) -> Result<Value, Error> {
+    let task = durable::task("test", &wanted.steps).metadata("function", wanted.function);
+    let mut run = TestRun::of(task.max_attempts(1));
+    if wanted.replay {
+        run = run.replay();
+    }
+    for input in wanted.inputs {
+        run = run.at(Duration::from_secs_f64(
+            input["at_s"].as_f64().unwrap_or_default(),
+        ));
+        run = match (input["signal"].as_str(), input["topic"].as_str()) {
+            (Some(name), _) => run.signal(name, &input["value"]),
+            (_, Some(topic)) => run.message(topic, &input["value"]),
+            _ => run.cancel(),
+        };
+    }
+    let handler = |job: Job| {
+        let function = job.task().metadata.get("function").cloned();
+        let handling = handle(client.clone(), job, function);
+        async {
+            handling.await.map_err(|error| {
+                error
+                    .downcast()
+                    .map_or_else(|other| Error::Invalid(other.to_string()), |own| *own)
+            })
+        }
+    };
+    Ok(match run.run_with_children(handler).await {
+        Ok(Outcome::Result(result)) => {
+            json!({ "state": "completed", "result": serde_json::from_slice::<Value>(&result)? })
+        }
+        Ok(_) => json!({ "state": "completed", "result": null }),
+        Err(Error::Canceled) => json!({ "state": "canceled" }),
+        Err(error) => json!({ "state": "dead", "error": error.to_string() }),
+    })
+}
+
+async fn send(client: &Client, to: ToTask) -> Result<Value, Error> {
+    let mut message = Message::json(&to.topic, &to.value);
+    if let Some(key) = &to.idempotency_key {
+        message = message.idempotency_key(key);
+    }
+    let receipt = match &to.steps {
+        Some(steps) => {
+            let task = durable::task(&to.queue, steps).unique_key(&to.unique_key);
+            client.send_or_submit(task, message).await?
+        }
+        None => client.send(to.task(), message).await?,
+    };
+    let reply = match to.timeout_s {
+        Some(_) => client.reply(&receipt, to.within()).await?,
+        None => Value::Null,
+    };
+    Ok(json!({ "uuid": receipt.uuid, "reply": reply }))
 }
 
 fn respond(id: u64, answer: Result<Value, Error>) {

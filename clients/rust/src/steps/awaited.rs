@@ -33,6 +33,9 @@ impl Awaited {
     pub fn sleep(name: impl Into<String>, duration: Duration) -> Self {
         let mut sleep = Self::signal(name).timeout(Some(duration));
         sleep.wait.is_sleep = true;
+        if duration.is_zero() {
+            sleep.wait.timeout = -1;
+        }
         sleep
     }
 
@@ -44,12 +47,42 @@ impl Awaited {
         }
     }
 
+    /// The next message of a topic, which stays in the inbox if another alternative wins.
+    pub fn message(name: impl Into<String>, topic: impl Into<String>) -> Self {
+        let mut message = Self::signal(name);
+        message.wait.topic = topic.into();
+        message
+    }
+
+    pub(crate) fn cancel_child(name: &str) -> Self {
+        let mut cancel = Self::signal(format!("{name}/cancel"));
+        name.clone_into(&mut cancel.wait.cancel_child);
+        cancel
+    }
+
     pub(crate) fn timeout(mut self, timeout: Option<Duration>) -> Self {
         self.wait.timeout = timeout.map_or(0, to_s);
         self
     }
 
-    pub(crate) fn into_wait(self, journal: &Journal) -> Result<Wait, Error> {
+    pub(crate) fn into_wait(
+        mut self,
+        journal: &Journal,
+        is_uncancelable: bool,
+    ) -> Result<Wait, Error> {
+        let wait = &mut self.wait;
+        journal.ask(&wait.name)?;
+        journal.check_outside_step(&wait.name)?;
+        if journal.has_recovery() {
+            wait.on_cancel = journal
+                .on_cancel(is_uncancelable || !wait.cancel_child.is_empty())
+                .into();
+            wait.has_own_priority = self.child.as_ref().is_some_and(|child| child.has_priority);
+        } else if wait.topic.is_empty() && wait.cancel_child.is_empty() {
+            wait.timeout = wait.timeout.abs();
+        } else {
+            journal.require_recovery(&wait.name)?;
+        }
         let child = self.child.map(Submit::into_request).transpose();
         let child = child.map_err(|error| journal.fatal(&self.wait.name, error))?;
         Ok(Wait { child, ..self.wait })
@@ -69,8 +102,13 @@ impl Winner {
     pub(crate) fn of(journal: &Arc<Journal>, wait: &Wait) -> Result<Self, Error> {
         let step = journal.find(&wait.name);
         let step = step.ok_or_else(|| journal.unusable(&wait.name, "it has no value"))?;
-        if step.source != Source::TIMEOUT {
-            journal.check_source(&step, Source::of(wait))?;
+        match step.source.as_str() {
+            Source::CANCELED => return Err(journal.raise(&step, Error::Canceled)),
+            Source::TIMEOUT => {}
+            _ => journal.check_source(&step, Source::of(wait))?,
+        }
+        if step.source == Source::SIGNAL {
+            journal.mark_read(&step.name);
         }
         Ok(Self {
             has_timed_out: step.source != Source::of(wait),
@@ -79,13 +117,17 @@ impl Winner {
         })
     }
 
+    pub(crate) fn has_completed(&self) -> bool {
+        self.step.child_outcome == "completed"
+    }
+
     /// The alternative's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.step.name
     }
 
-    /// The signal's value or the child's result; `()` for a sleep.
+    /// The value of the signal or message, or the child's result; `()` for a sleep.
     ///
     /// # Errors
     /// As [`Job::wait`](crate::Job::wait) and [`Job::call`](crate::Job::call).
@@ -102,6 +144,6 @@ impl Winner {
                 message,
             },
         };
-        Err(journal.permanent(error))
+        Err(journal.raise(step, error))
     }
 }

@@ -2,9 +2,14 @@
 
 mod awaited;
 mod journal;
+mod ledger;
+pub mod memory;
+mod messages;
 mod signals;
 mod store;
 
 pub use awaited::{Awaited, Winner};
-pub use journal::{Halt, Journal};
+pub use journal::{Halt, Journal, StepOptions};
+pub use ledger::Uncaught;
+pub use messages::{Message, Receipt, TaskRef};
 pub use store::{Pending, Source, Store};

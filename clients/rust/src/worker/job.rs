@@ -1,7 +1,6 @@
 //! The input and the outcome of a handler.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::steps::Journal;
+use crate::steps::{Journal, StepOptions};
 use crate::{Error, Failure, Progress, Submit, Task, Update, Uuid};
 
 /// The cost of the work on a task so far, by unit.
@@ -37,32 +36,20 @@ const MAX_UNITS: i64 = 1 << 40;
 #[derive(Debug, Clone)]
 pub struct Job {
     pub(super) task: Arc<Task>,
-    pub(super) cancelled: CancellationToken,
-    pub(super) stopping: CancellationToken,
     pub(super) progress: Arc<watch::Sender<Option<Progress>>>,
     pub(super) used: Usage,
-    pub(super) fallback_max_attempts: i64,
+    pub(super) options: StepOptions,
     pub(crate) journal: Arc<Journal>,
-    /// Whether the handler has accessed `cancelled`, and may therefore return before its work is done.
-    pub(super) is_watching: Arc<AtomicBool>,
 }
 
 impl Job {
-    pub(crate) fn new(
-        task: Arc<Task>,
-        journal: Journal,
-        cancelled: CancellationToken,
-        stopping: CancellationToken,
-    ) -> Self {
+    pub(crate) fn new(journal: Journal) -> Self {
         Self {
-            task,
-            cancelled,
-            stopping,
+            task: journal.task.clone(),
             progress: Arc::default(),
             used: Usage::default(),
-            fallback_max_attempts: 0,
+            options: StepOptions::default(),
             journal: Arc::new(journal),
-            is_watching: Arc::default(),
         }
     }
 
@@ -70,15 +57,15 @@ impl Job {
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         let max_attempts = match self.task.max_attempts {
-            0 if self.task.retry_backoff.is_none() => self.fallback_max_attempts,
+            0 if self.task.retry_backoff.is_none() => self.options.fallback_max_attempts,
             own => own,
         };
-        (1..=self.failures() + 1).contains(&max_attempts)
+        (1..=self.failures() + 1).contains(&max_attempts) || self.journal.replays_last_attempt()
     }
 
     /// The server's count of failures, which a saved step resets.
     pub(super) fn failures(&self) -> i64 {
-        match self.journal.has_saved() {
+        match self.journal.has_progress() {
             true => 0,
             false => self.task.failed_attempts,
         }
@@ -114,17 +101,18 @@ impl Job {
     }
 
     /// A token that is cancelled when the lease is lost, the time limit expires, or the grace period of a shutdown
-    /// ends. If the handler has called this method, it may have stopped early, so its result is then discarded.
+    /// ends. If the handler has called this method, it may have stopped early, so its result is then discarded. So is
+    /// the value of a running step, unless only other steps have called it.
     #[must_use]
     pub fn cancelled(&self) -> &CancellationToken {
-        self.is_watching.store(true, Ordering::Relaxed);
-        &self.cancelled
+        self.journal.watch();
+        &self.journal.cancelled
     }
 
     /// A token that is cancelled when a graceful shutdown starts, at the beginning of the grace period.
     #[must_use]
     pub fn stopping(&self) -> &CancellationToken {
-        &self.stopping
+        &self.journal.stopping
     }
 }
 
@@ -134,7 +122,7 @@ impl Job {
 pub enum Outcome {
     /// Completes the task.
     Done,
-    /// Completes the task with a result of at most 64 KiB, which other clients can wait for
+    /// Completes the task with a result of at most 64 KiB (256 KiB for a child task), which other clients can wait for
     /// ([`crate::Client::result`]).
     Result(Bytes),
     /// Completes the task, and submits the next one in the same atomic step.

@@ -181,7 +181,7 @@ impl Worker {
     }
 
     /// Fails an attempt, and cancels [`Job::cancelled`], once its handler has run for this long. The handler is aborted
-    /// 5 seconds later. By default, there is no limit.
+    /// 5 seconds later. Each saved step restarts the limit. By default, there is no limit.
     pub fn time_limit(mut self, limit: Duration) -> Self {
         self.settings.time_limit = Some(limit);
         self

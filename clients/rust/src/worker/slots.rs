@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::handler::{AbortOnDrop, CLEAN_UP_TIMEOUT, Fault, Handler, sleep_if_set};
 use super::leases::HeldTask;
@@ -122,6 +122,21 @@ impl Slots {
         Ok(batch.map(|each| each.task).collect())
     }
 
+    /// Returns the time limit once it has elapsed without a saved step.
+    async fn time_limit(&self, batch: &[Arc<HeldTask>]) -> Duration {
+        let limit = sleep_if_set(self.session.settings.time_limit).await;
+        let saved_at = || {
+            batch
+                .iter()
+                .filter_map(|task| task.job.journal.saved_at())
+                .max()
+        };
+        while let Some(saved_at) = saved_at().filter(|time| time.elapsed() < limit) {
+            sleep_until(saved_at + limit).await;
+        }
+        limit
+    }
+
     /// Runs the handler on those tasks that may still start. Returns when the slot is free again.
     async fn run(&self, batch: Vec<Arc<HeldTask>>) {
         let (handler, tasks) = (self.handler.clone(), batch.clone());
@@ -140,7 +155,7 @@ impl Slots {
                 }
                 let _ = started.await;
             }
-            sleep_if_set(self.session.settings.time_limit).await
+            self.time_limit(&batch).await
         };
         let handle = running.0.abort_handle();
         let abort_when_abandoned = async {
@@ -154,7 +169,7 @@ impl Slots {
             biased;
             results = &mut running.0 => results.map_err(Fault::panic),
             limit = time_limit => {
-                batch.iter().for_each(|task| task.job.cancelled.cancel());
+                batch.iter().for_each(|task| task.job.journal.cancelled.cancel());
                 Err(Fault::time_limit(limit))
             }
             never = abort_when_abandoned => never,

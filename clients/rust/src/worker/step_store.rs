@@ -3,23 +3,25 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use prost::Message;
+use tokio::sync::watch;
 
 use super::job::Usage;
 use super::session::{MAX_REQUEST_BYTES, Session};
 use crate::proto::work_act::Act;
 use crate::proto::{
-    GetStepsRequest, GetTaskRequest, SaveStepRequest, Step, SuspendTaskRequest, Wait, WorkAnswer,
+    BeginStepRequest, GetStepsResponse, GetTaskRequest, SaveStepRequest, Step, SuspendTaskRequest,
+    WorkAnswer,
 };
 use crate::retry::NodeClient;
 use crate::steps::{Pending, Store};
-use crate::{Error, Task};
+use crate::{Error, Progress, Task};
 
 pub struct ServerStore {
     pub session: Arc<Session>,
     pub task: Arc<Task>,
     pub used: Usage,
+    pub progress: Arc<watch::Sender<Option<Progress>>>,
 }
 
 impl ServerStore {
@@ -28,65 +30,63 @@ impl ServerStore {
         self.session.send_until(&self.task, act, never).await
     }
 
-    async fn load_pages(&self) -> Result<Vec<Step>, Error> {
-        let (client, uuid) = (&self.session.client, self.task.uuid.to_string());
-        let mut request = GetStepsRequest {
-            uuid: uuid.clone(),
+    fn send_step(&self, act: Act) -> Pending<'_, Step> {
+        Box::pin(async move { self.send(act).await?.steps.pop().ok_or(Error::NotFound) })
+    }
+
+    fn lease(&self) -> (String, i64) {
+        (self.task.uuid.to_string(), self.task.attempt)
+    }
+
+    async fn load_pages(&self) -> Result<GetStepsResponse, Error> {
+        let client = &self.session.client;
+        let (all, is_live) = client.step_pages(self.task.uuid).await?;
+        let request = GetTaskRequest {
+            uuid: self.task.uuid.to_string(),
             ..Default::default()
         };
-        let mut steps = Vec::new();
-        loop {
-            let page = client.read(request.clone(), NodeClient::get_steps).await?;
-            // An archived task has lost its values, which must not be mistaken for nulls.
-            if page.steps.iter().all(|step| step.value.is_empty()) {
-                let request = GetTaskRequest {
-                    uuid: uuid.clone(),
-                    ..Default::default()
-                };
-                let found = client.read(request, NodeClient::get_task).await?;
-                if !found.is_in_flight {
-                    return Err(Error::NotFound);
-                }
-            }
-            steps.extend(page.steps);
-            request.page_token = page.next_page_token;
-            if request.page_token.is_empty() {
-                return Ok(steps);
-            }
+        // An archived task has lost its values, which must not be mistaken for nulls.
+        match is_live
+            || client
+                .read(request, NodeClient::get_task)
+                .await?
+                .is_in_flight
+        {
+            true => Ok(all),
+            false => Err(Error::NotFound),
         }
     }
 }
 
 impl Store for ServerStore {
-    fn load(&self) -> Pending<'_, Vec<Step>> {
+    fn has_recovery(&self) -> bool {
+        self.session.has("step_recovery")
+    }
+
+    fn warn_once(&self, warning: &str) {
+        self.session.client.nodes.warn_once(&[warning.into()]);
+    }
+
+    fn load(&self) -> Pending<'_, GetStepsResponse> {
         Box::pin(self.load_pages())
     }
 
-    fn save(&self, name: String, value: Bytes) -> Pending<'_, Step> {
-        let (uuid, attempt) = (self.task.uuid.to_string(), self.task.attempt);
-        let request = SaveStepRequest {
-            uuid,
-            attempt,
-            name,
-            value,
-            ..Default::default()
-        };
-        Box::pin(async move {
-            let step = self.send(Act::SaveStep(request)).await?.steps.pop();
-            step.ok_or(Error::NotFound)
-        })
+    fn begin(&self, mut request: BeginStepRequest) -> Pending<'_, Step> {
+        (request.uuid, request.attempt) = self.lease();
+        self.send_step(Act::BeginStep(request))
     }
 
-    fn suspend(&self, waits: Vec<Wait>, wait_for_all: bool) -> Pending<'_, bool> {
-        let (uuid, attempt) = (self.task.uuid.to_string(), self.task.attempt);
-        let request = SuspendTaskRequest {
-            uuid,
-            attempt,
-            waits,
-            wait_for_all,
-            used: self.used.totals(),
-            ..Default::default()
-        };
+    fn save(&self, mut request: SaveStepRequest) -> Pending<'_, Step> {
+        (request.uuid, request.attempt) = self.lease();
+        self.send_step(Act::SaveStep(request))
+    }
+
+    fn suspend(&self, mut request: SuspendTaskRequest) -> Pending<'_, Vec<Step>> {
+        (request.uuid, request.attempt) = self.lease();
+        request.used = self.used.totals();
+        if self.has_recovery() {
+            request.progress = self.progress.borrow().clone().map(Into::into);
+        }
         Box::pin(async move {
             let bytes = request.encoded_len();
             if bytes > MAX_REQUEST_BYTES {
@@ -95,7 +95,10 @@ impl Store for ServerStore {
                 );
                 return Err(Error::Invalid(why));
             }
-            Ok(self.send(Act::Suspend(request)).await?.suspended)
+            match self.send(Act::Suspend(request)).await? {
+                answer if answer.suspended => Err(Error::Suspended),
+                answer => Ok(answer.steps),
+            }
         })
     }
 }

@@ -5,51 +5,60 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tracing::Instrument;
 
 use super::job::Job;
-use crate::proto::Wait;
+use crate::proto::{SaveStepRequest, StepRetry, Wait};
 use crate::steps::{Awaited, Source, Winner};
-use crate::{Error, Submit};
-
-tokio::task_local! {
-    static IN_STEP: ();
-}
+use crate::{Error, RetryBackoff, Submit, json};
 
 impl Job {
+    /// Returns a job whose steps have their own retry policy; 0 attempts means unlimited. Such a step returns
+    /// [`Error::Suspended`] during its backoff, and [`Error::StepFailed`] after its last failure. Its function can
+    /// override the policy by returning a [`crate::Failure`].
+    #[must_use]
+    pub fn retrying(&self, max_attempts: u32, backoff: impl Into<Option<RetryBackoff>>) -> Self {
+        let mut job = self.clone();
+        job.options.retry = Some(StepRetry {
+            max_attempts: max_attempts.into(),
+            backoff: backoff.into().map(Into::into),
+        });
+        job
+    }
+
+    /// Declares that this handler handles cancellation; call it before the first step. One step or wait of a canceled
+    /// task then returns [`Error::Canceled`], and later ones run normally, so that the handler can compensate.
+    pub fn handle_cancel(&self) {
+        self.journal.handle_cancel();
+    }
+
+    /// Returns a job whose steps and waits leave a cancellation to a later operation.
+    #[must_use]
+    pub fn uncancelable(&self) -> Self {
+        let mut job = self.clone();
+        job.options.is_uncancelable = true;
+        job
+    }
+
+    /// Whether a cancellation is pending, as of the last heartbeat. A long step can then return [`Error::Canceled`].
+    #[must_use]
+    pub fn cancel_requested(&self) -> bool {
+        !self.options.is_uncancelable && self.journal.cancel_requested()
+    }
+
     /// Runs `work` and saves its value as JSON, or returns the value that an earlier attempt saved under this name.
     /// A step is at-least-once: it runs again if the worker crashes before the value is saved.
     ///
     /// # Errors
     /// [`Error::Step`] if `work` fails; nothing is saved. [`Error::Invalid`] if the name is used twice or the value
-    /// can't be saved or decoded; the task then becomes dead. The errors of any [`crate::Client`] call.
+    /// can't be saved or decoded; the task then becomes dead. [`Error::Suspended`] if the worker is stopping. Those of
+    /// [`Self::retrying`], [`Self::handle_cancel`] and any [`crate::Client`] call.
     pub async fn step<T, E, F>(&self, name: &str, work: impl FnOnce() -> F) -> Result<T, Error>
     where
         T: Serialize + DeserializeOwned,
         E: Into<Box<dyn StdError + Send + Sync>>,
         F: Future<Output = Result<T, E>>,
     {
-        let journal = &self.journal;
-        journal.reserve(name)?;
-        let _running = journal.begin_step(name).await?;
-        let step = match journal.find(name) {
-            Some(step) => step,
-            None => {
-                let work = IN_STEP
-                    .scope((), work())
-                    .instrument(tracing::info_span!("step", name));
-                let value = work.await.map_err(|error| {
-                    journal.release(name);
-                    Error::Step {
-                        name: name.to_owned(),
-                        source: error.into(),
-                    }
-                })?;
-                journal.save(name, value).await?
-            }
-        };
-        journal.check_source(&step, Source::WORKER)?;
-        journal.decode(&step)
+        self.journal.step(name, self.options, work).await
     }
 
     /// An idempotency key for the step with this name, which is the same in all attempts.
@@ -68,8 +77,7 @@ impl Job {
         name: &str,
         timeout: Option<Duration>,
     ) -> Result<T, Error> {
-        self.wait_for(name, Awaited::signal(name).timeout(timeout))
-            .await
+        self.wait_for(Awaited::signal(name).timeout(timeout)).await
     }
 
     /// Sleeps without occupying a worker. The duration is rounded up to whole seconds.
@@ -77,10 +85,10 @@ impl Job {
     /// # Errors
     /// [`Error::Suspended`] until the sleep has ended. Otherwise as [`Self::step`].
     pub async fn sleep(&self, name: &str, duration: Duration) -> Result<(), Error> {
-        if duration.is_zero() {
+        if duration.is_zero() && !self.journal.has_recovery() {
             return self.journal.reserve(name);
         }
-        self.wait_for(name, Awaited::sleep(name, duration)).await
+        self.wait_for(Awaited::sleep(name, duration)).await
     }
 
     /// Submits a child task once, and returns its result.
@@ -89,29 +97,72 @@ impl Job {
     /// [`Error::Suspended`] until the child has ended, and [`Error::ChildFailed`] if it did not complete. Otherwise as
     /// [`Self::step`].
     pub async fn call<T: DeserializeOwned>(&self, name: &str, child: Submit) -> Result<T, Error> {
-        self.wait_for(name, Awaited::child(name, child)).await
+        self.wait_for(Awaited::child(name, child)).await
     }
 
     /// Like [`Self::call`], for children that run concurrently. Their names are `NAME/0`, `NAME/1` and so on.
     ///
     /// # Errors
-    /// Once all have ended, the first failure in the list. Otherwise as [`Self::call`].
+    /// Once all have ended, a cancellation, or else the first failure in the list. Otherwise as [`Self::call`].
     pub async fn call_all<T: DeserializeOwned>(
         &self,
         name: &str,
         children: Vec<Submit>,
     ) -> Result<Vec<T>, Error> {
-        let named = |(at, child)| Awaited::child(format!("{name}/{at}"), child);
-        let waits = self.reserve_waits(name, children.into_iter().enumerate().map(named))?;
+        let outcomes = self.call_all_settled(name, children).await?;
+        match outcomes
+            .iter()
+            .any(|outcome| matches!(outcome, Err(Error::Canceled)))
+        {
+            true => Err(Error::Canceled),
+            false => outcomes.into_iter().collect(),
+        }
+    }
+
+    /// Like [`Self::call_all`], but returns each child's result or error, which may be [`Error::Canceled`].
+    ///
+    /// # Errors
+    /// [`Error::Suspended`] until all have ended. Otherwise as [`Self::step`].
+    pub async fn call_all_settled<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        children: Vec<Submit>,
+    ) -> Result<Vec<Result<T, Error>>, Error> {
+        let mut waits = Vec::new();
+        for (at, child) in children.into_iter().enumerate() {
+            let wait = self.to_wait(Awaited::child(format!("{name}/{at}"), child))?;
+            self.journal.reserve(&wait.name)?;
+            waits.push(wait);
+        }
         self.journal.reserve(name)?;
         self.journal.wait(name, &waits, true).await?;
-        waits
-            .iter()
-            .map(|wait| Winner::of(&self.journal, wait)?.value())
-            .collect()
+        let outcome = |wait| Winner::of(&self.journal, wait)?.value();
+        Ok(waits.iter().map(outcome).collect())
+    }
+
+    /// Submits a child task once, without waiting. Pass the result to [`Self::wait_for`] or [`Self::first`].
+    ///
+    /// # Errors
+    /// As [`Self::step`].
+    pub async fn start(&self, name: &str, child: Submit) -> Result<Awaited, Error> {
+        let child = Awaited::child(name, child);
+        self.journal.require_recovery(name)?;
+        self.journal.reserve(&format!("{name}/start"))?;
+        self.journal.start(self.to_wait(child.clone())?).await?;
+        Ok(child)
+    }
+
+    /// Cancels a child, such as the loser of a race, and waits for its end. Returns false if it completed first.
+    ///
+    /// # Errors
+    /// [`Error::Suspended`] until the child has ended. Otherwise as [`Self::step`].
+    pub async fn cancel_child(&self, name: &str) -> Result<bool, Error> {
+        let ended = self.ended(Awaited::cancel_child(name)).await?;
+        Ok(!ended.has_completed())
     }
 
     /// Waits for any of the alternatives. The winner's name is saved under `name`, so every replay has the same winner.
+    /// The losers can be awaited again.
     ///
     /// # Errors
     /// [`Error::Suspended`] until one of them has occurred. Otherwise as [`Self::step`].
@@ -120,54 +171,129 @@ impl Job {
         name: &str,
         alternatives: impl IntoIterator<Item = Awaited>,
     ) -> Result<Winner, Error> {
-        let (journal, waits) = (&self.journal, self.reserve_waits(name, alternatives)?);
-        if waits.is_empty() {
-            return Err(journal.fatal(name, "at least one alternative is required"));
+        let journal = &self.journal;
+        let waits: Vec<_> = alternatives
+            .into_iter()
+            .map(|each| self.to_wait(each))
+            .collect::<Result<_, _>>()?;
+        if waits.is_empty() || waits.iter().any(|wait| wait.name == name) {
+            let why = "at least one alternative is required, and none may have the race's name";
+            return Err(journal.fatal(name, why));
         }
-        let running = journal.begin_step(name).await?;
+        journal.reserve(name)?;
+        drop(journal.enter(name).await?);
         if journal.find(name).is_none() {
-            drop(running);
             journal.wait(name, &waits, false).await?;
         }
-        let earliest = journal
-            .earliest(&waits)
-            .ok_or_else(|| "no alternative has a value".to_owned());
-        let winner: String = self.step(name, || std::future::ready(earliest)).await?;
-        match waits.iter().find(|wait| wait.name == winner) {
-            Some(wait) => Winner::of(journal, wait),
-            None => Err(journal.unusable(
-                name,
-                format!("the winner {winner:?} is no longer an alternative"),
-            )),
-        }
-    }
-
-    async fn wait_for<T: DeserializeOwned>(
-        &self,
-        name: &str,
-        awaited: Awaited,
-    ) -> Result<T, Error> {
-        let waits = self.reserve_waits(name, [awaited])?;
-        self.journal.wait(name, &waits, true).await?;
-        Winner::of(&self.journal, &waits[0])?.value()
-    }
-
-    fn reserve_waits(
-        &self,
-        name: &str,
-        all: impl IntoIterator<Item = Awaited>,
-    ) -> Result<Vec<Wait>, Error> {
-        if IN_STEP.try_with(|()| ()).is_ok() {
-            return Err(self.journal.fatal(name, "a task cannot wait inside a step"));
-        }
-        let reserve = |awaited: Awaited| {
-            let wait = awaited.into_wait(&self.journal)?;
-            // A signal may take part in several races.
-            if wait.name != name && Source::of(&wait) == Source::SIGNAL {
-                return Ok(wait);
-            }
-            self.journal.reserve(&wait.name).map(|()| wait)
+        let winner = self
+            .mark(name, journal.earliest(&waits).unwrap_or_default())
+            .await?;
+        let Some(wait) = waits.iter().find(|wait| wait.name == winner) else {
+            let why = format!("the winner {winner:?} is no longer an alternative");
+            return Err(journal.unusable(name, why));
         };
-        all.into_iter().map(reserve).collect()
+        // A requeue may have dropped the winner's value.
+        journal.wait(name, std::slice::from_ref(wait), true).await?;
+        journal.check_winner(&winner)?;
+        Winner::of(journal, wait)
+    }
+
+    /// Waits for one event, such as a child from [`Self::start`] or the loser of a race.
+    ///
+    /// # Errors
+    /// As [`Self::wait`] and [`Self::call`].
+    pub async fn wait_for<T: DeserializeOwned>(&self, awaited: Awaited) -> Result<T, Error> {
+        self.ended(awaited).await?.value()
+    }
+
+    /// Takes the next [message](crate::Client::send) of a topic, and saves it under `name`.
+    ///
+    /// # Errors
+    /// As [`Self::wait`].
+    pub async fn receive<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        topic: &str,
+        timeout: Option<Duration>,
+    ) -> Result<T, Error> {
+        self.wait_for(Awaited::message(name, topic).timeout(timeout))
+            .await
+    }
+
+    /// Replies to the message that was received under `name`. Its sender calls [`crate::Client::reply`].
+    ///
+    /// # Errors
+    /// As [`Self::step`].
+    pub async fn reply<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), Error> {
+        let message = self
+            .journal
+            .find(name)
+            .filter(|step| step.source == Source::MESSAGE);
+        let message = message.ok_or_else(|| {
+            self.journal
+                .fatal(name, "no message was received under this name")
+        })?;
+        let (name, mut request) = (format!("{name}/reply"), self.to_request(name, value)?);
+        request.reply_to = message.message_id;
+        self.journal.reserve(&name)?;
+        self.journal.write(&name, request).await.map(drop)
+    }
+
+    /// Saves a value that [`crate::Client::value`] returns even after the task has finished.
+    ///
+    /// # Errors
+    /// As [`Self::step`].
+    pub async fn publish<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), Error> {
+        self.journal.require_recovery(name)?;
+        self.journal.reserve(name)?;
+        let mut request = self.to_request(name, value)?;
+        request.is_published = true;
+        self.journal.write(name, request).await.map(drop)
+    }
+
+    /// Returns false, now and in every replay, if the task passed this point before this call was deployed.
+    ///
+    /// # Errors
+    /// As [`Self::step`].
+    pub async fn patched(&self, name: &str) -> Result<bool, Error> {
+        self.journal.require_recovery(name)?;
+        self.journal.ask(name)?;
+        let _active = self.journal.enter(name).await?;
+        self.mark(name, !self.journal.is_replaying()).await
+    }
+
+    /// Saves a decision, or returns the earlier one.
+    async fn mark<T: Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        value: T,
+    ) -> Result<T, Error> {
+        let mut request = self.to_request(name, &value)?;
+        request.is_marker = true;
+        self.journal
+            .decode(&self.journal.write(name, request).await?)
+    }
+
+    async fn ended(&self, awaited: Awaited) -> Result<Winner, Error> {
+        let waits = [self.to_wait(awaited)?];
+        self.journal.reserve(&waits[0].name)?;
+        self.journal.wait(&waits[0].name, &waits, true).await?;
+        Winner::of(&self.journal, &waits[0])
+    }
+
+    fn to_wait(&self, awaited: Awaited) -> Result<Wait, Error> {
+        awaited.into_wait(&self.journal, self.options.is_uncancelable)
+    }
+
+    fn to_request<T: Serialize + ?Sized>(
+        &self,
+        name: &str,
+        value: &T,
+    ) -> Result<SaveStepRequest, Error> {
+        let value = json::encode(value).map_err(|error| self.journal.fatal(name, error))?;
+        Ok(SaveStepRequest {
+            value: value.into(),
+            ..Default::default()
+        })
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use corndogs_client::{Awaited, Error, Job, Outcome, Submit, TestRun};
+use corndogs_client::{Awaited, Error, Failure, Job, Outcome, Submit, TestRun};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -94,6 +94,44 @@ async fn a_signal_can_take_part_in_several_races() {
         for (round, timer) in [("round-1", "reminder-1"), ("round-2", "reminder-2")] {
             let race = [Awaited::signal("approved"), Awaited::sleep(timer, DAY)];
             assert_eq!(job.first(round, race).await?.name(), timer);
+        }
+        Ok::<_, Error>(Outcome::Done)
+    };
+    test_run().run(handler).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_failure_lets_a_concurrent_step_save_its_value() {
+    let calls = &AtomicU32::new(0);
+    let handler = |job: Job| async move {
+        let slow = job.step("slow", || async {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            Ok::<_, Error>(calls.fetch_add(1, Relaxed))
+        });
+        let retrying = job.retrying(5, None);
+        let failing = retrying.step("failing", || async {
+            Err::<(), _>(Failure::because("declined").dead())
+        });
+        tokio::try_join!(slow, failing).map(|_| Outcome::Done)
+    };
+    let error = test_run().run(handler).await.unwrap_err();
+    assert!(
+        matches!(error, Error::StepFailed { count: 1, .. }),
+        "{error}"
+    );
+    assert_eq!(calls.load(Relaxed), 1);
+}
+
+#[tokio::test]
+async fn an_overall_deadline_ends_a_loop_of_reminders() {
+    let handler = |job: Job| async move {
+        for round in 1..=3 {
+            let race = [
+                Awaited::sleep(format!("remind-{round}"), 2 * DAY),
+                Awaited::sleep("end", 5 * DAY),
+            ];
+            let winner = job.first(&format!("round-{round}"), race).await?;
+            assert_eq!(winner.name() == "end", round == 3);
         }
         Ok::<_, Error>(Outcome::Done)
     };

@@ -15,7 +15,7 @@ use super::session::Session;
 use super::step_store::ServerStore;
 use super::summary::TaskEnd;
 use crate::proto::work_act::Act;
-use crate::steps::{Halt, Journal};
+use crate::steps::{Halt, Journal, StepOptions};
 use crate::task_requests::{extend_request, progress_request};
 use crate::{Error, Task};
 
@@ -57,18 +57,23 @@ impl Drop for HeldTask {
 
 impl HeldTask {
     pub fn new(session: Arc<Session>, task: Task, lost: CancellationToken) -> Self {
-        let (task, cancelled, used) = (Arc::new(task), CancellationToken::new(), Usage::default());
         let store = ServerStore {
             session: session.clone(),
-            task: task.clone(),
-            used: used.clone(),
+            task: Arc::new(task),
+            used: Usage::default(),
+            progress: Arc::default(),
         };
-        let journal = Journal::new(store, task.step_count > 0, cancelled.clone());
+        let task = store.task.clone();
         Self {
             job: Job {
-                used,
-                fallback_max_attempts: session.settings.max_attempts.into(),
-                ..Job::new(task.clone(), journal, cancelled, session.stopping.clone())
+                task: task.clone(),
+                used: store.used.clone(),
+                progress: store.progress.clone(),
+                options: StepOptions {
+                    fallback_max_attempts: session.settings.max_attempts.into(),
+                    ..StepOptions::default()
+                },
+                journal: Arc::new(Journal::new(store, task.clone(), session.stopping.clone())),
             },
             abandoned: CancellationToken::new(),
             session,
@@ -88,7 +93,7 @@ impl HeldTask {
         let is_lost = self.lost.is_cancelled() || self.lease_start().elapsed() > lease - lease / 12;
         if is_lost
             || self.time_to_start() == Some(Duration::ZERO)
-            || self.job.stopping.is_cancelled()
+            || self.job.stopping().is_cancelled()
         {
             self.withdraw();
         }
@@ -151,7 +156,7 @@ impl HeldTask {
         };
         let withdraw_when_due = async {
             let expiry = sleep_if_set(self.time_to_start());
-            self.job.stopping.run_until_cancelled(expiry).await;
+            self.job.stopping().run_until_cancelled(expiry).await;
             self.withdraw();
             pending().await
         };
@@ -172,6 +177,8 @@ impl HeldTask {
         };
         match self.job.journal.halt() {
             Some(Halt::Suspended) => TaskEnd::Suspended,
+            Some(Halt::Released) => self.release().await,
+            Some(Halt::Failed(step, failure)) => self.fail_at(step, failure, None).await,
             Some(Halt::Fatal(message)) => self.fail_permanently(message).await,
             halt => match result {
                 // The time limit cancels the handler, so its steps then consider the attempt lost.
@@ -195,7 +202,7 @@ impl HeldTask {
     /// so the server decides whether that result counts.
     async fn cancel_handler(&self) -> Option<HandlerResult> {
         self.withdraw();
-        self.job.cancelled.cancel();
+        self.job.journal.cancelled.cancel();
         let abort = async {
             let halted = &self.session.halted;
             let _ = timeout(self.session.settings.grace, halted.cancelled()).await;
@@ -209,7 +216,7 @@ impl HeldTask {
             result = self.result() => result,
             () = abort => None,
         };
-        result.filter(|result| result.is_ok() && !self.job.is_watching.load(Ordering::Relaxed))
+        result.filter(|result| result.is_ok() && !self.job.journal.is_watched())
     }
 
     fn lease_start(&self) -> MutexGuard<'_, Instant> {
@@ -221,7 +228,7 @@ impl HeldTask {
     /// Extends the lease, and considers it lost unless that succeeds.
     pub async fn confirm_lease(&self) {
         let extension = self.extend_lease(self.session.settings.lease);
-        if let Some(Err(_)) = self.job.stopping.run_until_cancelled(extension).await {
+        if let Some(Err(_)) = self.job.stopping().run_until_cancelled(extension).await {
             self.lost.cancel();
         }
     }
@@ -254,7 +261,8 @@ impl HeldTask {
     async fn extend_lease(&self, within: Duration) -> Result<(), Error> {
         let begin = Instant::now();
         let act = Act::Extend(extend_request(&self.task, self.session.settings.lease));
-        self.session.send(&self.task, &act, within).await?;
+        let answer = self.session.send(&self.task, &act, within).await?;
+        self.job.journal.update_canceling(answer.is_canceling);
         *self.lease_start() = begin;
         Ok(())
     }
@@ -272,7 +280,7 @@ impl HeldTask {
             match self.session.send(&self.task, &act, PROGRESS_INTERVAL).await {
                 Err(error) if error.is_lost() => return,
                 Err(_) => reports.mark_changed(),
-                Ok(_) => {}
+                Ok(answer) => self.job.journal.update_canceling(answer.is_canceling),
             }
             sleep(PROGRESS_INTERVAL).await;
         }

@@ -11,6 +11,7 @@ use crate::convert::{to_s, truncate_utf8};
 use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
 use crate::proto::{CompleteTaskRequest, ReleaseCause, ReleaseTaskRequest, RetryBackoff};
+use crate::steps::Uncaught;
 use crate::task_requests::complete_request;
 use crate::worker::handler::Fault;
 use crate::worker::job::Outcome;
@@ -94,6 +95,7 @@ impl HeldTask {
         let mut next = next.collect::<Result<Vec<_>, _>>()?;
         let mut request = complete_request(&self.task, next.pop(), result);
         (request.further_tasks, request.used) = (next, self.job.used.totals());
+        request.read_signals = self.job.journal.read_signals(count > 0);
 
         let bytes = request.encoded_len();
         let problem = if count > MAX_NEXT_TASKS {
@@ -131,13 +133,22 @@ impl HeldTask {
     }
 
     pub(super) async fn report_fault(&self, fault: Fault) -> TaskEnd {
-        if self.job.journal.is_permanent(&fault.message) {
-            return self.fail_permanently(fault.message).await;
-        }
+        let uncaught = self.job.journal.uncaught(&fault.message);
+        let (step, uncaught) = uncaught.unwrap_or((String::new(), Uncaught::Retry));
+        let failure = Failure::because(&fault.message).details(fault.error_type, "");
+        let failure = match uncaught {
+            // The server archives the task as canceled.
+            Uncaught::Canceled => {
+                let completed = Box::pin(self.complete(None, Vec::new())).await;
+                return completed.unwrap_or_else(|error| self.unconfirmed(&error));
+            }
+            Uncaught::Retry => failure,
+            Uncaught::Dead => failure.dead(),
+            Uncaught::Fail(own) => own,
+        };
         let Task { uuid, attempt, .. } = *self.task;
         tracing::warn!(%uuid, attempt, error = %fault.message, "a handler failed");
-        let failure = Failure::because(fault.message).details(fault.error_type, "");
-        self.fail(failure, None).await
+        self.fail_at(step, failure, None).await
     }
 
     /// Makes the task dead, because a retry would repeat the work and fail in the same way.
@@ -148,10 +159,24 @@ impl HeldTask {
 
     /// `fallback_delay` replaces the worker's retry delay.
     async fn fail(&self, failure: Failure, fallback_delay: Option<Duration>) -> TaskEnd {
+        let uncaught = self.job.journal.uncaught(&failure.to_string());
+        let step = uncaught.map(|(step, _)| step).unwrap_or_default();
+        self.fail_at(step, failure, fallback_delay).await
+    }
+
+    pub(super) async fn fail_at(
+        &self,
+        step: String,
+        failure: Failure,
+        fallback_delay: Option<Duration>,
+    ) -> TaskEnd {
         let mut request = failure.into_request(&self.task);
+        if self.job.journal.has_recovery() {
+            request.failed_step = step;
+        }
         let reported = self.job.used.totals().into_iter();
         request.used = reported.chain(request.used).collect();
-        request.fallback_max_attempts = self.job.fallback_max_attempts;
+        request.fallback_max_attempts = self.job.options.fallback_max_attempts;
         request.fallback_backoff = match fallback_delay.or(self.session.settings.retry_delay) {
             _ if request.retry_after != 0 => None,
             None => Some(RetryBackoff::default()),

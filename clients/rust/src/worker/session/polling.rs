@@ -76,7 +76,12 @@ impl Session {
         let (client, mut answer) = (&self.client, WorkAnswer::default());
         match act {
             Act::Complete(request) => _ = client.send_completion(request).await?,
-            Act::Extend(request) => _ = client.extend_with_timeout(request, within).await?,
+            Act::Extend(request) => {
+                answer.is_canceling = client
+                    .extend_with_timeout(request, within)
+                    .await?
+                    .is_canceling
+            }
             Act::Fail(request) => answer.state = client.send_failure(request).await?.state,
             Act::Update(request) => {
                 let response = client.write(request, NodeClient::update_task).await?;
@@ -87,6 +92,10 @@ impl Session {
                 client.nodes.warn_once(&response.warnings);
                 answer.state = response.task.ok_or(Error::NotFound)?.current_state;
             }
+            Act::BeginStep(request) => {
+                let response = client.write(request, NodeClient::begin_step).await?;
+                answer.steps.extend(response.step);
+            }
             Act::SaveStep(request) => {
                 let response = client.write(request, NodeClient::save_step).await?;
                 answer.steps.extend(response.step);
@@ -94,7 +103,7 @@ impl Session {
             Act::Suspend(request) => {
                 let response = client.write(request, NodeClient::suspend_task).await?;
                 response.task.ok_or(Error::NotFound)?;
-                answer.suspended = response.suspended;
+                (answer.suspended, answer.steps) = (response.suspended, response.steps);
             }
             Act::Submit(_) | Act::Cancel(_) => unreachable!("not an operation on a held task"),
         }

@@ -1,0 +1,362 @@
+//! One attempt's view of its task's values. It orders concurrent steps and waits.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use super::ledger::{Ledger, Uncaught};
+use super::store::Store;
+use crate::error::rejection;
+use crate::proto::{CaughtError, OnCancel, ReadSignals, Step};
+use crate::{Error, Failure, Task};
+
+mod steps;
+mod waits;
+
+pub use steps::StepOptions;
+
+const MAX_NAME_BYTES: usize = 255;
+/// How long an error is delayed for concurrent steps. They may be waiting for the branch that has failed.
+const SIBLING_TIMEOUT: Duration = Duration::from_secs(5);
+
+tokio::task_local! {
+    /// The name of the step whose function is running.
+    static CURRENT_STEP: String;
+}
+
+fn current_step() -> Option<String> {
+    CURRENT_STEP.try_with(String::clone).ok()
+}
+
+/// Why no more steps run. It determines the attempt's outcome, whatever the handler returns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Halt {
+    Suspended,
+    /// The task must be released, so that another run continues it.
+    Released,
+    /// The attempt was interrupted, or the worker no longer holds the task.
+    Lost,
+    /// The step with this name has returned a failure that applies to the task.
+    Failed(String, Failure),
+    /// The task must become dead with this message.
+    Fatal(String),
+}
+
+impl From<Halt> for Error {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::Suspended | Halt::Released | Halt::Failed(..) => Self::Suspended,
+            Halt::Lost => rejection(
+                Code::FailedPrecondition,
+                "the attempt has ended",
+                "lease_lost",
+            )
+            .into(),
+            Halt::Fatal(message) => Self::Invalid(message),
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    is_loaded: bool,
+    ledger: Ledger,
+    used_names: HashSet<String>,
+    /// The number of operations that a suspension would interrupt.
+    active: usize,
+    /// The steps that have begun and are not saved yet.
+    running: HashSet<String>,
+    waiting: BTreeMap<String, waits::Condition>,
+    halt: Option<Halt>,
+    /// The steps that have accessed the interruption token; `None` stands for code outside of steps.
+    watchers: HashSet<Option<String>>,
+    saved_at: Option<Instant>,
+    handles_cancel: bool,
+    is_canceling: bool,
+    has_raised_cancel: bool,
+}
+
+pub struct Journal {
+    store: Box<dyn Store>,
+    pub task: Arc<Task>,
+    pub cancelled: CancellationToken,
+    pub stopping: CancellationToken,
+    state: Mutex<State>,
+    /// Held while values are loaded or a suspension is sent, so that no step starts in the meantime.
+    gate: tokio::sync::Mutex<()>,
+    changed: Notify,
+}
+
+impl fmt::Debug for Journal {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        to.debug_struct("Journal").finish_non_exhaustive()
+    }
+}
+
+/// Cleans up after a step or a wait, whose future may be dropped at any point.
+pub struct OnDrop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
+}
+
+impl Journal {
+    pub fn new(store: impl Store + 'static, task: Arc<Task>, stopping: CancellationToken) -> Self {
+        Self {
+            store: Box::new(store),
+            state: Mutex::new(State {
+                // An earlier attempt may have left open waits, which are not counted.
+                is_loaded: task.step_count == 0 && task.attempt <= 1,
+                is_canceling: task.is_canceling,
+                ..State::default()
+            }),
+            task,
+            cancelled: CancellationToken::new(),
+            stopping,
+            gate: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn halt(&self) -> Option<Halt> {
+        self.state().halt.clone()
+    }
+
+    pub fn has_progress(&self) -> bool {
+        self.state().ledger.has_progress
+    }
+
+    pub fn replays_last_attempt(&self) -> bool {
+        self.state().ledger.replays_last_attempt
+    }
+
+    pub fn saved_at(&self) -> Option<Instant> {
+        self.state().saved_at
+    }
+
+    pub fn is_replaying(&self) -> bool {
+        self.state().ledger.is_replaying()
+    }
+
+    pub fn has_recovery(&self) -> bool {
+        self.store.has_recovery()
+    }
+
+    pub fn require_recovery(&self, name: &str) -> Result<(), Error> {
+        match self.has_recovery() {
+            true => Ok(()),
+            false => Err(self.fatal(name, "this operation requires cluster version 6")),
+        }
+    }
+
+    /// Records that the caller can notice an interruption, and may then return before its work is done.
+    pub fn watch(&self) {
+        self.state().watchers.insert(current_step());
+    }
+
+    pub fn is_watched(&self) -> bool {
+        !self.state().watchers.is_empty()
+    }
+
+    pub fn handle_cancel(&self) {
+        match self.has_recovery() {
+            true => self.state().handles_cancel = true,
+            false => self.store.warn_once(
+                "handle_cancel requires cluster version 6; a canceled task ends without running its handler",
+            ),
+        }
+    }
+
+    pub fn on_cancel(&self, is_deferred: bool) -> OnCancel {
+        match self.state().handles_cancel {
+            false => OnCancel::Stop,
+            true if is_deferred || current_step().is_some() => OnCancel::Defer,
+            true => OnCancel::Raise,
+        }
+    }
+
+    pub fn update_canceling(&self, is_canceling: bool) {
+        self.state().is_canceling |= is_canceling;
+    }
+
+    pub fn cancel_requested(&self) -> bool {
+        let state = self.state();
+        state.is_canceling && !state.has_raised_cancel
+    }
+
+    /// The signals for a completion to report.
+    pub fn read_signals(&self, has_next_task: bool) -> Option<ReadSignals> {
+        let has_values = self.task.step_count > 0 || !self.state().ledger.steps.is_empty();
+        ((has_values || has_next_task) && self.has_recovery()).then(|| ReadSignals {
+            names: self.state().ledger.read_signals.iter().cloned().collect(),
+        })
+    }
+
+    pub fn mark_read(&self, signal: &str) {
+        self.state().ledger.read_signals.insert(signal.to_owned());
+    }
+
+    /// Records an error that the handler receives in place of a saved value, as it will in every replay.
+    pub fn raise(&self, step: &Step, error: Error) -> Error {
+        let (has_recovery, name) = (self.has_recovery(), step.name.clone());
+        let (mut state, mut uncaught) = (self.state(), Uncaught::Dead);
+        if let Error::Canceled = error {
+            (state.has_raised_cancel, uncaught) = (true, Uncaught::Canceled);
+        } else if has_recovery && !step.is_handled && !matches!(error, Error::ResultMissing(_)) {
+            let caught = CaughtError {
+                name: name.clone(),
+                ..Default::default()
+            };
+            state.ledger.unreported.insert(name.clone(), caught);
+        }
+        let raised = (name, error.to_string(), uncaught);
+        state.ledger.raised.push(raised);
+        error
+    }
+
+    /// Finds the operation whose error the handler has returned. Its type is arbitrary, so only its text is available.
+    pub fn uncaught(&self, message: &str) -> Option<(String, Uncaught)> {
+        let state = self.state();
+        let mut raised = state.ledger.raised.iter();
+        let (name, _, uncaught) = raised.rfind(|(_, text, _)| message.contains(text))?;
+        Some((name.clone(), uncaught.clone()))
+    }
+
+    fn stop(&self, halt: Halt) -> Error {
+        self.state().halt.get_or_insert(halt).clone().into()
+    }
+
+    /// Makes the task dead.
+    pub fn fatal(&self, name: &str, why: impl fmt::Display) -> Error {
+        self.stop(Halt::Fatal(format!("step {name:?}: {why}")))
+    }
+
+    /// Makes the task dead because of a stored value.
+    pub fn unusable(&self, name: &str, why: impl fmt::Display) -> Error {
+        let why = why.to_string();
+        self.fatal(
+            name,
+            format!("{why:.300}; to discard the value, requeue the task with --from-step {name}"),
+        )
+    }
+
+    fn rejected(&self, name: &str, error: Error) -> Error {
+        match error {
+            Error::Suspended => self.stop(Halt::Suspended),
+            error if error.is_permanent() => self.fatal(name, error),
+            error if error.is_lost() => self.stop(Halt::Lost),
+            error => error,
+        }
+    }
+
+    /// Fails if the attempt has halted, and loads the values if necessary. The caller must hold the gate.
+    async fn prepare(&self, name: &str) -> Result<(), Error> {
+        if self.cancelled.is_cancelled() || self.halt().is_some() {
+            return Err(self.stop(Halt::Lost));
+        }
+        if !self.state().is_loaded {
+            let all = self.store.load().await;
+            let all = all.map_err(|error| self.rejected(name, error))?;
+            let mut state = self.state();
+            state.ledger.load(all);
+            state.is_loaded = true;
+            self.changed.notify_waiters();
+        }
+        Ok(())
+    }
+
+    /// Validates a name, and records that the handler has reached it.
+    pub fn ask(&self, name: &str) -> Result<(), Error> {
+        if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.contains(char::is_control) {
+            let why =
+                format!("a name must have 1 to {MAX_NAME_BYTES} bytes, and no control characters");
+            return Err(self.fatal(name, why));
+        }
+        self.state().ledger.asked.insert(name.to_owned());
+        Ok(())
+    }
+
+    /// Reserves a name for the rest of this attempt.
+    pub fn reserve(&self, name: &str) -> Result<(), Error> {
+        if self.state().used_names.insert(name.to_owned()) {
+            return self.ask(name);
+        }
+        Err(self.fatal(
+            name,
+            r#"the name is used twice; in a loop, use a name such as format!("page-{n}")"#,
+        ))
+    }
+
+    /// Loads the values, and delays suspensions until the returned guard is dropped.
+    pub async fn enter(&self, name: &str) -> Result<OnDrop<impl FnMut() + Send>, Error> {
+        self.state().active += 1;
+        let active = OnDrop(move || {
+            self.state().active -= 1;
+            self.changed.notify_waiters();
+        });
+        let gate = self.gate.lock().await;
+        let prepared = self.prepare(name).await;
+        drop(gate);
+        if prepared.is_err() {
+            self.settle(true).await;
+        }
+        prepared.map(|()| active)
+    }
+
+    /// Lets concurrent steps finish before an error is returned, at which `try_join!` would drop them. The wait is
+    /// bounded unless the error unwinds the whole handler.
+    async fn settle(&self, unwinds: bool) {
+        tokio::task::yield_now().await;
+        if current_step().is_some() || self.state().running.is_empty() {
+            return;
+        }
+        let saved = async {
+            loop {
+                let changed = self.changed.notified();
+                if self.state().running.is_empty() {
+                    return;
+                }
+                changed.await;
+            }
+        };
+        match unwinds {
+            true => saved.await,
+            false => _ = timeout(SIBLING_TIMEOUT, saved).await,
+        }
+    }
+
+    pub fn find(&self, name: &str) -> Option<Step> {
+        self.state().ledger.steps.get(name).cloned()
+    }
+
+    /// An early signal can take any name, so without this check a submitter could forge a step's value.
+    pub fn check_source(&self, step: &Step, expected: &str) -> Result<(), Error> {
+        if step.source == expected {
+            return Ok(());
+        }
+        Err(self.unusable(
+            &step.name,
+            format!(
+                "the value was written by a {}, not a {expected}",
+                step.source
+            ),
+        ))
+    }
+
+    pub fn decode<T: DeserializeOwned>(&self, step: &Step) -> Result<T, Error> {
+        crate::json::decode(&step.value).map_err(|error| self.unusable(&step.name, error))
+    }
+}

@@ -1,0 +1,336 @@
+//! Runs the functions of steps, and saves their values and failures.
+
+use std::error::Error as StdError;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use super::{CURRENT_STEP, Halt, Journal, OnDrop, current_step};
+use crate::convert::truncate_utf8;
+use crate::failure::MAX_MESSAGE_BYTES;
+use crate::proto::{
+    BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepFailure, StepRetry, Wait,
+};
+use crate::steps::ledger::{Uncaught, failures};
+use crate::steps::store::{MAX_VALUE_BYTES, MAX_VALUES, Source};
+use crate::submit::DEFAULT_MAX_ATTEMPTS;
+use crate::{Error, Failure, json};
+
+type AnyError = Box<dyn StdError + Send + Sync>;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct StepOptions {
+    pub retry: Option<StepRetry>,
+    pub is_uncancelable: bool,
+    pub fallback_max_attempts: i64,
+}
+
+impl Journal {
+    /// Returns a step's saved value, or its saved error. If there is neither, it runs `work` first.
+    pub async fn step<T, E, F>(
+        &self,
+        name: &str,
+        options: StepOptions,
+        work: impl FnOnce() -> F,
+    ) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned,
+        E: Into<AnyError>,
+        F: Future<Output = Result<T, E>>,
+    {
+        self.reserve(name)?;
+        if options.retry.is_some() {
+            self.require_recovery(name)?;
+            self.check_outside_step(name)?;
+        }
+        if self.halt() == Some(Halt::Suspended) && self.find(name).is_none() {
+            tracing::warn!(
+                name,
+                "a step did not run, because its task is already suspended"
+            );
+        }
+        let (on_cancel, mut work) = (self.on_cancel(options.is_uncancelable), Some(work));
+        let mut active = self.enter(name).await?;
+        let step = loop {
+            match self.find(name).filter(|step| !self.may_run(step)) {
+                Some(step) if step.is_backing_off => {
+                    drop(active);
+                    let backoff = Wait {
+                        name: step.name,
+                        on_cancel: on_cancel.into(),
+                        ..Default::default()
+                    };
+                    self.wait(name, &[backoff], true).await?;
+                    active = self.enter(name).await?;
+                }
+                Some(step) => break step,
+                None => {
+                    if let Err(error) = self.try_once(name, options, work.take()).await {
+                        self.settle(self.halt().is_some()).await;
+                        return Err(self.raise_unsaved::<E>(error, options));
+                    }
+                }
+            }
+        };
+        if [Source::FAILURE, Source::CANCELED].contains(&step.source.as_str()) {
+            self.settle(step.source == Source::CANCELED).await;
+            return Err(self.raise_saved(&step));
+        }
+        self.check_source(&step, Source::WORKER)?;
+        self.decode(&step)
+    }
+
+    fn may_run(&self, step: &Step) -> bool {
+        match (step.source.as_str(), &step.failure) {
+            (Source::PENDING, _) => !step.is_backing_off,
+            // The handler may try a step again after it has received the failure.
+            (Source::FAILURE, Some(failure)) if !failure.has_policy => {
+                let state = self.state();
+                state.ledger.raised.iter().any(|each| each.0 == step.name)
+            }
+            _ => false,
+        }
+    }
+
+    /// Runs the function, unless the server delivers a cancellation, and stores its outcome.
+    async fn try_once<T: Serialize, E: Into<AnyError>, F: Future<Output = Result<T, E>>>(
+        &self,
+        name: &str,
+        options: StepOptions,
+        work: Option<impl FnOnce() -> F>,
+    ) -> Result<(), Error> {
+        // The backoff has ended without a suspension, but only another run can call the function again.
+        let work = work.ok_or_else(|| self.stop(Halt::Released))?;
+        if self.stopping.is_cancelled() && current_step().is_none() {
+            self.begin(name, OnCancel::Stop).await?;
+            return Err(self.stop(Halt::Released));
+        }
+        let _running = self.mark_running(name)?;
+        let on_cancel = self.on_cancel(options.is_uncancelable);
+        self.begin(name, on_cancel).await?;
+        if self.find(name).is_some_and(|step| !self.may_run(&step)) {
+            return Ok(());
+        }
+
+        let work = async {
+            work()
+                .await
+                .map(|value| json::encode(&value))
+                .map_err(Into::into)
+        };
+        let work = CURRENT_STEP.scope(name.to_owned(), work);
+        let result = work.instrument(tracing::info_span!("step", name)).await;
+        let is_watcher = |step| self.state().watchers.contains(&step);
+        if self.cancelled.is_cancelled() && (is_watcher(None) || is_watcher(Some(name.into())))
+            || self.halt() == Some(Halt::Lost) && result.is_err()
+        {
+            return Err(self.stop(Halt::Lost));
+        }
+        let request = match result {
+            Ok(value) => SaveStepRequest {
+                value: value.map_err(|error| self.fatal(name, error))?.into(),
+                ..Default::default()
+            },
+            Err(error) => SaveStepRequest {
+                failure: Some(self.describe::<E>(name, &error)),
+                retry: Some(self.policy_for(name, options, error)?),
+                ..Default::default()
+            },
+        };
+        self.save(name, request).await.map(drop)
+    }
+
+    fn mark_running(&self, name: &str) -> Result<OnDrop<impl FnMut() + Send>, Error> {
+        let mut state = self.state();
+        let ledger = &state.ledger;
+        let unsaved = state.running.iter().filter(|name| !ledger.knows(name));
+        let count = ledger.steps.len() + ledger.open_waits.len() + unsaved.count();
+        if count >= MAX_VALUES && !ledger.knows(name) {
+            drop(state);
+            return Err(self.fatal(name, format!("a task has at most {MAX_VALUES} values")));
+        }
+        state.running.insert(name.to_owned());
+        Ok(OnDrop(move || {
+            self.state().running.remove(name);
+            self.changed.notify_waiters();
+        }))
+    }
+
+    /// Makes the caught errors durable before a step begins. With `Stop`, nothing is sent unless there are some.
+    async fn begin(&self, name: &str, on_cancel: OnCancel) -> Result<(), Error> {
+        let caught: Vec<_> = {
+            let ledger = &mut self.state().ledger;
+            ledger.unreported.remove(name);
+            let has_unsaved = ledger
+                .unreported
+                .values()
+                .any(|each| each.failure.is_some());
+            let is_due = has_unsaved || !ledger.knows(name);
+            ledger
+                .unreported
+                .values()
+                .filter(|_| is_due)
+                .cloned()
+                .collect()
+        };
+        if caught.is_empty() && on_cancel == OnCancel::Stop {
+            return Ok(());
+        }
+        let request = BeginStepRequest {
+            name: name.to_owned(),
+            on_cancel: self.on_cancel(on_cancel != OnCancel::Raise).into(),
+            caught: caught.clone(),
+            ..Default::default()
+        };
+        let begun = self.store.begin(request).await;
+        let step = begun.map_err(|error| self.rejected(name, error))?;
+        self.reported(caught);
+        self.state().ledger.record(step);
+        Ok(())
+    }
+
+    pub(super) fn reported(&self, caught: Vec<CaughtError>) {
+        if caught.iter().any(|each| each.failure.is_some()) {
+            self.store.warn_once(&format!(
+                "a handler of queue {:?} continued after a step failed, so replays may run that step again; give it a retry policy with Job::retrying",
+                self.task.queue
+            ));
+        }
+        self.state().ledger.reported(caught);
+    }
+
+    fn describe<E>(&self, name: &str, error: &AnyError) -> StepFailure {
+        StepFailure {
+            error_type: std::any::type_name::<E>().to_owned(),
+            message: truncate_utf8(error.to_string(), MAX_MESSAGE_BYTES),
+            count: self.find(name).as_ref().map_or(0, failures) + 1,
+            ..Default::default()
+        }
+    }
+
+    /// Fails if the error is not saved as a failure of the step.
+    fn policy_for(
+        &self,
+        name: &str,
+        options: StepOptions,
+        error: AnyError,
+    ) -> Result<StepRetry, Error> {
+        // The server delivers the cancellation at the wait for the backoff.
+        if matches!(error.downcast_ref(), Some(Error::Canceled))
+            && self.on_cancel(options.is_uncancelable) == OnCancel::Raise
+            && self.cancel_requested()
+        {
+            return Ok(StepRetry {
+                max_attempts: DEFAULT_MAX_ATTEMPTS,
+                backoff: None,
+            });
+        }
+        match (options.retry, error.downcast_ref::<Failure>()) {
+            (None, _) => Err(Error::Step {
+                name: name.to_owned(),
+                source: error,
+            }),
+            (Some(retry), None) => Ok(retry),
+            (Some(retry), Some(failure)) => failure
+                .apply_to_step(retry)
+                .ok_or_else(|| self.stop(Halt::Failed(name.to_owned(), failure.clone()))),
+        }
+    }
+
+    /// Records the failure of a step without a policy, and frees its name, so that the handler can retry it.
+    fn raise_unsaved<E>(&self, error: Error, options: StepOptions) -> Error {
+        let Error::Step { name, source } = &error else {
+            return error;
+        };
+        let caught = CaughtError {
+            name: name.clone(),
+            failure: Some(self.describe::<E>(name, source)),
+            fallback_max_attempts: options.fallback_max_attempts,
+            ..Default::default()
+        };
+        let failure = source.downcast_ref::<Failure>().cloned();
+        let raised = (
+            name.clone(),
+            error.to_string(),
+            failure.map_or(Uncaught::Retry, Uncaught::Fail),
+        );
+        let is_reported = self.has_recovery() && current_step().is_none();
+        let mut state = self.state();
+        state.used_names.remove(name);
+        state.ledger.raised.push(raised);
+        let saved = state.ledger.steps.get(name);
+        state.ledger.replays_last_attempt =
+            saved.is_some_and(|step| step.source == Source::FAILURE);
+        if is_reported {
+            state.ledger.unreported.insert(name.clone(), caught);
+        }
+        error
+    }
+
+    fn raise_saved(&self, step: &Step) -> Error {
+        let (name, failure) = (step.name.clone(), step.failure.clone().unwrap_or_default());
+        let error = if step.source == Source::CANCELED {
+            Error::Canceled
+        } else if failure.has_policy {
+            Error::StepFailed {
+                name,
+                error_type: failure.error_type,
+                message: failure.message,
+                count: failure.count,
+            }
+        } else {
+            let mut state = self.state();
+            state.used_names.remove(&name);
+            state.ledger.replays_last_attempt = true;
+            let source = failure.message.into();
+            Error::Step { name, source }
+        };
+        self.raise(step, error)
+    }
+
+    /// Saves a value that no function computes, unless the reserved name has one. Returns the stored step.
+    pub async fn write(&self, name: &str, request: SaveStepRequest) -> Result<Step, Error> {
+        let _active = self.enter(name).await?;
+        let step = match self
+            .find(name)
+            .filter(|step| step.source != Source::PENDING)
+        {
+            Some(step) => step,
+            None if request.is_marker => self.save(name, request).await?,
+            None => {
+                self.begin(name, OnCancel::Stop).await?;
+                self.save(name, request).await?
+            }
+        };
+        self.check_source(&step, Source::WORKER).map(|()| step)
+    }
+
+    async fn save(&self, name: &str, mut request: SaveStepRequest) -> Result<Step, Error> {
+        let bytes = request.value.len();
+        if bytes > MAX_VALUE_BYTES {
+            let why = format!("the value is too large: {bytes} bytes, maximum {MAX_VALUE_BYTES}");
+            return Err(self.fatal(name, why));
+        }
+        let is_previous =
+            |step: &Step| step.source == Source::WORKER && step.attempt == self.task.attempt - 1;
+        request.name = name.to_owned();
+        request.is_marker &= self.has_recovery();
+        request.has_diverged = self.task.failed_attempts > 0
+            && self.has_recovery()
+            && self.state().ledger.unasked().any(is_previous);
+        let is_work = !request.is_marker && request.failure.is_none();
+        let has_diverged = request.has_diverged;
+
+        let saved = self.store.save(request).await;
+        let step = saved.map_err(|error| self.rejected(name, error))?;
+        let mut state = self.state();
+        state.ledger.record(step.clone());
+        if is_work {
+            state.saved_at = Some(Instant::now());
+            state.ledger.has_progress |= !has_diverged && !state.ledger.has_caught;
+        }
+        Ok(step)
+    }
+}
