@@ -2,6 +2,7 @@ package corndogs
 
 import (
 	"context"
+	"reflect"
 	"slices"
 )
 
@@ -69,6 +70,9 @@ func prepare[A any](defined *definition, arguments A, options []Option) Submissi
 	if all.timeLimit != defined.settings.timeLimit || len(all.aliases) != len(defined.settings.aliases) {
 		return Submission{err: errorf(ErrInvalid, "%s: TimeLimit and Aliases cannot be set on a submission; set them on the definition", defined.name)}
 	}
+	if all.handlesCancel != defined.settings.handlesCancel {
+		return Submission{err: errorf(ErrInvalid, "%s: HandlesCancel cannot be set on a submission; set it on the definition", defined.name)}
+	}
 	all.request.Payload = payload
 	return Submission{settings: all}
 }
@@ -110,11 +114,12 @@ func (f *Func[A, R]) Result(ctx context.Context, client *Client, uuid string) (R
 }
 
 // Handle is like [Task.Handle], for a handler that returns a result. If the result is too large or can't be encoded,
-// the task is still completed.
+// the task is still completed. A handler that returns the zero value, and whose last [Job.Next] is a [Func], stores no
+// result, so that its parent receives that of the next task.
 func (f *Func[A, R]) Handle(worker *Worker, handler func(context.Context, A) (R, error)) {
 	handle(worker, &f.definition, func(ctx context.Context, job *Job, arguments A) error {
 		result, err := handler(ctx, arguments)
-		if err == nil && job.task.KeepResult {
+		if err == nil && job.task.KeepResult && !(reflect.ValueOf(&result).Elem().IsZero() && job.continuesWithResult()) {
 			job.setResult(encode(&result))
 		}
 		return err

@@ -129,3 +129,15 @@ func encode[T any](value *T) ([]byte, error) {
 	}
 	return bytes.TrimSuffix(encoded.Bytes(), []byte("\n")), nil
 }
+
+// withGeneratedDefaults encodes data again if each decoding of it differs, as when UnmarshalJSON generates an id.
+func withGeneratedDefaults[T any](data []byte) (stable []byte, isGenerated bool) {
+	first, err := decodeValue[T](data)
+	if second, _ := decodeValue[T](data); err != nil || reflect.DeepEqual(first, second) {
+		return data, false
+	}
+	if stable, err = encode(&first); err != nil {
+		return data, false
+	}
+	return stable, true
+}

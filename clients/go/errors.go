@@ -36,8 +36,13 @@ var (
 	ErrResultMissing = errors.New("the result is missing")
 	// ErrSuspended means that the task now waits for a signal, a child task or a timer. Its handler should return.
 	ErrSuspended = steps.ErrSuspended
-	// ErrWaitTimeout means that a signal did not arrive in time. If the handler returns it, the task becomes dead.
+	// ErrWaitTimeout means that a signal or message did not arrive in time. If the handler returns it, the task becomes dead.
 	ErrWaitTimeout = errors.New("the wait timed out")
+	// ErrStepFailed means that a step has failed for the last time. The error is a [*StepError].
+	ErrStepFailed = errors.New("the step failed")
+	// ErrCanceled means that a task with [HandlesCancel] was canceled. It ends as canceled when its handler returns nil
+	// or this error.
+	ErrCanceled = steps.ErrCanceled
 	// ErrClosed means that the client was closed.
 	ErrClosed = nodes.ErrClosed
 )
@@ -48,8 +53,8 @@ var (
 	// discarded, unless it never checked its context and the server still accepts the result.
 	ErrLeaseLost = link.ErrLost
 	// ErrStopped means that the worker is shutting down and its grace period has expired. The task is released,
-	// unless the handler succeeds without having checked its context.
-	ErrStopped = errors.New("the worker is shutting down")
+	// unless the handler succeeds without having checked its context. [Step] also returns it during the grace period.
+	ErrStopped = steps.ErrStopped
 	// ErrTimeLimit means that the attempt exceeded its [TimeLimit] and has failed.
 	ErrTimeLimit = errors.New("the attempt exceeded its time limit")
 )

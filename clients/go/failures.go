@@ -1,8 +1,10 @@
 package corndogs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -107,4 +109,90 @@ func detailsOf(err error) *wire.ErrorDetails {
 		details.StackTrace = wire.Truncate(verbose, maxStackBytes)
 	}
 	return details
+}
+
+// StepError is the saved final failure of a [Step]. It matches [ErrStepFailed], and any error that has the type and the
+// text of one of its original causes. If the handler returns it, the task becomes dead.
+type StepError struct {
+	Name, ErrorType, Message string
+	// Count is the number of times that the step has failed.
+	Count int
+
+	hasPolicy bool
+	causes    []string
+}
+
+func stepErrorOf(step wire.Step) *StepError {
+	// A worker in another language stores something else.
+	causes, _ := decodeValue[[]string](step.Value)
+	return &StepError{step.Name, step.Failure.ErrorType, step.Failure.Message, int(step.Failure.Count), step.Failure.HasPolicy, causes}
+}
+
+func (e *StepError) Error() string {
+	if !e.hasPolicy {
+		// The first run saw the original error.
+		return e.Message
+	}
+	return fmt.Sprintf("step %q failed on attempt %d: %s", e.Name, e.Count, e.Message)
+}
+
+// Is implements the matching for [errors.Is].
+func (e *StepError) Is(target error) bool {
+	return target == ErrStepFailed || target != ErrCanceled && slices.Contains(e.causes, fingerprint(target))
+}
+
+// fingerprint is short enough that maxCauses of them fit into a saved failure, even if JSON escapes every byte.
+func fingerprint(err error) string {
+	return wire.Truncate(fmt.Sprintf("%T: %v", err, err), 130)
+}
+
+func encodeCauses(err error) []byte {
+	var fingerprints []string
+	for _, cause := range causesOf(err, maxCauses) {
+		fingerprints = append(fingerprints, fingerprint(cause))
+	}
+	encoded, _ := encode(&fingerprints)
+	return encoded
+}
+
+// causesOf lists the first errors of an error's tree.
+func causesOf(err error, most int) []error {
+	all := []error{err}
+	for at := 0; at < len(all) && len(all) < most; at++ {
+		all = append(all, unwrap(all[at])...)
+	}
+	return all[:min(len(all), most)]
+}
+
+func unwrap(err error) []error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return joined.Unwrap()
+	}
+	if cause := errors.Unwrap(err); cause != nil {
+		return []error{cause}
+	}
+	return nil
+}
+
+// isOnlyCanceled is false if the handler has joined ErrCanceled with another error, such as that of a compensation.
+func isOnlyCanceled(err error) bool {
+	isOther := func(cause error) bool { return cause != ErrCanceled && len(unwrap(cause)) == 0 }
+	return errors.Is(err, ErrCanceled) && !slices.ContainsFunc(causesOf(err, maxCauses*wire.MaxValues), isOther)
+}
+
+// ChildrenError is the error of [CallAll]. It wraps [ErrCanceled] if that occurred, and otherwise the first failure.
+type ChildrenError struct {
+	// Errs has each child's error, which is nil if the child has returned its result.
+	Errs []error
+}
+
+func (e *ChildrenError) Error() string {
+	return fmt.Sprint(e.Unwrap())
+}
+
+func (e *ChildrenError) Unwrap() error {
+	if slices.Contains(e.Errs, ErrCanceled) {
+		return ErrCanceled
+	}
+	return cmp.Or(e.Errs...)
 }

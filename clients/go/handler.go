@@ -10,8 +10,9 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/contexts"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
@@ -43,7 +44,7 @@ func declined(task *wire.Task, cause string, err error) outcome {
 // attempt runs all application code for a task or a batch, from the methods of its arguments to those of its errors. It
 // must run in its own goroutine, and sends exactly one list of outcomes however that goroutine ends.
 func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done chan<- []outcome) {
-	watched, ended := &watchedContext{Context: ctx}, make([]outcome, len(jobs))
+	watched, ended := &contexts.Watched{Context: ctx}, make([]outcome, len(jobs))
 	defer func() {
 		value, cause := recover(), context.Cause(ctx)
 		for at, job := range jobs {
@@ -51,7 +52,7 @@ func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done 
 			if ended[at].complete == nil && ended[at].fail == nil {
 				ended[at] = panicked(job.task, value)
 			}
-			if ended[at].complete == nil || cause == ErrTimeLimit || watched.mayHaveSeenEnd.Load() {
+			if ended[at].complete == nil || cause == ErrTimeLimit || watched.MayHaveSeenEnd() {
 				ended[at].cause = cause
 			}
 		}
@@ -59,6 +60,7 @@ func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done 
 	}()
 	var valid []*Job
 	for at, job := range jobs {
+		job.watched, job.handlesCancel = watched, known.settings.handlesCancel
 		if err := known.decode(job); err == nil {
 			valid = append(valid, job)
 		} else {
@@ -100,35 +102,6 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 	return call(ctx)
 }
 
-// watchedContext records whether a handler could have noticed the end of its context. If it could not, its work is
-// finished when it returns nil.
-type watchedContext struct {
-	context.Context
-	mayHaveSeenEnd atomic.Bool
-}
-
-func (c *watchedContext) Done() <-chan struct{} {
-	c.mayHaveSeenEnd.Store(true)
-	return c.Context.Done()
-}
-
-func (c *watchedContext) Err() error {
-	err := c.Context.Err()
-	if err != nil {
-		c.mayHaveSeenEnd.Store(true)
-	}
-	return err
-}
-
-// Value covers context.Cause, which looks up the underlying context.
-func (c *watchedContext) Value(key any) any {
-	value := c.Context.Value(key)
-	if _, isContext := value.(context.Context); isContext {
-		c.mayHaveSeenEnd.Store(true)
-	}
-	return value
-}
-
 // panicked describes a panic or a Goexit. It must be called from the deferred function that recovered.
 func panicked(task *wire.Task, value any) outcome {
 	if value == nil {
@@ -151,9 +124,10 @@ func panicked(task *wire.Task, value any) outcome {
 }
 
 // withTimeLimit applies the time limit to a handler's context.
-func (h *handler) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
+func (h *handler) withTimeLimit(ctx context.Context, job *Job) (context.Context, context.CancelFunc) {
 	if limit := h.settings.timeLimit; limit > 0 {
-		return context.WithTimeoutCause(ctx, limit, ErrTimeLimit)
+		began := time.Now()
+		return contexts.WithMovingDeadline(ctx, func() time.Time { return job.journal.SavedAt(began).Add(limit) }, ErrTimeLimit)
 	}
 	return ctx, func() {}
 }
@@ -161,7 +135,7 @@ func (h *handler) withTimeLimit(ctx context.Context) (context.Context, context.C
 // overrule replaces the outcome of a handler that its steps or its time limit interrupted, even if it returned nil.
 func (h *handler) overrule(job *Job, ended outcome) outcome {
 	switch halt := job.journal.Halted(); {
-	case halt == ErrSuspended, halt == ErrLeaseLost:
+	case halt == ErrSuspended, halt == ErrLeaseLost, halt == ErrStopped:
 		return outcome{cause: halt}
 	case errors.As(halt, &steps.Fatal{}):
 		return failed(job.task, Dead(halt))

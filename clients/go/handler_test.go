@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
 func runOnce(ctx context.Context, task wire.Task, handler func(context.Context, None) error) outcome {
 	worker, done := NewWorker(OpenInPlace(nil)), make(chan []outcome, 1)
 	NewTask[None]("test").Handle(worker, handler)
-	worker.attempt(ctx, worker.handlers[0], []*Job{newJob(worker, &task, nil, nil)}, done)
+	worker.attempt(ctx, worker.handlers[0], []*Job{newJob(worker, &task, steps.New(nil, &task), nil)}, done)
 	return (<-done)[0]
 }
 

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/memory"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
-	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -19,11 +19,11 @@ import (
 // tasks are only recorded.
 //
 // Each task gets one attempt, and the submit returns its error. Delays, unique keys and limits don't apply. Besides
-// submits, the client supports [Client.Get], [Client.Tasks], [Client.Wait], results and parts; other calls return
-// [errors.ErrUnsupported].
+// submits, the client supports [Client.Get], [Client.Tasks], [Client.Wait], results, parts, steps and values; other
+// calls return [errors.ErrUnsupported].
 //
-// Child tasks run in place too, sleeps are skipped, and a wait without an [InPlaceSignal] times out immediately. A batch
-// has one task.
+// Child tasks run in place too. Whenever all of a submit's tasks wait, a virtual clock jumps to the next deadline or
+// input; see [InPlaceSignalAt]. A batch has one task.
 func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
 	client := &Client{inPlace: &inPlace{byUUID: map[string]*recordedTask{}}}
 	if register != nil {
@@ -36,6 +36,7 @@ func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
 // inPlace serves calls instead of a server.
 type inPlace struct {
 	worker *Worker
+	warned sync.Map
 
 	mu     sync.Mutex
 	all    []*recordedTask
@@ -45,7 +46,8 @@ type inPlace struct {
 // recordedTask is a task that was submitted in place. Its Task is replaced, never modified.
 type recordedTask struct {
 	wire.TaskDetails
-	parts []string
+	parts  []string
+	values *memory.Task
 }
 
 func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
@@ -69,6 +71,10 @@ func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
 		*call.Answer.(*wire.TaskDetails) = found
 	case wire.GetParts:
 		call.Answer.(*wire.Parts).Parts = p.parts(request.UUID)
+	case wire.GetSteps:
+		*call.Answer.(*wire.Steps) = p.steps(request.UUID)
+	case wire.GetStep:
+		*call.Answer.(*wire.FoundStep) = p.step(request)
 	case wire.List:
 		call.Answer.(*wire.ListResponse).Tasks = p.list(request.Filter)
 	default:
@@ -80,83 +86,53 @@ func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
 func (p *inPlace) submit(ctx context.Context, requests ...*wire.Submit) ([]*wire.Task, error) {
 	var tasks []*wire.Task
 	for _, request := range requests {
-		task, isNew := p.record(request)
-		if isNew && p.worker != nil {
-			if err := p.run(ctx, task); err != nil {
-				return nil, err
-			}
+		if p.worker == nil {
+			p.record(request, nil)
+		} else if err := p.run(ctx, request); err != nil {
+			return nil, err
 		}
-		tasks = append(tasks, p.find(task.UUID).Task)
+		tasks = append(tasks, p.find(request.UUID).Task)
 	}
 	return tasks, nil
 }
 
-func (p *inPlace) record(request *wire.Submit) (task *wire.Task, isNew bool) {
+// record also gives the request a uuid.
+func (p *inPlace) record(request *wire.Submit, values *memory.Task) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if known := p.byUUID[request.UUID]; known != nil {
-		return known.Task, false
+	if request.UUID = cmp.Or(request.UUID, wire.NewUUID()); p.byUUID[request.UUID] != nil {
+		return false
 	}
 	now := wire.Nanoseconds(time.Now())
-	task = &wire.Task{
-		UUID: cmp.Or(request.UUID, wire.NewUUID()), Queue: request.Queue, CurrentState: StateWaiting, SubmitTime: now, UpdateTime: now,
+	task := &wire.Task{
+		UUID: request.UUID, Queue: request.Queue, CurrentState: StateWaiting, SubmitTime: now, UpdateTime: now,
 		Payload: request.Payload, Priority: request.Priority, NotBefore: request.NotBefore, Metadata: request.Metadata,
 		UniqueKey: request.UniqueKey, MaxAttempts: request.MaxAttempts, RetryBackoff: request.RetryBackoff,
 		KeepResult: request.KeepResult, Run: request.Run, Costs: request.Costs,
 	}
-	added := &recordedTask{wire.TaskDetails{Task: task}, request.After}
+	added := &recordedTask{wire.TaskDetails{Task: task}, request.After, values}
 	p.all, p.byUUID[task.UUID] = append(p.all, added), added
-	return task, true
+	return true
 }
 
-func (p *inPlace) run(ctx context.Context, waiting *wire.Task) error {
-	known, err := p.worker.handlerOf(waiting)
-	if err != nil {
-		return err
+func (p *inPlace) steps(uuid string) (all wire.Steps) {
+	if values := p.find(uuid).values; values != nil {
+		all, _ = values.Load()
 	}
-	uuid := waiting.UUID
-	// The submitter may be a step of another task.
-	ctx = context.WithValue(ctx, stepKey{}, "")
-	store := &memoryStore{client: p, ctx: ctx, parent: waiting}
-	job, ended := p.attempt(ctx, known, store)
-	for ended.cause == ErrSuspended {
-		job, ended = p.attempt(ctx, known, store)
-	}
-	task := p.change(uuid, func(found *wire.TaskDetails) {
-		if found.Task.Used = job.usedSoFar(); ended.complete == nil {
-			found.Task.CurrentState, found.Task.LastError = StateDead, ended.fail.Message
-			return
-		}
-		found.Task.CurrentState, found.IsArchived = StateCompleted, true
-		found.Result, found.ResultMissing = ended.complete.Result, ended.complete.ResultMissing
-	})
-	if ended.complete == nil {
-		if p.worker.onDead != nil {
-			p.worker.onDead(ctx, infoOf(task), ended.err)
-		}
-		return fmt.Errorf("%s: %w", known.name, ended.err)
-	}
-	if next := ended.complete.NextTask; next != nil {
-		if next.UUID = cmp.Or(next.UUID, wire.NewUUID()); p.find(next.UUID).Task == nil {
-			p.change(uuid, func(found *wire.TaskDetails) { found.NextUUID = next.UUID })
-		}
-		_, err = p.submit(ctx, append(ended.complete.FurtherTasks, next)...)
-	}
-	return err
+	return all
 }
 
-func (p *inPlace) attempt(ctx context.Context, known *handler, store *memoryStore) (*Job, outcome) {
-	task := p.change(store.parent.UUID, func(found *wire.TaskDetails) {
-		found.Task.CurrentState, found.Task.Attempt = StateWorking, found.Task.Attempt+1
-	})
-	job := newJob(p.worker, task, steps.New(store, true), func(progress wire.Progress) {
-		p.change(task.UUID, func(found *wire.TaskDetails) { found.Task.Progress = &progress })
-	})
-	limited, stop := known.withTimeLimit(ctx)
-	defer stop()
-	done := make(chan []outcome, 1)
-	go p.worker.attempt(limited, known, []*Job{job}, done)
-	return job, known.overrule(job, (<-done)[0])
+func (p *inPlace) step(request wire.GetStep) wire.FoundStep {
+	found := wire.FoundStep{HasEnded: true}
+	for _, each := range p.list(wire.Filter{Queue: request.Queue, UUIDs: []string{request.UUID}, OrArchived: true}) {
+		for _, step := range p.steps(each.Task.UUID).Steps {
+			isNamed := step.Name == request.Name || request.IsPrefix && strings.HasPrefix(step.Name, request.Name)
+			if isNamed && (request.UUID != "" || each.Task.UniqueKey == request.UniqueKey) {
+				found.Step = &step
+			}
+		}
+	}
+	return found
 }
 
 func (p *inPlace) change(uuid string, change func(*wire.TaskDetails)) *wire.Task {

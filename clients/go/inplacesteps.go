@@ -3,24 +3,52 @@ package corndogs
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
-	"sync"
+	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/memory"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// The server's limit, which also ends the replays of a handler whose step names keep changing.
-const maxSteps = 1000
+// The server's limit on the result of a task that is not a child.
+const maxOwnResultBytes = 64 << 10
 
 // InPlaceSignal supplies a signal to every task of an [OpenInPlace] client. It panics if the value can't be encoded.
 func InPlaceSignal[T any](name string, value T) WorkerOption {
+	signal := wire.Step{Name: name, Value: mustEncode(name, value), Source: wire.FromSignal}
+	return func(w *Worker) { w.signals = append(w.signals, signal) }
+}
+
+// InPlaceSignalAt supplies a signal to one task of an [OpenInPlace] client, at a virtual time after its submit. A next
+// task with the same [Unique] key inherits such inputs. It panics if the value can't be encoded.
+func InPlaceSignalAt[T any](at time.Duration, name string, value T) Option {
+	return input(at, wire.Step{Name: name, Value: mustEncode(name, value), Source: wire.FromSignal})
+}
+
+// InPlaceMessageAt is like [InPlaceSignalAt], for a message.
+func InPlaceMessageAt[T any](at time.Duration, topic string, value T) Option {
+	return input(at, wire.Step{Topic: topic, Value: mustEncode(topic, value), Source: wire.FromMessage})
+}
+
+// InPlaceCancelAt is like [InPlaceSignalAt], and cancels the task.
+func InPlaceCancelAt(at time.Duration) Option {
+	return input(at, wire.Step{Source: wire.FromCanceled})
+}
+
+func input(at time.Duration, step wire.Step) Option {
+	return option(func(s *settings) {
+		s.request.Inputs = append(slices.Clip(s.request.Inputs), wire.Input{At: at, Step: step})
+	})
+}
+
+func mustEncode[T any](name string, value T) []byte {
 	encoded, err := encode(&value)
 	if err != nil {
-		panic(errorf(ErrArguments, "signal %q: %w", name, err))
+		panic(errorf(ErrArguments, "signal or topic %q: %w", name, err))
 	}
-	return func(w *Worker) {
-		w.signals = append(w.signals, wire.Step{Name: name, Value: encoded, Source: wire.FromSignal})
-	}
+	return encoded
 }
 
 // InPlaceReplay makes an [OpenInPlace] client restart a handler after each step, which exposes side effects outside of
@@ -29,73 +57,94 @@ func InPlaceReplay() WorkerOption {
 	return func(w *Worker) { w.replays = true }
 }
 
-// memoryStore holds the values of a task that runs in place.
-type memoryStore struct {
-	client *inPlace
-	ctx    context.Context
-	parent *wire.Task
-
-	mu    sync.Mutex
-	steps []wire.Step
+// inPlaceHost implements memory.Host for one submit.
+type inPlaceHost struct {
+	*inPlace
+	ctx context.Context
 }
 
-func (s *memoryStore) Load() ([]wire.Step, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Concat(s.client.worker.signals, s.steps), nil
+func (p *inPlace) run(ctx context.Context, request *wire.Submit) error {
+	// The submitter may be a step of another task.
+	ctx = context.WithValue(context.WithValue(ctx, stepKey{}, ""), uncancelableKey{}, nil)
+	world := memory.World{Host: inPlaceHost{p, ctx}, Replays: p.worker.replays, Signals: p.worker.signals}
+	return world.Run(request)
 }
 
-func (s *memoryStore) Save(name string, value []byte) (wire.Step, error) {
-	step := wire.Step{Name: name, Value: value, Source: wire.FromWorker}
-	return step, s.write(step)
+func (h inPlaceHost) Record(task *memory.Task) memory.Ending {
+	if parent := task.Parent(); parent != nil {
+		inherit(task.Request.Metadata, parent.Metadata)
+	}
+	if h.record(task.Request, task) {
+		return memory.Ending{}
+	}
+	known := h.find(task.Request.UUID)
+	return memory.Ending{State: known.Task.CurrentState, Complete: wire.Complete{Result: known.Result, ResultMissing: known.ResultMissing}}
 }
 
-// Suspend runs the children. If there are none, the shortest timeout expires.
-func (s *memoryStore) Suspend(waits []wire.Wait, _ bool) error {
-	var children []wire.Step
-	var soonest wire.Wait
-	for _, wait := range waits {
-		if wait.Child != nil {
-			children = append(children, s.runChild(wait))
-		} else if wait.Timeout > 0 && (soonest.Timeout == 0 || wait.Timeout < soonest.Timeout) {
-			soonest = wait
-		}
-	}
-	switch {
-	case len(children) > 0:
-		return s.write(children...)
-	case soonest.Timeout > 0:
-		return s.write(wire.Step{Name: soonest.Name, Source: wire.FromTimeout})
-	}
-	return wire.Errorf(wire.InvalidArgument, "the task would wait indefinitely; supply the signal with InPlaceSignal")
+func (h inPlaceHost) Archive(task *memory.Task) {
+	h.change(task.Request.UUID, func(found *wire.TaskDetails) { found.Task.CurrentState, found.IsArchived = StateCanceled, true })
 }
 
-func (s *memoryStore) runChild(wait wire.Wait) wire.Step {
-	wait.Child.UUID = cmp.Or(wait.Child.UUID, wire.NewUUID())
-	inherit(wait.Child.Metadata, s.parent.Metadata)
-	_, err := s.client.submit(s.ctx, wait.Child)
-	last := s.client.find(wait.Child.UUID)
-	for last.NextUUID != "" {
-		last = s.client.find(last.NextUUID)
+func (h inPlaceHost) Warn(warning string) {
+	if _, isKnown := h.warned.LoadOrStore(warning, true); !isKnown {
+		h.worker.client.log().Warn(warning)
 	}
-	step := wire.Step{
-		Name: wait.Name, Source: wire.FromChild, Value: last.Result,
-		ChildUUID: wait.Child.UUID, ChildOutcome: StateCompleted, ChildError: last.ResultMissing,
-	}
+}
+
+func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
+	uuid := task.Request.UUID
+	known, err := h.worker.handlerOf(h.find(uuid).Task)
 	if err != nil {
-		step.ChildOutcome, step.ChildError = StateDead, err.Error()
+		return memory.Ending{State: StateDead, Err: err}
 	}
-	return step
+	switch ended := h.runHandler(known, task); {
+	case ended.cause == ErrSuspended:
+		return memory.Ending{}
+	case ended.complete == nil:
+		err := cmp.Or(ended.err, ended.cause)
+		dead := h.change(uuid, func(found *wire.TaskDetails) {
+			found.Task.CurrentState, found.Task.LastError = StateDead, cmp.Or(ended.fail, &wire.Fail{}).Message
+		})
+		if h.worker.onDead != nil {
+			h.worker.onDead(h.ctx, infoOf(dead), err)
+		}
+		return memory.Ending{State: StateDead, Err: fmt.Errorf("%s: %w", known.name, err)}
+	case task.IsCanceled():
+		h.Archive(task)
+		return memory.Ending{State: StateCanceled}
+	default:
+		return h.complete(task, *ended.complete)
+	}
 }
 
-func (s *memoryStore) write(steps ...wire.Step) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch s.steps = append(s.steps, steps...); {
-	case len(s.steps) > maxSteps:
-		return wire.Errorf(wire.InvalidArgument, "a task has at most %d values", maxSteps)
-	case s.client.worker.replays:
-		return ErrSuspended
+func (h inPlaceHost) runHandler(known *handler, store *memory.Task) outcome {
+	all, _ := store.Load()
+	task := h.change(store.Request.UUID, func(found *wire.TaskDetails) {
+		found.Task.CurrentState, found.Task.Attempt, found.Task.StepCount = StateWorking, found.Task.Attempt+1, wire.Int(len(all.Steps))
+	})
+	job := newJob(h.worker, task, steps.New(store, task), func(progress wire.Progress) {
+		h.change(task.UUID, func(found *wire.TaskDetails) { found.Task.Progress = &progress })
+	})
+	limited, stop := known.withTimeLimit(h.ctx, job)
+	defer stop()
+	done := make(chan []outcome, 1)
+	go h.worker.attempt(limited, known, []*Job{job}, done)
+	ended := (<-done)[0]
+	job.journal.AwaitRunning(cleanUpFor)
+	h.change(task.UUID, func(found *wire.TaskDetails) { found.Task.Used = job.usedSoFar() })
+	return known.overrule(job, ended)
+}
+
+func (h inPlaceHost) complete(task *memory.Task, complete wire.Complete) memory.Ending {
+	if size := len(complete.Result); size > maxOwnResultBytes && task.Parent() == nil {
+		complete.Result, complete.ResultMissing = nil, resultTooLarge(size, maxOwnResultBytes)
 	}
-	return nil
+	h.change(task.Request.UUID, func(found *wire.TaskDetails) {
+		found.Task.CurrentState, found.IsArchived = StateCompleted, true
+		found.Result, found.ResultMissing = complete.Result, complete.ResultMissing
+	})
+	if _, err := h.submit(h.ctx, complete.FurtherTasks...); err != nil {
+		return memory.Ending{State: StateDead, Err: err}
+	}
+	return memory.Ending{State: StateCompleted, Complete: complete}
 }

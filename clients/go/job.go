@@ -12,13 +12,15 @@ import (
 	"sync/atomic"
 	"unicode"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/contexts"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
 const (
-	maxResultBytes   = 64 << 10
+	// The limit for a child's result. The server applies the lower limit of other tasks.
+	maxResultBytes   = wire.MaxValueBytes
 	maxProgressBytes = 255
 	// The maximum amount of a unit that the server counts.
 	maxUnits = 1 << 40
@@ -38,6 +40,8 @@ type Job struct {
 	hasEnded            atomic.Bool
 	fallbackBackoff     wire.Backoff
 	fallbackMaxAttempts wire.Int
+	handlesCancel       bool
+	watched             *contexts.Watched
 	// Nil for a task that runs in place.
 	held *link.HeldTask
 	// Used only by the goroutine that runs the handler.
@@ -79,16 +83,19 @@ func newJob(worker *Worker, task *wire.Task, journal *steps.Journal, report func
 // IsLastAttempt reports whether a failure now would make the task dead. Unlike [TaskInfo.Attempt], it counts only
 // failures.
 func (j *Job) IsLastAttempt() bool {
+	if j.task == nil {
+		return false
+	}
 	most := j.Task.MaxAttempts
 	if j.task.RetryBackoff == nil {
 		most = cmp.Or(most, int(j.fallbackMaxAttempts))
 	}
-	return most > 0 && j.failures()+1 >= most
+	return most > 0 && j.failures()+1 >= most || j.journal.ReplaysLastAttempt.Load()
 }
 
 // failures returns the server's count, which a saved step resets.
 func (j *Job) failures() int {
-	if j.journal != nil && j.journal.HasSaved() {
+	if j.journal.HasProgress.Load() {
 		return 0
 	}
 	return j.Task.FailedAttempts
@@ -148,7 +155,7 @@ func (j *Job) Used(unit string, amount int64) {
 
 // Next submits tasks atomically with this task's completion: all of them exactly once, or none if the handler fails or
 // its worker crashes. Calls accumulate, up to 1,000 tasks. While one of their queues is full, the worker holds the
-// finished task and waits.
+// finished task and waits. A call inside a [Step] makes the task dead, because replays would omit it.
 func (j *Job) Next(tasks ...Submission) {
 	if j.isRunning("Next") {
 		j.add(j.client.requests(j.context(), tasks...))
@@ -162,7 +169,17 @@ func (j *Job) Gather(join Submission, parts ...Submission) {
 	}
 }
 
+// continuesWithResult reports whether the next task can supply this task's result to its parent.
+func (j *Job) continuesWithResult() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(j.next) > 0 && j.next[len(j.next)-1].KeepResult && j.journal.Store.HasRecovery()
+}
+
 func (j *Job) add(requests []*wire.Submit, err error) {
+	if j.journal.IsRunning() && isInStep() {
+		j.journal.Fail("Next", "it cannot be called inside a step, because replays would omit it")
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.isRunning("Next") {
@@ -190,10 +207,14 @@ func (j *Job) setResult(result []byte, err error) {
 	case err != nil:
 		j.resultMissing = wire.Truncate("the result cannot be encoded: "+err.Error(), maxErrorBytes)
 	case len(result) > maxResultBytes:
-		j.resultMissing = fmt.Sprintf("the result is too large to store: %d bytes, maximum %d", len(result), maxResultBytes)
+		j.resultMissing = resultTooLarge(len(result), maxResultBytes)
 	default:
 		j.result = result
 	}
+}
+
+func resultTooLarge(size, most int) string {
+	return fmt.Sprintf("the result is too large to store: %d bytes, maximum %d", size, most)
 }
 
 func (j *Job) usedSoFar() map[string]wire.Int {
@@ -205,6 +226,10 @@ func (j *Job) usedSoFar() map[string]wire.Int {
 // outcome ends the job with the error that its handler returned.
 func (j *Job) outcome(err error) outcome {
 	j.hasEnded.Store(true)
+	if j.journal.HasRaisedCancel.Load() && isOnlyCanceled(err) {
+		// The server archives the task as canceled.
+		err = nil
+	}
 	if err != nil {
 		return failed(j.task, err)
 	}
@@ -213,6 +238,7 @@ func (j *Job) outcome(err error) outcome {
 		// A retry would repeat the work, and fail in the same way.
 		return failed(j.task, Dead(err))
 	}
+	complete.ReadSignals = j.journal.ReadSignals(complete.NextTask != nil)
 	return outcome{complete: complete}
 }
 

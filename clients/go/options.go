@@ -31,6 +31,8 @@ type settings struct {
 	delay     time.Duration
 	timeLimit time.Duration
 	aliases   []string
+
+	hasPriority, handlesCancel bool
 }
 
 func defaults(name string) settings {
@@ -78,9 +80,10 @@ func Queue(name string) Option {
 	})
 }
 
-// Priority sets the task's priority. Tasks with a higher priority are claimed first. The default is 0.
+// Priority sets the task's priority. Tasks with a higher priority are claimed first. The default is 0, or for a
+// child task its parent's priority.
 func Priority(priority int64) Option {
-	return option(func(s *settings) { s.request.Priority = wire.Int(priority) })
+	return option(func(s *settings) { s.request.Priority, s.hasPriority = wire.Int(priority), true })
 }
 
 // Delay postpones the task for the given duration after it is submitted.
@@ -220,10 +223,16 @@ func CancelIfPartFails() Option {
 	return option(func(s *settings) { s.request.IfPartFails = "IF_PART_FAILS_CANCEL" })
 }
 
-// TimeLimit cancels the handler's context after the given duration, which fails the attempt. It is valid only in
-// definitions.
+// TimeLimit cancels the handler's context after the given duration, which fails the attempt. Each saved [Step]
+// restarts it. It is valid only in definitions.
 func TimeLimit(span time.Duration) Option {
 	return option(func(s *settings) { s.timeLimit = span })
+}
+
+// HandlesCancel lets the handler compensate when its task is canceled: one step or wait returns [ErrCanceled], later
+// ones run normally, and the context stays valid. It is valid only in definitions.
+func HandlesCancel() Option {
+	return option(func(s *settings) { s.handlesCancel = true })
 }
 
 // Aliases sets previous names, which queued tasks may still use. It is valid only in definitions.

@@ -70,6 +70,10 @@ func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
 	case ended.cause == ErrStopped:
 		job.Logger().Info("task released unfinished because the worker is shutting down")
+		if r.graceOver.Err() == nil && r.stopping.Err() != nil {
+			// A pending claim of this worker would otherwise take the task again.
+			<-r.link.Drained()
+		}
 		r.end(job, &wire.Release{Lease: job.task.Lease(), HasBegun: true, Used: job.usedSoFar()})
 	default:
 		r.fail(job, ended)
@@ -90,6 +94,9 @@ func (r *workerRun) fail(job *Job, ended outcome) {
 
 	fail := ended.fail
 	fail.Used, fail.FallbackMaxAttempts = job.usedSoFar(), job.fallbackMaxAttempts
+	if !errors.Is(ended.err, ErrTimeLimit) {
+		fail.FailedStep = job.journal.FailedStep(fail.Message)
+	}
 	if fail.RetryAfter == 0 {
 		fail.FallbackBackoff = &job.fallbackBackoff
 	} else if fail.NotTried {

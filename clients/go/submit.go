@@ -144,6 +144,9 @@ func (c *Client) requests(ctx context.Context, tasks ...Submission) ([]*wire.Sub
 		if err != nil {
 			return nil, err
 		}
+		if len(request.Inputs) > 0 && c.inPlace == nil {
+			return nil, errorf(ErrInvalid, "inputs at virtual times require an in-place client")
+		}
 		request.Run = cmp.Or(request.Run, run)
 		inherit(request.Metadata, carried)
 		requests[at] = request

@@ -55,6 +55,8 @@ type TaskInfo struct {
 
 	// Existing means that a submit created no task, because this existing task has the unique key.
 	Existing bool
+	// IsCanceling means that the task was canceled, and is still live so that its handler can compensate.
+	IsCanceling bool
 }
 
 // Progress is the progress that a handler has reported.
@@ -68,7 +70,7 @@ func infoOf(task *wire.Task) TaskInfo {
 	info := TaskInfo{
 		UUID: task.UUID, Queue: task.Queue, Function: task.Metadata[functionKey], State: task.CurrentState,
 		Payload: task.Payload, Metadata: maps.Clone(task.Metadata), Priority: int64(task.Priority),
-		UniqueKey: task.UniqueKey, Run: task.Run,
+		UniqueKey: task.UniqueKey, Run: task.Run, IsCanceling: task.IsCanceling,
 		Submitted: task.SubmitTime.Time(), Updated: task.UpdateTime.Time(),
 		NotBefore: task.NotBefore.Time(), StartBy: task.StartBy.Time(),
 		Attempt: int(task.Attempt), MaxAttempts: int(task.MaxAttempts), Backoff: backoffOf(task.RetryBackoff),
@@ -98,10 +100,23 @@ func noTask(uuid string) error {
 }
 
 // Cancel cancels a task, and the context of its handler if one is running. It returns [ErrNotFound] if no live task has
-// the uuid.
+// the uuid. A task with [HandlesCancel] stays live until its handler has compensated.
 func (c *Client) Cancel(ctx context.Context, uuid string) error {
+	return c.cancel(ctx, uuid, wire.Target{UUID: uuid})
+}
+
+// ForceCancel is like [Client.Cancel], but ends the task immediately, despite [HandlesCancel].
+func (c *Client) ForceCancel(ctx context.Context, uuid string) error {
+	if err := c.cancel(ctx, uuid, fields{"uuid": uuid, "force": true}); Reason(err) != wire.UnknownField {
+		return err
+	}
+	// On an older server, every cancellation is immediate.
+	return c.Cancel(ctx, uuid)
+}
+
+func (c *Client) cancel(ctx context.Context, uuid string, request any) error {
 	var answer wire.TaskResponse
-	err := c.change(ctx, "CancelTask", wire.Target{UUID: uuid}, &answer)
+	err := c.change(ctx, "CancelTask", request, &answer)
 	if err == nil && answer.Task == nil {
 		return errorf(ErrNotFound, "no live task has the uuid %s", uuid)
 	}
@@ -210,7 +225,7 @@ func (c *Client) Requeue(ctx context.Context, filter Filter) (int, error) {
 	return c.RequeueFromStep(ctx, filter, "")
 }
 
-// RequeueFromStep is like [Client.Requeue], and discards the named step and all later ones, so that they run again.
+// RequeueFromStep is like [Client.Requeue], and discards the named step and the later ones that may depend on it.
 // Tasks without that step are not changed.
 func (c *Client) RequeueFromStep(ctx context.Context, filter Filter, step string) (count int, err error) {
 	if cmp.Or(filter.Queue, filter.Function, filter.State, filter.Run, filter.UUID) == "" && len(filter.Labels) == 0 {

@@ -107,7 +107,7 @@ func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
 	var actions []func()
 	for _, held := range tasks {
 		store := &link.StepStore{Held: held, Context: r.over}
-		job := newJob(r.Worker, held.Task, steps.New(store, held.Task.StepCount > 0), held.Report)
+		job := newJob(r.Worker, held.Task, steps.New(store, held.Task), held.Report)
 		job.held, store.Used = held, job.usedSoFar
 		switch state := held.Begin(); {
 		case state == link.Lost:
@@ -131,27 +131,31 @@ func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
 func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate) {
 	ctx, cancel := whileAnyIsHeld(jobs)
 	defer cancel(nil)
-	ctx, stop := known.withTimeLimit(ctx)
+	ctx, stop := known.withTimeLimit(ctx, jobs[0])
 	defer stop()
 	done := make(chan []outcome, 1)
 	go r.attempt(ctx, known, jobs, done)
 	var late, overdue <-chan time.Time
-	if limit := known.settings.timeLimit; limit > 0 {
-		late, overdue = time.After(max(limit, limit+timeLimitSlack)), time.After(max(limit, limit+cleanUpFor))
-	}
-	for graceOver := r.graceOver.Done(); ; graceOver = nil {
+	for graceOver, interrupted := r.graceOver.Done(), ctx.Done(); ; {
 		select {
 		case ended := <-done:
 			cancel(nil)
+			jobs[0].journal.AwaitRunning(cleanUpFor)
 			r.reportOutcomes(known, jobs, ended, vacate)
 			return
 		case <-graceOver:
+			graceOver = nil
 			cancel(ErrStopped)
+			continue
+		case <-interrupted:
+			interrupted = nil
+			if deadline, ok := ctx.Deadline(); ok {
+				late, overdue = time.After(time.Until(deadline.Add(timeLimitSlack))), time.After(time.Until(deadline.Add(cleanUpFor)))
+			}
 			continue
 		case <-r.abandoned.Done():
 			cancel(ErrStopped)
 		case <-late:
-			<-ctx.Done()
 		}
 		break
 	}

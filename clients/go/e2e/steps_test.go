@@ -52,6 +52,20 @@ func TestMisusedStepsFailTheTaskEvenIfTheErrorIsIgnored(t *testing.T) {
 		"of type bool":          func(ctx context.Context) { corndogs.Wait[bool](ctx, "early", time.Hour) },
 		"wait indefinitely":     func(ctx context.Context) { corndogs.Wait[bool](ctx, "other", corndogs.Forever) },
 		"requires alternatives": func(ctx context.Context) { corndogs.First(ctx, "race") },
+		"control characters":    func(ctx context.Context) { corndogs.Step[int](ctx, "a\n", nil) },
+		"only the options":      func(ctx context.Context) { corndogs.Step[int](ctx, "a", nil, corndogs.Priority(1)) },
+		"at most 1000 values": func(ctx context.Context) {
+			for n := range 999 {
+				countStep(ctx, fmt.Sprint(n), new(atomic.Int32))
+			}
+			corndogs.Step[int](ctx, "last", nil)
+		},
+		"replays would omit": func(ctx context.Context) {
+			corndogs.Step(ctx, "outer", func(ctx context.Context) (bool, error) {
+				corndogs.JobFrom(ctx).Next(double.With(number{}))
+				return true, nil
+			})
+		},
 		"NaN": func(ctx context.Context) {
 			corndogs.Step(ctx, "rate", func(context.Context) (float64, error) { return math.NaN(), nil })
 		},

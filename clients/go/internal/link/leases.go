@@ -49,8 +49,10 @@ type HeldTask struct {
 	// Done once a lease that may have started long ago has been extended or lost.
 	confirmed sync.WaitGroup
 	// Whether the lease ran out on this process's clock before the server reported it as lost.
-	hasExpired atomic.Bool
-	onExpiry   atomic.Pointer[context.CancelFunc]
+	hasExpired  atomic.Bool
+	onExpiry    atomic.Pointer[context.CancelFunc]
+	isCanceling atomic.Bool
+	progress    atomic.Pointer[wire.Progress]
 
 	mu        sync.Mutex
 	expiresAt time.Time
@@ -183,7 +185,7 @@ func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
 	defer cancel()
 	for ctx.Err() == nil {
 		requestedAt := time.Now()
-		_, err := h.link.send(&wire.Extend{Target: h.Task.Target(), Timeout: h.link.Claim.OverrideTimeout})(ctx)
+		err := h.sendExtend(ctx, wire.Extend{Timeout: h.link.Claim.OverrideTimeout})
 		if err == nil {
 			h.setExpiry(requestedAt.Add(length))
 			return requestedAt
@@ -207,11 +209,19 @@ func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
 	return since
 }
 
+func (h *HeldTask) sendExtend(ctx context.Context, request wire.Extend) error {
+	request.Target = h.Task.Target()
+	result, err := h.link.send(&request)(ctx)
+	h.isCanceling.CompareAndSwap(false, result.IsCanceling)
+	return err
+}
+
 // Report sends the latest progress to the server, at most once per second.
 func (h *HeldTask) Report(progress wire.Progress) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.untold = &progress
+	h.progress.Store(&progress)
 	if !h.isTelling && h.Context.Err() == nil {
 		h.isTelling = true
 		go h.reportProgress()
@@ -230,7 +240,7 @@ func (h *HeldTask) reportProgress() {
 		if progress == nil {
 			return
 		}
-		_, err := h.link.send(&wire.Extend{Target: h.Task.Target(), Progress: progress, OnlyProgress: true})(h.Context)
+		err := h.sendExtend(h.Context, wire.Extend{Progress: progress, OnlyProgress: true})
 		if failed = nil; IsLeaseLost(err) {
 			h.cancel(ErrLost)
 		} else if wire.CodeOf(err).IsRetryable() {

@@ -140,7 +140,7 @@ func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.Operati
 	if response.Step != nil {
 		response.Steps = []wire.Step{*response.Step}
 	} else if response.Task != nil {
-		response.State = response.Task.CurrentState
+		response.State, response.IsCanceling = response.Task.CurrentState, response.Task.IsCanceling
 	} else if err == nil {
 		err = wire.Errorf(wire.NotFound, "the task no longer exists")
 	}

@@ -18,24 +18,44 @@ type StepStore struct {
 	Used func() map[string]wire.Int
 }
 
+// HasRecovery implements steps.Store.
+func (s StepStore) HasRecovery() bool {
+	return s.Held.link.capabilities.Load().Has(wire.CanStepRecovery)
+}
+
+// IsCanceling implements steps.Store.
+func (s StepStore) IsCanceling() bool {
+	return s.Held.Task.IsCanceling || s.Held.isCanceling.Load()
+}
+
+// IsStopping implements steps.Store.
+func (s StepStore) IsStopping() bool {
+	return s.Held.link.draining.Err() != nil
+}
+
+// WarnOnce implements steps.Store.
+func (s StepStore) WarnOnce(warning string) {
+	s.Held.link.warnOnce(warning)
+}
+
 // Load implements steps.Store.
-func (s StepStore) Load() (all []wire.Step, err error) {
+func (s StepStore) Load() (all wire.Steps, err error) {
 	for request := (wire.GetSteps{UUID: s.Held.Task.UUID}); ; {
 		var page wire.Steps
 		if err := s.query("GetSteps", request, &page); err != nil {
-			return nil, err
+			return all, err
 		}
 		// An archived task has lost its values, which must not be mistaken for nulls.
 		if !slices.ContainsFunc(page.Steps, func(step wire.Step) bool { return len(step.Value) > 0 }) {
 			var found wire.TaskDetails
 			if err := s.query("GetTask", wire.Get{UUID: request.UUID}, &found); err != nil {
-				return nil, err
+				return all, err
 			}
 			if !found.IsInFlight {
-				return nil, ErrLost
+				return all, ErrLost
 			}
 		}
-		all = append(all, page.Steps...)
+		all.Steps, all.Waits = append(all.Steps, page.Steps...), append(all.Waits, page.Waits...)
 		if request.PageToken = page.NextPageToken; request.PageToken == "" {
 			return all, nil
 		}
@@ -46,9 +66,19 @@ func (s StepStore) query(method string, request, response any) error {
 	return s.Held.link.nodes.Do(s.Context, nodes.Call{Method: method, Request: request, Answer: response, RetryFor: retryFor})
 }
 
+// Begin implements steps.Store.
+func (s StepStore) Begin(request wire.BeginStep) (wire.Step, error) {
+	request.Lease = s.Held.Task.Lease()
+	return storedStep(s.apply(&request))
+}
+
 // Save implements steps.Store.
-func (s StepStore) Save(name string, value []byte) (wire.Step, error) {
-	result, err := s.apply(&wire.SaveStep{Lease: s.Held.Task.Lease(), Name: name, Value: value})
+func (s StepStore) Save(request wire.SaveStep) (wire.Step, error) {
+	request.Lease = s.Held.Task.Lease()
+	return storedStep(s.apply(&request))
+}
+
+func storedStep(result wire.OperationResult, err error) (wire.Step, error) {
 	if err != nil {
 		return wire.Step{}, err
 	}
@@ -59,12 +89,15 @@ func (s StepStore) Save(name string, value []byte) (wire.Step, error) {
 }
 
 // Suspend implements steps.Store. It waits while the queue of a child is full.
-func (s StepStore) Suspend(waits []wire.Wait, forAll bool) error {
-	result, err := s.apply(&wire.Suspend{Lease: s.Held.Task.Lease(), Waits: waits, WaitForAll: forAll, Used: s.Used()})
-	if result.Suspended {
-		return steps.ErrSuspended
+func (s StepStore) Suspend(request wire.Suspend) ([]wire.Step, error) {
+	if request.Lease, request.Used = s.Held.Task.Lease(), s.Used(); s.HasRecovery() {
+		request.Progress = s.Held.progress.Load()
 	}
-	return err
+	result, err := s.apply(&request)
+	if result.Suspended {
+		return nil, steps.ErrSuspended
+	}
+	return result.Steps, err
 }
 
 func (s StepStore) apply(operation wire.Operation) (wire.OperationResult, error) {

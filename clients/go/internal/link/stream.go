@@ -85,7 +85,7 @@ func (l *Link) serve(ctx context.Context, stream *nodes.Stream, streamState *str
 		var response wire.WorkResponse
 		if err = stream.Receive(&response); err == nil {
 			arrivedAt := time.Now()
-			if !hasSpoken || len(response.Capabilities) > 0 {
+			if !hasSpoken || len(response.Capabilities) > 0 || len(*l.capabilities.Load()) == 0 && l.probe.IsUndecided() && len(response.Tasks) > 0 {
 				l.learn(ctx, response.Capabilities)
 			}
 			hasSpoken, l.wasServed = true, true

@@ -7,57 +7,80 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
 const (
-	maxValueBytes = 256 << 10
+	maxNameBytes = 255
+	// How much of an error's text identifies it in a failure's message, which is truncated.
+	matchedBytes = 300
 	// How long no step may have run before a suspension, so that other goroutines reach their next step or wait.
 	settleFor = 5 * time.Millisecond
 )
 
-// ErrSuspended means that the task waits, and that its handler should return.
-var ErrSuspended = errors.New("the task is suspended")
+// The errors with which a handler should return.
+var (
+	ErrSuspended = errors.New("the task is suspended")
+	ErrStopped   = errors.New("the worker is shutting down")
+	ErrCanceled  = errors.New("the task was canceled")
+)
 
 // Fatal is an error that makes the task dead, whatever its handler returns.
 type Fatal struct{ error }
 
-// Store holds the values of one task.
+// Store holds the values of one task. It adds the lease to each request.
 type Store interface {
-	// Load returns all values, in the order in which they were written.
-	Load() ([]wire.Step, error)
+	// HasRecovery reports whether the server has the capability step_recovery.
+	HasRecovery() bool
+	IsCanceling() bool
+	IsStopping() bool
+	WarnOnce(warning string)
+	// Load returns all values, in the order in which they were written, and the open waits.
+	Load() (wire.Steps, error)
+	Begin(wire.BeginStep) (wire.Step, error)
 	// Save returns the stored step, which is the earlier one if the name has a value.
-	Save(name string, value []byte) (wire.Step, error)
-	// Suspend returns ErrSuspended, or nil if the condition already holds.
-	Suspend(waits []wire.Wait, forAll bool) error
+	Save(wire.SaveStep) (wire.Step, error)
+	// Suspend returns ErrSuspended, or values of the waits if the worker keeps its lease.
+	Suspend(wire.Suspend) ([]wire.Step, error)
 }
 
 // Journal is safe for concurrent use.
 type Journal struct {
-	store    Store
-	halt     atomic.Pointer[error]
-	hasSaved atomic.Bool
+	Store Store
+	// HasProgress means that the server has reset the task's count of failures.
+	HasProgress atomic.Bool
+	// ReplaysLastAttempt means that the latest failure of a step without a policy was final.
+	ReplaysLastAttempt atomic.Bool
+	HasRaisedCancel    atomic.Bool
+
+	task    *wire.Task
+	halt    atomic.Pointer[error]
+	savedAt atomic.Pointer[time.Time]
+	// The number of running steps, for callers that must not wait for the lock.
+	runningCount atomic.Int32
 
 	// Also held while values are loaded or a suspension is sent, so that no step starts in the meantime.
-	mu        sync.Mutex
-	stepEnded sync.Cond
-	isLoaded  bool
-	steps     []wire.Step
-	usedNames map[string]bool
-	waiting   map[string][]wire.Wait
-	running   int
-	activeAt  time.Time
+	mu      sync.Mutex
+	changed sync.Cond
+	ledger
+	isLoaded           bool
+	usedNames, running map[string]bool
+	waiting            map[string]condition
+	activeAt           time.Time
 }
 
 // New creates a journal, which loads the task's values when they are first needed.
-func New(store Store, hasSteps bool) *Journal {
-	j := &Journal{store: store, isLoaded: !hasSteps}
-	j.stepEnded.L = &j.mu
+func New(store Store, task *wire.Task) *Journal {
+	// An earlier attempt may have left open waits, which are not counted.
+	j := &Journal{Store: store, task: task, isLoaded: task.StepCount == 0 && task.Attempt <= 1}
+	j.changed.L = &j.mu
 	return j
 }
 
@@ -72,9 +95,21 @@ func (j *Journal) Halt(reason error) error {
 	return j.Halted()
 }
 
-// HasSaved reports whether this attempt has saved a step.
-func (j *Journal) HasSaved() bool {
-	return j.hasSaved.Load()
+// SavedAt returns when this attempt last saved a step, or else the fallback.
+func (j *Journal) SavedAt(fallback time.Time) time.Time {
+	return *cmp.Or(j.savedAt.Load(), &fallback)
+}
+
+// IsRunning reports whether a step has begun and is not saved yet.
+func (j *Journal) IsRunning() bool {
+	return j.runningCount.Load() > 0
+}
+
+// AwaitRunning waits until the running steps are saved, but no longer than the timeout.
+func (j *Journal) AwaitRunning(timeout time.Duration) {
+	for began := time.Now(); j.IsRunning() && time.Since(began) < timeout; {
+		time.Sleep(settleFor)
+	}
 }
 
 // Fail makes the task dead.
@@ -85,6 +120,14 @@ func (j *Journal) Fail(name string, why any) error {
 // Unusable makes the task dead because of a stored value.
 func (j *Journal) Unusable(name string, why any) error {
 	return j.Fail(name, fmt.Sprintf("%.300s; to discard the value, requeue the task with --from-step %s", why, name))
+}
+
+// RequireRecovery makes the task dead if the server is too old for an operation.
+func (j *Journal) RequireRecovery(name string) error {
+	if j.Store.HasRecovery() {
+		return nil
+	}
+	return j.Fail(name, "this operation requires cluster version 6")
 }
 
 // CheckSource keeps a submitter from forging a value, since an early signal can take any name.
@@ -103,129 +146,145 @@ func (j *Journal) rejected(name string, err error) error {
 }
 
 // load fails if the journal has halted, and loads the values if necessary. The caller must hold the lock.
-func (j *Journal) load(name string) (err error) {
-	if err = j.Halted(); err != nil || j.isLoaded {
+func (j *Journal) load(name string) error {
+	if err := j.Halted(); err != nil || j.isLoaded {
 		return err
 	}
-	if j.steps, err = j.store.Load(); err != nil {
+	all, err := j.Store.Load()
+	if err != nil {
 		return j.rejected(name, err)
 	}
+	j.recordAll(all)
 	j.isLoaded, j.activeAt = true, time.Now()
 	return nil
 }
 
-// Reserve reserves a name for the rest of the attempt.
-func (j *Journal) Reserve(name string) error {
+// Ask records that the handler has reached a name. With reserves, the name can't be reserved again in this attempt.
+// It must precede all other uses of the name.
+func (j *Journal) Ask(name string, reserves bool) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	switch {
-	case name == "" || !utf8.ValidString(name):
-		return j.Fail(name, "the name must be valid UTF-8, and not empty")
-	case j.usedNames[name]:
+	case name == "" || len(name) > maxNameBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
+		return j.Fail(name, fmt.Sprintf("a name must be 1 to %d bytes of valid UTF-8, without control characters", maxNameBytes))
+	case reserves && j.usedNames[name]:
 		return j.Fail(name, `the name is used twice; in a loop, use a name such as fmt.Sprint("page-", n)`)
 	case j.usedNames == nil:
-		j.usedNames, j.waiting = map[string]bool{}, map[string][]wire.Wait{}
+		j.ledger, j.usedNames, j.running, j.waiting = newLedger(), map[string]bool{}, map[string]bool{}, map[string]condition{}
 	}
-	j.usedNames[name], j.activeAt = true, time.Now()
+	j.asked[name], j.usedNames[name], j.activeAt = true, j.usedNames[name] || reserves, time.Now()
 	return j.load(name)
 }
 
-// Earliest returns the value that was written first under any of these reserved names.
-func (j *Journal) Earliest(names ...string) (wire.Step, bool) {
+// Find returns the value that was written first under any of these names. Its source is empty if there is none.
+func (j *Journal) Find(names ...string) (earliest wire.Step) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.earliest(names...)
-}
-
-func (j *Journal) earliest(names ...string) (wire.Step, bool) {
-	for _, step := range j.steps {
-		if slices.Contains(names, step.Name) {
-			return step, true
+	for _, name := range names {
+		if step, ok := j.steps[name]; ok && (earliest.Source == "" || step.Number < earliest.Number) {
+			earliest = step
 		}
 	}
-	return wire.Step{}, false
+	return earliest
 }
 
-// Run returns the value of a reserved name. If there is none, it calls work and saves the result.
-func (j *Journal) Run(name string, work func() ([]byte, error)) (step wire.Step, err error) {
+// IsReplaying reports whether an earlier run got further than this one has.
+func (j *Journal) IsReplaying() bool {
 	j.mu.Lock()
-	j.running++
-	step, isSaved := j.earliest(name)
+	defer j.mu.Unlock()
+	for name := range j.openWaits {
+		if !j.asked[name] {
+			return true
+		}
+	}
+	return j.hasUnasked(func(step wire.Step) bool { return step.Source != wire.FromSignal || step.WasAwaited })
+}
+
+// MarkRead records that a wait has returned a signal.
+func (j *Journal) MarkRead(signal string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.readSignals[signal] = true
+}
+
+// ReadSignals returns the signals for a completion to report.
+func (j *Journal) ReadSignals(hasNextTask bool) *wire.ReadSignals {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !hasNextTask && j.task.StepCount == 0 && len(j.steps) == 0 || !j.Store.HasRecovery() {
+		return nil
+	}
+	return &wire.ReadSignals{Names: slices.Sorted(maps.Keys(j.readSignals))}
+}
+
+// Raise records an error that the handler receives in place of a saved value, as it will in every replay.
+func (j *Journal) Raise(step wire.Step, err error) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.raised = append(j.raised, raisedError{step.Name, err.Error()})
+	if step.Source == wire.FromFailure && !step.Failure.HasPolicy {
+		j.usedNames[step.Name] = false
+		j.ReplaysLastAttempt.Store(true)
+	}
+	if !step.IsHandled && j.Store.HasRecovery() {
+		j.unreported[step.Name] = wire.Caught{Name: step.Name}
+	}
+	return err
+}
+
+// RaiseCancel returns ErrCanceled once the concurrent steps are saved.
+func (j *Journal) RaiseCancel() error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for !j.settle() {
+	}
+	j.HasRaisedCancel.Store(true)
+	j.activeAt = time.Now()
+	return ErrCanceled
+}
+
+// FailedStep returns the name of the operation whose error a failure's message contains.
+func (j *Journal) FailedStep(message string) string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, each := range slices.Backward(j.raised) {
+		if j.Store.HasRecovery() && strings.Contains(message, wire.Truncate(each.text, matchedBytes)) {
+			return each.name
+		}
+	}
+	return ""
+}
+
+// reported records that the server has acknowledged these errors. The caller must hold the lock.
+func (j *Journal) reported(caught []wire.Caught) {
+	for _, each := range caught {
+		delete(j.unreported, each.Name)
+		if each.Failure != nil && j.steps[each.Name].Source != wire.FromWorker {
+			j.record(wire.Step{Name: each.Name, Source: wire.Pending, Failure: *each.Failure})
+		}
+	}
+	if hasUnsaved(caught) {
+		j.hasCaught = true
+		j.Store.WarnOnce(fmt.Sprintf("function %q continued after a step failed, so replays may run that step again; "+
+			"give the step a retry policy with MaxAttempts", j.task.Metadata["function"]))
+	}
+}
+
+// settle reports whether no step has run for a while, and otherwise waits for a change. The caller must hold the lock.
+func (j *Journal) settle() bool {
+	switch unsettled := settleFor - time.Since(j.activeAt); {
+	case len(j.running) > 0:
+		j.changed.Wait()
+	case unsettled > 0:
+		j.unlocked(func() { time.Sleep(unsettled) })
+	default:
+		return true
+	}
+	return false
+}
+
+func (j *Journal) unlocked(action func()) {
 	j.mu.Unlock()
-	defer func() {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		// The handler may retry a step that has failed.
-		j.usedNames[name], j.running, j.activeAt = err == nil, j.running-1, time.Now()
-		j.stepEnded.Broadcast()
-	}()
-	if err = j.Halted(); err == nil && !isSaved {
-		step, err = j.save(name, work)
-	}
-	if err != nil {
-		return step, err
-	}
-	return step, j.CheckSource(step, wire.FromWorker)
-}
-
-func (j *Journal) save(name string, work func() ([]byte, error)) (step wire.Step, err error) {
-	value, err := work()
-	if err != nil {
-		return step, err
-	}
-	if len(value) > maxValueBytes {
-		return step, j.Fail(name, fmt.Sprintf("the value is too large: %d bytes, maximum %d", len(value), maxValueBytes))
-	}
-	if step, err = j.store.Save(name, value); err != nil {
-		return step, j.rejected(name, err)
-	}
-	j.hasSaved.Store(true)
-	return step, nil
-}
-
-// Wait returns nil once any or all of the waits have values; otherwise, it suspends the task. The name must be
-// reserved. Concurrent waits share one suspension.
-func (j *Journal) Wait(name string, waits []wire.Wait, forAll bool) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.waiting[name] = waits
-	defer delete(j.waiting, name)
-	for j.load(name) == nil {
-		switch open, unsettled := len(j.open(waits)), settleFor-time.Since(j.activeAt); {
-		case open == 0, open < len(waits) && !forAll:
-			j.activeAt = time.Now()
-			return nil
-		case j.running > 0:
-			j.stepEnded.Wait()
-		case unsettled > 0:
-			j.mu.Unlock()
-			time.Sleep(unsettled)
-			j.mu.Lock()
-		default:
-			all := distinct(j.open(slices.Collect(maps.Values(j.waiting))...))
-			if err := j.store.Suspend(all, forAll && len(j.waiting) == 1); err != nil {
-				return j.rejected(name, err)
-			}
-			j.isLoaded = false
-		}
-	}
-	return j.Halted()
-}
-
-// open returns the waits that have no value. The caller must hold the lock.
-func (j *Journal) open(waits ...[]wire.Wait) []wire.Wait {
-	return slices.DeleteFunc(slices.Concat(waits...), func(wait wire.Wait) bool {
-		_, hasValue := j.earliest(wait.Name)
-		return hasValue
-	})
-}
-
-// distinct removes repeated names, since concurrent races may share a signal.
-func distinct(waits []wire.Wait) []wire.Wait {
-	seen := map[string]bool{}
-	return slices.DeleteFunc(waits, func(wait wire.Wait) bool {
-		isRepeated := seen[wait.Name]
-		seen[wait.Name] = true
-		return isRepeated
-	})
+	defer j.mu.Lock()
+	action()
 }

@@ -38,15 +38,23 @@ type Probe struct {
 	found Capabilities
 }
 
-// Capabilities makes at most one call per minute.
+// Capabilities keeps a response for a minute. If the call fails, it returns the previous result, and calls again the
+// next time.
 func (p *Probe) Capabilities(call func(method string, request any) error) Capabilities {
 	if time.Since(p.at) > time.Minute {
-		p.at, p.found = time.Now(), Capabilities{CanSteps}
-		if CodeOf(call("GetSteps", GetSteps{UUID: NewUUID()})) == Unimplemented {
-			p.found = nil
+		switch err := call("GetSteps", GetSteps{UUID: NewUUID()}); {
+		case CodeOf(err) == Unimplemented:
+			p.at, p.found = time.Now(), nil
+		case err == nil, IsPermanent(err):
+			p.at, p.found = time.Now(), Capabilities{CanSteps}
 		}
 	}
 	return p.found
+}
+
+// IsUndecided reports whether no call has received a response yet.
+func (p *Probe) IsUndecided() bool {
+	return p.at.IsZero()
 }
 
 // Failures returns the task's failed attempts, or an upper bound if the server doesn't count them.
@@ -107,7 +115,7 @@ func (c Capabilities) applyFallback(task *Task, fail Fail) Fail {
 		delay := min(float64(backoff.Initial)*growth, float64(cmp.Or(backoff.Cap, 365*24*3600)))
 		fail.RetryAfter = max(Int(delay*(1-rand.Float64()*float64(backoff.JitterPercent)/100)), 1)
 	}
-	fail.FallbackBackoff, fail.FallbackMaxAttempts = nil, 0
+	fail.FallbackBackoff, fail.FallbackMaxAttempts, fail.FailedStep = nil, 0, ""
 	return fail
 }
 

@@ -33,6 +33,7 @@ type Task struct {
 	Used            map[string]Int    `json:"used"`
 	FailedAttempts  Int               `json:"failedAttempts"`
 	StepCount       Int               `json:"stepCount"`
+	IsCanceling     bool              `json:"isCanceling"`
 }
 
 // Target identifies the task in a request that changes it.
@@ -87,6 +88,7 @@ type Submit struct {
 	IfPartFails       string            `json:"ifPartFails,omitempty"`
 	Run               string            `json:"run,omitempty"`
 	Costs             map[string]Int    `json:"costs,omitempty"`
+	Inputs            []Input           `json:"-"`
 }
 
 // Submits is SubmitTasksRequest.
@@ -127,7 +129,6 @@ type TaskDetails struct {
 	Task          *Task  `json:"task"`
 	IsArchived    bool   `json:"isArchived"`
 	IsInFlight    bool   `json:"isInFlight"`
-	NextUUID      string `json:"nextUuid"`
 	Result        []byte `json:"result"`
 	ResultMissing string `json:"resultMissing"`
 }
@@ -205,6 +206,7 @@ type Complete struct {
 	FurtherTasks  []*Submit      `json:"furtherTasks,omitempty"`
 	Result        []byte         `json:"result,omitempty"`
 	ResultMissing string         `json:"resultMissing,omitempty"`
+	ReadSignals   *ReadSignals   `json:"readSignals,omitempty"`
 	Used          map[string]Int `json:"used,omitempty"`
 }
 
@@ -222,6 +224,7 @@ type Fail struct {
 	ErrorDetails        *ErrorDetails  `json:"errorDetails,omitempty"`
 	FallbackBackoff     *Backoff       `json:"fallbackBackoff,omitempty"`
 	FallbackMaxAttempts Int            `json:"fallbackMaxAttempts,omitempty"`
+	FailedStep          string         `json:"failedStep,omitempty"`
 }
 
 // ErrorDetails describes the error behind a failed attempt.
@@ -270,6 +273,7 @@ type Capabilities []string
 const (
 	CanReasons       = "reasons"
 	CanSteps         = "steps"
+	CanStepRecovery  = "step_recovery"
 	CanRelease       = "release"
 	CanRetryFallback = "retry_fallback"
 	CanQueueWeights  = "queue_weights"
@@ -313,11 +317,12 @@ type WorkResponse struct {
 // OperationResult is WorkAnswer.
 type OperationResult struct {
 	Status
-	ID        Int      `json:"id"`
-	Warnings  []string `json:"warnings"`
-	Steps     []Step   `json:"steps"`
-	Suspended bool     `json:"suspended"`
-	State     string   `json:"state"`
+	ID          Int      `json:"id"`
+	Warnings    []string `json:"warnings"`
+	Steps       []Step   `json:"steps"`
+	Suspended   bool     `json:"suspended"`
+	IsCanceling bool     `json:"isCanceling"`
+	State       string   `json:"state"`
 }
 
 // Status is the gRPC code and message of one item in a response.

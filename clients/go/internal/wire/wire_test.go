@@ -156,3 +156,15 @@ func TestAnOlderNodeGetsOperationsThatItKnows(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailedProbeIsRepeated(t *testing.T) {
+	for _, response := range []error{nil, Errorf(Unimplemented, "")} {
+		var probe Probe
+		for at, err := range []error{Errorf(Unavailable, ""), response, errors.New("not called")} {
+			found := probe.Capabilities(func(string, any) error { return err })
+			if found.Has(CanSteps) != (at > 0 && response == nil) || probe.IsUndecided() != (at == 0) {
+				t.Errorf("call %d with the response %v: got %v", at, response, found)
+			}
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -71,6 +70,20 @@ type step struct {
 	Steps    []step   `json:"steps,omitempty"`
 	Children [][]step `json:"children,omitempty"`
 	Signals  []string `json:"signals,omitempty"`
+
+	Tag         string            `json:"tag,omitempty"`
+	Topic       string            `json:"topic,omitempty"`
+	Function    string            `json:"function,omitempty"`
+	UniqueKey   string            `json:"unique_key,omitempty"`
+	MaxAttempts int               `json:"max_attempts,omitempty"`
+	Backoff     seconds           `json:"backoff_s,omitempty"`
+	Cooperative bool              `json:"cooperative,omitempty"`
+	UntilCancel bool              `json:"until_cancel,omitempty"`
+	Rethrow     bool              `json:"rethrow,omitempty"`
+	IfLast      bool              `json:"if_last,omitempty"`
+	Of          []step            `json:"of,omitempty"`
+	Catch       map[string][]step `json:"catch,omitempty"`
+	Then        map[string][]step `json:"then,omitempty"`
 }
 
 func act(ctx context.Context, wanted steps) (result any, err error) {
@@ -78,18 +91,15 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 	say(object{"event": "begun", "task": task.UUID, "attempt": task.Attempt, "last": corndogs.JobFrom(ctx).IsLastAttempt()})
 	for _, step := range wanted.Steps {
 		switch step.Do {
-		case "return":
-			result = step.Value
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
-		case "step", "wait_signal", "sleep", "call", "call_all", "first", "together":
-			if result, err = step.runDurable(ctx); err != nil {
-				return nil, err
-			}
+		case "block", "spin", "wait", "stay", "child", "report", "submit", "next", "use", "fail", "fail_first", "refuse":
+			err = step.run(ctx)
 		default:
-			if err := step.run(ctx); err != nil {
-				return nil, err
-			}
+			result, err = step.runDurable(ctx)
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	say(object{"event": "ended", "task": task.UUID})
@@ -137,8 +147,6 @@ func (s step) run(ctx context.Context) (err error) {
 		if isEarly {
 			return corndogs.Throttled(s.S.span(), nil, s.Limit)
 		}
-	default:
-		return fmt.Errorf("unknown step %q", s.Do)
 	}
 	return err
 }
@@ -155,60 +163,6 @@ func wait(ctx context.Context, stays bool) error {
 	}
 	<-gone
 	return nil
-}
-
-func (s step) runDurable(ctx context.Context) (any, error) {
-	options := []corndogs.Option{corndogs.Queue(s.Queue), corndogs.MaxAttempts(1)}
-	switch s.Do {
-	case "step":
-		return corndogs.Step(ctx, s.Name, func(ctx context.Context) (json.RawMessage, error) {
-			say(object{"event": "step", "task": corndogs.JobFrom(ctx).Task.UUID, "name": s.Name, "key": corndogs.StepKey(ctx)})
-			time.Sleep(s.S.span())
-			return s.Value, nil
-		})
-	case "wait_signal":
-		time.Sleep(s.After.span())
-		value, err := corndogs.Wait[int64](ctx, s.Name, cmp.Or(s.Timeout.span(), corndogs.Forever))
-		if errors.Is(err, corndogs.ErrWaitTimeout) {
-			return "timeout", nil
-		} else if s.Swallow {
-			return value, nil
-		}
-		return value, err
-	case "sleep":
-		return nil, corndogs.Sleep(ctx, s.Name, s.S.span())
-	case "call":
-		return actTask.Call(ctx, s.Name, steps{s.Steps}, options...)
-	case "call_all":
-		var children []corndogs.Submission
-		for _, child := range s.Children {
-			children = append(children, actTask.With(steps{child}, options...))
-		}
-		return corndogs.CallAll[any](ctx, s.Name, children...)
-	case "first":
-		var value int64
-		var signals []corndogs.Awaited
-		for _, name := range s.Signals {
-			signals = append(signals, corndogs.OnSignal(name, &value))
-		}
-		winner, err := corndogs.First(ctx, s.Name, signals...)
-		return object{"name": winner, "value": value}, err
-	}
-	return together(ctx, s.Steps)
-}
-
-func together(ctx context.Context, all []step) (any, error) {
-	results, errs := make([]any, len(all)), make([]error, len(all))
-	var running sync.WaitGroup
-	for at, step := range all {
-		running.Add(1)
-		go func() {
-			defer running.Done()
-			results[at], errs[at] = step.runDurable(ctx)
-		}()
-	}
-	running.Wait()
-	return results, errors.Join(errs...)
 }
 
 type item struct {

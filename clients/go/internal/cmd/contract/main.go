@@ -45,6 +45,14 @@ type request struct {
 	Weights     map[string]int `json:"queue_weights"`
 	Name        string
 	Value       int64
+
+	Prompt                        int64
+	Error, Topic, Signal          string
+	Prefix, Force, Replay, Cancel bool
+	Steps                         []step
+	Inputs                        []request
+	At                            seconds `json:"at_s"`
+	IdempotencyKey                string  `json:"idempotency_key"`
 }
 
 type seconds float64
@@ -87,6 +95,9 @@ func main() {
 		case "go":
 			letGo()
 			answer(asked, nil, nil)
+		case "respond":
+			respond(asked)
+			answer(asked, nil, nil)
 		case "work":
 			answer(asked, nil, nil)
 			go work(client, asked)
@@ -126,10 +137,24 @@ func outcome(value any, err error) object {
 func call(client *corndogs.Client, asked request) {
 	var value any
 	var err error
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(asked.Timeout.span(), time.Minute))
+	defer cancel()
 	switch {
+	case asked.Do == "send":
+		value, err = send(ctx, client, asked)
+	case asked.Do == "value" && asked.Prefix:
+		value, err = corndogs.LatestValue[int64](ctx, client, asked.task(), asked.Name)
+	case asked.Do == "value":
+		value, err = corndogs.Value[int64](ctx, client, asked.task(), asked.Name)
+	case asked.Do == "steps":
+		value, err = listSteps(ctx, client, asked.UUID)
+	case asked.Do == "cancel" && asked.Force:
+		err = client.ForceCancel(ctx, asked.UUID)
+	case asked.Do == "cancel":
+		err = client.Cancel(ctx, asked.UUID)
+	case asked.Do == "in_place":
+		value, err = runInPlace(ctx, asked)
 	case asked.Do == "result":
-		ctx, cancel := context.WithTimeout(context.Background(), asked.Timeout.span())
-		defer cancel()
 		value, err = corndogs.Result[any](ctx, client, asked.UUID)
 	case asked.Do == "signal" && asked.UUID != "":
 		value, err = client.Signal(context.Background(), asked.UUID, asked.Name, asked.Value)
@@ -141,6 +166,64 @@ func call(client *corndogs.Client, asked request) {
 		value, err = submitByName(client, asked)
 	}
 	answer(asked, value, err)
+}
+
+func (r request) task() corndogs.TaskRef {
+	return corndogs.TaskRef{UUID: r.UUID, Queue: r.Queue, UniqueKey: r.UniqueKey}
+}
+
+func send(ctx context.Context, client *corndogs.Client, asked request) (_ object, err error) {
+	var receipt corndogs.Receipt
+	var reply any
+	message := corndogs.Message{Topic: asked.Topic, Value: asked.Value, IdempotencyKey: asked.IdempotencyKey}
+	if asked.Steps == nil {
+		receipt, err = client.Send(ctx, asked.task(), message)
+	} else {
+		receipt, err = client.SendOrSubmit(ctx, actTask.With(steps{asked.Steps}, corndogs.Queue(asked.Queue), corndogs.Unique(asked.UniqueKey)), message)
+	}
+	if err == nil && asked.Timeout > 0 {
+		reply, err = corndogs.AwaitReply[int64](ctx, client, receipt)
+	}
+	return object{"uuid": receipt.UUID, "reply": reply}, err
+}
+
+func listSteps(ctx context.Context, client *corndogs.Client, uuid string) ([]object, error) {
+	all, err := client.Steps(ctx, uuid)
+	listed := []object{}
+	for _, step := range all {
+		listed = append(listed, object{"name": step.Name, "source": step.Source})
+	}
+	return listed, err
+}
+
+func runInPlace(ctx context.Context, asked request) (object, error) {
+	var settings []corndogs.WorkerOption
+	if asked.Replay {
+		settings = append(settings, corndogs.InPlaceReplay())
+	}
+	client := corndogs.OpenInPlace(func(worker *corndogs.Worker) {
+		actTask.Handle(worker, act)
+		corndogs.NewFunc[steps, any]("cancelable", corndogs.HandlesCancel()).Handle(worker, act)
+	}, settings...)
+	options := []corndogs.Option{corndogs.MaxAttempts(1)}
+	for _, input := range asked.Inputs {
+		switch at := input.At.span(); {
+		case input.Cancel:
+			options = append(options, corndogs.InPlaceCancelAt(at))
+		case input.Topic != "":
+			options = append(options, corndogs.InPlaceMessageAt(at, input.Topic, input.Value))
+		default:
+			options = append(options, corndogs.InPlaceSignalAt(at, input.Signal, input.Value))
+		}
+	}
+	task, err := corndogs.NewFunc[steps, any](asked.Function).Submit(ctx, client, steps{asked.Steps}, options...)
+	if err != nil {
+		return object{"state": "dead", "error": err.Error()}, nil
+	} else if task.State == corndogs.StateCanceled {
+		return object{"state": task.State}, nil
+	}
+	result, err := task.Result(ctx)
+	return object{"state": task.State, "result": result}, err
 }
 
 func submitConcurrently(client *corndogs.Client, submits []request) []object {
@@ -161,7 +244,7 @@ func submitByName(client *corndogs.Client, asked request) (string, error) {
 	if asked.Function == "values" {
 		return submit(client, valuesTask, asked)
 	}
-	return submit(client, actTask, asked)
+	return submit(client, corndogs.NewFunc[steps, any](asked.Function), asked)
 }
 
 func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked request) (string, error) {
@@ -193,8 +276,12 @@ func work(client *corndogs.Client, asked request) {
 		asked.Functions = []string{"bulk"}
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
 	}
+	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(asked.MaxAttempts)
+	if slices.Contains(asked.Functions, "cancelable") {
+		corndogs.NewFunc[steps, any]("cancelable", limit, attempts, corndogs.HandlesCancel()).Handle(worker, act)
+	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
-		corndogs.NewFunc[steps, any]("act", corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(asked.MaxAttempts)).Handle(worker, act)
+		corndogs.NewFunc[steps, any]("act", limit, attempts).Handle(worker, act)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "values") {
 		valuesTask.Handle(worker, tell)

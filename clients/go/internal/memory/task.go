@@ -1,0 +1,194 @@
+package memory
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// Ends the test of a step that is retried indefinitely.
+const maxFailures = 10_000
+
+// Task implements steps.Store.
+type Task struct {
+	Request *wire.Submit
+
+	world  *World
+	parent *openWait
+	ending Ending
+	steps  map[string]wire.Step
+	number wire.Int
+	bytes  int
+	waits  map[string]*openWait
+	// All waits so far, in order.
+	opened  []*openWait
+	awaited *wire.Suspend
+	inputs  []wire.Input
+	inbox   []wire.Step
+
+	isRunning, handlesCancel, isCanceling, wasTold, isCompensating bool
+}
+
+// Parent returns the request of the task that waits for this one, or nil.
+func (t *Task) Parent() *wire.Submit {
+	if t.parent == nil {
+		return nil
+	}
+	return t.parent.task.Request
+}
+
+// HasRecovery implements steps.Store.
+func (*Task) HasRecovery() bool { return true }
+
+// IsStopping implements steps.Store.
+func (*Task) IsStopping() bool { return false }
+
+// WarnOnce implements steps.Store.
+func (t *Task) WarnOnce(warning string) { t.world.Host.Warn(warning) }
+
+func (t *Task) lock() (unlock func()) {
+	t.world.mu.Lock()
+	return t.world.mu.Unlock
+}
+
+// IsCanceling implements steps.Store.
+func (t *Task) IsCanceling() bool {
+	defer t.lock()()
+	return t.isCanceling
+}
+
+// IsCanceled reports whether the task ends as canceled if its handler completes it.
+func (t *Task) IsCanceled() bool {
+	defer t.lock()()
+	return t.wasTold
+}
+
+// Load implements steps.Store.
+func (t *Task) Load() (wire.Steps, error) {
+	defer t.lock()()
+	all := wire.Steps{Steps: t.values()}
+	for name := range t.waits {
+		all.Waits = append(all.Waits, wire.Wait{Name: name})
+	}
+	return all, nil
+}
+
+// Begin implements steps.Store.
+func (t *Task) Begin(request wire.BeginStep) (wire.Step, error) {
+	defer t.lock()()
+	t.catch(request.Caught)
+	t.handlesCancel = request.OnCancel != ""
+	switch known := t.steps[request.Name]; {
+	case known.Source != "":
+	case t.deliversCancel(request.OnCancel):
+		t.deliverCancel(request.Name)
+	default:
+		t.write(wire.Step{Name: request.Name, Source: wire.Pending})
+	}
+	return t.steps[request.Name], nil
+}
+
+// Save implements steps.Store.
+func (t *Task) Save(request wire.SaveStep) (wire.Step, error) {
+	defer t.lock()()
+	step := wire.Step{Name: request.Name, Value: request.Value, Source: wire.FromWorker}
+	if request.Failure != nil {
+		step.Source, step.Failure = wire.FromFailure, *request.Failure
+		if step.Failure.HasPolicy = true; step.Failure.Count < cmp.Or(request.Retry.MaxAttempts, maxFailures) {
+			step.Source, step.IsBackingOff = wire.Pending, true
+		}
+	}
+	if t.write(step); step.IsBackingOff {
+		t.addWait(step.Name).deadline = t.world.after(delay(request.Retry.Backoff, step.Failure.Count))
+	}
+	return t.steps[step.Name], t.response()
+}
+
+// Suspend implements steps.Store. The root's handler runs the other tasks meanwhile, so that it needs no replay.
+func (t *Task) Suspend(request wire.Suspend) (found []wire.Step, err error) {
+	defer t.lock()()
+	t.catch(request.Caught)
+	t.handlesCancel = request.Waits[0].OnCancel != ""
+	t.isCompensating = t.isCompensating && !slices.ContainsFunc(request.Waits, func(wait wire.Wait) bool {
+		return wait.Child == nil && wait.CancelChild == "" && t.steps[wait.Name].Source == ""
+	})
+	for !t.resolve(&request) && !request.KeepsLease && t.checkLimits() == nil {
+		if t != t.world.root {
+			t.awaited = &request
+			return nil, steps.ErrSuspended
+		}
+		if !t.world.step() {
+			return nil, errStuck
+		}
+		if t.ending.State != "" {
+			return nil, steps.ErrSuspended
+		}
+	}
+	for _, wait := range request.Waits {
+		if step, ok := t.steps[wait.Name]; ok {
+			found = append(found, step)
+		}
+	}
+	return found, t.response()
+}
+
+func (t *Task) response() error {
+	if err := t.checkLimits(); err != nil || !t.world.Replays {
+		return err
+	}
+	return steps.ErrSuspended
+}
+
+func (t *Task) checkLimits() error {
+	if len(t.steps)+len(t.waits) > wire.MaxValues || t.bytes > wire.MaxTaskBytes {
+		return wire.Errorf(wire.InvalidArgument, "a task has at most %d values and %d bytes", wire.MaxValues, wire.MaxTaskBytes)
+	}
+	return nil
+}
+
+func (t *Task) values() []wire.Step {
+	return slices.SortedFunc(maps.Values(t.steps), func(a, b wire.Step) int { return cmp.Compare(a.Number, b.Number) })
+}
+
+func (t *Task) write(step wire.Step) {
+	wait := t.waits[step.Name]
+	if wait != nil && wait.child != nil {
+		step.ChildUUID = wait.child.Request.UUID
+	}
+	t.number, t.bytes = t.number+1, t.bytes+len(step.Value)-len(t.steps[step.Name].Value)
+	step.Number, step.WasAwaited = t.number, wait != nil
+	t.steps[step.Name] = step
+	delete(t.waits, step.Name)
+}
+
+// catch makes each failure final, since a task has one attempt.
+func (t *Task) catch(all []wire.Caught) {
+	for _, caught := range all {
+		if caught.Failure != nil {
+			t.write(wire.Step{Name: caught.Name, Source: wire.FromFailure, Failure: *caught.Failure, Value: caught.Value})
+		}
+		step := t.steps[caught.Name]
+		step.IsHandled, t.isCompensating = true, true
+		t.steps[caught.Name] = step
+	}
+}
+
+func (t *Task) deliversCancel(onCancel string) bool {
+	return onCancel == wire.Raise && t.isCanceling && !t.wasTold && !t.isCompensating
+}
+
+func (t *Task) deliverCancel(name string) {
+	t.wasTold = true
+	t.write(wire.Step{Name: name, Source: wire.FromCanceled})
+}
+
+func delay(backoff *wire.Backoff, failures wire.Int) time.Duration {
+	backoff = cmp.Or(backoff, &wire.Backoff{})
+	growth := math.Pow(float64(cmp.Or(backoff.FactorPercent, 200))/100, float64(failures-1))
+	return wire.Int(min(float64(max(backoff.Initial, 1))*growth, float64(cmp.Or(backoff.Cap, 365*24*3600)))).Duration()
+}

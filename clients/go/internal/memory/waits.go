@@ -1,0 +1,126 @@
+package memory
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+type openWait struct {
+	task, child *Task
+	name        string
+	deadline    time.Duration
+	isSignal    bool
+	// Whether the task's own cancellation has been passed to the child.
+	isStopping bool
+}
+
+func (t *Task) addWait(name string) *openWait {
+	wait := &openWait{task: t, name: name, deadline: never}
+	t.waits[name], t.opened = wait, append(t.opened, wait)
+	return wait
+}
+
+func (w *openWait) reportChild() {
+	ending := w.child.ending
+	step := wire.Step{Name: w.name, Source: wire.FromChild, ChildOutcome: ending.State, Value: ending.Complete.Result, ChildError: ending.Complete.ResultMissing}
+	if ending.Err != nil {
+		step.ChildError = ending.Err.Error()
+	} else if w.task.bytes+len(step.Value) > wire.MaxTaskBytes {
+		step.Value, step.ChildError = nil, "the result exceeds the limit on its parent's values"
+	}
+	w.task.write(step)
+}
+
+func (t *Task) timeOut(name string) {
+	step := t.steps[name]
+	step.Name, step.Source, step.IsBackingOff = name, cmp.Or(step.Source, wire.FromTimeout), false
+	t.write(step)
+}
+
+// resolve writes the values that are available now, opens the new waits, and reports whether the condition holds.
+func (t *Task) resolve(request *wire.Suspend) bool {
+	var open []wire.Wait
+	holds := func() bool {
+		open = slices.DeleteFunc(slices.Clone(request.Waits), func(wait wire.Wait) bool {
+			return t.steps[wait.Name].Source != "" && !t.steps[wait.Name].IsBackingOff
+		})
+		return len(open) == 0 || len(open) < len(request.Waits) && !request.WaitForAll
+	}
+	if holds() || t.passCancel(open) || t.receive(open) {
+		return holds()
+	}
+	for _, wait := range open {
+		t.open(wait)
+	}
+	return holds()
+}
+
+// passCancel delivers a pending cancellation once the awaited children have ended. It reports whether there is one.
+func (t *Task) passCancel(open []wire.Wait) bool {
+	raising := slices.DeleteFunc(slices.Clone(open), func(wait wire.Wait) bool { return !t.deliversCancel(wait.OnCancel) })
+	hasLiveChild := false
+	for _, wait := range raising {
+		if known := t.waits[wait.Name]; known != nil && known.child != nil {
+			known.isStopping = true
+			known.child.cancel()
+			hasLiveChild = hasLiveChild || known.child.ending.State == ""
+		}
+	}
+	for _, wait := range raising {
+		if !hasLiveChild {
+			t.deliverCancel(wait.Name)
+		}
+	}
+	return len(raising) > 0
+}
+
+func (t *Task) receive(open []wire.Wait) bool {
+	for at, message := range t.inbox {
+		if receiver := slices.IndexFunc(open, func(wait wire.Wait) bool { return wait.Topic == message.Topic }); receiver >= 0 {
+			message.Name, t.inbox = open[receiver].Name, slices.Delete(t.inbox, at, at+1)
+			t.write(message)
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Task) open(wait wire.Wait) {
+	switch known := t.waits[wait.Name]; {
+	case wait.CancelChild != "":
+		t.cancelChild(wait)
+	case known != nil:
+		if known.child != nil && known.child.ending.State != "" {
+			known.reportChild()
+		}
+	case wait.Timeout < 0:
+		t.timeOut(wait.Name)
+	case wait.Child != nil:
+		known = t.addWait(wait.Name)
+		if !wait.HasOwnPriority {
+			wait.Child.Priority = t.Request.Priority
+		}
+		known.child = &Task{Request: wait.Child, parent: known}
+		t.world.add(known.child)
+	default:
+		known = t.addWait(wait.Name)
+		if known.isSignal = !wait.IsSleep && wait.Topic == ""; wait.Timeout > 0 {
+			known.deadline = t.world.after(wait.Timeout.Duration())
+		}
+	}
+}
+
+func (t *Task) cancelChild(wait wire.Wait) {
+	if known := t.waits[wait.CancelChild]; known != nil && known.child != nil {
+		if known.child.cancel(); known.child.ending.State == "" {
+			return
+		}
+	}
+	if t.steps[wait.CancelChild].Source == "" {
+		t.write(wire.Step{Name: wait.CancelChild, Source: wire.FromChild, ChildOutcome: canceled})
+	}
+	t.write(wire.Step{Name: wait.Name, Source: wire.FromChild, ChildOutcome: cmp.Or(t.steps[wait.CancelChild].ChildOutcome, canceled)})
+}

@@ -1,0 +1,163 @@
+package steps
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// Work is a step's function.
+type Work struct {
+	Name, OnCancel      string
+	IsNested            bool
+	FallbackMaxAttempts wire.Int
+	// Call returns the request to send. With an error, nothing is sent, and the request describes the step's failure,
+	// unless the function was interrupted.
+	Call func() (wire.SaveStep, error)
+}
+
+// Run returns the final value of a reserved name. While there is none, it calls the function and saves its outcome.
+func (j *Journal) Run(work Work) (step wire.Step, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for err == nil {
+		switch step = j.steps[work.Name]; {
+		case step.IsBackingOff:
+			err = j.wait(work.Name, []wire.Wait{{Name: work.Name, OnCancel: work.OnCancel}}, true)
+		case !j.mayRun(work.Name):
+			return step, nil
+		case j.Halted() != nil:
+			err = j.Halted()
+		case j.Store.IsStopping() && !work.IsNested:
+			err = j.whileRunning(work.Name, func() error { return j.flush(work.Name, work.OnCancel) })
+			for len(j.running) > 0 {
+				j.changed.Wait()
+			}
+			err = cmp.Or(err, j.Halt(ErrStopped))
+		default:
+			err = j.whileRunning(work.Name, func() error { return j.try(work) })
+		}
+	}
+	// The handler may retry a step that has failed.
+	j.usedNames[work.Name] = false
+	return step, err
+}
+
+// Write saves a value that no function computes, unless the name has one. It returns the stored step.
+func (j *Journal) Write(request wire.SaveStep, onCancel string) (step wire.Step, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err = j.Halted(); err == nil && j.mayRun(request.Name) {
+		err = j.whileRunning(request.Name, func() error {
+			if !request.IsMarker && j.flush(request.Name, onCancel) != nil {
+				return j.Halted()
+			}
+			return j.save(request)
+		})
+	}
+	if step = j.steps[request.Name]; err != nil {
+		return step, err
+	}
+	return step, j.CheckSource(step, wire.FromWorker)
+}
+
+// whileRunning delays suspensions. The caller must hold the lock, as for all functions below.
+func (j *Journal) whileRunning(name string, action func() error) error {
+	count := len(j.steps) + len(j.openWaits)
+	for other := range j.running {
+		if !j.knows(other) {
+			count++
+		}
+	}
+	if count >= wire.MaxValues && !j.knows(name) {
+		return j.Fail(name, fmt.Sprintf("a task has at most %d values", wire.MaxValues))
+	}
+	j.running[name] = true
+	j.runningCount.Add(1)
+	defer func() {
+		delete(j.running, name)
+		j.runningCount.Add(-1)
+		j.activeAt = time.Now()
+		j.changed.Broadcast()
+	}()
+	return action()
+}
+
+func (j *Journal) try(work Work) (err error) {
+	name := work.Name
+	if caught := j.dueBefore(name); len(caught) > 0 || work.OnCancel != "" {
+		if err := j.begin(wire.BeginStep{Name: name, OnCancel: work.OnCancel, Caught: caught}); err != nil || !j.mayRun(name) {
+			return err
+		}
+	}
+	var request wire.SaveStep
+	j.unlocked(func() { request, err = work.Call() })
+	if request.Name = name; request.Failure != nil {
+		request.Failure.Count = j.steps[name].Failure.Count + 1
+	}
+	if err == nil {
+		return j.save(request)
+	}
+	if request.Failure != nil && !work.IsNested {
+		j.raised = append(j.raised, raisedError{name, request.Failure.Message})
+		j.ReplaysLastAttempt.Store(j.steps[name].Source == wire.FromFailure)
+		if j.Store.HasRecovery() {
+			j.unreported[name] = wire.Caught{Name: name, Failure: request.Failure, FallbackMaxAttempts: work.FallbackMaxAttempts, Value: request.Value}
+		}
+	}
+	return err
+}
+
+// dueBefore returns the caught errors that must be durable before this step begins.
+func (j *Journal) dueBefore(name string) []wire.Caught {
+	delete(j.unreported, name)
+	if caught := j.caught(); hasUnsaved(caught) || !j.knows(name) {
+		return caught
+	}
+	return nil
+}
+
+// flush reports caught errors, without receiving a cancellation.
+func (j *Journal) flush(name, onCancel string) error {
+	caught := j.dueBefore(name)
+	if len(caught) == 0 {
+		return nil
+	}
+	if onCancel != "" {
+		onCancel = wire.Defer
+	}
+	return j.begin(wire.BeginStep{Name: name, OnCancel: onCancel, Caught: caught})
+}
+
+func (j *Journal) begin(request wire.BeginStep) (err error) {
+	var step wire.Step
+	if j.unlocked(func() { step, err = j.Store.Begin(request) }); err != nil {
+		return j.rejected(request.Name, err)
+	}
+	j.reported(request.Caught)
+	j.record(step)
+	return nil
+}
+
+func (j *Journal) save(request wire.SaveStep) (err error) {
+	if size := len(request.Value); size > wire.MaxValueBytes {
+		return j.Fail(request.Name, fmt.Sprintf("the value is too large: %d bytes, maximum %d", size, wire.MaxValueBytes))
+	}
+	request.IsMarker = request.IsMarker && j.Store.HasRecovery()
+	request.HasDiverged = j.task.FailedAttempts > 0 && j.Store.HasRecovery() &&
+		j.hasUnasked(func(step wire.Step) bool { return step.Source == wire.FromWorker && step.Attempt == j.task.Attempt-1 })
+	var step wire.Step
+	if j.unlocked(func() { step, err = j.Store.Save(request) }); err != nil {
+		return j.rejected(request.Name, err)
+	}
+	// A stored failure that still permits a run must not start one that the handler didn't ask for.
+	step.Failure.HasPolicy = step.Failure.HasPolicy || request.Retry != nil
+	j.record(step)
+	if now := time.Now(); !request.IsMarker && request.Failure == nil {
+		j.savedAt.Store(&now)
+		j.HasProgress.CompareAndSwap(false, !request.HasDiverged && !j.hasCaught)
+	}
+	return nil
+}

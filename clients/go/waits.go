@@ -1,0 +1,270 @@
+package corndogs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// Forever is a duration without an end, for [Wait], [Receive] and [Client.PauseLimit].
+const Forever time.Duration = math.MaxInt64
+
+// Wait returns the value that [Client.Signal] sends under this name. Until it arrives, Wait returns [ErrSuspended],
+// which the handler should return; the handler runs again when the task resumes.
+//
+// The timeout is [Forever], or is rounded up to whole seconds, at least one. After it, Wait returns [ErrWaitTimeout].
+func Wait[T any](ctx context.Context, name string, timeout time.Duration) (value T, err error) {
+	err = Await(ctx, OnSignal(name, &value).within(timeout))
+	return value, err
+}
+
+// Receive is like [Wait], for the next message that [Client.Send] sends to a topic. It saves the message under name.
+func Receive[T any](ctx context.Context, name, topic string, timeout time.Duration) (value T, err error) {
+	err = Await(ctx, OnMessage(name, topic, &value).within(timeout))
+	return value, err
+}
+
+// Sleep returns [ErrSuspended] until the duration, rounded up to whole seconds, has elapsed since the first call.
+func Sleep(ctx context.Context, name string, span time.Duration) error {
+	if journal := JobFrom(ctx).journal; span <= 0 && journal != nil && !journal.Store.HasRecovery() {
+		_, err := askStep(ctx, name, true)
+		return err
+	}
+	return Await(ctx, OnTimer(name, span))
+}
+
+// Call submits a child task once, and returns its result, or [ErrSuspended] until it has ended. If the child did not
+// complete, the error wraps a [*TaskError], and returning it makes this task dead too. A child that completed without a
+// stored result yields [ErrResultMissing] instead.
+func Call[R any](ctx context.Context, name string, child Submission) (result R, err error) {
+	err = Await(ctx, OnChild(name, child, &result))
+	return result, err
+}
+
+// Call is like the function [Call], with the types of this definition.
+func (f *Func[A, R]) Call(ctx context.Context, name string, arguments A, options ...Option) (R, error) {
+	return Call[R](ctx, name, f.With(arguments, options...))
+}
+
+// CallAll is like [Call], for children that run concurrently, under the names NAME/0, NAME/1 and so on. Once all have
+// ended, it returns their results, and a [*ChildrenError] unless all have succeeded.
+func CallAll[R any](ctx context.Context, name string, children ...Submission) ([]R, error) {
+	results, all := make([]R, len(children)), make([]Awaited, len(children))
+	for at, child := range children {
+		all[at] = OnChild(fmt.Sprintf("%s/%d", name, at), child, &results[at])
+	}
+	errs, err := awaitAll(ctx, name, all...)
+	if cmp.Or(errs...) != nil {
+		err = &ChildrenError{errs}
+	}
+	return results, err
+}
+
+// Start is like [OnChild], and submits the child now, without waiting. Pass the result to [Await] or [First].
+func Start[R any](ctx context.Context, name string, child Submission, into *R) (Awaited, error) {
+	started := OnChild(name, child, into)
+	journal, waits, err := askWaits(ctx, name+"/start", []Awaited{started}, false)
+	if err != nil {
+		return started, err
+	}
+	if err := cmp.Or(journal.RequireRecovery(name), journal.Start(waits[0])); err != nil {
+		return started, err
+	}
+	// If the child was submitted, the cancellation was delivered at a later wait for it.
+	if step := journal.Find(name); step.Source == wire.FromCanceled && step.ChildUUID == "" {
+		return started, journal.RaiseCancel()
+	}
+	return started, nil
+}
+
+// CancelChild cancels a child, such as the loser of a race, and returns [ErrSuspended] until that has ended. It returns
+// false if the child completed first.
+func CancelChild(ctx context.Context, name string) (isCanceled bool, err error) {
+	decode := func(_ *steps.Journal, step wire.Step) error {
+		isCanceled = step.ChildOutcome != StateCompleted
+		return nil
+	}
+	err = Await(Uncancelable(ctx), Awaited{wait: wire.Wait{Name: name + "/cancel", CancelChild: name}, source: wire.FromChild, decode: decode})
+	return isCanceled, err
+}
+
+// Await waits for one event, such as a child from [Start] or the loser of a race.
+func Await(ctx context.Context, awaited Awaited) error {
+	errs, err := awaitAll(ctx, awaited.wait.Name, awaited)
+	return cmp.Or(err, cmp.Or(errs...))
+}
+
+// First returns the name of the alternative that occurred first, or [ErrSuspended] until one has. It saves the winner
+// under its own name, so every replay has the same one. The losers can be awaited again.
+func First(ctx context.Context, name string, alternatives ...Awaited) (winner string, err error) {
+	journal, waits, err := askWaits(ctx, name, alternatives, false)
+	if err != nil {
+		return "", err
+	}
+	var names []string
+	for _, wait := range waits {
+		names = append(names, wait.Name)
+	}
+	if len(names) == 0 || slices.Contains(names, name) {
+		return "", journal.Fail(name, "First requires alternatives, whose names differ from its own")
+	}
+	if journal.Find(name).Source == "" {
+		if err := journal.Wait(name, waits, false); err != nil {
+			return "", err
+		}
+	}
+	if winner, err = mark(journal, name, journal.Find(names...).Name); err != nil {
+		return "", err
+	}
+	at := slices.Index(names, winner)
+	if at < 0 {
+		return "", journal.Unusable(name, fmt.Sprintf("the winner %q is no longer an alternative", winner))
+	}
+	// A requeue may have dropped the winner's value.
+	if err := cmp.Or(journal.Wait(name, waits[at:at+1], true), journal.CheckWinner(winner)); err != nil {
+		return "", err
+	}
+	if err = alternatives[at].resolve(journal); err == ErrCanceled {
+		return "", err
+	}
+	return winner, err
+}
+
+// Awaited is an event for [First] or [Await].
+type Awaited struct {
+	wait   wire.Wait
+	source string
+	child  Submission
+	decode func(*steps.Journal, wire.Step) error
+}
+
+// OnSignal is the arrival of a signal. If it wins, its value is stored in into, unless that is nil.
+func OnSignal[T any](name string, into *T) Awaited {
+	return Awaited{wait: wire.Wait{Name: name}, source: wire.FromSignal, decode: decoderInto(into)}
+}
+
+// OnMessage is the next message of a topic, which stays in the inbox if it loses. Its value is stored as by [OnSignal].
+func OnMessage[T any](name, topic string, into *T) Awaited {
+	return Awaited{wait: wire.Wait{Name: name, Topic: topic}, source: wire.FromMessage, decode: decoderInto(into)}
+}
+
+// OnChild is the end of a child task, which keeps running if it loses. Its result is stored as by [OnSignal].
+func OnChild[R any](name string, child Submission, into *R) Awaited {
+	return Awaited{wait: wire.Wait{Name: name}, source: wire.FromChild, child: child, decode: decoderInto(into)}
+}
+
+// OnTimer is the end of a duration, which is rounded up to whole seconds.
+func OnTimer(name string, span time.Duration) Awaited {
+	wait := wire.Wait{Name: name, Timeout: cmp.Or(wire.Seconds(span), -1), IsSleep: true}
+	return Awaited{wait: wait, source: wire.FromTimeout, decode: decoderInto[None](nil)}
+}
+
+func (a Awaited) within(timeout time.Duration) Awaited {
+	if timeout != Forever {
+		a.wait.Timeout = max(wire.Seconds(timeout), 1)
+	}
+	return a
+}
+
+func (a Awaited) resolve(journal *steps.Journal) error {
+	switch step := journal.Find(a.wait.Name); {
+	case step.Source == wire.FromCanceled:
+		return journal.RaiseCancel()
+	case step.Source == wire.FromTimeout && !a.wait.IsSleep:
+		return journal.Raise(step, Dead(fmt.Errorf("step %q: %w", step.Name, ErrWaitTimeout)))
+	case step.Source != a.source:
+		return journal.CheckSource(step, a.source)
+	case step.Source != wire.FromChild, a.wait.CancelChild != "", step.ChildOutcome == StateCompleted && step.ChildError == "":
+		return a.decode(journal, step)
+	case step.ChildOutcome == StateCompleted:
+		return Dead(errorf(ErrResultMissing, "step %q: %s", step.Name, step.ChildError))
+	default:
+		return journal.Raise(step, Dead(fmt.Errorf("step %q: %w", step.Name, &TaskError{step.ChildUUID, step.ChildOutcome, step.ChildError})))
+	}
+}
+
+func decoderInto[T any](into *T) func(*steps.Journal, wire.Step) error {
+	return func(journal *steps.Journal, step wire.Step) (err error) {
+		if step.Source == wire.FromSignal {
+			journal.MarkRead(step.Name)
+		}
+		if into == nil {
+			return nil
+		}
+		// encoding/json would turn a missing value into false or 0.
+		kind, isNull := reflect.TypeFor[T]().Kind(), len(step.Value) == 0 || string(step.Value) == "null"
+		if step.Source != wire.FromChild && isNull && kind >= reflect.Bool && kind <= reflect.Float64 {
+			return journal.Unusable(step.Name, fmt.Sprintf("the %s has no value, but must be of type %s", step.Source, kind))
+		}
+		marker := step.Name + "/decoded"
+		if value, isGenerated := withGeneratedDefaults[T](step.Value); isGenerated || journal.Find(marker).Source != "" {
+			if err = journal.Ask(marker, false); err == nil {
+				step.Value, err = mark(journal, marker, Raw(value))
+			}
+		}
+		if err != nil {
+			return err
+		}
+		return decodeStep(journal, step, into)
+	}
+}
+
+// awaitAll returns each event's error once all have occurred.
+func awaitAll(ctx context.Context, name string, all ...Awaited) (errs []error, err error) {
+	journal, waits, err := askWaits(ctx, name, all, true)
+	if err == nil {
+		err = journal.Wait(name, waits, true)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, awaited := range all {
+		errs = append(errs, awaited.resolve(journal))
+	}
+	return errs, nil
+}
+
+// askWaits reserves the operation's name, and with reserves, also those of its events.
+func askWaits(ctx context.Context, name string, all []Awaited, reserves bool) (*steps.Journal, []wire.Wait, error) {
+	job, err := askStep(ctx, name, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	if StepKey(ctx) != "" {
+		return nil, nil, job.journal.Fail(name, "a task cannot wait inside a step")
+	}
+	waits := make([]wire.Wait, len(all))
+	for at, awaited := range all {
+		waits[at], err = awaited.request(ctx, job)
+		if err = cmp.Or(err, job.journal.Ask(awaited.wait.Name, reserves && awaited.wait.Name != name)); err != nil {
+			return nil, nil, err
+		}
+	}
+	return job.journal, waits, nil
+}
+
+func (a Awaited) request(ctx context.Context, job *Job) (wire.Wait, error) {
+	wait, hasRecovery := a.wait, job.journal.Store.HasRecovery()
+	switch wait.OnCancel = job.onCancel(ctx); {
+	case a.source == wire.FromMessage && wait.Topic == "":
+		return wait, job.journal.Fail(wait.Name, "the topic must not be empty")
+	case wait.Topic != "", wait.CancelChild != "":
+		return wait, job.journal.RequireRecovery(wait.Name)
+	case wait.Timeout < 0 && !hasRecovery:
+		wait.Timeout = 1
+	case a.source == wire.FromChild:
+		requests, err := job.client.requests(ctx, a.child)
+		if err != nil {
+			return wait, job.journal.Fail(wait.Name, err)
+		}
+		wait.Child, requests[0].KeepResult, wait.HasOwnPriority = requests[0], true, hasRecovery && a.child.settings.hasPriority
+	}
+	return wait, nil
+}
