@@ -7,19 +7,17 @@ Fails if a saved step runs again, or if a step is repeated that was not running 
 
 import asyncio
 import logging
-import multiprocessing
 import os
 import random
 import sys
-import tempfile
 import time
 from collections import Counter
+from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[1]
-sys.path += [str(ROOT / "tests" / "python" / "support"), str(ROOT / "clients" / "python")]
+from local_cluster import kill_leader, spawn, three_nodes
 
 from corndogs_client import App, current_job
 
@@ -55,29 +53,21 @@ def work() -> None:
     asyncio.run(app.worker(lease=timedelta(seconds=15)).run())
 
 
-def start_worker() -> Any:
-    process = multiprocessing.get_context("spawn").Process(target=work)
-    process.start()
-    return process
-
-
 def run_with_kills(cluster: Any, interval_s: float) -> tuple[set[str], int]:
     """Returns the pids of the killed workers, and how often the leader was killed."""
-    workers = [start_worker() for _ in range(WORKERS)]
+    workers = [spawn(work) for _ in range(WORKERS)]
     killed, leaders = set(), 0
     try:
         while set(app.client.queue_counts("agents").states) - {"dead"}:
             time.sleep(random.uniform(0.5, 1.5) * interval_s)
             if random.random() < 0.3:
-                cluster.kill(leader := cluster.leader())
-                cluster.start(leader)
-                assert cluster.wait_ready(leader)
+                kill_leader(cluster)
                 leaders += 1
             else:
                 victim = workers.pop(random.randrange(WORKERS))
                 victim.kill()
                 killed.add(str(victim.pid))
-                workers.append(start_worker())
+                workers.append(spawn(work))
     finally:
         for worker in workers:
             worker.kill()
@@ -102,25 +92,15 @@ def report(log: Path, killed: set[str]) -> None:
 
 
 def main(binary: str, agents: str = "1000", interval_s: str = "3") -> None:
-    os.environ["CORNDOGS_BIN"] = binary
-    # The module reads that variable when it is imported.
-    from servers import Cluster
-
-    with tempfile.TemporaryDirectory() as home:
-        cluster, log = Cluster(Path(home)), Path(home) / "calls"
-        try:
-            while not any("raising the cluster version" in cluster.stderr(node) for node in range(3)):
-                time.sleep(0.1)
-            os.environ.update(CORNDOGS_ADDRESS=",".join(cluster.addresses), AGENT_LOG=str(log))
-            tasks = [agent.submit(number) for number in range(int(agents))]
-            killed, leaders = run_with_kills(cluster, float(interval_s))
-            for number, task in enumerate(tasks):
-                assert app.result(task) == list(range(number, number + STEPS))
-            print(f"{agents} agents finished with correct results; killed {len(killed)} workers and {leaders} leaders")
-            report(log, killed)
-        finally:
-            app.client.close()
-            cluster.stop()
+    with three_nodes(binary) as cluster, closing(app.client):
+        log = cluster.home / "calls"
+        os.environ["AGENT_LOG"] = str(log)
+        tasks = [agent.submit(number) for number in range(int(agents))]
+        killed, leaders = run_with_kills(cluster, float(interval_s))
+        for number, task in enumerate(tasks):
+            assert app.result(task) == list(range(number, number + STEPS))
+        print(f"{agents} agents finished with correct results; killed {len(killed)} workers and {leaders} leaders")
+        report(log, killed)
 
 
 if __name__ == "__main__":

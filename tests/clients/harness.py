@@ -66,6 +66,7 @@ class Adapter:
 
     def __init__(self, command, address, log, variables):
         self.events = []
+        self.on_event = lambda event: None
         self._log = log
         self._ids = itertools.count(1)
         self._answers = {}
@@ -74,13 +75,18 @@ class Adapter:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True, env=known
             )
-        threading.Thread(target=self._listen, daemon=True).start()
+        self.listener = threading.Thread(target=self._listen, daemon=True)
+        self.listener.start()
 
     def _listen(self):
         for line in self.process.stdout:
+            # A kill can truncate the last line.
+            if not line.endswith("\n"):
+                return
             said = json.loads(line)
             if "event" in said:
                 self.events.append({**said, "time": time.monotonic()})
+                self.on_event(said)
             else:
                 self._answers[said["id"]].put(said)
 

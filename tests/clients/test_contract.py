@@ -11,6 +11,7 @@ import rows_policy
 import rows_prefetch
 import rows_rejections
 import rows_shared_submits
+import rows_step_recovery
 import rows_steps
 import rows_streams
 import rows_tasks
@@ -29,6 +30,7 @@ MODULES = [
     rows_shared_submits,
     rows_rejections,
     rows_policy,
+    rows_step_recovery,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.

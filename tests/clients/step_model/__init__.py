@@ -1,0 +1,1 @@
+"""The property test of durable steps; see ../programs.md."""

@@ -1,0 +1,81 @@
+"""Generated programs end like some uninterrupted run, whatever interrupts them; see programs.md."""
+
+import os
+import random
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from features import IS_RELEASED_SERVER
+from harness import ADAPTERS, Trial
+from servers import Server
+from step_model import in_process
+from step_model.driver import Driver
+from step_model.faults import Crash, Deploy, LostLease, Shutdown, TimeLimit
+from step_model.generator import generate
+from step_model.run import Run, boundaries, check, suspensions
+from step_model.scheduling import Limits, OrderingKeys
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(IS_RELEASED_SERVER, reason="optional: needs step_recovery")]
+
+SEEDS = range(*map(int, os.environ.get("CORNDOGS_TEST_SEEDS", "0..1").split("..")))
+RELEASED = os.environ.get("CORNDOGS_TEST_OPERATIONS") == "released"
+CASES = [(client, seed) for seed in SEEDS for client in ADAPTERS]
+DRIVERS = [Driver, LostLease, TimeLimit, Crash, Shutdown, Deploy] + ([] if RELEASED else [Limits, OrderingKeys])
+PROGRAMS_PER_SEED = 100
+EXHAUSTIVE, SAMPLED = 2, 10
+
+
+def programs(client, seed, **options):
+    options |= {"released": RELEASED, "catches_timeouts": client in ("go", "rust")}
+    return [generate(seed * PROGRAMS_PER_SEED + number, **options) for number in range(PROGRAMS_PER_SEED)]
+
+
+def variants(program, driver):
+    """Returns a run for each boundary at which the driver can strike."""
+    points = boundaries(program)
+    cancels = [point for point in points if point[1] == 0] if program.function == "cancelable" else []
+    if driver in (Driver, Limits, OrderingKeys):
+        return [Run(program, point, True) for point in cancels and cancels + suspensions(program)] or [Run(program)]
+    return [Run(program, point) for point in points] + [Run(program, point, True) for point in cancels if driver is Crash]
+
+
+def plan(client, seed, driver):
+    """Some programs are interrupted at every boundary, and more at a random one."""
+    chance = random.Random(f"{client} {seed} {driver.__name__}")
+    chosen = programs(client, seed)
+    start = 2 * chance.randrange(PROGRAMS_PER_SEED // 2)
+    exhaustive = [] if driver in (Limits, OrderingKeys) else chosen[start : start + EXHAUSTIVE]
+    # Cancellations alone are cheap, and have the most rules.
+    sampled = chosen[1::2] if driver is Driver else chance.sample(chosen, SAMPLED)
+    runs = [run for program in exhaustive for run in variants(program, driver)]
+    return runs + [chance.choice(variants(program, driver)) for program in sampled]
+
+
+@pytest.mark.parametrize(("client", "seed"), CASES)
+def test_faults_do_not_change_the_outcome(client, seed, tmp_path):
+    def execute(driver):
+        home = tmp_path / driver.__name__
+        home.mkdir()
+        with Trial(client, server, home) as trial:
+            check(driver(trial, plan(client, seed, driver)).execute())
+
+    server = Server(tmp_path, "--timeout-sweep", "100ms")
+    with ThreadPoolExecutor(len(DRIVERS)) as pool:
+        futures = {driver.__name__: pool.submit(execute, driver) for driver in DRIVERS}
+    assert server.stop() == 0
+    if errors := {name: future.exception() for name, future in futures.items() if future.exception()}:
+        raise AssertionError("\n\n".join(f"{name}: {error}" for name, error in errors.items())) from errors.popitem()[1]
+
+
+@pytest.mark.parametrize(("client", "seed"), CASES)
+def test_in_process_mode_has_the_same_outcomes(client, seed, tmp_path):
+    runs = []
+    with Trial(client, None, tmp_path) as trial, socket.socket() as no_server:
+        no_server.bind(("127.0.0.1", 0))
+        adapter = trial.adapter(f"127.0.0.1:{no_server.getsockname()[1]}")
+        for program in programs(client, seed, max_attempts=1):
+            for point in [None, *(suspensions(program) if program.function == "cancelable" else [])]:
+                for replay in (False, True):
+                    runs.append(in_process.execute(adapter, Run(program, point, bool(point), requeues=False), replay))
+    check(runs)
