@@ -72,6 +72,7 @@ ALL = [
         Contestant("corndogs-sync", BLOCKING, "corndogs", "with_corndogs", _corndogs("with_corndogs"), (2000, FULL, FULL)),
         f"--prefetch {PREFETCH}",
     ),
+    Contestant("celery-corndogs", BLOCKING, "corndogs", "with_celery", _celery, (2000, 2000, 3000)),
     *_on_redis(Contestant("celery", BLOCKING, "always", "with_celery", _celery, (2000, 2000, 3000))),
     *_on_redis(Contestant("dramatiq", BLOCKING, "always", "with_dramatiq", _dramatiq, (3000, 5000, 5000))),
     *_with_prefetch(

@@ -115,7 +115,9 @@ def test_search_and_pause_refresh(start, open_page):
     dead = fill(server)
     page = open_page(server)
     expect(page.get_by_role("link", name="mail", exact=True)).to_be_visible()
-    for typed, heading in [(dead, dead), ("mai", "mail")]:
+    celery_id = "5a46e8ac-de40-484f-8dc1-000000000001"
+    labeled = call(server, "SubmitTask", {"queue": "mail", "metadata": {"celery_id": celery_id}})["task"]["uuid"]
+    for typed, heading in [(dead, dead), (celery_id, labeled), ("mai", "mail")]:
         page.locator("h1").focus()
         page.keyboard.press("/")
         page.keyboard.type(typed)

@@ -133,8 +133,22 @@ def test_questions(project):
     """) == "refunded 42\n"
 
 
+def test_celery_broker(project):
+    text, [submit] = project.write("celery.md")
+    tasks = project.home / "shop" / "tasks.py"
+    tasks.write_text(tasks.read_text().replace("localhost:5080", project.variables["CORNDOGS_ADDRESS"]))
+    for line in re.findall(r"^    corndogs (.*)$", text, re.MULTILINE):
+        subprocess.run([BINARY, *line.split()], env=project.variables, check=True, stdout=subprocess.DEVNULL)
+    [line] = re.findall(r"^    (celery .*)$", text, re.MULTILINE)
+    with subprocess.Popen([sys.executable, "-m", *line.split()], cwd=project.home, env=project.variables) as worker:
+        try:
+            assert project.script(submit) == "shipped 7\n"
+        finally:
+            worker.terminate()
+
+
 def test_celery_chord_with_a_failed_part_skips_its_callback(project):
-    project.write("celery.md")
+    project.write("celery-porting.md")
     project.workers.append(project.command("corndogs-worker shop.checked:app"))
     assert project.script("""
         from corndogs_client import TaskFailed
@@ -150,11 +164,13 @@ def test_celery_chord_with_a_failed_part_skips_its_callback(project):
 
 
 def test_celery(project):
-    text, _ = project.write("celery.md")
-    project.workers.append(project.command("corndogs-worker shop.tasks:app"))
+    text, _ = project.write("celery-porting.md")
+    project.workers.append(project.command("corndogs-worker shop.events:app"))
     project.script("""
         from datetime import timedelta
+        from shop.events import announce
         from shop.tasks import app, charge, ship, ship_all
+        assert app.result(announce.submit(7, "sold out")) == "event 7: sold out"
         charge.using(run="r").submit(13)
         assert app.client.run("r", timeout=timedelta(minutes=1)).completed == 2
         assert app.result(ship_all(list(range(9))))[8] == "shipped 8"
@@ -216,6 +232,20 @@ def test_django(project):
         assert Client().get("/Ada").json() == {"user": 1}
         tasks = [*app.client.tasks.list(TaskFilter(queue="shop")), *app.client.tasks.list(TaskFilter(queue="shop", archived=True))]
         assert app.result(tasks[0].task) == "invoice for Ada"
+    """)
+
+
+def test_django_tasks(project):
+    text, _ = project.write("django-tasks.md")
+    project.variables["DJANGO_SETTINGS_MODULE"] = "shop.settings"
+    [command] = re.findall(r"^    python manage.py (.*)$", text, re.MULTILINE)
+    project.workers.append(subprocess.Popen([sys.executable, "-m", "django", command], env=project.variables))
+    project.script("""
+        from shop.tasks import send_invoice
+        result = send_invoice.enqueue(7)
+        send_invoice.get_backend().client.result(result.id)
+        result.refresh()
+        assert result.return_value == "invoice 7"
     """)
 
 

@@ -9,7 +9,7 @@ from .._runtime.event_loops import now
 from .._status import Code, TransportFailed, TryFailed
 from . import gateway, http_messages, node_addresses, retry_after
 from .http_sockets import BlockingSocket
-from .node import REASON_HEADER, TIMED_OUT, StaleConnection, path
+from .node import REASON_HEADER, TIMED_OUT, Connection, StaleConnection, path
 from .token_file import Metadata
 
 _CODES = {code.name.lower(): code for code in Code} | {"canceled": Code.CANCELLED}
@@ -104,7 +104,7 @@ class HttpNode:
             self._idle.append(connection)
         return response
 
-    def open(self, method: str, metadata: Metadata) -> None:
+    def open(self, method: str, metadata: Metadata) -> Connection | None:
         return None
 
     async def close(self, by: object) -> None:

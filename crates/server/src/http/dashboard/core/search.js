@@ -20,6 +20,12 @@ const UUID_PREFIX = /^[0-9a-f][0-9a-f-]{3,}$/i;
 /** Searches live and archived tasks. */
 const tasks = async (criteria, most) => ((await call("ListTasks", { ...criteria, filter: { orArchived: true }, newestFirst: true, pageSize: most })).tasks ?? []).map(({ task }) => [task.uuid, `task in ${task.queue}`, link("task", task.uuid)]);
 
+/** The page of the task or tasks with this metadata value, if there are any. */
+async function findByMetadata(text) {
+  const having = await tasks({ metadataValue: text }, 2).catch(() => []);
+  return having.length > 1 ? link("tasks", "", { value: text, stands: "live and archived" }) : having[0]?.[2];
+}
+
 /** Queues, runs, limits and workers whose names contain the text, and tasks whose UUIDs start with it. */
 async function findByName(text, others) {
   const found = call("ListRuns", { search: text, pageSize: 10 }).catch(() => ({}));
@@ -61,7 +67,11 @@ export function Search() {
   const go = async event => {
     event.preventDefault();
     const text = field.current.value.trim();
-    if (UUID.test(text)) return open(link("task", text));
+    // Another system's id, such as Celery's, is a UUID in the metadata.
+    if (UUID.test(text)) {
+      const isTask = await call("GetTaskStateByID", { uuid: text }).then(({ task }) => task, () => true);
+      return open((!isTask && await findByMetadata(text)) || link("task", text));
+    }
     // A user who may not list queues can still open one by name.
     const found = text ? await findByName(text, others.current).catch(() => [[text, "queue", link("queue", text)]]) : [];
     const [place] = found.filter(([name]) => name === text).concat(found.length === 1 ? found : []);
@@ -70,8 +80,8 @@ export function Search() {
       const run = await call("GetRun", { run: text }).catch(() => ({}));
       if (run.isKnown) return open(link("run", text));
       setWhy("Searching task metadata…");
-      const having = await tasks({ metadataValue: text }, 2).catch(() => []);
-      if (having.length) return open(having.length === 1 ? having[0][2] : link("tasks", "", { value: text, stands: "live and archived" }));
+      const having = await findByMetadata(text);
+      if (having) return open(having);
     }
     return setWhy(found.length ? "Several names match. Select one." : "No queue, limit, worker or run has this name. A one-second search found no task with this UUID or metadata value.");
   };

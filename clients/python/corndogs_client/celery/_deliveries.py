@@ -1,0 +1,205 @@
+"""Runs the worker's session and leases for a kombu channel, which takes the place of the handler."""
+
+import asyncio
+import os
+import socket
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import timedelta
+from functools import partial
+from typing import Any
+
+from .. import errors
+from .._proto import corndogs_pb2 as pb
+from .._protocol import wire
+from .._worker import error_details, outcomes
+from .._worker.handler import Handler
+from .._worker.held_task import HeldTask, Lease, State
+from .._worker.leases import Leases
+from .._worker.link import Link
+from .._worker.policy import Policy
+from ..codec import RAW
+from ._background import Background, Inbox, wait_until
+
+MAX_PREFETCH = 1000
+# Celery decides how long a shutdown waits for running tasks.
+_GRACE = timedelta(days=365)
+_CLOSE_S = 12.0
+
+
+@dataclass
+class Capacity:
+    """How many tasks a consumer runs concurrently, and how many more it claims."""
+
+    slots: int
+    prefetch: int = 0
+    name: str = field(default_factory=lambda: f"{socket.gethostname()}-{os.getpid()}")
+
+
+def claim(prefix: str, queues: Sequence[str], worker: str, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
+    """Queues have equal weights by default, because Celery serves them in turn."""
+    weights = {prefix + queue: options.get("queue_weights", {}).get(queue, 1) for queue in queues}
+    first, *others = weights
+    return pb.GetNextTaskRequest(
+        queue=first,
+        queues=others,
+        queue_weights=weights if others else {},
+        current_state="submitted",
+        override_timeout=max(int(options.get("lease", 30)), 1),
+        worker=worker,
+        wait_ms=20_000,
+    )
+
+
+class Delivery:
+    """A claimed task. Its methods are thread-safe, and only its first outcome counts."""
+
+    def __init__(self, task: pb.Task, send: Callable[[pb.WorkAct | None], object]) -> None:
+        self.task = task
+        self.is_settled = False
+        self.is_revoked = False
+        self.failure: pb.FailTaskRequest | None = None
+        self._send = send
+
+    @property
+    def is_last_attempt(self) -> bool:
+        return 0 < self.task.max_attempts <= self.task.failed_attempts + 1
+
+    def record(self, error: BaseException, traceback: str | None = None) -> None:
+        """Turns the acknowledgment or rejection into a failure. `traceback` may come from another process."""
+        details = error_details.of(error)
+        if traceback:
+            details.stack_trace, details.location = error_details.shortened_trace(traceback), ""
+        self.failure = pb.FailTaskRequest(message=wire.message(outcomes.describe_error(error)), error_details=details)
+
+    def acknowledge(self) -> None:
+        if self.failure is not None:
+            return self.reject(requeue=False)
+        self._settle(pb.WorkAct(complete=pb.CompleteTaskRequest(uuid=self.task.uuid, attempt=self.task.attempt)))
+
+    def reject(self, requeue: bool) -> None:
+        """A requeue uses an attempt only after a recorded error."""
+        if requeue and self.failure is None:
+            release = pb.ReleaseTaskRequest(uuid=self.task.uuid, attempt=self.task.attempt, has_begun=True)
+            return self._settle(pb.WorkAct(release=release))
+        failure = self.failure or pb.FailTaskRequest(message="the consumer rejected the message")
+        failure.uuid, failure.attempt, failure.retry_after = self.task.uuid, self.task.attempt, 1 if requeue else -1
+        self._settle(pb.WorkAct(fail=failure))
+
+    def _settle(self, act: pb.WorkAct) -> None:
+        if not self.is_settled:
+            self.is_settled = True
+            self._send(None if self.is_revoked else act)
+
+
+class Deliveries:
+    """The session for one set of queues. Prefetched tasks stay here until a slot is free, so they can still be canceled
+    or released. `deliver` runs in the draining thread, and returns whether the task occupies a slot.
+    """
+
+    can_kill = False
+
+    def __init__(
+        self,
+        background: Background,
+        inbox: Inbox,
+        request: pb.GetNextTaskRequest,
+        capacity: Capacity,
+        deliver: Callable[[Delivery], bool],
+    ) -> None:
+        self._background, self._inbox, self._deliver = background, inbox, deliver
+        self._slots, self._prefetch = capacity.slots, capacity.prefetch
+        self._undelivered: dict[HeldTask, bool] = {}
+        """Tasks in the inbox. The thread that removes one is responsible for it."""
+        self._parked: set[HeldTask] = set()
+        """Tasks that wait inside Celery, for example for its own rate limit. They count as prefetched."""
+        handler = Handler(lambda _: None, RAW, RAW, 1, Policy())
+        self._leases = Leases(background, request, capacity.slots, capacity.prefetch, handler)
+        self._leases.runner = self
+        self._link = Link(self._leases, handler, _GRACE)
+        self.has_ended = self._link.ended.is_set
+        background.post(self._run)
+
+    def _run(self) -> None:
+        self._running = asyncio.create_task(self._link.run())
+        self._running.add_done_callback(lambda task: self._inbox.put(task.result) if task.exception() else None)
+
+    def start(self, tasks: list[HeldTask]) -> None:
+        for held in tasks:
+            if held.begin():
+                self._undelivered[held] = True
+                self._inbox.put(partial(self._dispatch, held))
+
+    def _dispatch(self, held: HeldTask) -> bool:
+        post = self._background.post
+        if not self._undelivered.pop(held, False):
+            return False
+        if held.is_lost or self._leases.is_stopping:
+            post(partial(held.end, None))
+            return False
+        delivery = Delivery(held.message, lambda act: post(partial(self._end, held, act)))
+        if not self._deliver(delivery) and not delivery.is_settled:
+            post(partial(self._park, held))
+        return True
+
+    def _park(self, held: HeldTask) -> None:
+        if held.state is State.RUNNING:
+            self._parked.add(held)
+            self._resize(self._slots)
+
+    def _end(self, held: HeldTask, act: pb.WorkAct | None) -> None:
+        if held in self._parked:
+            self._parked.remove(held)
+            self._resize(self._slots)
+        if act is None:
+            self._leases._spawn(self._cancel_task(held))
+        else:
+            held.end(act)
+
+    async def _cancel_task(self, held: HeldTask) -> None:
+        held.lease = Lease.SETTLED
+        request = pb.CancelTaskRequest(uuid=held.task.uuid, attempt=held.task.attempt)
+        # After an error, the lease expires, and the next worker discards the task.
+        with suppress(errors.CorndogsError):
+            await self._background.nodes.call("CancelTask", request, pb.CancelTaskResponse, fenced=True)
+        held.end(None)
+
+    def resize(self, slots: int) -> None:
+        """Thread-safe."""
+        if slots != self._slots:
+            self._background.post(partial(self._resize, slots))
+
+    def _resize(self, slots: int) -> None:
+        self._slots, parked = slots, min(len(self._parked), self._prefetch)
+        if not self._leases.session.stream.closed:
+            self._leases.slots.prefetch = self._prefetch - parked
+        self._link.resize(slots + parked)
+
+    def cancel(self, held: HeldTask) -> None:
+        """A running task continues without its lease. Only a closing channel releases it."""
+        if not held.is_lost:
+            held.end(None)
+
+    def abandon(self, held: HeldTask) -> None:
+        held.end(None)
+
+    def close(self) -> None:
+        pass
+
+    def drain(self) -> None:
+        """Stops claiming, and releases prefetched tasks. Running tasks keep their leases. Thread-safe."""
+        self._leases.is_stopping = True
+        self._background.post(self._stop)
+
+    def _stop(self) -> None:
+        self._link.stop()
+        for held in list(self._undelivered):
+            if self._undelivered.pop(held, False):
+                held.end(None)
+
+    def finish(self) -> None:
+        """Releases all tasks, and waits until the server has confirmed the outcomes."""
+        if self._background.pid == os.getpid():
+            self._background.post(partial(self._link.stop, timedelta(0), True))
+            wait_until(self.has_ended, _CLOSE_S)

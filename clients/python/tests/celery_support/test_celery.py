@@ -1,0 +1,254 @@
+"""Real Celery workers, with Corndogs as their broker and result backend."""
+
+import hashlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+import trustme
+from celery import Celery, chord, group
+from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
+from kombu.exceptions import EncodeError
+from servers import PATIENCE, environment
+
+import corndogs_client.celery  # noqa: F401
+from corndogs_client import InvalidArgument, PermissionDenied, Submit, SyncClient, TaskFailed, TaskFilter
+from corndogs_client._proto.records_pb2 import RecordWrite
+
+HERE = Path(__file__).parent
+
+
+def until(condition):
+    deadline = time.monotonic() + PATIENCE
+    while not (value := condition()):
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+    return value
+
+
+class Shop:
+    """A producer that doesn't know the workers' tasks or bindings."""
+
+    def __init__(self, server, url=None):
+        self.prefix = uuid4().hex
+        self.url = url or f"corndogs://127.0.0.1:{server.port}/{self.prefix}"
+        self.app = Celery(broker=self.url, backend=self.url)
+        self.client = SyncClient(f"127.0.0.1:{server.port}")
+
+    def signature(self, name, *args):
+        return self.app.signature(name, args)
+
+    def send(self, name, *args, **options):
+        return self.app.send_task(name, args, **options)
+
+    def task(self, result, state):
+        wanted = {"metadata": {"celery_id": result.id}, "state": state, "archived": state in ("completed", "canceled")}
+        return until(lambda: list(self.client.tasks.list(TaskFilter(**wanted))))[0].task
+
+    @contextmanager
+    def worker(self, pool):
+        command = [sys.executable, "-m", "celery", "-A", "celery_shop", "worker", "-P", pool, "-c2", "--without-mingle"]
+        variables = environment(CORNDOGS_TEST_CELERY_URL=self.url, PYTHONPATH=str(HERE.parents[1]), C_FORCE_ROOT="1")
+        with subprocess.Popen([*command, "-E"], cwd=HERE, env=variables, start_new_session=True) as process:
+            try:
+                assert self.send("echo", 1, queue="eu").get(PATIENCE) == 1
+                yield process
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+
+
+@pytest.fixture(scope="module")
+def shop(shared_server):
+    shop = Shop(shared_server)
+    with shop.worker("prefork"):
+        yield shop
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"serializer": "pickle"},
+        {"compression": "gzip"},
+        {"exchange": "regions", "routing_key": "eu.de"},
+        {"exchange": "everyone", "routing_key": "any"},
+    ],
+)
+def test_serializers_and_exchanges(shop, options):
+    assert shop.send("echo", "ü" * 50_000, **options).get(PATIENCE) == "ü" * 50_000
+
+
+def test_server_holds_a_delayed_task_with_its_name_arguments_and_options(shop):
+    headers = {"corndogs": {"labels": {"tenant": 7}, "costs": {"tokens": 5}, "unique_key": "once"}}
+    first, _ = (shop.send("echo", "later", countdown=3600, priority=3, headers=headers) for _ in range(2))
+    [listed] = shop.client.tasks.list(TaskFilter(metadata={"tenant": "7"}, delayed=True))
+    task = shop.client.get(listed.task)
+    assert task.metadata == {"function": "echo", "celery_id": first.id, "tenant": "7"}
+    assert (task.priority, task.costs, task.attempt) == (3, {"tokens": 5}, 0)
+    assert b"('later',)" in task.payload
+
+
+def test_retry_survives_its_unique_key_and_a_requeue_uses_no_attempt(shop):
+    assert shop.send("again", headers={"corndogs": {"unique_key": "k", "max_attempts": 1}}).get(PATIENCE) == "third run"
+
+
+def test_failure_is_dead_with_its_traceback_and_can_be_requeued(shop):
+    result = shop.send("fail")
+    assert isinstance(result.get(PATIENCE, propagate=False), KeyError)
+    task = shop.task(result, "dead")
+    with pytest.raises(TaskFailed) as failure:
+        shop.client.result(task.uuid)
+    assert failure.value.error_type == "KeyError"
+    assert "celery_shop.py" in failure.value.traceback
+    assert shop.client.tasks.requeue(TaskFilter(uuids=[task.uuid], state="dead")) == 1
+    assert shop.task(result, "dead").attempt == 2
+
+
+@pytest.mark.parametrize(
+    ("call", "options", "error"),
+    [
+        (["missing"], {}, NotRegistered),
+        (["large", False], {}, EncodeError),
+        (["large", True], {}, EncodeError),
+        pytest.param(["block", "/missing"], {"time_limit": 0.2}, TimeLimitExceeded, marks=pytest.mark.slow),
+        pytest.param(
+            ["crash"], {"headers": {"corndogs": {"max_attempts": 2}}}, WorkerLostError, marks=pytest.mark.slow
+        ),
+    ],
+)
+def test_other_failures_are_stored_and_dead(shop, call, options, error):
+    result = shop.send(*call, **options)
+    assert isinstance(result.get(PATIENCE, propagate=False), error)
+    assert shop.task(result, "dead").attempt == (2 if error is WorkerLostError else 1)
+
+
+def test_foreign_payload_is_dead(shop):
+    with pytest.raises(TaskFailed, match="not a Celery message"):
+        shop.client.result(shop.client.submit(Submit(f"{shop.prefix}.celery", [1])))
+
+
+@pytest.mark.parametrize(("name", "state"), [("block", "submitted-working"), ("block_early", "completed")])
+def test_acknowledgment_is_late_unless_the_task_disables_that(shop, tmp_path, name, state):
+    result = shop.send(name, str(tmp_path / "go"))
+    until(lambda: result.state == "BLOCKED")
+    shop.task(result, state)
+    assert result.get(PATIENCE, on_message=lambda _: (tmp_path / "go").touch()) is False
+
+
+def test_tasks_behind_celerys_rate_limit_leave_the_slots_free(shop):
+    group([shop.signature("hourly") for _ in range(3)], app=shop.app).delay()
+    assert shop.send("echo", 1).get(PATIENCE) == 1
+
+
+def test_chord_passes_results_in_order_and_fails_with_a_part(shop):
+    parts = [shop.signature("echo", number) for number in range(120)]
+    assert chord(parts, shop.signature("echo"), app=shop.app).delay().get(PATIENCE) == list(range(120))
+    failed = chord([shop.signature("fail"), shop.signature("echo", 1)], shop.signature("echo"), app=shop.app).delay()
+    with pytest.raises(KeyError):
+        failed.get(PATIENCE)
+    assert isinstance(failed.get(PATIENCE, propagate=False), ChordError)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", ["on_chord_part_return", "_join"])
+def test_chord_finishes_after_a_crash_before_or_after_its_part_is_counted(shop, method):
+    result = chord([shop.signature("crash_in_chord", method)], shop.signature("echo"), app=shop.app).delay()
+    assert result.get(PATIENCE) == [method]
+
+
+def test_remote_control_and_events_create_no_queues(shop):
+    assert len(shop.app.control.ping(limit=1, timeout=PATIENCE)) == 1
+    revoked, seen = str(uuid4()), []
+    assert shop.app.control.revoke(revoked, reply=True, limit=1, timeout=PATIENCE)
+    with shop.app.connection() as connection:
+        receiver = shop.app.events.Receiver(connection, handlers={"task-revoked": seen.append})
+        receiver.on_consume_ready = lambda *_, **__: shop.task(shop.send("echo", 1, task_id=revoked), "canceled")
+        events = receiver.itercapture(timeout=PATIENCE)
+        until(lambda: next(events) or seen)
+    assert seen[0]["uuid"] == revoked
+    assert {queue.partition(".")[2] for queue in shop.client.counts()} <= {"celery", "eu"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_task_survives_a_killed_worker_and_keeps_its_lease_through_a_shutdown(shared_server, tmp_path, pool):
+    shop = Shop(shared_server)
+    with shop.worker(pool):
+        result = shop.send("block", str(tmp_path / "go"))
+        first = until(lambda: result.info)
+        shop.client.queues.pause(f"{shop.prefix}.celery")
+    with shop.worker(pool) as process:
+        shop.client.queues.resume(f"{shop.prefix}.celery")
+        until(lambda: result.info != first)
+        process.terminate()
+        task = shop.task(result, "submitted-working")
+        until(lambda: (shop.client.get(task.uuid).expires_at - task.expires_at).total_seconds() > 2)
+        (tmp_path / "go").touch()
+        assert process.wait(PATIENCE) == 0
+    assert result.get(PATIENCE) is True
+    assert shop.task(result, "completed").attempt == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_cold_shutdown_releases_the_running_task(shared_server, pool):
+    shop = Shop(shared_server)
+    with shop.worker(pool) as process:
+        result = shop.send("block", "/missing")
+        until(lambda: result.info)
+        process.send_signal(signal.SIGQUIT)
+        assert shop.task(result, "submitted").failed_attempts == 0
+
+
+@pytest.mark.slow
+def test_tls_token_and_an_unreachable_node(start, tmp_path):
+    authority, pem = trustme.CA(), str(tmp_path / "server.pem")
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+    (tmp_path / "token").write_text("secret")
+    (tmp_path / "access.toml").write_text(
+        f'[[caller]]\nname = "shop"\ntokens = ["sha256:{hashlib.sha256(b"secret").hexdigest()}"]\n'
+        'may = [{ roles = ["submit", "work"], queues = ["shop.*"] }]'
+    )
+    server = start("--tls-cert", pem, "--tls-key", pem, "--access", str(tmp_path / "access.toml"))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        nodes = ";".join(f"corndogss://127.0.0.1:{port}" for port in (closed.getsockname()[1], server.port))
+        files = f"ca_certs={tmp_path}/ca.pem&token_file={tmp_path}/token"
+        shop, other = (Shop(server, f"{nodes}/{prefix}?{files}") for prefix in ("shop", "other"))
+        with shop.worker("threads"):
+            assert shop.app.control.ping(limit=1, timeout=PATIENCE)
+        for call in (other.app.backend.get_state, other.app.backend.forget):
+            with pytest.raises(PermissionDenied):
+                call("id")
+
+
+def test_success_is_final_and_large_reads_are_paged(shared_server):
+    backend = Shop(shared_server).app.backend
+    ids = ["a", "b\n", "c" * 300]
+    for each in ids:
+        backend.mark_as_done(each, "x" * 900_000)
+    backend.mark_as_started("a")
+    assert [meta["status"] for _, meta in backend.get_many(ids, timeout=0)] == ["SUCCESS"] * 3
+    assert all(backend.mget([backend.get_key_for_task(each) for each in ids]))
+    backend._records.write(*(RecordWrite(key="k", append=True, ttl=60) for _ in range(1001)))
+    assert len(list(backend._records.entries("k"))) == 1001
+    with pytest.raises(InvalidArgument, match="ttl"):
+        backend._records.write(RecordWrite(key="k", value=b"no ttl"))
+
+
+def test_results_are_deleted_at_the_size_limit_and_when_they_expire(start, clock):
+    backend = Shop(start("--max-results", "1MiB", clock=clock)).app.backend
+    for each in "ab":
+        backend.mark_as_done(each, "x" * 600_000)
+    until(lambda: backend.get_state("a") == "PENDING")
+    assert backend.get_state("b") == "SUCCESS"
+    clock.advance(86_400)
+    until(lambda: backend.get_state("b") == "PENDING")
