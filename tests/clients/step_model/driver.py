@@ -47,9 +47,10 @@ class Driver:
             self.trial.call("SetQueue", queue=queue, defaultRetryBackoff={"initial": 1, "cap": 1})
         self.submit_all()
         self.start_worker()
-        self.drive(lambda: all(run.state or run in self.held for run in self.runs))
-        self.interrupt_all()
-        self.drive(lambda: all(run.state for run in self.runs))
+        # A new worker could hide that a run is stuck.
+        if self.drive(lambda: all(run.state or run in self.held for run in self.runs)):
+            self.interrupt_all()
+            self.drive(lambda: all(run.state for run in self.runs))
         self.worker.kill()
         for run in self.runs:
             if not run.state:
@@ -94,7 +95,7 @@ class Driver:
         self._read = 0
 
     def drive(self, is_done):
-        """Returns early if nothing happens any more."""
+        """Returns false if nothing happens any more."""
         active = polled = time.monotonic()
         while not is_done() and time.monotonic() - active < PATIENCE_S:
             if self.read_events():
@@ -104,6 +105,7 @@ class Driver:
             if time.monotonic() - polled > POLL_S:
                 self.poll()
                 polled = time.monotonic()
+        return is_done()
 
     def read_events(self):
         events = self.worker.events[self._read :]
