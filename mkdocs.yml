@@ -83,6 +83,7 @@ nav:
       - guides/postgres-connections.md
       - guides/http-api.md
       - guides/worker-protocol.md
+      - guides/records.md
   - Python:
       - python/README.md
       - python/django.md

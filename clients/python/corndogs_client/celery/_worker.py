@@ -146,10 +146,16 @@ class Request(request.Request):
         error = exc_info.exception
         error = error.exc if isinstance(error, ExceptionWithTraceback) else error
         is_requeue = isinstance(error, Reject) and error.requeue
-        if is_requeue or isinstance(error, Retry | Ignore | Terminated):
+        # `return_ok` means that the task itself has raised the error.
+        is_expected = kwargs.get("return_ok") and isinstance(error, self._expected_errors())
+        if is_requeue or is_expected or isinstance(error, Retry | Ignore | Terminated):
             return super().on_failure(exc_info, *args, **kwargs)
         with self._failing(error, exc_info.traceback):
             return super().on_failure(exc_info, *args, **kwargs)
+
+    def _expected_errors(self) -> Any:
+        # A list would raise a TypeError here, and the task would never be acknowledged.
+        return self.task.throws if isinstance(self.task.throws, type) else tuple(self.task.throws or ())
 
     def on_timeout(self, soft: bool, timeout: float) -> Any:
         if soft:

@@ -31,6 +31,11 @@ def fail():
     raise KeyError("sold out")
 
 
+@app.task(name="expected", throws=(KeyError,))
+def expected():
+    raise KeyError("sold out")
+
+
 @app.task(name="large")
 def large(raises):
     if raises:

@@ -93,6 +93,8 @@ def test_server_holds_a_delayed_task_with_its_name_arguments_and_options(shop):
     assert task.metadata == {"function": "echo", "celery_id": first.id, "tenant": "7"}
     assert (task.priority, task.costs, task.attempt) == (3, {"tokens": 5}, 0)
     assert b"('later',)" in task.payload
+    with shop.app.connection() as connection:
+        assert connection.default_channel.queue_declare("celery", passive=True).message_count == 1
 
 
 def test_retry_survives_its_unique_key_and_a_requeue_uses_no_attempt(shop):
@@ -127,6 +129,12 @@ def test_other_failures_are_stored_and_dead(shop, call, options, error):
     result = shop.send(*call, **options)
     assert isinstance(result.get(PATIENCE, propagate=False), error)
     assert shop.task(result, "dead").attempt == (2 if error is WorkerLostError else 1)
+
+
+def test_exception_in_throws_is_stored_and_completes_the_task(shop):
+    result = shop.send("expected")
+    shop.task(result, "completed")
+    assert result.state == "FAILURE"
 
 
 def test_foreign_payload_is_dead(shop):
