@@ -101,6 +101,7 @@ pub fn format_task(task: &Task) -> String {
     let join = task.join.as_ref().filter(|join| join.is_held_back);
     let blocked_by = join.map(|join| format!("{} of {} dependencies", join.left, join.parts));
     let given = [
+        ("is_canceling", task.is_canceling.then(|| "true".to_owned())),
         ("worker", text(&task.worker)),
         ("expires_at", time(task.expires_at)),
         ("not_before", time(task.not_before)),

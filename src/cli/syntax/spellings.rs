@@ -118,7 +118,21 @@ pub fn to_documented(command: &Command, words: &[OsString]) -> Vec<OsString> {
     let rewritten = rewritten.unwrap_or_else(|| words.to_vec());
     // The noun's synonym may be followed by a shortcut, as in `dlq show`.
     let rewritten = expand(&rewritten).unwrap_or(rewritten);
+    let rewritten = send_to_submit(command, &rewritten).unwrap_or(rewritten);
     to_bulk(command, &rewritten).unwrap_or(rewritten)
+}
+
+/// `task send` was released as a synonym of `task submit`, and remains one wherever that is valid. A message has a topic,
+/// which a submit rejects.
+fn send_to_submit(command: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
+    let rest = words.strip_prefix(split("task send").as_slice())?;
+    let submit = [&split("task submit"), rest].concat();
+    let submit = to_bulk(command, &submit).unwrap_or(submit);
+    let parsed = command
+        .clone()
+        .no_binary_name(true)
+        .try_get_matches_from(&submit);
+    parsed.is_ok().then_some(submit)
 }
 
 /// Rewrites a verb for one task into its `-many` verb. Only an explicit flag does that, and the `-many` verbs reject a
@@ -211,6 +225,11 @@ mod tests {
             ("job rm -q a --all", "task cancel-many -q a --all"),
             ("task cancel -q a", "task cancel -q a"),
             ("task promote --all", "task requeue-many --delayed --all"),
+            ("job send -q a --payload b", "task submit -q a --payload b"),
+            (
+                "task send --unique-key k chat",
+                "task send --unique-key k chat",
+            ),
             ("queue", "queue"),
         ] {
             assert_eq!(to_documented(&command, &split(typed)), split(documented));

@@ -26,11 +26,7 @@ const VERBS: &[Synonyms] = &[
         &["redrive", "replay", "promote", "run-now"],
     ),
     ("requeue-many", &["retry-many"], &[]),
-    (
-        "submit",
-        &["enqueue"],
-        &["add", "create", "push", "send", "call"],
-    ),
+    ("submit", &["enqueue"], &["add", "create", "push", "call"]),
     (
         "submit-many",
         &[],

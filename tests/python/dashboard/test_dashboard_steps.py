@@ -71,7 +71,37 @@ def test_retry_from_a_step_keeps_earlier_steps(server, suspended, open_page):
     page = open_page(server, f"task/{suspended}")
     retry = page.get_by_role("button", name="Retry from here: notify")
     retry.click()
+    expect(page.get_by_role("dialog")).to_contain_text("This discards notify")
+    expect(page.get_by_role("dialog")).to_contain_text("It cancels 1 child task.")
     page.get_by_role("button", name="Discard and retry").click()
     expect(retry).to_have_count(0)
     assert list(values(server, suspended)) == ["assess"]
     assert call(server, "GetNextTask", {"queue": "refunds"})["task"]["uuid"] == suspended
+
+
+def test_failures_messages_and_cancellation_are_shown_and_operated(server, open_page):
+    set_limit(server, name="any", queues=["else"])
+    uuid = call(server, "SubmitTask", {"queue": "orders"})["task"]["uuid"]
+    lease = {"uuid": uuid, "attempt": call(server, "GetNextTask", {"queue": "orders"})["task"]["attempt"]}
+    failure = {"errorType": "Timeout", "message": "no response", "count": 1}
+    for name, attempts in [("ship", 1), ("refund", 3)]:
+        retry = {"maxAttempts": attempts, "backoff": {"initial": 3600}}
+        call(server, "SaveStep", {**lease, "name": name, "failure": failure, "retry": retry})
+    waits = [{"name": "refund"}, {"name": "turn-0", "topic": "chat", "onCancel": "ON_CANCEL_RAISE"}]
+    call(server, "SuspendTask", {**lease, "waits": waits, "waitForAll": True, "caught": [{"name": "ship"}]})
+
+    page = open_page(server, f"task/{uuid}")
+    steps, confirm = page.get_by_role("list", name="Steps"), page.get_by_role("dialog").get_by_role("button").first
+    for text in ["ship failed 1 time, handled", "Timeout: no response", "refund retrying at", "a message on chat"]:
+        expect(steps).to_contain_text(text)
+    for text in ["turn-0 message on chat", "chat 1 unread message"]:
+        page.get_by_label("Message (JSON)").fill('"hello"')
+        page.get_by_role("button", name="Send message").click()
+        confirm.click()
+        expect(steps).to_contain_text(text)
+    for button in ["Retry now", "Cancel task", "Force cancel"]:
+        page.get_by_role("button", name=button).click()
+        confirm.click()
+        expect(page.get_by_role("button", name=button)).to_have_count(0)
+    expect(page.get_by_text("canceled, archived")).to_be_visible()
+    expect(steps).to_contain_text("chat 1 unread message")

@@ -138,7 +138,7 @@ impl RequeueDead {
 
 /// Remove tasks from the dead-letter queue
 ///
-/// The tasks are canceled and moved to the archive. The command does not ask for confirmation; use --dry-run to see the count first.
+/// The tasks are canceled and moved to the archive, without running their handlers. The command does not ask for confirmation; use --dry-run to see the count first.
 #[derive(Debug, Args)]
 pub struct PurgeDead {
     /// Purge only tasks in this queue.
@@ -184,6 +184,6 @@ impl PurgeDead {
             cause: self.cause.unwrap_or_default(),
         };
         let client = client_for_selection(self.client, &tasks);
-        bulk::cancel(&client, tasks).await
+        bulk::cancel(&client, tasks, bulk::Cancellation::Forced).await
     }
 }

@@ -16,7 +16,7 @@ use crate::proto::v1alpha1::TaskFilter;
 
 /// Cancel all waiting, delayed and dead tasks in a queue
 ///
-/// Shows the number of tasks and asks for confirmation; without a terminal, --yes is required. The canceled tasks move to the archive, and the
+/// Shows the number of tasks and asks for confirmation; without a terminal, --yes is required. The canceled tasks move to the archive without running their handlers, and the
 /// queue keeps its settings.
 #[derive(Debug, Args)]
 pub struct PurgeQueue {
@@ -64,6 +64,7 @@ impl PurgeQueue {
                 escape_name(&tasks.filter.queue)
             )));
         }
-        bulk::confirm_and_cancel(&self.client, tasks, &self.confirmation).await
+        bulk::confirm_cancel(&self.client, &tasks, &self.confirmation).await?;
+        bulk::cancel(&self.client, tasks, bulk::Cancellation::Forced).await
     }
 }

@@ -203,6 +203,9 @@ pub struct CancelRun {
     /// Stop canceling tasks that are submitted to the run from now on. Canceled tasks remain canceled.
     #[arg(long)]
     undo: bool,
+    /// Archive the tasks immediately, even if their handlers handle cancellation. Implies --yes.
+    #[arg(long, overrides_with = "force")]
+    force: bool,
     #[command(flatten)]
     confirmation: ConfirmationFlag,
     #[command(flatten)]
@@ -212,7 +215,7 @@ pub struct CancelRun {
 impl CancelRun {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let undo = self.undo;
-        if !undo && !self.run.is_empty() && self.confirmation.should_ask() {
+        if !undo && !self.force && !self.run.is_empty() && self.confirmation.should_ask() {
             let tasks = BulkSelection::all_of_run(&self.run);
             let count = tasks.describe_count(&self.client.client).await?;
             let run = escape_name(&self.run);
@@ -221,6 +224,7 @@ impl CancelRun {
         let request = CancelRunRequest {
             run: self.run,
             undo,
+            force: self.force,
         };
         let response = self.client.mutate(request, TaskService::cancel_run).await?;
         let answer = self

@@ -90,9 +90,13 @@ pub fn queue_or_all(queue: Option<String>) -> Result<String, CommandError> {
 
 /// Cancel all tasks that match a filter
 ///
-/// At a terminal, the command shows the number of tasks and asks for confirmation.
+/// At a terminal, the command shows the number of tasks and asks for confirmation. A task whose handler handles
+/// cancellation stays live until it has cleaned up.
 #[derive(Debug, Args)]
 pub struct CancelTasks {
+    /// Archive the tasks immediately, even if their handlers handle cancellation. Implies --yes.
+    #[arg(long, overrides_with = "force")]
+    force: bool,
     #[command(flatten)]
     confirmation: ConfirmationFlag,
     #[command(flatten)]
@@ -104,32 +108,45 @@ pub struct CancelTasks {
 impl CancelTasks {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let tasks = self.target.into_selection(&self.client).await?;
-        confirm_and_cancel(&self.client, tasks, &self.confirmation).await
+        if self.force {
+            return cancel(&self.client, tasks, Cancellation::Forced).await;
+        }
+        confirm_cancel(&self.client, &tasks, &self.confirmation).await?;
+        cancel(&self.client, tasks, Cancellation::Graceful).await
     }
 }
 
-/// Cancels the selected tasks. If a person can answer, asks first.
-pub async fn confirm_and_cancel(
+/// Whether a handler that handles cancellation may clean up first.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Cancellation {
+    Graceful,
+    Forced,
+}
+
+/// Asks whether to cancel the selected tasks, if a person can answer.
+pub async fn confirm_cancel(
     client: &MutationFlags,
-    tasks: BulkSelection,
+    tasks: &BulkSelection,
     confirmation: &ConfirmationFlag,
-) -> Result<CommandOutput, CommandError> {
+) -> Result<(), CommandError> {
     if confirmation.should_ask() && !tasks.reach.dry_run {
         let count = tasks.describe_count(&client.client).await?;
         let filter =
             escape_control(&(describe_filter(&tasks.filter, "") + &tasks.extra.describe()));
         confirm(&format!("Cancel {count} ({filter})?"))?;
     }
-    cancel(client, tasks).await
+    Ok(())
 }
 
 /// Cancels the selected tasks.
 pub async fn cancel(
     client: &MutationFlags,
     tasks: BulkSelection,
+    cancellation: Cancellation,
 ) -> Result<CommandOutput, CommandError> {
+    let force = cancellation == Cancellation::Forced;
     let call = async |target| {
-        let request = CancelTasksRequest { target };
+        let request = CancelTasksRequest { target, force };
         let done = client.mutate(request, TaskService::cancel_tasks);
         done.await.map(BulkReport::from)
     };
@@ -155,7 +172,7 @@ pub struct RequeueTasks {
     /// State that the next claim moves the tasks to [default: the new state with the suffix -working].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     auto_target_state: String,
-    /// Discard this durable step and all later ones, so that they run again. Tasks without it are not changed.
+    /// Discard this durable step and the later ones that may depend on it, so that they run again. Tasks without it are not changed.
     #[arg(long, value_name = "STEP", value_parser = clap::builder::NonEmptyStringValueParser::new(), conflicts_with = "dry_run")]
     from_step: Option<String>,
     #[command(flatten)]

@@ -117,12 +117,16 @@ pub fn format_completion(response: &CompleteTaskResponse) -> String {
 
 /// Cancel a task
 ///
-/// If the task is running, its worker stops it by the next heartbeat. To cancel many tasks, pass --all and the filters of
+/// If the task is running, its worker stops it by the next heartbeat. If its handler handles cancellation, the task
+/// stays live until it has cleaned up. To cancel many tasks, pass --all and the filters of
 /// `task cancel-many` instead of a UUID.
 #[derive(Debug, Args)]
 pub struct CancelTask {
     #[command(flatten)]
     target: TaskTarget,
+    /// Archive the task immediately, even if its handler handles cancellation.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     client: MutationFlags,
 }
@@ -130,15 +134,24 @@ pub struct CancelTask {
 impl CancelTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let named = self.target.into_task_ref();
-        let request = CancelTaskRequest::from(named.clone());
-        mutate_task(
-            &self.client,
-            &named,
-            request,
-            TaskService::cancel_task,
-            |done| done.task.as_ref(),
-        )
-        .await
+        let request = CancelTaskRequest {
+            force: self.force,
+            ..named.clone().into()
+        };
+        let response = self
+            .client
+            .mutate(request, TaskService::cancel_task)
+            .await?;
+        let task = response.task.as_ref();
+        let output = self
+            .client
+            .render(&response, |_| format_optional_task(task))?;
+        if task.is_some_and(|task| task.is_canceling) {
+            return Ok(output.with_note(
+                "cancellation requested: the task stays live until its handler has cleaned up\nhint: to archive it without cleanup, add --force",
+            ));
+        }
+        Ok(explain_if_unchanged(&self.client.client, output, task.is_some(), &named).await)
     }
 }
 

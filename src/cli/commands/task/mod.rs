@@ -5,10 +5,13 @@ pub mod bulk;
 pub mod bulk_operation;
 pub mod claimed_task;
 pub mod list_and_history;
+mod messages;
 pub mod no_op_reasons;
 pub mod parts;
 mod requeue;
+mod signals;
 mod state_names;
+mod step_flags;
 mod steps;
 pub mod submit_get_claim;
 pub mod sweep_timeouts;
@@ -28,7 +31,11 @@ verbs! {
         History(list_and_history::GetTaskHistory),
         Parts(parts::GetParts),
         Steps(steps::ListSteps),
-        Signal(steps::SignalTask),
+        Value(messages::GetValue),
+        Signal(signals::SignalTask),
+        Wake(signals::WakeTask),
+        Send(Box<messages::SendMessage>),
+        Reply(messages::GetReply),
         Update(Box<update::UpdateTask>),
         Claim(Box<submit_get_claim::NextTask>),
         Extend(claimed_task::ExtendTask),

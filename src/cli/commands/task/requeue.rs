@@ -8,7 +8,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use super::list_and_history::fetch_task_page;
-use super::steps::check_step_exists;
+use super::steps::{format_dropped, preview_rewind};
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::flags::filter::DEAD;
 use crate::cli::flags::task_ref::TaskId;
@@ -30,9 +30,12 @@ pub struct RequeueTask {
     /// Requeue the task even if a worker is processing it. That worker loses its lease.
     #[arg(long)]
     include_in_flight: bool,
-    /// Discard this durable step and all later ones, so that they run again.
+    /// Discard this durable step and the later ones that may depend on it, so that they run again. The command lists them.
     #[arg(long, value_name = "STEP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     from_step: Option<String>,
+    /// List what --from-step would discard, without changing the task.
+    #[arg(long, requires = "from_step")]
+    dry_run: bool,
     /// Set if the command was spelled `dead requeue UUID`.
     #[arg(long, hide = true)]
     only_dead: bool,
@@ -68,12 +71,18 @@ impl RequeueTask {
                 ));
             }
         }
-        let request = build_request(listed, self.include_in_flight);
+        let request = build_request(listed, self.include_in_flight || self.dry_run);
         let mut request = request.map_err(CommandError::Failed)?;
+        let mut dropped = None;
         if let Some(step) = self.from_step {
-            check_step_exists(client, &uuid, &step).await?;
+            dropped = Some(preview_rewind(client, &uuid, &step).await?);
             request.from_step = step;
         }
+        if let Some(dropped) = dropped.as_ref().filter(|_| self.dry_run) {
+            let output = client.render(dropped, format_dropped)?;
+            return Ok(output.with_note("dry run: nothing was changed"));
+        }
+
         let response = self.client.mutate(request, TaskService::requeue_tasks);
         if response.await?.changed == 0 {
             return Err(CommandError::Failed(
@@ -88,7 +97,8 @@ impl RequeueTask {
             .read(request, TaskService::get_task_state_by_id)
             .await?;
         client.render(&response, |r| {
-            r.task.as_ref().map(format_task).unwrap_or_default()
+            let task = r.task.iter().map(format_task);
+            task.chain(dropped.iter().map(format_dropped)).collect()
         })
     }
 }

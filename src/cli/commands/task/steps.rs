@@ -1,26 +1,26 @@
-//! Commands for durable steps: `task steps` and `task signal`.
+//! `corndogs task steps`, and the descriptions of steps and waits that other commands share.
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
-use corndogs_console::escape::{escape_control, escape_name, shell_quote};
+use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
 use super::list_and_history::expand_uuid;
-use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
+use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::flags::task_ref::TaskId;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints::did_you_mean;
 use crate::cli::output::table::{format_table, header_row};
-use crate::cli::output::text_format::format_payload;
+use crate::cli::output::text_format::{format_payload, format_section};
 use crate::proto::v1alpha1::{
-    GetStepsRequest, GetStepsResponse, GetTaskRequest, OpenWait, SignalTaskRequest, Step,
+    DroppedSteps, GetStepsRequest, GetStepsResponse, GetTaskRequest, OpenWait, Step, Unread,
 };
 
 /// Longer values are shown in full only as JSON.
 const MAX_VALUE_CHARS: usize = 200;
+const MAX_DESCRIBED_WAITS: usize = 10;
 
-/// List a task's durable steps and open waits
+/// List a task's durable steps, waits and unread messages
 ///
 /// Steps are listed in the order in which they were written. JSON output has their full values, in base64. An archived
 /// task keeps the names and times of its steps, but not their values.
@@ -36,7 +36,7 @@ impl ListSteps {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let uuid = expand_uuid(&self.client, self.task.into_uuid()).await?;
         let response = fetch_steps(&self.client, &uuid).await?;
-        if !response.steps.is_empty() || !response.waits.is_empty() {
+        if response != GetStepsResponse::default() {
             return self.client.render(&response, format_steps);
         }
         let request = GetTaskRequest {
@@ -58,11 +58,20 @@ pub async fn fetch_steps(
     client: &ClientFlags,
     uuid: &str,
 ) -> Result<GetStepsResponse, CommandError> {
+    fetch_pages(client, uuid, "").await
+}
+
+async fn fetch_pages(
+    client: &ClientFlags,
+    uuid: &str,
+    from_step: &str,
+) -> Result<GetStepsResponse, CommandError> {
     let (mut steps, mut page_token) = (Vec::new(), String::new());
     loop {
         let request = GetStepsRequest {
             uuid: uuid.to_owned(),
             page_token,
+            from_step: from_step.to_owned(),
             ..GetStepsRequest::default()
         };
         let mut page = client.read(request, TaskService::get_steps).await?;
@@ -74,40 +83,69 @@ pub async fn fetch_steps(
     }
 }
 
-/// Fails with a suggestion unless the task has a step or a wait of this name.
-pub async fn check_step_exists(
+/// Returns what a requeue from this step would discard. Fails with a suggestion if the task has no such step.
+pub async fn preview_rewind(
     client: &ClientFlags,
     uuid: &str,
     name: &str,
-) -> Result<(), CommandError> {
-    let GetStepsResponse { steps, waits, .. } = fetch_steps(client, uuid).await?;
-    let names = steps.into_iter().map(|step| step.name);
-    let names: Vec<String> = names
-        .chain(waits.into_iter().map(|wait| wait.name))
-        .collect();
-    if names.iter().any(|known| known == name) {
-        return Ok(());
+) -> Result<DroppedSteps, CommandError> {
+    let response = fetch_pages(client, uuid, name).await?;
+    if let Some(dropped) = response.dropped {
+        return Ok(dropped);
     }
-    Err(CommandError::Failed(format!(
-        "nothing was done: the task has no step {}{}\nhint: list its steps with `corndogs task steps`",
-        escape_name(name),
-        did_you_mean(name, names)
-    )))
+    let mut names: Vec<String> = response.steps.into_iter().map(|step| step.name).collect();
+    // An older server has no dry run, and discards all later steps.
+    if let Some(first) = names.iter().position(|known| known == name) {
+        return Ok(DroppedSteps {
+            names: names.split_off(first),
+            canceled_children: Vec::new(),
+        });
+    }
+
+    let shown = escape_name(name);
+    let problem = match response.waits.iter().any(|wait| wait.name == name) {
+        true => format!("{shown} has no value yet\nhint: end the wait with `corndogs task wake`"),
+        false => format!(
+            "the task has no step {shown}{}\nhint: list its steps with `corndogs task steps`",
+            did_you_mean(name, names)
+        ),
+    };
+    Err(CommandError::Failed(format!("nothing was done: {problem}")))
 }
 
-fn format_steps(response: &GetStepsResponse) -> String {
+pub fn format_dropped(dropped: &DroppedSteps) -> String {
+    let mut text = String::new();
+    for (heading, names) in [
+        ("discarded_steps", &dropped.names),
+        ("canceled_children", &dropped.canceled_children),
+    ] {
+        if !names.is_empty() {
+            let names: Vec<String> = names.iter().map(|name| escape_name(name)).collect();
+            text += &format_section(heading, &names.join("\n"));
+        }
+    }
+    text
+}
+
+pub fn format_steps(response: &GetStepsResponse) -> String {
+    let GetStepsResponse {
+        steps,
+        waits,
+        unread,
+        ..
+    } = response;
     let mut rows = vec![header_row(&["name", "time", "attempt", "source", "value"])];
-    rows.extend(response.steps.iter().map(step_row));
-    rows.extend(response.waits.iter().map(wait_row));
+    rows.extend(steps.iter().map(step_row));
+    rows.extend(waits.iter().map(|wait| wait_row(wait, steps)));
+    rows.extend(unread.iter().map(unread_row));
     format_table(&rows)
 }
 
 fn step_row(step: &Step) -> Vec<String> {
-    let value = match format_payload(&step.value) {
-        _ if !step.child_error.is_empty() => step.child_error.clone(),
+    let value = describe_error(step).unwrap_or_else(|| match format_payload(&step.value) {
         ("payload", text) => text,
         (_, encoded) => format!("base64:{encoded}"),
-    };
+    });
     let ellipsis = if value.chars().count() > MAX_VALUE_CHARS {
         "…"
     } else {
@@ -122,20 +160,84 @@ fn step_row(step: &Step) -> Vec<String> {
     ]
 }
 
-fn describe_source(step: &Step) -> String {
-    escape_control(&match step.source.as_str() {
-        "signal" if !step.caller.is_empty() => format!("signal from {}", step.caller),
+/// The error of a step or its child, unescaped.
+pub fn describe_error(step: &Step) -> Option<String> {
+    match &step.failure {
+        Some(failure) if failure.error_type.is_empty() => Some(failure.message.clone()),
+        Some(failure) => Some(format!("{}: {}", failure.error_type, failure.message)),
+        None => Some(step.child_error.clone()).filter(|error| !error.is_empty()),
+    }
+}
+
+pub fn describe_source(step: &Step) -> String {
+    let failures = match step.failure.as_ref().map_or(0, |failure| failure.count) {
+        1 => "failed once".to_owned(),
+        count => format!("failed {count} times"),
+    };
+    let mut text = match step.source.as_str() {
+        "message" => format!("message on {}", step.topic),
         "child" => format!("child {}, {}", step.child_uuid, step.child_outcome),
+        "failure" => failures,
+        "pending" if step.failure.is_some() => format!("pending, {failures}"),
         source => source.to_owned(),
+    };
+    if !step.caller.is_empty() {
+        text += &format!(" from {}", step.caller);
+    }
+    if step.is_handled {
+        text += ", handled";
+    }
+    escape_control(&text)
+}
+
+/// Whether a wait is a sleep, or a step's backoff.
+pub fn is_timer(wait: &OpenWait, steps: &[Step]) -> bool {
+    wait.is_sleep || is_backoff(wait, steps)
+}
+
+fn is_backoff(wait: &OpenWait, steps: &[Step]) -> bool {
+    steps
+        .iter()
+        .any(|step| step.is_backing_off && step.name == wait.name)
+}
+
+fn describe_wait(wait: &OpenWait, steps: &[Step]) -> String {
+    escape_control(&match (wait.child_uuid.as_str(), wait.topic.as_str()) {
+        _ if is_backoff(wait, steps) => "a retry".to_owned(),
+        _ if wait.is_sleep => "a sleep".to_owned(),
+        ("", "") => "a signal".to_owned(),
+        ("", topic) => format!("a message on {topic}"),
+        (child, _) => format!("child {child}"),
     })
 }
 
-fn wait_row(wait: &OpenWait) -> Vec<String> {
-    let mut status = match wait.child_uuid.as_str() {
-        _ if !wait.is_awaited => "open, but not awaited now".to_owned(),
-        _ if wait.is_sleep => "sleeping".to_owned(),
-        "" => "waiting for a signal".to_owned(),
-        child => format!("waiting for child {}", escape_control(child)),
+/// Lists the waits that a task is suspended on, as in `approved (a signal)`; `None` if there are none.
+pub fn describe_awaited(response: &GetStepsResponse) -> Option<String> {
+    let mut awaited = response.waits.iter().filter(|wait| wait.is_awaited);
+    let describe = |wait: &OpenWait| {
+        format!(
+            "{} ({})",
+            escape_name(&wait.name),
+            describe_wait(wait, &response.steps)
+        )
+    };
+    let listed: Vec<String> = awaited
+        .by_ref()
+        .take(MAX_DESCRIBED_WAITS)
+        .map(describe)
+        .collect();
+    match awaited.count() {
+        _ if listed.is_empty() => None,
+        0 => Some(listed.join(", ")),
+        more => Some(format!("{} and {more} more", listed.join(", "))),
+    }
+}
+
+fn wait_row(wait: &OpenWait, steps: &[Step]) -> Vec<String> {
+    let mut status = match wait.is_awaited {
+        false => "open, but not awaited now".to_owned(),
+        true if wait.is_sleep && !is_backoff(wait, steps) => "sleeping".to_owned(),
+        true => format!("waiting for {}", describe_wait(wait, steps)),
     };
     if wait.deadline != 0 {
         status += &format!(", until {}", format_timestamp(wait.deadline));
@@ -148,75 +250,15 @@ fn wait_row(wait: &OpenWait) -> Vec<String> {
     ]
 }
 
-/// Send a signal, such as an approval, to a task
-///
-/// The signal writes a named value, and resumes the task if it waits for that name. It is kept if it arrives before the
-/// wait. The first value of a name wins: the command fails if another signal or a timeout came first.
-#[derive(Debug, Args)]
-#[command(allow_missing_positional = true)]
-pub struct SignalTask {
-    /// UUID of the task.
-    #[arg(required_unless_present = "unique_key", conflicts_with = "unique_key")]
-    uuid: Option<String>,
-    /// Name that the task waits for.
-    name: String,
-    /// Value, as JSON; a string needs its double quotes [default: empty, which clients read as null].
-    #[arg(long, value_name = "JSON", allow_negative_numbers = true)]
-    value: Option<String>,
-    /// Send the value even if it is not JSON.
-    #[arg(long, requires = "value")]
-    raw: bool,
-    /// Signal the live task with this unique key, instead of specifying a UUID.
-    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
-    unique_key: Option<String>,
-    /// Queue of the task with the unique key [default: the server's default queue].
-    #[arg(short, long, default_value_t, hide_default_value = true)]
-    queue: String,
-    #[command(flatten)]
-    client: MutationFlags,
-}
-
-impl SignalTask {
-    pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        // A value can't be taken back, and one that doesn't decode makes the task dead.
-        if let Some(text) = self.value.as_ref().filter(|_| !self.raw)
-            && serde_json::from_str::<serde::de::IgnoredAny>(text).is_err()
-        {
-            let quoted = shell_quote(&serde_json::json!(text).to_string());
-            return Err(CommandError::Usage(format!(
-                "--value is not JSON\nhint: for a string, write --value {quoted}; for other formats, add --raw"
-            )));
-        }
-        let request = SignalTaskRequest {
-            uuid: self.uuid.unwrap_or_default(),
-            queue: self.queue,
-            unique_key: self.unique_key.unwrap_or_default(),
-            name: self.name,
-            value: self.value.unwrap_or_default().into(),
-        };
-        let response = self
-            .client
-            .mutate(request, TaskService::signal_task)
-            .await?;
-        let output = self
-            .client
-            .render(&response, |response| match &response.step {
-                Some(step) => format_steps(&GetStepsResponse {
-                    steps: vec![step.clone()],
-                    ..GetStepsResponse::default()
-                }),
-                None => String::new(),
-            })?;
-        Ok(match &response.step {
-            None => output.with_failure(
-                "no such live task: it does not exist or has finished; nothing was done",
-            ),
-            Some(_) if response.accepted => output,
-            Some(step) => output.with_failure(&format!(
-                "{} already has a value ({}); nothing was done",
-                escape_name(&step.name),
-                describe_source(step)
-            )),
-        })
-    }
+fn unread_row(unread: &Unread) -> Vec<String> {
+    let plural = if unread.count == 1 { "" } else { "s" };
+    vec![
+        escape_name(&unread.name),
+        "-".to_owned(),
+        "-".to_owned(),
+        escape_control(&format!(
+            "{} unread {}{plural}",
+            unread.count, unread.source
+        )),
+    ]
 }

@@ -28,7 +28,7 @@ const PROGRESS_POLL_WAIT: Duration = Duration::from_secs(1);
 /// The delay after a failed call, because a failover may be in progress.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The duration that stands for waiting indefinitely.
-const INDEFINITE_WAIT: &str = "36500d";
+pub const INDEFINITE_WAIT: &str = "36500d";
 /// Why a completed task has no result.
 pub const RESULT_NOT_KEPT: &str =
     "no result was kept, because the task was submitted without --keep-result";
@@ -170,7 +170,7 @@ fn render_result(
 }
 
 /// Formats a result unchanged if it is text, and otherwise in base64.
-fn format_result(result: &[u8]) -> String {
+pub fn format_result(result: &[u8]) -> String {
     let mut text = match std::str::from_utf8(result) {
         Ok(text) => text.to_owned(),
         Err(_) => STANDARD.encode(result),

@@ -5,6 +5,7 @@ use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
 use super::list_and_history::fetch_task_page;
+use super::steps::{describe_awaited, fetch_steps};
 use crate::cli::commands::limit::{self, describe_blocking_limit};
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::output::command_result::OutputFormat;
@@ -26,7 +27,7 @@ pub async fn explain_wait(client: &ClientFlags, response: &GetTaskResponse) -> O
         return None;
     }
     if !waiting.awaited.is_empty() {
-        return Some(suspension_reason(waiting));
+        return Some(suspension_reason(client, task, waiting).await);
     }
     let mut reasons = dependency_and_delay_reasons(waiting);
     for taken in &waiting.blocked_by {
@@ -65,17 +66,19 @@ pub async fn explain_wait(client: &ClientFlags, response: &GetTaskResponse) -> O
     })
 }
 
-fn suspension_reason(waiting: &Waiting) -> String {
-    let names: Vec<String> = waiting
-        .awaited
-        .iter()
-        .map(|name| escape_name(name))
-        .collect();
-    let deadline = match waiting.delayed_until {
+async fn suspension_reason(client: &ClientFlags, task: &Task, waiting: &Waiting) -> String {
+    // A caller that may not read steps still learns the names.
+    let steps = fetch_steps(client, &task.uuid).await.unwrap_or_default();
+    let awaited =
+        describe_awaited(&steps).unwrap_or_else(|| escape_control(&waiting.awaited.join(", ")));
+    let deadline = match task.not_before {
         0 => String::new(),
-        until => format!("; its next deadline is {}", format_timestamp(until)),
+        _ => format!(
+            "; its next deadline is {}",
+            format_timestamp(waiting.delayed_until)
+        ),
     };
-    format!("suspended, waiting for {}{deadline}", names.join(", "))
+    format!("suspended, waiting for {awaited}{deadline}")
 }
 
 /// The reasons that concern dependencies on other tasks, or a delay.
@@ -214,6 +217,7 @@ fn describe_task(one: &ListedTask) -> String {
     let stands = match (one.is_in_flight, task.worker.as_str()) {
         (true, "") => "in flight".to_owned(),
         (true, worker) => format!("claimed by {}", escape_name(worker)),
+        (false, _) if one.is_suspended => "suspended".to_owned(),
         (false, _) if one.is_delayed => "waiting for a retry".to_owned(),
         (false, _) => escape_name(&task.current_state),
     };

@@ -111,6 +111,8 @@ export const confirmCause = ({ cause = "", queues = [], dead }, readAt, verb, ef
   const places = queues.length < MAX_QUEUES ? names : [undefined];
   const lists = places.map(queue => ({ filter: { queue, currentState: "dead", updatedBefore: readAt }, cause }));
   const amount = taskCount(Number(dead));
-  const labels = method === "CancelTasks" ? destructiveLabels(verb, amount, Number(dead)) : { confirm: `${verb} ${amount}` };
-  return [await withDuplicateWarning(`${verb} ${amount} (${words})? ${effect}`, method, words), () => runBulkOperation({ method, about: words, tasks: Number(dead) }, batches(lists)), labels];
+  const isPurge = method === "CancelTasks";
+  const how = isPurge ? { force: true } : {};
+  const labels = isPurge ? destructiveLabels(verb, amount, Number(dead)) : { confirm: `${verb} ${amount}` };
+  return [await withDuplicateWarning(`${verb} ${amount} (${words})? ${effect}`, method, words), () => runBulkOperation({ method, how, about: words, tasks: Number(dead) }, batches(lists)), labels];
 };

@@ -20,7 +20,7 @@ export function attempts(transitions) {
     const open = found.at(-1);
     if (one.kind === "claimed") {
       found.push({ attempt: one.attempt, worker: one.worker, waited: claimableFrom && at - claimableFrom, claimed: at });
-    } else if (open && !open.end && one.attempt === open.attempt) {
+    } else if (open && !open.end && one.attempt === open.attempt && one.kind !== "canceling") {
       Object.assign(open, { end: one.kind, worked: at - open.claimed, error: one.error, operator: one.operator });
     }
     claimableFrom = at;
@@ -56,6 +56,14 @@ function Lease({ until }) {
   return left > 0 ? `${duration(left)} left` : "expired";
 }
 
+/** The first cancellation lets a handler clean up. A second one is forced. */
+function CancelButton({ task: { uuid, queue, attempt, stepCount, isCanceling }, leaseWarning, done, disabled }) {
+  const cleanup = number(stepCount) ? " If its handler handles cancellation, the task continues until it has cleaned up." : "";
+  const ask = async () => (isCanceling ? `Archive this task now? Its handler will not finish cleaning up.${leaseWarning}` : `Permanently cancel this task in the queue ${queue}?${leaseWarning}${cleanup}`);
+  const run = () => call("CancelTask", { uuid, queue, attempt, force: isCanceling });
+  return html`<${ActionButton} kind="danger" dismiss="Keep it" ...${{ run, ask, done, disabled }}>${isCanceling ? "Force cancel" : "Cancel task"}</${ActionButton}>`;
+}
+
 export function Task({ name: uuid, may }) {
   const found = usePolled(() => call("GetTask", { uuid, explain: true }), [uuid]);
   const past = usePolled(() => call("GetTaskHistory", { uuid }), [uuid]);
@@ -69,6 +77,7 @@ export function Task({ name: uuid, may }) {
   const facts = [
     task.metadata?.function && ["Function", html`<a href=${link("tasks", "", { queue: task.queue, function: task.metadata.function })}>${task.metadata.function}</a>`],
     ["Queue", html`<a href=${link("queue", task.queue)}>${task.queue}</a>`], ["State", `${task.currentState}${status.isArchived ? ", archived" : ""}`],
+    task.isCanceling && ["Cancellation", "requested; the task stays live until its handler has cleaned up"],
     ["Submitted", `${timestamp(task.submitTime)}, ${ago(task.submitTime)}`],
     waiting && task.currentState === "dead" && ["Waiting because", "it is in the dead-letter queue; requeue or cancel it"],
     waiting && task.currentState !== "dead" && ["Waiting because", html`<${WaitReasons} task=${task} waiting=${waiting} />`],
@@ -85,8 +94,8 @@ export function Task({ name: uuid, may }) {
     task.uniqueKey && ["Unique key", task.uniqueKey], task.lastError && ["Last error", task.lastError],
     ...Object.entries(task.metadata ?? {}).filter(([key]) => key !== "function").sort(),
   ].filter(Boolean);
-  return html`<div class="title"><h2>${uuid}</h2><${Badge} status=${statusOf(found.data)} /></div><${ErrorBanner} error=${found.error} />
-    <div class="row"><${ActionButton} kind="danger" disabled=${status.isArchived || !(may("work") || may("submit"))} run=${() => call("CancelTask", one)} ask=${async () => `Permanently cancel this task in the queue ${task.queue}?${lose}`} dismiss="Keep it" done=${again}>Cancel task</${ActionButton}>
+  return html`<div class="title"><h2>${uuid}</h2><${Badge} status=${statusOf(found.data)} />${task.isCanceling && html`<${Badge} status="canceling" />`}</div><${ErrorBanner} error=${found.error} />
+    <div class="row"><${CancelButton} task=${task} leaseWarning=${lose} disabled=${status.isArchived || !(may("work") || may("submit"))} done=${again} />
       <${ActionButton} kind=${task.currentState === "dead" ? "primary" : ""} disabled=${status.isArchived || status.isSuspended || !may("operate")} run=${() => call("RequeueTasks", { target: { filter, includeInFlight: status.isInFlight } })} ask=${async () => `Requeue this task? It becomes available with its full number of attempts.${lose}`} confirm="Requeue task" done=${again}>Requeue</${ActionButton}>
       <${ActionButton} kind="danger" disabled=${!status.isInFlight || !may("work")} run=${() => call("FailTask", { ...one, message: "failed by an operator" })} ask=${async () => "Fail the current attempt? The worker will lose its lease."} done=${again}>Fail attempt</${ActionButton}>
       <${ExternalLinks} task=${task} hasEnded=${status.isArchived || task.currentState === "dead"} /></div>
