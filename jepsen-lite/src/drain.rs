@@ -53,7 +53,7 @@ async fn drain_queues(session: &mut Session, queues: &[String]) -> u64 {
                     queue: queue.clone(),
                     state: state.to_owned(),
                     worker: session.name.to_string(),
-                    wait_ms: 0,
+                    ..Claim::default()
                 });
                 let outcome = session.call(claim).await;
                 let Some(task) = outcome.task() else { break };

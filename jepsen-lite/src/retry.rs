@@ -23,7 +23,8 @@ pub async fn call_exactly_once(
     retry(session, request, Some(&key)).await
 }
 
-async fn retry(
+/// Repeats a request, always with the same idempotency key, until there is a response.
+pub async fn retry(
     session: &mut Session,
     request: Request,
     key: Option<&str>,

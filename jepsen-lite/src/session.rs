@@ -1,19 +1,24 @@
 //! One client, which rotates through the nodes and records requests and responses.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::RunError;
 use crate::api::{NodeAddrs, NodeClient, WorkerStream};
-use crate::history::{Outcome, Request};
+use crate::history::{OperationKind, Outcome, Request, Response};
 use crate::proto::v1alpha1::WorkHello;
 use crate::random::Random;
 use crate::recorder::Recorder;
+
+/// How long a client waits for a new cluster to raise its version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client's connections, its random numbers, and the record.
 pub struct Session {
     pub name: Arc<str>,
     pub random: Random,
+    /// False while the cluster has an older node.
+    pub has_version_6: bool,
     nodes: Vec<NodeClient>,
     at: usize,
     record: Arc<Recorder>,
@@ -40,8 +45,28 @@ impl Session {
             nodes,
             at,
             record,
+            has_version_6: false,
             made: 0,
         })
+    }
+
+    /// Finds out which calls the cluster supports.
+    pub async fn read_version(&mut self) {
+        let began = Instant::now();
+        while !self.has_version_6 && began.elapsed() < VERSION_TIMEOUT {
+            let status = self.call(Request::Status).await;
+            self.has_version_6 =
+                matches!(status, Outcome::Ok(Response::Status(view)) if view.has_version_6);
+            self.sleep_up_to(100).await;
+        }
+    }
+
+    /// Chooses one of the ways to return a task to its queue.
+    pub fn fail_or_release(&mut self) -> OperationKind {
+        match self.has_version_6 && self.chance(50) {
+            true => OperationKind::Release,
+            false => OperationKind::Fail,
+        }
     }
 
     /// A name that is unique in this run.

@@ -107,8 +107,11 @@ impl NodeClient {
                 });
             }
             Request::CancelRun { run } => {
-                let run = run.clone();
-                let message = with_idempotency_key(CancelRunRequest { run, undo: false }, key);
+                let request = CancelRunRequest {
+                    run: run.clone(),
+                    ..Default::default()
+                };
+                let message = with_idempotency_key(request, key);
                 let is_known = service.cancel_run(message).await?.into_inner().is_known;
                 return Ok(Response::Run { is_known });
             }
@@ -179,6 +182,10 @@ impl NodeClient {
             OperationKind::Fail => {
                 let message = with_idempotency_key(convert::fail_request(act), key);
                 service.fail_task(message).await?.into_inner().task
+            }
+            OperationKind::Release => {
+                let message = with_idempotency_key(convert::release_request(act), key);
+                service.release_task(message).await?.into_inner().task
             }
             OperationKind::Extend => {
                 let message = with_idempotency_key(convert::extend_request(act), key);

@@ -36,7 +36,10 @@ pub fn submit_request(task: &TaskSpec) -> SubmitTaskRequest {
 }
 
 pub fn claim_request(claim: &Claim) -> GetNextTaskRequest {
+    let is_weighted = claim.weight > 0;
     GetNextTaskRequest {
+        queues: Vec::from_iter(is_weighted.then(|| "empty".to_owned())),
+        queue_weights: HashMap::from_iter(is_weighted.then(|| (claim.queue.clone(), claim.weight))),
         queue: claim.queue.clone(),
         current_state: claim.state.clone(),
         worker: claim.worker.clone(),
@@ -76,6 +79,7 @@ pub fn cancel_request(act: &WorkerOperation) -> CancelTaskRequest {
         queue: act.queue.clone(),
         current_state: act.state.clone(),
         attempt: act.attempt,
+        force: false,
     }
 }
 
@@ -95,6 +99,16 @@ pub fn fail_request(act: &WorkerOperation) -> FailTaskRequest {
         used: used_units(act),
         pause_limits: report.pause_limits,
         retry_after: report.retry_after_s,
+        ..Default::default()
+    }
+}
+
+pub fn release_request(act: &WorkerOperation) -> ReleaseTaskRequest {
+    ReleaseTaskRequest {
+        uuid: act.uuid.clone(),
+        attempt: act.attempt,
+        has_begun: true,
+        used: used_units(act),
         ..Default::default()
     }
 }
@@ -182,6 +196,7 @@ pub fn to_cluster_view(status: StatusResponse) -> ClusterView {
         leader: status.leader,
         term: status.term,
         cluster_id: status.cluster_id,
+        has_version_6: status.cluster_version >= 6,
         nodes: nodes
             .map(|node| NodeView {
                 id: node.id,

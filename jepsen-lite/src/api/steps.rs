@@ -14,6 +14,7 @@ const LEASE_S: i64 = 1;
 /// The metadata keys that identify a child even after it is archived.
 const PARENT_KEY: &str = "parent";
 const NAME_KEY: &str = "name";
+const TOPIC: &str = "chat";
 
 pub async fn call(
     service: Service,
@@ -52,6 +53,7 @@ async fn send(
                 attempt,
                 name,
                 value: value.into(),
+                ..Default::default()
             };
             let response = service.save_step(keyed(message, key)).await?.into_inner();
             Ok(with_steps(response.step, false))
@@ -65,6 +67,16 @@ async fn send(
             };
             let response = service.signal_task(keyed(message, key)).await?.into_inner();
             Ok(with_steps(response.step, response.accepted))
+        }
+        StepCall::Send(chat, value) => {
+            let message = SendMessageRequest {
+                submit: Some(chat_task(request, &chat)),
+                topic: TOPIC.into(),
+                value: value.into(),
+                ..Default::default()
+            };
+            let response = service.send_message(keyed(message, key)).await?;
+            Ok(with_steps(None, !response.get_ref().message_id.is_empty()))
         }
         StepCall::Suspend(suspension) => {
             let message = keyed(suspend_request(request, &suspension), key);
@@ -103,11 +115,16 @@ async fn send_task_call(
             let response = service.get_next_task(keyed(message, key)).await?;
             to_task(response.into_inner().task, false, false)
         }
-        StepCall::Complete => {
+        StepCall::Complete | StepCall::Continue(_) => {
+            let next_task = match &request.call {
+                StepCall::Continue(chat) => Some(chat_task(request, chat)),
+                _ => None,
+            };
             let result = Some(uuid.clone().into());
             let message = CompleteTaskRequest {
                 uuid,
                 result,
+                next_task,
                 attempt: request.attempt,
                 ..Default::default()
             };
@@ -154,6 +171,14 @@ async fn list(
     }
 }
 
+fn chat_task(request: &StepRequest, chat: &str) -> SubmitTaskRequest {
+    SubmitTaskRequest {
+        queue: request.queue.clone(),
+        unique_key: chat.into(),
+        ..Default::default()
+    }
+}
+
 fn suspend_request(request: &StepRequest, suspension: &Suspension) -> SuspendTaskRequest {
     let waits = suspension.names.iter().map(|name| Wait {
         name: name.clone(),
@@ -168,14 +193,15 @@ fn suspend_request(request: &StepRequest, suspension: &Suspension) -> SuspendTas
             .into(),
             ..Default::default()
         }),
-        is_sleep: false,
+        topic: if suspension.receives { TOPIC } else { "" }.into(),
+        ..Default::default()
     });
     SuspendTaskRequest {
         uuid: request.uuid.clone(),
         attempt: request.attempt,
         waits: waits.collect(),
-        used: Default::default(),
         wait_for_all: suspension.needs_all,
+        ..Default::default()
     }
 }
 
@@ -199,6 +225,7 @@ fn to_task(task: Option<Task>, is_suspended: bool, is_archived: bool) -> Option<
             .metadata
             .remove(PARENT_KEY)
             .zip(task.metadata.remove(NAME_KEY)),
+        chat: Some(task.unique_key).filter(|key| !key.is_empty()),
         uuid: task.uuid,
         attempt: task.attempt,
         step_count: task.step_count,

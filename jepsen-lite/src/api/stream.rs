@@ -109,6 +109,7 @@ fn to_stream_operation(request: &Request) -> Option<Message> {
         }
         OperationKind::Cancel => Message::Cancel(convert::cancel_request(act)),
         OperationKind::Fail => Message::Fail(convert::fail_request(act)),
+        OperationKind::Release => Message::Release(convert::release_request(act)),
         OperationKind::Extend => Message::Extend(convert::extend_request(act)),
     })
 }

@@ -72,7 +72,10 @@ fn check_pair(uuid: &str, lease: &Lease, claim: &Op, findings: &mut Findings) {
 fn may_be_released(task: &TaskHistory, attempt: i64, claim: &Op) -> bool {
     task.touches.iter().any(|touch| match touch.op.request {
         Request::Act(act) if touch.role == AccessKind::Act => {
-            let ends = matches!(act.deed, OperationKind::Fail | OperationKind::Update { .. });
+            let ends = matches!(
+                act.deed,
+                OperationKind::Fail | OperationKind::Release | OperationKind::Update { .. }
+            );
             let may_be_done = touch.op.is_unknown() || touch.seen.is_some();
             ends && may_be_done && act.attempt == attempt && touch.op.invoked < claim.returned
         }

@@ -73,7 +73,7 @@ impl Checker {
 }
 
 /// All checkers.
-const CHECKERS: [Checker; 28] = [
+const CHECKERS: [Checker; 29] = [
     checker(
         "lost",
         "every later read and list finds an acknowledged task",
@@ -189,6 +189,11 @@ const CHECKERS: [Checker; 28] = [
         "children",
         "each name has exactly one child, whose result becomes its value",
         steps::tasks::check_children,
+    ),
+    checker(
+        "messages",
+        "each acknowledged message is received once and in order, also by a next task",
+        steps::messages::check,
     ),
     checker(
         "wake-ups",

@@ -4,6 +4,7 @@ use super::finding::Findings;
 use super::history_index::{HistoryIndex, TaskAccess};
 use super::origin::{Certainty, Origin};
 use crate::history::payload::CORRUPT_PREFIX;
+use crate::history::{OperationKind, Request};
 
 /// Answers with a task that can't exist, or that differs from the submitted one.
 pub fn check(view: &HistoryIndex, findings: &mut Findings) {
@@ -39,9 +40,14 @@ fn check_observed(uuid: &str, origin: &Origin, touch: &TaskAccess, findings: &mu
     }
     // Archived tasks have no payload, and a newer submit may have replaced it.
     let is_first = submitted.newest_key.is_empty() && !seen.is_archived;
+    let expected = match touch.op.request {
+        // Its response omits the payload.
+        Request::Act(act) if act.deed == OperationKind::Release => "",
+        _ => &submitted.payload,
+    };
     if seen.payload.starts_with(CORRUPT_PREFIX) {
         broken("has a corrupt payload");
-    } else if seen.payload != submitted.payload && is_first {
+    } else if seen.payload != expected && is_first {
         broken("has a different payload");
     }
     if seen.priority != submitted.priority {

@@ -58,6 +58,9 @@ pub struct Claim {
     pub worker: String,
     /// How long to wait for a task.
     pub wait_ms: i64,
+    /// Unless it is 0, the queue's weight against a second queue, which is always empty.
+    #[serde(default)]
+    pub weight: i64,
 }
 
 /// A holder's act on a task. It names queue, state and attempt as the claim returned them.
@@ -103,6 +106,8 @@ pub enum OperationKind {
     Cancel,
     /// `FailTask`: gives the task back.
     Fail,
+    /// `ReleaseTask`: the same without a failure.
+    Release,
     /// `ExtendTask`: the lease starts again.
     Extend,
 }
@@ -197,6 +202,7 @@ impl Request {
                 OperationKind::Complete { .. } => "complete",
                 OperationKind::Cancel => "cancel",
                 OperationKind::Fail => "fail",
+                OperationKind::Release => "release",
                 OperationKind::Extend => "extend",
             },
             Self::Get { .. } => "get",
@@ -297,6 +303,9 @@ pub struct ClusterView {
     pub term: u64,
     /// The cluster's id.
     pub cluster_id: String,
+    /// Whether the cluster version is at least 6, which has releases, messages and held ordering keys.
+    #[serde(default)]
+    pub has_version_6: bool,
     /// The nodes that answered.
     pub nodes: Vec<NodeView>,
 }

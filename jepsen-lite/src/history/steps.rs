@@ -23,6 +23,10 @@ pub enum StepCall {
     Suspend(Suspension),
     /// `CompleteTask`. The task's result is its uuid.
     Complete,
+    /// `CompleteTask` with a next task that keeps this chat's unique key.
+    Continue(String),
+    /// `SendMessage`, with a chat's unique key and a value that is unique in the run. It submits the chat if necessary.
+    Send(String, String),
     /// `ListTasks` for the live tasks.
     ListLive,
     /// `ListTasks` for all tasks, after every awaited signal was sent and all tasks had time to finish.
@@ -34,7 +38,7 @@ pub enum StepCall {
 pub struct StepRequest {
     /// The workload's queue.
     pub queue: String,
-    /// Empty for claims and lists.
+    /// Empty for claims, lists and messages.
     pub uuid: String,
     /// The attempt that makes the call; 0 for other callers.
     pub attempt: i64,
@@ -54,6 +58,8 @@ impl StepRequest {
             StepCall::Signal(..) => "signal",
             StepCall::Suspend(_) => "suspend",
             StepCall::Complete => "complete workflow",
+            StepCall::Continue(_) => "continue chat",
+            StepCall::Send(..) => "send message",
             StepCall::ListLive | StepCall::ListFinal => "list workflows",
         }
     }
@@ -70,6 +76,9 @@ pub struct Suspension {
     pub timeout_s: i64,
     /// Whether each name is that of a child task.
     pub has_children: bool,
+    /// Whether each name receives a message.
+    #[serde(default)]
+    pub receives: bool,
 }
 
 impl Suspension {
@@ -90,19 +99,21 @@ pub struct ObservedStep {
     pub name: String,
     /// Empty for a timeout, and once the task is archived.
     pub value: String,
-    /// worker, signal, child or timeout.
+    /// worker, signal, message, child or timeout.
     pub source: String,
     /// The uuid of the child that wrote it.
     pub child: String,
 }
 
-/// A parent or a child in a response.
+/// A parent, a child or a chat in a response.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepTask {
     /// Its uuid.
     pub uuid: String,
     /// For a child, its parent's uuid and its name.
     pub parent: Option<(String, String)>,
+    /// For a chat, its unique key.
+    pub chat: Option<String>,
     /// How often it was claimed.
     pub attempt: i64,
     /// The number of its values.

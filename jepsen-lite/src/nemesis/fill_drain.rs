@@ -105,7 +105,7 @@ async fn drain(session: &mut Session, queue: &str) -> Result<(), RunError> {
         queue: queue.to_owned(),
         state: WAITING_STATES[0].to_owned(),
         worker: session.name.to_string(),
-        wait_ms: 0,
+        ..Claim::default()
     });
     let mut progressed = Instant::now();
     loop {

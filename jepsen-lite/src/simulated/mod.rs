@@ -199,7 +199,7 @@ impl World {
                 queue: QUEUE.into(),
                 state: "submitted".into(),
                 worker: client.name.to_string(),
-                wait_ms: 0,
+                ..Claim::default()
             }),
             50..80 => match client.held.clone() {
                 Some(held) => self.random_operation(&held, number),

@@ -201,7 +201,9 @@ impl Server {
         if task.seen.attempt != act.attempt && !self.has_bug(Bug::ForgetsFencing) {
             return Outcome::Fenced("another attempt".into());
         }
-        if task.seen.state != act.state || act.deed == OperationKind::Fail && !task.is_held {
+        if task.seen.state != act.state
+            || matches!(act.deed, OperationKind::Fail | OperationKind::Release) && !task.is_held
+        {
             return task_outcome(None, None);
         }
         task.seen.update_time_ns = self.now_ns;
@@ -213,7 +215,7 @@ impl Server {
                 task.seen.state.clone_from(new_state);
                 task.seen.timeout_s = 0;
             }
-            OperationKind::Fail => task = release(task, self.now_ns),
+            OperationKind::Fail | OperationKind::Release => task = release(task, self.now_ns),
             OperationKind::Extend => {}
             OperationKind::Complete { next: submitted } => {
                 archive(&mut task, "completed");

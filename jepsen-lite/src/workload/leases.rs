@@ -55,7 +55,7 @@ async fn claim(session: &mut Session, desk: &WorkloadContext) -> Option<Observed
                 .await;
             return Some(task);
         }
-        60..75 => OperationKind::Fail,
+        60..75 => session.fail_or_release(),
         75..85 => move_to_second_state(&task),
         85..90 => OperationKind::Cancel,
         _ => OperationKind::Complete { next: None },
@@ -69,7 +69,7 @@ async fn use_stale_lease(session: &mut Session, task: &ObservedTask) {
     let deed = match session.random.below(5) {
         0 => move_to_second_state(task),
         1 => OperationKind::Cancel,
-        2 => OperationKind::Fail,
+        2 => session.fail_or_release(),
         3 => OperationKind::Extend,
         _ => OperationKind::Complete { next: None },
     };

@@ -229,7 +229,7 @@ fn claim_request(session: &Session, queue: String) -> Claim {
         queue,
         state: WAITING_STATES[0].to_owned(),
         worker: session.name.to_string(),
-        wait_ms: 0,
+        ..Claim::default()
     }
 }
 
@@ -333,7 +333,7 @@ fn random_attempt_end(session: &mut Session, queue: &str, task: &ObservedTask) -
         ..AttemptReport::default()
     };
     let deed = match session.random.below(100) {
-        0..10 => OperationKind::Fail,
+        0..10 => session.fail_or_release(),
         10..25 => {
             pause_provider(&mut report, queue);
             OperationKind::Fail

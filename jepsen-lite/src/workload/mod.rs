@@ -51,7 +51,7 @@ pub enum Workload {
     Joins,
     /// Continuously changing limits for customers and users, shared by two queues.
     Limits,
-    /// Durable steps, signals that race with timeouts, and child tasks.
+    /// Durable steps, signals that race with timeouts, child tasks, and chats that receive messages.
     Steps,
     /// The cluster's status, as each node reports it.
     Members,
@@ -142,7 +142,8 @@ impl Workload {
     }
 
     /// Works until the round's clients must stop.
-    pub async fn work(self, session: Session, desk: WorkloadContext) {
+    pub async fn work(self, mut session: Session, desk: WorkloadContext) {
+        session.read_version().await;
         match self {
             Self::Queue => queue::work(session, desk).await,
             Self::Leases => leases::work(session, desk).await,
@@ -228,6 +229,7 @@ impl WorkloadContext {
             state: state.unwrap_or_default().to_owned(),
             worker: session.name.to_string(),
             wait_ms: 0,
+            weight: session.random.choose(&[0, 0, 1, 5]).copied().unwrap_or(0),
         }
     }
 

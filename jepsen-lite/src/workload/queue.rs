@@ -46,7 +46,7 @@ async fn claim(session: &mut Session, desk: &WorkloadContext) {
         0..4 => return,
         4..30 => move_to_second_state(task),
         30..38 => OperationKind::Cancel,
-        38..46 => OperationKind::Fail,
+        38..46 => session.fail_or_release(),
         _ => random_completion(session, desk, task),
     };
     call_retrying_once(session, operation_request(task, deed)).await;

@@ -41,7 +41,7 @@ async fn claim(session: &mut Session, desk: &WorkloadContext) {
     let deed = match session.random.below(100) {
         0..5 => return,
         5..25 => move_to_second_state(task),
-        25..35 => OperationKind::Fail,
+        25..35 => session.fail_or_release(),
         35..45 => OperationKind::Cancel,
         45..55 => OperationKind::Extend,
         at => {

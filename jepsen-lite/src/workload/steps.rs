@@ -1,4 +1,4 @@
-//! The workload `steps`: handlers that save steps, wait for signals, timeouts and children, and often crash or stall.
+//! The workload `steps`: handlers that save steps, wait for signals, messages, timeouts and children, and often crash or stall.
 
 use std::time::{Duration, Instant};
 
@@ -6,9 +6,10 @@ use super::WorkloadContext;
 use super::retries::call_idempotently;
 use crate::RunError;
 use crate::history::{
-    Outcome, Request, Response, StepCall, StepRequest, StepResponse, StepTask, Suspension,
+    ObservedStep, Outcome, Request, Response, StepCall, StepRequest, StepResponse, StepTask,
+    Suspension,
 };
-use crate::retry::{RETRY_INTERVAL, call_exactly_once, call_until_ok};
+use crate::retry::{RETRY_INTERVAL, call_exactly_once, call_until_ok, retry};
 use crate::session::Session;
 
 const THINK_TIME_MS: u64 = 30;
@@ -18,6 +19,9 @@ const STALL_MS: u64 = 2_000;
 const RACE: &str = "race";
 /// A signal without a timeout, so that a lost wake-up is permanent.
 const APPROVAL: &str = "approval";
+const CHATS: u64 = 8;
+/// The messages that one task receives before its chat continues in a next task.
+const TURNS: [&str; 3] = ["turn-0", "turn-1", "turn-2"];
 /// How long live tasks may remain unclaimable at the end of a round. Leases and timeouts last one second.
 const WAKE_TIMEOUT: Duration = Duration::from_secs(20);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -56,9 +60,25 @@ pub async fn work(mut session: Session, context: WorkloadContext) {
                     signal(&mut session, queue, &uuid, name).await;
                 }
             }
+            35..42 if session.has_version_6 => send_messages(&mut session, queue).await,
             _ => _ = claim(&mut session, queue, true).await,
         }
         session.sleep_up_to(THINK_TIME_MS).await;
+    }
+}
+
+/// Sends a burst to one chat. Some chats are busy, and others often end for lack of messages.
+async fn send_messages(session: &mut Session, queue: &str) {
+    let chats = 1 + session.random.below(CHATS);
+    let chat = format!("chat-{}", session.random.below(chats));
+    for _ in 0..=session.random.below(4) {
+        let key = session.unique_name();
+        let send = request(queue, "", 0, StepCall::Send(chat.clone(), key.clone()));
+        if session.chance(25) {
+            session.call_two_nodes(&send, &key).await;
+        }
+        // A message that stayed in doubt could submit its task after the final list.
+        _ = retry(session, send, Some(&key)).await;
     }
 }
 
@@ -98,17 +118,19 @@ struct Attempt<'a> {
     queue: &'a str,
     task: StepTask,
     is_unreliable: bool,
-    /// The names that are known to have a value.
-    known: Vec<String>,
+    known: Vec<ObservedStep>,
 }
 
 impl Attempt<'_> {
     async fn run(&mut self) -> Option<()> {
+        if self.task.step_count > 0 {
+            self.session.next_node();
+            self.call(StepCall::Read).await?;
+        }
+        if let Some(chat) = self.task.chat.clone() {
+            return self.run_chat(chat).await;
+        }
         if self.task.parent.is_none() {
-            if self.task.step_count > 0 {
-                self.session.next_node();
-                self.call(StepCall::Read).await?;
-            }
             self.step("first").await?;
             self.wait(Suspension {
                 timeout_s: 1,
@@ -130,8 +152,23 @@ impl Attempt<'_> {
         self.call(StepCall::Complete).await.map(drop)
     }
 
+    async fn run_chat(&mut self, chat: String) -> Option<()> {
+        for turn in TURNS {
+            let receive = Suspension {
+                timeout_s: 1,
+                receives: true,
+                ..any_of(&[turn])
+            };
+            self.wait(receive).await?;
+            if self.known.iter().any(|step| step.source == "timeout") {
+                return self.call(StepCall::Complete).await.map(drop);
+            }
+        }
+        self.call(StepCall::Continue(chat)).await.map(drop)
+    }
+
     fn knows(&self, name: &str) -> bool {
-        self.known.iter().any(|known| known == name)
+        self.known.iter().any(|known| known.name == name)
     }
 
     async fn step(&mut self, name: &str) -> Option<()> {
@@ -146,7 +183,7 @@ impl Attempt<'_> {
         if suspension.is_satisfied(|name| self.knows(name)) {
             return Some(());
         }
-        if !suspension.has_children && self.session.chance(20) {
+        if !suspension.has_children && !suspension.receives && self.session.chance(20) {
             // The signal arrives between the handler's check and its suspension.
             signal(
                 self.session,
@@ -172,8 +209,7 @@ impl Attempt<'_> {
             true => call_idempotently(self.session, request).await,
             false => super::call_retrying_once(self.session, request).await,
         })?;
-        self.known
-            .extend(response.steps.iter().map(|step| step.name.clone()));
+        self.known.extend(response.steps.iter().cloned());
         Some(response)
     }
 }
@@ -188,7 +224,7 @@ fn any_of(names: &[&str]) -> Suspension {
 /// Approves all parents, runs all tasks to their end, and records the final list.
 pub async fn drain(session: &mut Session, queue: &str) -> Result<(), RunError> {
     for task in live_tasks(session, queue).await? {
-        if task.parent.is_none() {
+        if task.parent.is_none() && task.chat.is_none() {
             let call = StepCall::Signal(APPROVAL.to_owned(), session.unique_name());
             call_exactly_once(session, request(queue, &task.uuid, 0, call)).await?;
         }

@@ -233,7 +233,7 @@ impl StreamWorker {
         match self.session.random.below(100) {
             0..15 => OperationKind::Extend,
             15..30 => move_to_second_state(task),
-            30..40 => OperationKind::Fail,
+            30..40 => self.session.fail_or_release(),
             40..50 => OperationKind::Cancel,
             50..70 => {
                 let next = desk.task_with_uuid(&mut self.session, LEASE_S);

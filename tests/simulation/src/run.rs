@@ -74,6 +74,7 @@ fn run_workload(seed: u64, home: &Path) {
     }
     let joins = Joins::new(seed);
     add_clients(&mut sim, &mut chance);
+    add_chat_and_saga_clients(&mut sim, seed);
     let seed = chance.random();
     let writer = lasting.clone();
     sim.client("operator", async move {
@@ -92,7 +93,8 @@ fn run_workload(seed: u64, home: &Path) {
         }
         let mut last = Caller::new("last", seed);
         let resumed = Caller::new("resumer", !seed).resume_workflows();
-        let (quiet_since_ms, ()) = tokio::join!(resumed, last.check_limits_released());
+        let drained = Caller::new("drainer", seed ^ 1).drain_chat_and_sagas();
+        let (quiet_since_ms, (), ()) = tokio::join!(resumed, drained, last.check_limits_released());
         let tasks = last.list_all().await;
         with_history(|told| told.check_final_state(&tasks));
         last.check_final_steps(&tasks, quiet_since_ms).await;
@@ -110,6 +112,15 @@ fn run_workload(seed: u64, home: &Path) {
     });
     disk::shut_down();
     drop(sim);
+}
+
+/// Their seeds are derived separately, so that they don't change which faults a seed injects.
+fn add_chat_and_saga_clients(sim: &mut Sim<'_>, seed: u64) {
+    for (client, seed) in [("m0", !seed), ("m1", !seed >> 1)] {
+        sim.client(client, async move {
+            Caller::new(client, seed).work_on_chat_and_sagas().await
+        });
+    }
 }
 
 fn add_clients(sim: &mut Sim<'_>, chance: &mut StdRng) {

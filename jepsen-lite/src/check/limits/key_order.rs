@@ -1,5 +1,5 @@
-//! In an ordered queue, one task per key is processed at a time, and the others wait until it has finished. Between two of its
-//! attempts, a task with a higher priority may go first.
+//! In an ordered queue, one task per key is processed at a time, and the others wait until it has finished. Before cluster
+//! version 6, a task with a higher priority may run between two of its attempts.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,9 @@ struct ExclusiveSpan<'a> {
 
 /// Tasks that were given during the turn of another one with the same key.
 pub fn check(view: &HistoryIndex, findings: &mut Findings) {
+    let mut ops = view.ops.iter();
+    let upgraded =
+        ops.find(|op| matches!(op.response(), Some(Response::Status(view)) if view.has_version_6));
     for (queue, order_by) in ordered_queues(view) {
         let mut keys: BTreeMap<Vec<&str>, Vec<ExclusiveSpan>> = BTreeMap::new();
         for (uuid, task) in &view.tasks {
@@ -38,7 +41,7 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
         }
         for (key, mut turns) in keys {
             turns.sort_by_key(|turn| turn.first.returned);
-            check_key(&key, &turns, findings);
+            check_key(&key, &turns, upgraded, findings);
         }
     }
 }
@@ -67,7 +70,11 @@ fn exclusive_span<'a>(uuid: &'a str, task: &TaskHistory<'a>) -> Option<Exclusive
         .filter(|touch| match touch.op.request {
             Request::Act(act) if touch.role == AccessKind::Act => {
                 let may_be_done = touch.op.is_unknown() || touch.seen.is_some();
-                may_be_done && !matches!(act.deed, OperationKind::Extend | OperationKind::Fail)
+                may_be_done
+                    && !matches!(
+                        act.deed,
+                        OperationKind::Extend | OperationKind::Fail | OperationKind::Release
+                    )
             }
             _ => false,
         })
@@ -81,14 +88,20 @@ fn exclusive_span<'a>(uuid: &'a str, task: &TaskHistory<'a>) -> Option<Exclusive
     })
 }
 
-fn check_key(key: &[&str], turns: &[ExclusiveSpan], findings: &mut Findings) {
+fn check_key(
+    key: &[&str],
+    turns: &[ExclusiveSpan],
+    upgraded: Option<&Op>,
+    findings: &mut Findings,
+) {
     let mut open: Vec<&ExclusiveSpan> = Vec::new();
     for turn in turns {
         let from = turn.claims.iter().map(|(claim, _)| claim.invoked).min();
         open.retain(|other| other.to > from.unwrap_or_default());
         findings.count_checked();
         for other in &open {
-            let is_first = other.priority >= turn.priority;
+            let is_first = other.priority >= turn.priority
+                || upgraded.is_some_and(|status| status.is_before(&other.first));
             let is_held = |claim: &Op| {
                 let mut claims = other.claims.iter();
                 claims.any(|(held, ends_us)| held.is_before(claim) && claim.end_us < *ends_us)

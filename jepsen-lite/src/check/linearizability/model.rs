@@ -71,7 +71,7 @@ impl StateNames {
             },
             OperationKind::Complete { .. } => Effect::End(COMPLETED),
             OperationKind::Cancel => Effect::End(CANCELED),
-            OperationKind::Fail => Effect::Fail,
+            OperationKind::Fail | OperationKind::Release => Effect::Fail,
             OperationKind::Extend => Effect::Extend,
         };
         Some(Step::Act {

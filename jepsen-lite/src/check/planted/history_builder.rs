@@ -148,6 +148,7 @@ impl HistoryBuilder {
             leader,
             term,
             cluster_id: "cluster".into(),
+            has_version_6: true,
             nodes: nodes.collect(),
         };
         self.ok(call, Request::Status, Response::Status(view));
@@ -210,7 +211,7 @@ pub fn claim() -> Request {
         queue: QUEUE.into(),
         state: "submitted".into(),
         worker: "client".into(),
-        wait_ms: 0,
+        ..Claim::default()
     })
 }
 

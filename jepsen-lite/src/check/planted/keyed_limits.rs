@@ -8,7 +8,7 @@ use crate::history::{
 };
 
 /// All of them.
-pub const BUGS: [Bug; 8] = [
+pub const BUGS: [Bug; 9] = [
     bug(
         "counts each queue separately",
         |script| {
@@ -114,6 +114,28 @@ pub const BUGS: [Bug; 8] = [
         },
         "key order",
         &[43, 45],
+    ),
+    bug(
+        "lets a higher priority overtake a released task of its key",
+        |script| {
+            add_key_order(script);
+            script.ok_task(41, submit_for_customer("e"), task_at("e", 0, 21));
+            script.ok_task(42, claim(), long_leased("e", 22));
+            let urgent = TaskSpec {
+                priority: 9,
+                metadata: [("org".into(), "acme".into())].into(),
+                ..task_spec("g")
+            };
+            script.unknown(43, Request::Submit(urgent));
+            script.unknown(44, worker_operation("e", 1, OperationKind::Release));
+            let overtaking = task_at("g", 1, 24).map(|task| ObservedTask {
+                priority: 9,
+                ..task
+            });
+            script.ok_task(45, claim(), overtaking);
+        },
+        "key order",
+        &[42, 45],
     ),
 ];
 

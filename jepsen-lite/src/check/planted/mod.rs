@@ -9,6 +9,7 @@ use writes::BUGS;
 mod history_builder;
 mod joins;
 mod keyed_limits;
+mod messages;
 mod queries;
 mod results;
 mod steps;
@@ -80,6 +81,7 @@ pub fn check_planted_bugs() -> Vec<PlantedResult> {
         .chain(&results::BUGS)
         .chain(&joins::BUGS)
         .chain(&steps::BUGS)
+        .chain(&messages::BUGS)
         .chain(&keyed_limits::BUGS);
     let planted = bugs.map(|bug| {
         let mut script = history_builder::valid_history();

@@ -261,6 +261,7 @@ fn suspend(script: &mut HistoryBuilder, call: u64, timeout_s: i64, has_children:
         needs_all: false,
         timeout_s,
         has_children,
+        receives: false,
     };
     script.ok(
         call,

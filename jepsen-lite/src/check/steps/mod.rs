@@ -1,5 +1,6 @@
 //! The checkers of durable steps.
 
+pub mod messages;
 pub mod tasks;
 pub mod totals;
 pub mod values;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::workflow::{StepOp, Workflow, final_list, workflows};
+use super::workflow::{StepOp, Workflow, final_list, step_ops, workflows};
 use crate::check::history_index::HistoryIndex;
 use crate::check::op::Op;
 use crate::history::{NOT_RETURNED, StepCall};
@@ -53,11 +53,20 @@ pub fn submits_and_ends(view: &HistoryIndex) -> [Events; 2] {
                 .suspensions()
                 .filter(|(_, wait)| wait.names.contains(name));
             submits.add(spawns.map(|(one, _)| one), list.op.returned);
+        } else if let Some(chat) = &task.chat {
+            // Any message or completion of the chat may have submitted it.
+            let first_send = step_ops(view)
+                .find(|one| matches!(&one.request.call, StepCall::Send(to, _) if to == chat));
+            let claimed = calls(StepCall::Claim).map(|one| one.op.returned).min();
+            let earliest = first_send.map_or(NOT_RETURNED, |send| send.op.invoked);
+            submits
+                .0
+                .push((earliest, claimed.unwrap_or(list.op.returned)));
         } else {
             submits.add(calls(StepCall::Start), list.op.returned);
         }
         if task.is_archived {
-            ends.add(calls(StepCall::Complete), list.op.returned);
+            ends.add(workflow(&task.uuid).completions(), list.op.returned);
         }
     }
     [submits, ends]

@@ -131,8 +131,12 @@ fn is_genuine(workflow: &Workflow, shown: &StepOp, step: &ObservedStep) -> bool 
         (StepCall::Suspend(wait), "timeout" | "child") => {
             wait.names.contains(&step.name) && step.value == step.child
         }
+        // `messages` checks the sender.
+        (StepCall::Suspend(wait), "message") => {
+            wait.names.contains(&step.name) && !step.value.is_empty()
+        }
         // An archived task has no values.
-        (StepCall::Complete, _) => step.value.is_empty(),
+        (StepCall::Complete | StepCall::Continue(_), _) => step.value.is_empty(),
         _ => false,
     })
 }

@@ -46,6 +46,12 @@ impl<'a> Workflow<'a> {
             .filter(move |one| one.request.call == call && one.response.is_some())
     }
 
+    /// The completions that may have taken effect, in the order in which they began.
+    pub fn completions(&self) -> impl Iterator<Item = &StepOp<'a>> {
+        let ops = self.ops.iter().filter(|one| !one.op.had_no_effect());
+        ops.filter(|one| matches!(one.request.call, StepCall::Complete | StepCall::Continue(_)))
+    }
+
     /// The suspensions that may have taken effect, in the order in which they began.
     pub fn suspensions(&self) -> impl Iterator<Item = (&StepOp<'a>, &'a Suspension)> {
         self.ops.iter().filter_map(|one| match &one.request.call {
@@ -63,7 +69,7 @@ impl<'a> Workflow<'a> {
     }
 }
 
-fn step_ops<'a>(view: &HistoryIndex<'a>) -> impl Iterator<Item = StepOp<'a>> {
+pub fn step_ops<'a>(view: &HistoryIndex<'a>) -> impl Iterator<Item = StepOp<'a>> {
     view.ops.iter().filter_map(|op| {
         let Request::Steps(request) = op.request else {
             return None;

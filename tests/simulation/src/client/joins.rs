@@ -52,7 +52,7 @@ impl Caller {
     async fn cancel_run(&mut self, run: &str) {
         let request = CancelRunRequest {
             run: run.to_owned(),
-            undo: false,
+            ..Default::default()
         };
         let answer = self
             .call("cancel run", request, async |client, request| {

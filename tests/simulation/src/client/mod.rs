@@ -21,6 +21,8 @@ mod explain;
 mod history;
 mod joins;
 mod keyed_limits;
+mod messages;
+mod sagas;
 mod steps;
 mod stream_worker;
 mod unique_keys;
@@ -41,6 +43,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_TRIES: u64 = 8;
 /// The share of calls that are never retried, so that each "nothing was done" can be compared with the state.
 const NO_RETRY_PROBABILITY: f64 = 0.2;
+/// How long the chat and the sagas may take to finish after the last fault.
+const DRAIN_MS: u64 = 8_000;
+
 /// Connections to a node's public services, opened at first use.
 pub fn channel(id: u64) -> Channel {
     let to = format!("http://{}:{PORT}", host_name(id));
@@ -345,6 +350,34 @@ impl Caller {
         }
         with_world(|world| world.working -= 1);
         Ok(())
+    }
+
+    /// Sends and receives messages, and runs sagas, until the simulation stops it.
+    pub async fn work_on_chat_and_sagas(mut self) -> turmoil::Result {
+        with_world(|world| world.working += 1);
+        while !with_world(|world| world.is_over) {
+            match self.random_below(10) {
+                0..3 => self.send_message().await,
+                3..5 => self.run_chat().await,
+                5 => self.submit_order().await,
+                6 => self.cancel_newest_order().await,
+                _ => self.run_order().await,
+            };
+            self.pause(1..80).await;
+        }
+        with_world(|world| world.working -= 1);
+        Ok(())
+    }
+
+    /// Receives the remaining messages, and finishes the orders that were charged.
+    pub async fn drain_chat_and_sagas(mut self) {
+        let until_ms = now_ms() + DRAIN_MS;
+        while now_ms() < until_ms
+            && !with_history(|told| told.messages.unread().is_none() && told.sagas.is_settled())
+        {
+            self.run_chat().await;
+            self.run_order().await;
+        }
     }
 
     /// Keeps asking one node, so that a request waits there when the node becomes reachable again.

@@ -57,7 +57,7 @@ impl Caller {
     }
 
     /// Unlike `claim`, this records no lease, because a suspension ends one early.
-    async fn claim_with_steps(&mut self, queue: &str) -> Option<Task> {
+    pub(super) async fn claim_with_steps(&mut self, queue: &str) -> Option<Task> {
         self.pause(1..40).await;
         let request = GetNextTaskRequest {
             queue: queue.into(),
@@ -108,6 +108,7 @@ impl Caller {
             attempt: task.attempt,
             name: STEP.into(),
             value: payload::expand(&format!("{} in {}", task.uuid, task.attempt)).into(),
+            ..Default::default()
         };
         let save = async |client: &mut Client, request| client.save_step(request).await;
         let step = self
@@ -154,17 +155,26 @@ impl Caller {
             attempt: task.attempt,
             waits,
             wait_for_all,
-            used: Default::default(),
+            ..Default::default()
         };
         let mut known = with_history(|told| told.steps.known_before(uuid, now_ms()));
         known.retain(|name| name != STEP);
-        let suspend = async |client: &mut Client, request| client.suspend_task(request).await;
-        let response = self.call("suspend", request, suspend).await?.into_inner();
-        with_history(|told| told.steps.record(uuid, &response.steps));
+        let response = self.suspend(request).await?;
         if response.suspended && known.len() > usize::from(wait_for_all) {
             report_violation(format!("{uuid} was suspended although it has {known:?}"));
         }
         (!response.suspended).then_some(())
+    }
+
+    pub(super) async fn suspend(
+        &mut self,
+        request: SuspendTaskRequest,
+    ) -> Option<SuspendTaskResponse> {
+        let uuid = request.uuid.clone();
+        let suspend = async |client: &mut Client, request| client.suspend_task(request).await;
+        let response = self.call("suspend", request, suspend).await?.into_inner();
+        with_history(|told| told.steps.record(&uuid, &response.steps));
+        Some(response)
     }
 
     async fn signal(&mut self, uuid: &str) -> Option<()> {
@@ -186,7 +196,7 @@ impl Caller {
         Some(())
     }
 
-    async fn read_steps(&mut self, uuid: &str) -> Option<GetStepsResponse> {
+    pub(super) async fn read_steps(&mut self, uuid: &str) -> Option<GetStepsResponse> {
         let request = GetStepsRequest {
             uuid: uuid.into(),
             ..Default::default()

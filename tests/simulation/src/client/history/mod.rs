@@ -2,6 +2,8 @@
 
 pub(super) mod joins;
 pub(super) mod keyed_limits;
+pub(super) mod messages;
+pub(super) mod sagas;
 pub(super) mod steps;
 pub(super) mod unique_keys;
 
@@ -14,6 +16,8 @@ use crate::payload;
 use crate::world::with_world;
 use joins::JoinHistory;
 use keyed_limits::LimitHistory;
+use messages::MessageHistory;
+use sagas::SagaHistory;
 use steps::StepHistory;
 use unique_keys::ReplaceHistory;
 
@@ -41,6 +45,8 @@ pub struct ClientHistory {
     pub(super) joined: JoinHistory,
     pub(super) limited: LimitHistory,
     pub(super) steps: StepHistory,
+    pub(super) messages: MessageHistory,
+    pub(super) sagas: SagaHistory,
     /// Acknowledged tasks, the newest last.
     pub(super) acknowledged: Vec<String>,
 }
@@ -169,6 +175,8 @@ impl ClientHistory {
     pub fn check_final_state(&self, tasks: &[ListedTask]) {
         joins::check_final_state(tasks);
         self.limited.check();
+        self.messages.check();
+        self.sagas.check(tasks);
         let mut named: BTreeMap<&str, &str> = BTreeMap::new();
         let mut found: BTreeMap<&str, bool> = BTreeMap::new();
         for listed in tasks {

@@ -27,12 +27,15 @@ impl StepHistory {
     /// Checks that the values in a response equal those in all other responses.
     pub fn record(&mut self, uuid: &str, steps: &[Step]) {
         let known = self.values.entry(uuid.to_owned()).or_default();
-        for step in steps {
+        for step in steps.iter().filter(|step| step.source != "pending") {
             let (first, _) = known.entry(step.name.clone()).or_insert_with(|| {
                 let event = match step.source.as_str() {
                     "worker" => "step saved",
                     "signal" => "signal won",
                     "timeout" => "timeout won",
+                    "message" => "message received",
+                    "failure" => "step failed",
+                    "canceled" => "cancellation delivered",
                     _ => "child ended",
                 };
                 with_world(|world| {
