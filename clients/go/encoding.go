@@ -139,5 +139,14 @@ func withGeneratedDefaults[T any](data []byte) (stable []byte, isGenerated bool)
 	if stable, err = encode(&first); err != nil {
 		return data, false
 	}
+	// A type with its own UnmarshalJSON may not survive a round trip.
+	first, err = decodeValue[T](stable)
+	second, _ := decodeValue[T](stable)
+	if err != nil || !reflect.DeepEqual(first, second) {
+		return data, false
+	}
+	if again, _ := encode(&first); string(again) != string(stable) {
+		return data, false
+	}
 	return stable, true
 }

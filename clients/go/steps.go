@@ -34,6 +34,10 @@ func Step[T any](ctx context.Context, name string, work func(context.Context) (T
 	if err != nil {
 		return value, err
 	}
+	if StepKey(ctx) == "" && job.journal.IsRunning() && isInStep() {
+		// A nested step that was given the handler's context must not wait for the step around it.
+		ctx = context.WithValue(ctx, stepKey{}, job.Task.UUID+"/"+name)
+	}
 	retry, err := job.stepPolicy(ctx, name, options)
 	if err != nil {
 		return value, err

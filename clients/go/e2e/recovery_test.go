@@ -127,3 +127,33 @@ func TestALongStepCanEndItselfWhenItsKeyIsCanceled(t *testing.T) {
 	contains(t, fmt.Sprint(client.Wait(ctx, task.UUID)), "is canceled")
 	is(t, client.CancelByKey(ctx, task.Queue, "other"), corndogs.ErrNotFound)
 }
+
+type stamped struct{ id, text string }
+
+func (s *stamped) UnmarshalJSON(data []byte) error {
+	*s = stamped{rand.Text(), string(data)}
+	return nil
+}
+
+func TestASignalThatCannotBeEncodedAgainKeepsItsValue(t *testing.T) {
+	var sent stamped
+	must(replayed(t, func(ctx context.Context, _ number) (_ int64, err error) {
+		sent, err = corndogs.Wait[stamped](ctx, "sent", time.Hour)
+		return 0, err
+	}, corndogs.InPlaceSignalAt(0, "sent", 7)))(t)
+	equal(t, sent.text, "7")
+}
+
+func TestANestedStepWithTheHandlersContextDefersTheCancellation(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	corndogstest.Work(t, client, func(worker *corndogs.Worker) {
+		flow.Handle(worker, func(ctx context.Context, _ number) (int64, error) {
+			return corndogs.Step(ctx, "outer", func(context.Context) (int64, error) {
+				err := client.CancelByKey(ctx, corndogs.JobFrom(ctx).Task.Queue, "one")
+				return 7, errors.Join(err, countStep(ctx, "inner", new(atomic.Int32)))
+			})
+		})
+	})
+	task := must(flow.Submit(ctx, client, number{}, corndogs.Unique("one")))(t)
+	equal(t, must(task.Result(ctx))(t), 7)
+}
