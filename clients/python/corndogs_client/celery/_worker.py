@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from billiard.einfo import ExceptionWithTraceback
+from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import bootsteps
 from celery.exceptions import Ignore, NotRegistered, Reject, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
@@ -93,6 +93,19 @@ class Request(request.Request):
 
     _is_deferring = _is_interrupted = False
 
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        """Celery derives a class for each task, whose `on_success` doesn't call the inherited one."""
+        super().__init_subclass__(**kwargs)
+        on_success = cls.on_success
+
+        def on_return(self: Request, outcome: Any, **options: Any) -> Any:
+            # Pools without processes report a BaseException this way. Celery can't unpack it, and never frees the slot.
+            if isinstance(outcome, ExceptionInfo):
+                return self.on_failure(outcome)
+            return on_success(self, outcome, **options)
+
+        cls.on_success = on_return
+
     def __init__(self, message: Any, *args: Any, **kwargs: Any) -> None:
         super().__init__(message, *args, **kwargs)
         self._delivery: Delivery | None = getattr(message, "delivery", None)
@@ -125,8 +138,9 @@ class Request(request.Request):
         requeues = self.task.reject_on_worker_lost
         if self._delivery is not None:
             self._delivery.record(error, traceback)
+        is_crash = isinstance(error, WorkerLostError | SystemExit | KeyboardInterrupt)
         # The task is about to be dead, and Celery stores the failure only if it doesn't requeue.
-        is_final = requeues and self._delivery and self._delivery.is_last_attempt and isinstance(error, WorkerLostError)
+        is_final = requeues and self._delivery and self._delivery.is_last_attempt and is_crash
         if is_final:
             self.task.reject_on_worker_lost = False
         self._is_deferring = True

@@ -73,6 +73,11 @@ def crash():
     os._exit(1)
 
 
+@app.task(name="exit")
+def call_exit():
+    raise SystemExit(3)
+
+
 @app.task(name="crash_in_chord", bind=True)
 def crash_in_chord(self, method):
     """Dies after it has stored its result, when the backend reaches this method."""

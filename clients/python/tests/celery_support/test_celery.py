@@ -131,6 +131,16 @@ def test_other_failures_are_stored_and_dead(shop, call, options, error):
     assert shop.task(result, "dead").attempt == (2 if error is WorkerLostError else 1)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_system_exit_in_a_task_counts_as_a_crash(shared_server, pool):
+    shop = Shop(shared_server)
+    with shop.worker(pool):
+        result = shop.send("exit", headers={"corndogs": {"max_attempts": 2}})
+        assert shop.task(result, "dead").attempt == 2
+        assert isinstance(result.result, WorkerLostError)
+
+
 def test_exception_in_throws_is_stored_and_completes_the_task(shop):
     result = shop.send("expected")
     shop.task(result, "completed")
