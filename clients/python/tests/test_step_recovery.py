@@ -172,3 +172,20 @@ def test_an_uncaught_error_of_one_branch_is_not_saved_by_its_sibling(app):
         with pytest.raises(ValueError, match="refused"):
             work.submit()
         assert not app.steps(tasks[0])
+
+
+@dataclass
+class Vote:
+    weight: int = 1
+
+
+def test_constant_defaults_do_not_exhaust_the_names(app):
+    totals = []
+
+    @app.task
+    def count() -> None:
+        totals.append(sum(current_job().wait(f"vote-{n}", Vote).weight for n in range(600)))
+
+    with app.in_place(signals={f"vote-{n}": {} for n in range(600)}):
+        count.submit()
+    assert totals == [600]

@@ -220,6 +220,12 @@ class Waits:
                 codec = step_values.codec(event.kind)
             if (completed := step_values.with_defaults(codec, step.value)) is None:
                 return value
+            # Constant defaults must not exhaust the limits of a task with many or large values.
+            saved = list(journal.values.values())
+            is_costly = len(saved) > names.MAX_NAMES // 10
+            is_costly = is_costly or sum(len(each.value) for each in saved) > step_values.MAX_VALUE_BYTES
+            if is_costly and completed == step_values.with_defaults(codec, step.value):
+                return value
             await self._mark(marker, completed)
         journal.names.ask(marker)
         return self._decode(event, step_values.written_by(self._uuid, journal.values[marker], "worker"))
