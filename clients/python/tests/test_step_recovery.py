@@ -176,16 +176,19 @@ def test_an_uncaught_error_of_one_branch_is_not_saved_by_its_sibling(app):
 
 @dataclass
 class Vote:
+    comment: str
     weight: int = 1
 
 
-def test_constant_defaults_do_not_exhaust_the_names(app):
-    totals = []
+def test_constant_defaults_do_not_exhaust_the_size_limit(app):
+    names = [f"vote-{n}" for n in range(12)]
 
-    @app.task
-    def count() -> None:
-        totals.append(sum(current_job().wait(f"vote-{n}", Vote).weight for n in range(600)))
+    @app.task(keep_result=True)
+    def count() -> int:
+        return sum(current_job().wait(name, Vote).weight for name in names)
 
-    with app.in_place(signals={f"vote-{n}": {} for n in range(600)}):
-        count.submit()
-    assert totals == [600]
+    task = count.submit()
+    for name in names:
+        app.signal(task, name, {"comment": "x" * 200_000})
+    with app.working():
+        assert app.result(task) == 12
