@@ -177,7 +177,7 @@ def test_an_uncaught_error_of_one_branch_is_not_saved_by_its_sibling(app):
 @dataclass
 class Vote:
     comment: str
-    weight: int = 1
+    weight: int = field(default_factory=lambda: 1)
 
 
 def test_constant_defaults_do_not_exhaust_the_size_limit(app):
