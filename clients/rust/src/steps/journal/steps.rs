@@ -124,7 +124,7 @@ impl Journal {
         let result = work.instrument(tracing::info_span!("step", name)).await;
         let is_watcher = |step| self.state().watchers.contains(&step);
         if self.cancelled.is_cancelled() && (is_watcher(None) || is_watcher(Some(name.into())))
-            || self.halt() == Some(Halt::Lost) && result.is_err()
+            || matches!(self.halt(), Some(Halt::Lost | Halt::Released)) && result.is_err()
         {
             return Err(self.stop(Halt::Lost));
         }
