@@ -21,7 +21,7 @@ use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{bulk, completions, inspect, lifecycle, steps, submit, submit_each};
 use super::workflows::{cancel_run, get_run, list_runs, parts};
-use crate::access::{AccessDenied, Role, RoleScope};
+use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
 use crate::proto::v1alpha1::*;
 
@@ -272,7 +272,7 @@ calls! {
 
     "corndogs.v1alpha1.RecordService" {
         WriteRecords: run_write(records::write),
-            WriteRecordsRequest: |r, needs| needs.require(&[Role::Submit, Role::Work], RoleScope::Queue(&r.namespace));
+            WriteRecordsRequest: |r, needs| needs.require(CANCEL, RoleScope::Queue(&r.namespace));
         ReadRecords: run_long_poll(records::read),
             ReadRecordsRequest: |r, needs| needs.require(ANY_ROLE, RoleScope::Queue(&r.namespace));
     }

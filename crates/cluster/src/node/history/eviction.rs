@@ -69,9 +69,8 @@ impl Evictor {
         let now_ns = node.clock.now().steady_ns;
         let mut until_ns = now_ns.saturating_add(self.lifetime_ns - as_ns(MIN_AGE));
         if self.kind == ExpiringKind::Record {
-            // Lifetimes differ, so each scan starts again. It skips short-lived rows, such as unread broadcasts.
-            let soon_ns = now_ns.saturating_add(as_ns(MIN_AGE));
-            self.after = Some(records::expiry_position(soon_ns));
+            // Lifetimes differ, so each scan starts again.
+            self.after = Some(records::expiry_position(0));
             until_ns = records::expiry_position(until_ns).expires_ns;
         }
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);

@@ -210,8 +210,8 @@ pub(crate) struct EndedHolder {
     uuid: Uuid,
     follower: Uuid,
     is_over: bool,
-    /// Whether the holder's worker reported a failure, or its lease timed out. A holder that handles cancellation is
-    /// retried instead of superseded, which would skip its compensation.
+    /// Whether the holder's worker reported a failure, or its lease timed out. A holder that handles cancellation or has
+    /// unread messages is retried instead of superseded, which would skip its compensation or drop them.
     has_failed: bool,
 }
 
@@ -221,11 +221,14 @@ pub(crate) fn ended_holder(change: &Change) -> Option<EndedHolder> {
     let before = before?;
     let follower = before.extras.follower?;
     let is_failure = matches!(change, Change::Fail { .. } | Change::TimeOut { .. });
+    let mut state = before.extras.step_state.iter();
+    let is_replaceable =
+        !before.extras.cancellation.is_handled && state.all(|state| state.inbox.topics.is_empty());
     let holder = EndedHolder {
         uuid: before.uuid,
         follower,
         is_over: after.is_none_or(|after| after.is_dead()),
-        has_failed: is_failure && before.is_in_flight() && !before.extras.cancellation.is_handled,
+        has_failed: is_failure && before.is_in_flight() && is_replaceable,
     };
     (holder.is_over || holder.has_failed).then_some(holder)
 }

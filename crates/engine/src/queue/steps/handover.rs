@@ -8,7 +8,7 @@ use prost::Message as _;
 
 use super::editor::StepEditor;
 use super::{inbox, rows};
-use crate::proto::durable::{ReadSignals, Submit};
+use crate::proto::durable::{ReadSignals, Submit, UniqueMode};
 use crate::store::rows::{Inbox, StepSource, StepValue, Task, TaskCondition};
 use crate::store::{Change, StoreError, View};
 
@@ -64,6 +64,8 @@ pub(crate) fn resubmission(view: &impl View, ending: &Task) -> Result<Option<Sub
     Ok(Some(Submit {
         uuid: Bytes::copy_from_slice(&uuid.to_be_bytes()),
         client_uuid: true,
+        // A newer task with the unique key keeps its payload.
+        unique_mode: UniqueMode::Keep.into(),
         ..submit
     }))
 }

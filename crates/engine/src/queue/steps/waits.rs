@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::children::has_only_parent;
 use super::editor::{EditError, StepEditor};
 use super::inbox;
 use crate::now::Now;
@@ -172,11 +173,19 @@ impl<'a> Condition<'a> {
         let has_live_child = |open: &OpenWait| {
             open.child.is_some_and(|child| child.is_owned) && !open.details.is_child_canceled
         };
-        let children: Vec<_> = raising
-            .iter()
-            .filter_map(|(_, open)| open.clone())
-            .filter(has_live_child)
-            .collect();
+        let mut children = Vec::new();
+        let opened = raising.iter().filter_map(|(_, open)| open.clone());
+        for open in opened.filter(has_live_child) {
+            // A dead child that another parent shares is neither canceled nor requeued, so it would never end.
+            if let Some(child) = open.child
+                && let Some(child) = editor.view.live(child.uuid)?
+                && child.is_dead()
+                && !has_only_parent(editor.view, &child, editor.task.seq)?
+            {
+                continue;
+            }
+            children.push(open);
+        }
         if children.is_empty() {
             raising
                 .iter()

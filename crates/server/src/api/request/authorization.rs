@@ -25,7 +25,7 @@ pub const READ: &[Role] = &[Role::Read];
 pub const SUBMIT: &[Role] = &[Role::Submit];
 /// Required to claim and finish tasks.
 pub const WORK: &[Role] = &[Role::Work];
-/// Required to open a worker stream and to cancel tasks.
+/// Required to open a worker stream, to cancel tasks and to write records.
 pub const CANCEL: &[Role] = &[Role::Submit, Role::Work];
 /// Required for bulk operations, and to change queues and schedules.
 pub const OPERATE: &[Role] = &[Role::Operate];

@@ -228,7 +228,7 @@ fn ending_lease(command: &Command) -> Option<Uuid> {
         Kind::Complete(complete) => complete.target.as_ref(),
         Kind::Fail(fail) => fail.target.as_ref(),
         Kind::Release(release) => release.target.as_ref(),
-        Kind::Suspend(suspend) => suspend.target.as_ref(),
+        Kind::Suspend(suspend) if !suspend.keeps_lease => suspend.target.as_ref(),
         Kind::Cancel(cancel) => cancel.target.as_ref(),
         Kind::Update(update) => update.target.as_ref(),
         _ => None,
