@@ -20,6 +20,7 @@ _NOTES = {
         ["WORK", "OPERATE"],
         "A time more than {skew} ahead ends leases early, and requires {OPERATE}.",
     ),
+    "SignalTask": (["SUBMIT", "OPERATE"], "`ends_wait` requires {OPERATE} instead."),
     "UpdateTasks": (["OPERATE", "WORK"], "If the filter selects exactly one uuid, {WORK} is sufficient."),
 }
 # Calls whose checks are next to their handlers.
