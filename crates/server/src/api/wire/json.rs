@@ -81,7 +81,7 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
             TimeFieldKind::Time
         }
         "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retention" | "retryafter"
-        | "steplengths" => TimeFieldKind::Seconds,
+        | "steplengths" | "ttl" => TimeFieldKind::Seconds,
         "waitms" | "agems" => TimeFieldKind::Milliseconds,
         name if name.ends_with("timeout") => TimeFieldKind::Seconds,
         _ => return None,
@@ -142,10 +142,12 @@ mod tests {
     use super::*;
 
     /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 22] = [
+    const NON_TIME_FIELDS: [&str; 24] = [
+        "after_revision",
         "amount",
         "attempt",
         "before",
+        "count",
         "credit",
         "default_max_attempts",
         "done",
