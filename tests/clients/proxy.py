@@ -18,7 +18,7 @@ class Proxy:
         self.deaf = False
         """Drops what the server sends."""
         self.is_used = False
-        """Whether the server's bytes have reached a client since the last cut."""
+        """Whether the server's bytes were forwarded to a client since the last cut."""
         self.links = 0
         """How many connections there were."""
         self._open = set()
@@ -56,8 +56,10 @@ class Proxy:
                 time.sleep(self.delay_s)
                 if link in self._silent or (is_answer and self.deaf):
                     continue
+                # Before the send, because a test may check the flag as soon as its client has the response.
+                if is_answer:
+                    self.is_used = True
                 target.sendall(data)
-                self.is_used |= is_answer
         # Whoever is behind a silent link learns nothing of the other side's end.
         if link not in self._silent:
             with contextlib.suppress(OSError):
