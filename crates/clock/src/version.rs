@@ -102,6 +102,12 @@ gates! {
     6 STEP_RECOVERY "Steps have retry policies and saved failures, handlers can handle cancellation, and tasks have inboxes."
     6 RESUMED_COSTS "A resumed task reserves its costs again, and reported usage replaces them."
     6 HELD_ORDERING_KEYS "A task holds its ordering key while it waits for its next claim."
+    6 TASK_STATUSES "Bulk operations can select tasks by status and by unique key."
+    6 FINISHED_KEYS "Finished tasks can be found by their unique keys."
+    6 KEPT_PAYLOADS "The archive can keep payloads and step values."
+    6 FUNCTION_STATISTICS "The statistics count attempts by function."
+    6 SCHEDULE_OUTCOMES "Schedules record the outcomes of their tasks, and can have intervals."
+    6 STANDING_CLAIMS "The leader can append waiting claims to an entry."
 }
 
 /// Enables the test version in debug builds.
