@@ -737,7 +737,7 @@ class FailTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details", "status", "has_custom_state", "run_time_us", "is_payload_kept")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
@@ -749,6 +749,10 @@ class GetTaskResponse(_message.Message):
     RESULT_MISSING_FIELD_NUMBER: _ClassVar[int]
     IS_SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     ERROR_DETAILS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    HAS_CUSTOM_STATE_FIELD_NUMBER: _ClassVar[int]
+    RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
+    IS_PAYLOAD_KEPT_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
@@ -760,31 +764,45 @@ class GetTaskResponse(_message.Message):
     result_missing: str
     is_suspended: bool
     error_details: ErrorDetails
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ...) -> None: ...
+    status: str
+    has_custom_state: bool
+    run_time_us: int
+    is_payload_kept: bool
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., is_payload_kept: bool = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
-    __slots__ = ("tasks", "next_page_token")
+    __slots__ = ("tasks", "next_page_token", "notes", "capabilities")
     TASKS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    NOTES_FIELD_NUMBER: _ClassVar[int]
+    CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[ListedTask]
     next_page_token: str
-    def __init__(self, tasks: _Optional[_Iterable[_Union[ListedTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    notes: _containers.RepeatedScalarFieldContainer[str]
+    capabilities: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tasks: _Optional[_Iterable[_Union[ListedTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListedTask(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "is_suspended", "claim_time")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "is_suspended", "claim_time", "status", "has_custom_state", "run_time_us")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
     IS_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
     IS_SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     CLAIM_TIME_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    HAS_CUSTOM_STATE_FIELD_NUMBER: _ClassVar[int]
+    RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
     is_in_flight: bool
     is_suspended: bool
     claim_time: int
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., is_suspended: bool = ..., claim_time: _Optional[int] = ...) -> None: ...
+    status: str
+    has_custom_state: bool
+    run_time_us: int
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., is_suspended: bool = ..., claim_time: _Optional[int] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ...) -> None: ...
 
 class WorkRequest(_message.Message):
     __slots__ = ("hello", "credit", "acts", "drain")

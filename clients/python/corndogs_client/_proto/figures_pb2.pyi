@@ -38,7 +38,7 @@ class GetQueueFiguresResponse(_message.Message):
     def __init__(self, lines: _Optional[_Iterable[_Union[LineFigures, _Mapping]]] = ..., has_more: bool = ..., window_start: _Optional[int] = ..., window_end: _Optional[int] = ..., is_complete: bool = ...) -> None: ...
 
 class LineFigures(_message.Message):
-    __slots__ = ("queue", "state", "live", "waiting", "in_flight", "delayed", "oldest_submit_time", "oldest_age_ms", "is_oldest_exact", "events", "waited", "worked", "flows", "suspended")
+    __slots__ = ("queue", "state", "live", "waiting", "in_flight", "delayed", "oldest_submit_time", "oldest_age_ms", "is_oldest_exact", "events", "waited", "worked", "flows", "suspended", "is_custom_state")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LIVE_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +53,7 @@ class LineFigures(_message.Message):
     WORKED_FIELD_NUMBER: _ClassVar[int]
     FLOWS_FIELD_NUMBER: _ClassVar[int]
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    IS_CUSTOM_STATE_FIELD_NUMBER: _ClassVar[int]
     queue: str
     state: str
     live: int
@@ -67,7 +68,8 @@ class LineFigures(_message.Message):
     worked: Lengths
     flows: _containers.RepeatedCompositeFieldContainer[Flow]
     suspended: int
-    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., oldest_submit_time: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., is_oldest_exact: bool = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., suspended: _Optional[int] = ...) -> None: ...
+    is_custom_state: bool
+    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., oldest_submit_time: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., is_oldest_exact: bool = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., suspended: _Optional[int] = ..., is_custom_state: bool = ...) -> None: ...
 
 class Flow(_message.Message):
     __slots__ = ("queue", "state", "count")
@@ -172,18 +174,20 @@ class WorkerFigures(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., worker: _Optional[str] = ..., state: _Optional[str] = ..., last_seen: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., timed_out: _Optional[int] = ..., failed: _Optional[int] = ...) -> None: ...
 
 class GetHistoryRequest(_message.Message):
-    __slots__ = ("queue", "current_state", "since", "until", "step_length_s")
+    __slots__ = ("queue", "current_state", "since", "until", "step_length_s", "function")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CURRENT_STATE_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     STEP_LENGTH_S_FIELD_NUMBER: _ClassVar[int]
+    FUNCTION_FIELD_NUMBER: _ClassVar[int]
     queue: str
     current_state: str
     since: int
     until: int
     step_length_s: int
-    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., step_length_s: _Optional[int] = ...) -> None: ...
+    function: str
+    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., step_length_s: _Optional[int] = ..., function: _Optional[str] = ...) -> None: ...
 
 class GetHistoryResponse(_message.Message):
     __slots__ = ("steps", "step_length_s", "is_complete", "marks")
@@ -198,18 +202,20 @@ class GetHistoryResponse(_message.Message):
     def __init__(self, steps: _Optional[_Iterable[_Union[HistoryStep, _Mapping]]] = ..., step_length_s: _Optional[int] = ..., is_complete: bool = ..., marks: _Optional[_Iterable[_Union[_incidents_pb2.Mark, _Mapping]]] = ...) -> None: ...
 
 class HistoryStep(_message.Message):
-    __slots__ = ("start", "events", "unfinished", "waited_p50_us", "worked_p50_us")
+    __slots__ = ("start", "events", "unfinished", "waited_p50_us", "worked_p50_us", "worked_p99_us")
     START_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     UNFINISHED_FIELD_NUMBER: _ClassVar[int]
     WAITED_P50_US_FIELD_NUMBER: _ClassVar[int]
     WORKED_P50_US_FIELD_NUMBER: _ClassVar[int]
+    WORKED_P99_US_FIELD_NUMBER: _ClassVar[int]
     start: int
     events: EventCounts
     unfinished: int
     waited_p50_us: int
     worked_p50_us: int
-    def __init__(self, start: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., unfinished: _Optional[int] = ..., waited_p50_us: _Optional[int] = ..., worked_p50_us: _Optional[int] = ...) -> None: ...
+    worked_p99_us: int
+    def __init__(self, start: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., unfinished: _Optional[int] = ..., waited_p50_us: _Optional[int] = ..., worked_p50_us: _Optional[int] = ..., worked_p99_us: _Optional[int] = ...) -> None: ...
 
 class GetOverviewRequest(_message.Message):
     __slots__ = ("search", "max_queues", "by_name", "after_queue", "queue", "with_incidents")
@@ -228,7 +234,14 @@ class GetOverviewRequest(_message.Message):
     def __init__(self, search: _Optional[str] = ..., max_queues: _Optional[int] = ..., by_name: bool = ..., after_queue: _Optional[str] = ..., queue: _Optional[str] = ..., with_incidents: bool = ...) -> None: ...
 
 class GetOverviewResponse(_message.Message):
-    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive", "suspended", "blocked")
+    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive", "suspended", "blocked", "statuses")
+    class StatusesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     QUEUE_COUNT_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -244,6 +257,7 @@ class GetOverviewResponse(_message.Message):
     ARCHIVE_FIELD_NUMBER: _ClassVar[int]
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    STATUSES_FIELD_NUMBER: _ClassVar[int]
     queue_count: int
     waiting: int
     in_flight: int
@@ -259,7 +273,8 @@ class GetOverviewResponse(_message.Message):
     archive: ArchiveStatus
     suspended: int
     blocked: int
-    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ...) -> None: ...
+    statuses: _containers.ScalarMap[str, int]
+    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., statuses: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ArchiveStatus(_message.Message):
     __slots__ = ("tasks", "bytes", "max_bytes", "reach_s", "is_trimmed")
@@ -276,7 +291,14 @@ class ArchiveStatus(_message.Message):
     def __init__(self, tasks: _Optional[int] = ..., bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reach_s: _Optional[int] = ..., is_trimmed: bool = ...) -> None: ...
 
 class QueueOverview(_message.Message):
-    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older")
+    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states")
+    class StatusesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
@@ -296,6 +318,8 @@ class QueueOverview(_message.Message):
     TREND_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     MAY_BE_OLDER_FIELD_NUMBER: _ClassVar[int]
+    STATUSES_FIELD_NUMBER: _ClassVar[int]
+    HAS_CUSTOM_STATES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     waiting: int
     in_flight: int
@@ -315,7 +339,9 @@ class QueueOverview(_message.Message):
     trend: BacklogTrend
     workers: int
     may_be_older: bool
-    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ...) -> None: ...
+    statuses: _containers.ScalarMap[str, int]
+    has_custom_states: bool
+    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ...) -> None: ...
 
 class BacklogTrend(_message.Message):
     __slots__ = ("direction", "added_per_minute", "finished_per_minute", "since", "done_at", "text")
@@ -332,3 +358,47 @@ class BacklogTrend(_message.Message):
     done_at: int
     text: str
     def __init__(self, direction: _Optional[str] = ..., added_per_minute: _Optional[int] = ..., finished_per_minute: _Optional[int] = ..., since: _Optional[int] = ..., done_at: _Optional[int] = ..., text: _Optional[str] = ...) -> None: ...
+
+class GetFunctionsRequest(_message.Message):
+    __slots__ = ("queue", "since", "until", "search", "max_functions")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    SEARCH_FIELD_NUMBER: _ClassVar[int]
+    MAX_FUNCTIONS_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    since: int
+    until: int
+    search: str
+    max_functions: int
+    def __init__(self, queue: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., search: _Optional[str] = ..., max_functions: _Optional[int] = ...) -> None: ...
+
+class GetFunctionsResponse(_message.Message):
+    __slots__ = ("functions", "has_more", "window_start", "window_end", "is_complete")
+    FUNCTIONS_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_START_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_END_FIELD_NUMBER: _ClassVar[int]
+    IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    functions: _containers.RepeatedCompositeFieldContainer[FunctionStats]
+    has_more: bool
+    window_start: int
+    window_end: int
+    is_complete: bool
+    def __init__(self, functions: _Optional[_Iterable[_Union[FunctionStats, _Mapping]]] = ..., has_more: bool = ..., window_start: _Optional[int] = ..., window_end: _Optional[int] = ..., is_complete: bool = ...) -> None: ...
+
+class FunctionStats(_message.Message):
+    __slots__ = ("queue", "function", "events", "run_time", "earlier_p50_us", "recent_p50_us")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    FUNCTION_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
+    RUN_TIME_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_P50_US_FIELD_NUMBER: _ClassVar[int]
+    RECENT_P50_US_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    function: str
+    events: EventCounts
+    run_time: Lengths
+    earlier_p50_us: int
+    recent_p50_us: int
+    def __init__(self, queue: _Optional[str] = ..., function: _Optional[str] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., run_time: _Optional[_Union[Lengths, _Mapping]] = ..., earlier_p50_us: _Optional[int] = ..., recent_p50_us: _Optional[int] = ...) -> None: ...

@@ -7,14 +7,20 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class GetTaskRequest(_message.Message):
-    __slots__ = ("uuid", "explain", "wait_ms")
+    __slots__ = ("uuid", "explain", "wait_ms", "unique_key", "queue", "with_kept_payload")
     UUID_FIELD_NUMBER: _ClassVar[int]
     EXPLAIN_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    WITH_KEPT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     explain: bool
     wait_ms: int
-    def __init__(self, uuid: _Optional[str] = ..., explain: bool = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    unique_key: str
+    queue: str
+    with_kept_payload: bool
+    def __init__(self, uuid: _Optional[str] = ..., explain: bool = ..., wait_ms: _Optional[int] = ..., unique_key: _Optional[str] = ..., queue: _Optional[str] = ..., with_kept_payload: bool = ...) -> None: ...
 
 class Waiting(_message.Message):
     __slots__ = ("delayed_until", "limits", "ahead", "ahead_by_priority", "claims_in_last_hour", "behind_uuid", "parts_left", "unfinished_parts", "blocked_by", "awaited")
@@ -207,7 +213,7 @@ class Transition(_message.Message):
     def __init__(self, time: _Optional[int] = ..., kind: _Optional[str] = ..., from_state: _Optional[str] = ..., to_state: _Optional[str] = ..., worker: _Optional[str] = ..., attempt: _Optional[int] = ..., error: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
 
 class TaskFilter(_message.Message):
-    __slots__ = ("queue", "current_state", "worker", "metadata", "submitted_from", "submitted_before", "updated_from", "updated_before", "is_in_flight", "is_delayed", "is_archived", "or_archived", "uuids", "attempt", "last_error", "run")
+    __slots__ = ("queue", "current_state", "worker", "metadata", "submitted_from", "submitted_before", "updated_from", "updated_before", "is_in_flight", "is_delayed", "is_archived", "or_archived", "uuids", "attempt", "last_error", "run", "statuses", "unique_key")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -231,6 +237,8 @@ class TaskFilter(_message.Message):
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
+    STATUSES_FIELD_NUMBER: _ClassVar[int]
+    UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
     queue: str
     current_state: str
     worker: str
@@ -247,10 +255,12 @@ class TaskFilter(_message.Message):
     attempt: int
     last_error: str
     run: str
-    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ...) -> None: ...
+    statuses: _containers.RepeatedScalarFieldContainer[str]
+    unique_key: str
+    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ..., statuses: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status")
+    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status", "order", "uuid_suffix")
     FILTER_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -264,6 +274,8 @@ class ListTasksRequest(_message.Message):
     ERROR_PART_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_PART_FIELD_NUMBER: _ClassVar[int]
     STATUS_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    UUID_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     filter: TaskFilter
     page_size: int
     page_token: str
@@ -277,7 +289,9 @@ class ListTasksRequest(_message.Message):
     error_part: str
     payload_part: str
     status: str
-    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ...) -> None: ...
+    order: str
+    uuid_suffix: str
+    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ..., order: _Optional[str] = ..., uuid_suffix: _Optional[str] = ...) -> None: ...
 
 class ListDeadCausesRequest(_message.Message):
     __slots__ = ("queue", "page_token", "max_causes")
@@ -406,3 +420,11 @@ class UpdateTasksResponse(_message.Message):
     changed: int
     next_page_token: str
     def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class RerunTaskRequest(_message.Message):
+    __slots__ = ("uuid", "payload")
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    uuid: str
+    payload: bytes
+    def __init__(self, uuid: _Optional[str] = ..., payload: _Optional[bytes] = ...) -> None: ...

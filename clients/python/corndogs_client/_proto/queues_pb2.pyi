@@ -26,7 +26,7 @@ class RateLimit(_message.Message):
     def __init__(self, amount: _Optional[int] = ..., per: _Optional[int] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +54,7 @@ class QueueSettings(_message.Message):
     PAUSE_REASON_FIELD_NUMBER: _ClassVar[int]
     MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -74,10 +75,11 @@ class QueueSettings(_message.Message):
     pause_reason: str
     max_waiting_per_group: int
     rate_limit: RateLimit
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ...) -> None: ...
+    payload_retention: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -105,6 +107,7 @@ class SetQueueRequest(_message.Message):
     PAUSE_REASON_FIELD_NUMBER: _ClassVar[int]
     MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -125,7 +128,8 @@ class SetQueueRequest(_message.Message):
     pause_reason: str
     max_waiting_per_group: int
     rate_limit: RateLimit
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ...) -> None: ...
+    payload_retention: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("settings",)
@@ -146,7 +150,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., max_groups: _Optional[int] = ..., after_group: _Optional[str] = ..., largest_first: bool = ...) -> None: ...
 
 class GetQueueResponse(_message.Message):
-    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit")
+    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     FIGURES_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -154,6 +158,7 @@ class GetQueueResponse(_message.Message):
     RETENTION_FIELD_NUMBER: _ClassVar[int]
     TRIMMED_RETENTION_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     figures: QueueFigures
     groups: _containers.RepeatedCompositeFieldContainer[GroupFigures]
@@ -161,7 +166,8 @@ class GetQueueResponse(_message.Message):
     retention: int
     trimmed_retention: int
     accepts_rate_limit: bool
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ...) -> None: ...
+    payload_retention: int
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ...) -> None: ...
 
 class GroupFigures(_message.Message):
     __slots__ = ("group", "waiting", "in_flight", "delayed")
@@ -176,20 +182,29 @@ class GroupFigures(_message.Message):
     def __init__(self, group: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
 
 class QueueFigures(_message.Message):
-    __slots__ = ("waiting", "in_flight", "delayed", "claims_used", "paused_since", "regrouping")
+    __slots__ = ("waiting", "in_flight", "delayed", "claims_used", "paused_since", "regrouping", "statuses")
+    class StatusesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
     DELAYED_FIELD_NUMBER: _ClassVar[int]
     CLAIMS_USED_FIELD_NUMBER: _ClassVar[int]
     PAUSED_SINCE_FIELD_NUMBER: _ClassVar[int]
     REGROUPING_FIELD_NUMBER: _ClassVar[int]
+    STATUSES_FIELD_NUMBER: _ClassVar[int]
     waiting: int
     in_flight: int
     delayed: int
     claims_used: int
     paused_since: int
     regrouping: bool
-    def __init__(self, waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., claims_used: _Optional[int] = ..., paused_since: _Optional[int] = ..., regrouping: bool = ...) -> None: ...
+    statuses: _containers.ScalarMap[str, int]
+    def __init__(self, waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., claims_used: _Optional[int] = ..., paused_since: _Optional[int] = ..., regrouping: bool = ..., statuses: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ListQueueSettingsRequest(_message.Message):
     __slots__ = ("after_queue", "limit")

@@ -39,7 +39,7 @@ class PutScheduleResponse(_message.Message):
     def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason")
+    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +54,9 @@ class Schedule(_message.Message):
     NEXT_TICKS_FIELD_NUMBER: _ClassVar[int]
     LAST_SKIPPED_FIELD_NUMBER: _ClassVar[int]
     SKIP_REASON_FIELD_NUMBER: _ClassVar[int]
+    RECENT_FIELD_NUMBER: _ClassVar[int]
+    LAST_SUCCESS_FIELD_NUMBER: _ClassVar[int]
+    CONSECUTIVE_FAILURES_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
@@ -68,7 +71,10 @@ class Schedule(_message.Message):
     next_ticks: _containers.RepeatedScalarFieldContainer[int]
     last_skipped: int
     skip_reason: str
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ...) -> None: ...
+    recent: _containers.RepeatedCompositeFieldContainer[ScheduleOutcome]
+    last_success: int
+    consecutive_failures: int
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ...) -> None: ...
 
 class GetScheduleRequest(_message.Message):
     __slots__ = ("name", "ticks")
@@ -123,3 +129,19 @@ class RunScheduleResponse(_message.Message):
     TASK_FIELD_NUMBER: _ClassVar[int]
     task: _corndogs_pb2.Task
     def __init__(self, task: _Optional[_Union[_corndogs_pb2.Task, _Mapping]] = ...) -> None: ...
+
+class ScheduleOutcome(_message.Message):
+    __slots__ = ("time", "is_manual", "task_uuid", "status", "run_time_us", "last_error")
+    TIME_FIELD_NUMBER: _ClassVar[int]
+    IS_MANUAL_FIELD_NUMBER: _ClassVar[int]
+    TASK_UUID_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
+    LAST_ERROR_FIELD_NUMBER: _ClassVar[int]
+    time: int
+    is_manual: bool
+    task_uuid: str
+    status: str
+    run_time_us: int
+    last_error: str
+    def __init__(self, time: _Optional[int] = ..., is_manual: bool = ..., task_uuid: _Optional[str] = ..., status: _Optional[str] = ..., run_time_us: _Optional[int] = ..., last_error: _Optional[str] = ...) -> None: ...
