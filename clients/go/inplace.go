@@ -64,7 +64,12 @@ func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
 	case wire.Submits:
 		call.Answer.(*wire.TasksResponse).Tasks, err = p.submit(ctx, request.Tasks...)
 	case wire.Get:
-		found := p.find(request.UUID).TaskDetails
+		found := withStatus(p.find(request.UUID).TaskDetails)
+		if request.UniqueKey != "" {
+			if all := p.list(wire.Filter{Queue: request.Queue, UniqueKey: request.UniqueKey}); len(all) > 0 {
+				found = all[len(all)-1]
+			}
+		}
 		if request.WaitMs > 0 && found.Task != nil && !found.IsArchived && found.Task.CurrentState != StateDead {
 			return errors.New("waiting for an unfinished task would block forever with an in-place client")
 		}
@@ -76,7 +81,15 @@ func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
 	case wire.GetStep:
 		*call.Answer.(*wire.FoundStep) = p.step(request)
 	case wire.List:
-		call.Answer.(*wire.ListResponse).Tasks = p.list(request.Filter)
+		tasks := p.list(request.Filter)
+		if request.Order == string(ByDueTime) {
+			tasks = slices.DeleteFunc(tasks, func(each wire.TaskDetails) bool { return each.Status != StatusScheduled })
+			slices.SortStableFunc(tasks, func(a, b wire.TaskDetails) int { return cmp.Compare(a.Task.NotBefore, b.Task.NotBefore) })
+		}
+		if request.NewestFirst {
+			slices.Reverse(tasks)
+		}
+		call.Answer.(*wire.ListResponse).Tasks = tasks
 	default:
 		return wire.Errorf(wire.Unimplemented, "this call requires a server, which an in-place client does not have; start one with corndogstest.Server")
 	}
@@ -168,14 +181,32 @@ func (p *inPlace) list(filter wire.Filter) (listed []wire.TaskDetails) {
 	defer p.mu.Unlock()
 	for _, known := range p.all {
 		task := known.Task
-		pairs := [][2]string{{filter.Queue, task.Queue}, {filter.CurrentState, task.CurrentState}, {filter.Run, task.Run}, {cmp.Or(filter.UUIDs...), task.UUID}}
+		pairs := [][2]string{{filter.Queue, task.Queue}, {filter.CurrentState, task.CurrentState}, {filter.Run, task.Run}, {cmp.Or(filter.UUIDs...), task.UUID}, {filter.UniqueKey, task.UniqueKey}}
 		for key, value := range filter.Metadata {
 			pairs = append(pairs, [2]string{value, task.Metadata[key]})
 		}
 		differs := slices.ContainsFunc(pairs, func(pair [2]string) bool { return pair[0] != "" && pair[0] != pair[1] })
-		if !differs && (filter.OrArchived || !known.IsArchived) {
-			listed = append(listed, known.TaskDetails)
+		found, isSelected := withStatus(known.TaskDetails), filter.OrArchived || filter.UniqueKey != "" || !known.IsArchived
+		if len(filter.Statuses) > 0 {
+			isSelected = slices.Contains(filter.Statuses, found.Status)
+		}
+		if !differs && isSelected {
+			listed = append(listed, found)
 		}
 	}
 	return listed
+}
+
+func withStatus(found wire.TaskDetails) wire.TaskDetails {
+	switch task := cmp.Or(found.Task, &wire.Task{}); {
+	case task.CurrentState == StateWorking:
+		found.Status = StatusRunning
+	case task.CurrentState != StateWaiting:
+		found.Status = task.CurrentState
+	case task.NotBefore.Time().After(time.Now()):
+		found.Status = StatusScheduled
+	default:
+		found.Status = StatusWaiting
+	}
+	return found
 }

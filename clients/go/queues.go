@@ -2,7 +2,6 @@ package corndogs
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"time"
 
@@ -83,6 +82,12 @@ func Retention(span time.Duration) QueueSetting {
 	return QueueSetting{fields{"retention": wire.Seconds(span)}}
 }
 
+// PayloadRetention sets how long finished tasks keep their payloads and step values. With a negative duration, they
+// keep none, whatever the server's default.
+func PayloadRetention(span time.Duration) QueueSetting {
+	return QueueSetting{fields{"payloadRetention": wire.Seconds(span)}}
+}
+
 // DefaultMaxAttempts applies to tasks without [MaxAttempts].
 func DefaultMaxAttempts(attempts int) QueueSetting {
 	return QueueSetting{fields{"defaultMaxAttempts": wire.Int(attempts)}}
@@ -100,11 +105,7 @@ func (c *Client) SetQueue(ctx context.Context, queue string, settings ...QueueSe
 	for _, setting := range settings {
 		maps.Copy(request, setting.fields)
 	}
-	err := c.change(ctx, "SetQueue", request, &struct{}{})
-	if Reason(err) == wire.UnknownField {
-		return errorf(errors.ErrUnsupported, "the server is too old for one of these settings: %w", err)
-	}
-	return err
+	return c.change(ctx, "SetQueue", request, &struct{}{})
 }
 
 // PauseQueue prevents the tasks of a queue from being claimed for the given duration, or until [Client.ResumeQueue] if
@@ -122,6 +123,8 @@ func (c *Client) ResumeQueue(ctx context.Context, queue string) error {
 type QueueInfo struct {
 	// Waiting includes Delayed, but not dead tasks or joins that wait for their parts.
 	Waiting, Delayed, InFlight int64
+	// Statuses counts the live tasks by status. It is empty if the server is too old.
+	Statuses map[string]int64
 
 	Paused      bool
 	PausedUntil time.Time
@@ -139,17 +142,22 @@ type QueueInfo struct {
 	DefaultBackoff     Backoff
 	RateLimit          int
 	RateLimitPer       time.Duration
+	PayloadRetention   time.Duration
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
 func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) {
 	var answer struct {
-		Figures  struct{ Waiting, Delayed, InFlight wire.Int }
+		Figures struct {
+			Waiting, Delayed, InFlight wire.Int
+			Statuses                   map[string]wire.Int
+		}
 		Settings struct {
 			Paused, Fair, DeadStopsOrder                                   bool
 			PauseReason, GroupBy                                           string
 			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup    wire.Int
 			PausedUntil, Retention, DefaultMaxAttempts, MaxWaitingPerGroup wire.Int
+			PayloadRetention                                               wire.Int
 			Weights                                                        map[string]wire.Int
 			OrderBy                                                        []string
 			DefaultRetryBackoff                                            *wire.Backoff
@@ -167,5 +175,6 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		OrderBy: set.OrderBy, DeadStopsOrder: set.DeadStopsOrder, Retention: set.Retention.Duration(),
 		DefaultMaxAttempts: int(set.DefaultMaxAttempts), DefaultBackoff: backoffOf(set.DefaultRetryBackoff),
 		RateLimit: int(set.RateLimit.Amount), RateLimitPer: set.RateLimit.Per.Duration(),
+		PayloadRetention: set.PayloadRetention.Duration(), Statuses: wire.Convert[int64](now.Statuses),
 	}, err
 }

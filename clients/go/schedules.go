@@ -16,7 +16,7 @@ import (
 type Schedule struct {
 	Name string
 	// Cron has the fields minute, hour, day of month, month and day of week, optionally preceded by the second. It may
-	// also be one of @hourly, @daily, @weekly, @monthly and @yearly.
+	// also be one of @hourly, @daily, @weekly, @monthly and @yearly, or an interval such as "@every 90m".
 	Cron string
 	// TimeZone is a name such as "Europe/Berlin". The default is UTC.
 	TimeZone string
@@ -46,6 +46,23 @@ type ScheduleInfo struct {
 	Submitted, Skipped int64
 	// Owner is the application that declared the schedule with [Client.SyncSchedules], if any.
 	Owner string
+	// LastSuccess is when one of its tasks was last completed. ConsecutiveFailures have become dead or expired since.
+	LastSuccess         time.Time
+	ConsecutiveFailures int64
+	// FailedAttempts also counts from the last success.
+	FailedAttempts int64
+}
+
+// ScheduleOutcome is a task that a schedule submitted.
+type ScheduleOutcome struct {
+	UUID string
+	Time time.Time
+	// IsManual means that it was submitted on request, and not by a tick.
+	IsManual bool
+	// Status is empty if it is no longer known.
+	Status    string
+	RunTime   time.Duration
+	LastError string
 }
 
 // scheduleRequest keeps its task as raw JSON, so that updating a schedule preserves fields that this client doesn't
@@ -61,8 +78,14 @@ type scheduleRequest struct {
 
 type scheduleMessage struct {
 	scheduleRequest
-	NextTick, LastTick, Submitted, Skipped wire.Int
-	LastTaskUUID                           string
+	NextTick, LastTick, Submitted, Skipped           wire.Int
+	LastTaskUUID                                     string
+	LastSuccess, ConsecutiveFailures, FailedAttempts wire.Int
+	Recent                                           []struct {
+		TaskUUID, Status, LastError string
+		Time, RunTimeUs             wire.Int
+		IsManual                    bool
+	}
 }
 
 func (m *scheduleMessage) info() ScheduleInfo {
@@ -77,6 +100,7 @@ func (m *scheduleMessage) info() ScheduleInfo {
 		Queue: task.Queue, Function: task.Metadata[functionKey], Owner: task.Metadata[ownerKey],
 		Next: m.NextTick.Time(), Last: m.LastTick.Time(), LastUUID: m.LastTaskUUID,
 		Submitted: int64(m.Submitted), Skipped: int64(m.Skipped),
+		LastSuccess: m.LastSuccess.Time(), ConsecutiveFailures: int64(m.ConsecutiveFailures), FailedAttempts: int64(m.FailedAttempts),
 	}
 }
 
@@ -127,6 +151,19 @@ func (c *Client) GetSchedule(ctx context.Context, name string) (ScheduleInfo, er
 		return ScheduleInfo{}, orNoSchedule(err, name)
 	}
 	return known.info(), nil
+}
+
+// ScheduleOutcomes returns a schedule's most recent tasks, newest first, or [ErrNotFound].
+func (c *Client) ScheduleOutcomes(ctx context.Context, name string) (recent []ScheduleOutcome, err error) {
+	known, err := c.findSchedule(ctx, name)
+	if err != nil || known == nil {
+		return nil, orNoSchedule(err, name)
+	}
+	for _, task := range known.Recent {
+		runTime := time.Duration(task.RunTimeUs) * time.Microsecond
+		recent = append(recent, ScheduleOutcome{task.TaskUUID, task.Time.Time(), task.IsManual, task.Status, runTime, task.LastError})
+	}
+	return recent, nil
 }
 
 // Schedules returns all schedules, in the order of their names.

@@ -22,12 +22,28 @@ const (
 	StateDead = "dead"
 )
 
+// The statuses of a task.
+const (
+	StatusScheduled = "scheduled"
+	StatusBlocked   = "blocked"
+	StatusWaiting   = "waiting"
+	StatusRunning   = "running"
+	StatusRetrying  = "retrying"
+	StatusSuspended = "suspended"
+	StatusDead      = "dead"
+	StatusCompleted = "completed"
+	StatusCanceled  = "canceled"
+	StatusExpired   = "expired"
+)
+
 // TaskInfo is a snapshot of a task at the time of the server's response. Timestamps that don't apply are zero.
 type TaskInfo struct {
 	UUID     string
 	Queue    string
 	Function string
 	State    string
+	// Status is set only in lookups and lists, unless the server is too old to report it.
+	Status string
 	// Payload holds the encoded arguments.
 	Payload   []byte
 	Metadata  map[string]string
@@ -83,16 +99,51 @@ func infoOf(task *wire.Task) TaskInfo {
 	return info
 }
 
+func foundInfo(found wire.TaskDetails) TaskInfo {
+	info := infoOf(found.Task)
+	info.Status = found.Status
+	return info
+}
+
 // Get returns the current state of a live or archived task, or [ErrNotFound].
 func (c *Client) Get(ctx context.Context, uuid string) (TaskInfo, error) {
+	return c.get(ctx, wire.Get{UUID: uuid})
+}
+
+// GetByKey is like [Client.Get], for the live task that has this [Unique] key, or else the one that finished last.
+func (c *Client) GetByKey(ctx context.Context, queue, key string) (TaskInfo, error) {
+	return c.get(ctx, wire.Get{Queue: queue, UniqueKey: key})
+}
+
+func (c *Client) get(ctx context.Context, request wire.Get) (TaskInfo, error) {
 	var found wire.TaskDetails
-	if err := c.query(ctx, "GetTask", wire.Get{UUID: uuid}, &found); err != nil {
+	switch err := c.query(ctx, "GetTask", request, &found); {
+	case err != nil:
 		return TaskInfo{}, err
+	case found.Task == nil:
+		return TaskInfo{}, noTask(cmp.Or(request.UUID, request.UniqueKey))
+	case found.IsPayloadKept && !request.WithKeptPayload:
+		// An older server would reject this field in the first call.
+		return c.get(ctx, wire.Get{UUID: found.Task.UUID, WithKeptPayload: true})
 	}
-	if found.Task == nil {
-		return TaskInfo{}, noTask(uuid)
+	return foundInfo(found), nil
+}
+
+// Rerun submits a copy of a finished task. If args is nil, the task's own must have been kept; see [PayloadRetention].
+func (c *Client) Rerun(ctx context.Context, uuid string, args any) (_ TaskInfo, err error) {
+	request := fields{"uuid": uuid}
+	if args != nil {
+		if request["payload"], err = encodeAny(args); err != nil {
+			return TaskInfo{}, errorf(ErrArguments, "%w", err)
+		}
 	}
-	return infoOf(found.Task), nil
+	var answer wire.TaskResponse
+	if err = c.change(ctx, "RerunTask", request, &answer); err != nil || answer.Task == nil {
+		return TaskInfo{}, cmp.Or(err, noTask(uuid))
+	}
+	task := infoOf(answer.Task)
+	task.Existing = answer.Existing
+	return task, nil
 }
 
 func noTask(uuid string) error {
@@ -127,11 +178,26 @@ func (c *Client) cancel(ctx context.Context, uuid string, request any) error {
 type Filter struct {
 	Queue, Function, State, Run string
 	Labels                      map[string]string
-	UUID                        string
+	UUID, UniqueKey             string
+	// Statuses selects the tasks that have one of them.
+	Statuses []string
+	// Order and NewestFirst apply only to lists.
+	Order       Order
+	NewestFirst bool
 }
+
+// Order is the order of a list. The default is by uuid; generated uuids follow the submit time.
+type Order string
+
+// ByDueTime lists only scheduled and retrying tasks.
+const (
+	BySubmitTime Order = "submit_time"
+	ByDueTime    Order = "due_time"
+)
 
 func (f Filter) message() wire.Filter {
 	wanted := wire.Filter{Queue: f.Queue, CurrentState: f.State, Run: f.Run, Metadata: map[string]string{}}
+	wanted.Statuses, wanted.UniqueKey = f.Statuses, f.UniqueKey
 	maps.Copy(wanted.Metadata, f.Labels)
 	if f.Function != "" {
 		wanted.Metadata[functionKey] = f.Function
@@ -142,23 +208,23 @@ func (f Filter) message() wire.Filter {
 	return wanted
 }
 
-// Tasks lists live and archived tasks in uuid order, which is oldest first. An error ends the iteration.
+// Tasks lists live and archived tasks, oldest first by default. An error ends the iteration.
 func (c *Client) Tasks(ctx context.Context, filter Filter) iter.Seq2[TaskInfo, error] {
-	wanted := filter.message()
-	wanted.OrArchived = true
-	return c.list(ctx, wanted)
+	return c.list(ctx, filter, len(filter.Statuses) == 0 && filter.Order != ByDueTime)
 }
 
-func (c *Client) list(ctx context.Context, wanted wire.Filter) iter.Seq2[TaskInfo, error] {
+func (c *Client) list(ctx context.Context, filter Filter, orArchived bool) iter.Seq2[TaskInfo, error] {
+	first := wire.List{Filter: filter.message(), WithPayload: true, Order: string(filter.Order), NewestFirst: filter.NewestFirst}
+	first.Filter.OrArchived = orArchived
 	return func(yield func(TaskInfo, error) bool) {
-		for request := (wire.List{Filter: wanted, WithPayload: true}); ; {
+		for request := first; ; {
 			var page wire.ListResponse
 			if err := c.query(ctx, "ListTasks", request, &page); err != nil {
 				yield(TaskInfo{}, err)
 				return
 			}
 			for _, found := range page.Tasks {
-				if found.Task != nil && !yield(infoOf(found.Task), nil) {
+				if found.Task != nil && !yield(foundInfo(found), nil) {
 					return
 				}
 			}
@@ -169,7 +235,7 @@ func (c *Client) list(ctx context.Context, wanted wire.Filter) iter.Seq2[TaskInf
 	}
 }
 
-// Listed is a live task with its decoded arguments.
+// Listed is a task with its decoded arguments.
 type Listed[A any] struct {
 	TaskInfo
 	Args A
@@ -178,7 +244,7 @@ type Listed[A any] struct {
 }
 
 // List is like [Client.Tasks], for the live tasks of this definition, including dead ones and those under its [Aliases].
-// The filter's Queue defaults to the definition's.
+// The filter's Queue defaults to the definition's. Its Statuses and UniqueKey can also select finished tasks.
 func (t *Task[A]) List(ctx context.Context, client *Client, filter Filter) iter.Seq2[Listed[A], error] {
 	return listTyped[A](ctx, client, &t.definition, filter)
 }
@@ -193,7 +259,7 @@ func listTyped[A any](ctx context.Context, client *Client, defined *definition, 
 		filter := filter
 		filter.Queue = cmp.Or(filter.Queue, defined.settings.request.Queue)
 		for _, filter.Function = range defined.names() {
-			for task, err := range client.list(ctx, filter.message()) {
+			for task, err := range client.list(ctx, filter, false) {
 				listed := Listed[A]{TaskInfo: task}
 				if err == nil {
 					listed.Args, listed.ArgsErr = decodeArguments[A](task.Payload)
@@ -220,7 +286,8 @@ func (d *definition) Requeue(ctx context.Context, client *Client, filter Filter)
 }
 
 // Requeue retries the dead tasks that match the filter, and returns their number. They keep their saved steps. The
-// filter must not be empty; to requeue all dead tasks, set its State to [StateDead].
+// filter must not be empty; to requeue all dead tasks, set its State to [StateDead]. Its Statuses can select other
+// tasks, such as retrying ones.
 func (c *Client) Requeue(ctx context.Context, filter Filter) (int, error) {
 	return c.RequeueFromStep(ctx, filter, "")
 }
@@ -228,21 +295,44 @@ func (c *Client) Requeue(ctx context.Context, filter Filter) (int, error) {
 // RequeueFromStep is like [Client.Requeue], and discards the named step and the later ones that may depend on it.
 // Tasks without that step are not changed.
 func (c *Client) RequeueFromStep(ctx context.Context, filter Filter, step string) (count int, err error) {
-	if cmp.Or(filter.Queue, filter.Function, filter.State, filter.Run, filter.UUID) == "" && len(filter.Labels) == 0 {
-		return 0, errorf(ErrInvalid, "the filter is empty; to requeue all dead tasks, set its State to StateDead")
+	wanted, request := filter.message(), fields{}
+	if len(filter.Statuses) == 0 {
+		wanted.CurrentState = cmp.Or(filter.State, StateDead)
 	}
-	filter.State = cmp.Or(filter.State, StateDead)
-	target := fields{"filter": filter.message(), "maxTasks": maxBatch}
-	request := fields{"target": target}
 	if step != "" {
 		request["fromStep"] = step
 	}
+	return c.changeAll(ctx, "RequeueTasks", filter, wanted, request)
+}
+
+// RunNow is like [Client.Requeue], but Statuses defaults to [StatusScheduled]: it ends the delay of the matching tasks.
+func (c *Client) RunNow(ctx context.Context, filter Filter) (int, error) {
+	wanted := filter.message()
+	if len(filter.Statuses) == 0 {
+		wanted.Statuses = []string{StatusScheduled}
+	}
+	return c.changeAll(ctx, "RequeueTasks", filter, wanted, fields{})
+}
+
+// CancelAll cancels the matching live tasks that are not running, and returns their number. The filter must not be
+// empty.
+func (c *Client) CancelAll(ctx context.Context, filter Filter) (int, error) {
+	return c.changeAll(ctx, "CancelTasks", filter, filter.message(), fields{})
+}
+
+// changeAll needs no capability check: in JSON, an older node rejects the conditions that it doesn't know.
+func (c *Client) changeAll(ctx context.Context, method string, given Filter, wanted wire.Filter, request fields) (count int, err error) {
+	if cmp.Or(given.Queue, given.Function, given.State, given.Run, given.UUID, given.UniqueKey) == "" && len(given.Labels)+len(given.Statuses) == 0 {
+		return 0, errorf(ErrInvalid, "the filter is empty; to select tasks in all queues, set its State or Statuses")
+	}
+	target := fields{"filter": wanted, "maxTasks": maxBatch}
+	request["target"] = target
 	for {
 		var page struct {
 			Changed       wire.Int
 			NextPageToken string
 		}
-		err := c.change(ctx, "RequeueTasks", request, &page)
+		err := c.change(ctx, method, request, &page)
 		if count += int(page.Changed); err != nil || page.NextPageToken == "" {
 			return count, err
 		}

@@ -57,6 +57,9 @@ class Gate(grpc.GenericRpcHandler):
         """Changes a message of a worker's stream from the server; None drops it."""
         self.change_results = lambda response: None
         """Changes the response to a SubmitEach in place."""
+        self.rewrite = {}
+        """By method, a function that changes the bytes of a unary request."""
+        self.rewrite_response = {}
         self._channel = grpc.insecure_channel(f"127.0.0.1:{port}", options=_OPTIONS)
         self._server = grpc.server(ThreadPoolExecutor(_THREADS, "gate"), handlers=[self], options=_OPTIONS)
         grpc_port = self._server.add_insecure_port("127.0.0.1:0")
@@ -119,7 +122,7 @@ class Gate(grpc.GenericRpcHandler):
                     self.change_results(response)
                     data = response.SerializeToString()
                 if data is not None:
-                    yield data
+                    yield self.rewrite_response.get(call.method, bytes)(data)
         except grpc.RpcError as error:
             context.set_trailing_metadata(error.trailing_metadata() or ())
             context.abort(error.code(), error.details())
@@ -131,7 +134,7 @@ class Gate(grpc.GenericRpcHandler):
                 if call.method == "SubmitEach":
                     call.requests.append(pb.SubmitEachRequest.FromString(data))
                 if call.method != "Work":
-                    yield data
+                    yield self.rewrite.get(call.method, bytes)(data)
                     continue
                 request = pb.WorkRequest.FromString(data)
                 call.requests.append(request)

@@ -7,6 +7,7 @@ import rows_batches
 import rows_calls
 import rows_faults
 import rows_limits
+import rows_lookups
 import rows_policy
 import rows_prefetch
 import rows_rejections
@@ -31,6 +32,7 @@ MODULES = [
     rows_rejections,
     rows_policy,
     rows_step_recovery,
+    rows_lookups,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.

@@ -42,6 +42,10 @@ func TestInPlaceWithoutHandlersOnlyNotesTasks(t *testing.T) {
 	ctx, client := begin(t), corndogstest.InPlace(t, nil)
 	task := must(double.Submit(ctx, client, number{1}, corndogs.Label("org", "acme")))(t)
 	must(double.Submit(ctx, client, number{2}))(t)
+	later := must(double.Submit(ctx, client, number{3}, corndogs.Unique("k"), corndogs.Delay(time.Hour)))(t)
+	task.Status, later.Status = corndogs.StatusWaiting, corndogs.StatusScheduled
+	equal(t, must(client.GetByKey(ctx, later.Queue, "k"))(t), later.TaskInfo)
+	equal(t, corndogstest.Tasks(t, client, corndogs.Filter{Statuses: []string{later.Status}}), []corndogs.TaskInfo{later.TaskInfo})
 	equal(t, corndogstest.Tasks(t, client, corndogs.Filter{Labels: map[string]string{"org": "acme"}}), []corndogs.TaskInfo{task.TaskInfo})
 	contains(t, errorOf(task.Result(ctx)).Error(), "block forever")
 }

@@ -38,6 +38,9 @@ func TestAPausedScheduleStaysPausedWhenItIsPutAgain(t *testing.T) {
 	equal(t, must(client.GetSchedule(ctx, "yearly"))(t).Paused, false)
 	task := must(client.RunSchedule(ctx, "yearly"))(t)
 	equal(t, []any{string(task.Payload), task.MaxAttempts}, []any{`{"n":2}`, 3})
+	last := must(client.ScheduleOutcomes(ctx, "yearly"))(t)[0]
+	equal(t, []any{last.UUID, last.IsManual, last.Status}, []any{task.UUID, true, corndogs.StatusWaiting})
+	equal(t, must(client.GetQueue(ctx, task.Queue))(t).Statuses[corndogs.StatusWaiting], 1)
 
 	for n := range 101 {
 		must(client.PutSchedule(ctx, corndogs.Schedule{Name: fmt.Sprint(n), Cron: "@yearly"}, note.With(number{})))(t)

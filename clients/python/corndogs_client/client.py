@@ -8,11 +8,12 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any
-from uuid import UUID, uuid4
+from uuid import UUID
 
+from . import errors
 from ._proto import corndogs_pb2 as pb
 from ._proto import looking_pb2, steps_pb2
-from ._protocol import cost_units, responses, scalars, wire
+from ._protocol import cost_units, outbox, responses, scalars, wire
 from ._runtime.event_loops import now
 from ._submits import placeholder
 from ._submits.coroutines import AsyncSubmitter
@@ -25,7 +26,7 @@ from .codec import JSON, Codec
 from .job import names
 from .limits import Limits
 from .managing import Queues, Schedules, Tasks
-from .messaging import Messaging, Target
+from .messaging import Messaging, Target, target_fields
 from .model import Claim, Completion, Part, Progress, QueueCounts, Run, Submit, Task
 
 if TYPE_CHECKING:
@@ -137,7 +138,7 @@ class Client(Messaging):
         then = wire.after(then, [part.uuid for part in wanted])
         if then.unique_key and not then.uuid:
             # A different uuid in the response then identifies an existing task with the same key.
-            then = dataclasses.replace(then, uuid=uuid4())
+            then = dataclasses.replace(then, uuid=outbox.new_uuid())
         if len(wanted) < _MOST_AT_ONCE:
             join = (await self.submit_many([*wanted, then]))[-1]
         else:
@@ -196,11 +197,34 @@ class Client(Messaging):
             )
         return answer.is_known
 
-    async def get(self, uuid: Task | str | UUID) -> Task | None:
-        """Returns the current state of a live or archived task, or None if it doesn't exist."""
-        request = pb.GetTaskStateByIDRequest(uuid=wire.uuid_of(uuid))
-        answer = await self._nodes.call("GetTaskStateByID", request, pb.GetTaskStateByIDResponse, changes=False)
-        return responses.task_of(answer)
+    async def get(self, uuid: Target) -> Task | None:
+        """Returns a live or finished task with its status, or None if it doesn't exist.
+
+        Given (queue, unique key), returns the live task with that key, or else the one that finished last.
+        """
+        request = looking_pb2.GetTaskRequest(**target_fields(uuid), with_kept_payload=True)
+        try:
+            answer = await self._nodes.call("GetTask", request, pb.GetTaskResponse, changes=False)
+        except errors.InvalidArgument as error:
+            if request.unique_key and str(error).startswith("uuid"):
+                raise errors.too_old("lookups by unique key") from None
+            raise
+        return wire.task(answer.task, status=answer.status) if answer.HasField("task") else None
+
+    async def rerun(
+        self,
+        task: Task | str | UUID,
+        payload: Any = None,
+        *,
+        codec: Codec[Any] | None = None,
+        idempotency_key: str | None = None,
+    ) -> Task:
+        """Submits a copy of a finished task. Without a `payload`, the task's own must have been kept."""
+        request = looking_pb2.RerunTaskRequest(uuid=wire.uuid_of(task))
+        if payload is not None:
+            request.payload = scalars.payload(payload, codec or self._codec)
+        answer = await self._call_since_6("RerunTask", request, pb.SubmitTaskResponse, key=idempotency_key)
+        return wire.task(answer.task, existing=answer.existing, submitted=True)
 
     async def result(
         self, task: Task | str | UUID, *, timeout: timedelta | None = None, codec: Codec[Any] | None = None

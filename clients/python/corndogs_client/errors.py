@@ -157,3 +157,9 @@ def of(code: Code, message: str, fenced: bool, reason: str = "") -> CorndogsErro
     if fenced and code is Code.FAILED_PRECONDITION and reason != "cluster_version":
         return LeaseLost(message, code, reason)
     return _BY_CODE.get(code, CorndogsError)(message, code, reason)
+
+
+def too_old(feature: str) -> FailedPrecondition:
+    """Returns the error for a request whose fields the server has ignored."""
+    message = f"the server is too old to support {feature}; upgrade all nodes"
+    return FailedPrecondition(message, Code.FAILED_PRECONDITION, "cluster_version")

@@ -43,6 +43,8 @@ class QueueSettings:
     pause_reason: str = ""
     max_waiting_per_group: int = 0
     rate_limit: RateLimit | None = None
+    payload_retention: timedelta | None = None
+    """How long finished tasks keep their payloads and step values; negative if they don't."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +59,8 @@ class QueueFigures:
     """The current usage of the rate limit max_claims_per_s."""
     paused_since: datetime | None
     regrouping: bool
+    statuses: Mapping[str, int] = field(default_factory=dict)
+    """The number of live tasks with each status."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -182,6 +186,20 @@ class ScheduledTask:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ScheduleOutcome:
+    """A task that a schedule submitted."""
+
+    time: datetime
+    is_manual: bool
+    """Whether it was submitted on request, and not by a tick."""
+    task_uuid: str
+    status: str
+    """Empty if it is no longer known."""
+    run_time: timedelta | None
+    last_error: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
     """A cron schedule, which submits a task periodically."""
 
@@ -197,6 +215,13 @@ class Schedule:
     next_ticks: tuple[datetime, ...]
     """The upcoming ticks, up to the requested number."""
     task: ScheduledTask
+    recent: tuple[ScheduleOutcome, ...] = ()
+    """Its most recent tasks, newest first."""
+    last_success: datetime | None = None
+    consecutive_failures: int = 0
+    """How many of its tasks have become dead or expired since the last success."""
+    failed_attempts: int = 0
+    """How many attempts have failed since the last success."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -222,6 +247,10 @@ class TaskFilter:
     run: str = ""
     uuids: Sequence[str | UUID] | None = None
     """Selects tasks with one of these uuids; an empty list matches no task."""
+    status: str | Sequence[str] | None = None
+    """Selects tasks with one of these values of `Task.status`; an empty list matches no task."""
+    unique_key: str | None = None
+    """A list by unique key includes finished tasks. An empty key matches no task."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -233,6 +262,8 @@ class ListedTask:
     is_delayed: bool
     is_in_flight: bool
     is_suspended: bool = False
+    run_time: timedelta | None = None
+    """The duration of the last attempt that has ended."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

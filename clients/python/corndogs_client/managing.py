@@ -3,10 +3,12 @@
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, Literal
 from uuid import UUID
 
+from . import errors
 from ._proto import corndogs_pb2 as pb
 from ._proto import figures_pb2, looking_pb2, queues_pb2, schedules_pb2
 from ._protocol import queue_settings, scalars, wire
@@ -64,6 +66,7 @@ class Queues:
         default_timeout: timedelta | None = None,
         default_claim_timeout: timedelta | None = None,
         retention: timedelta | None = None,
+        payload_retention: timedelta | None = None,
         default_max_attempts: int | None = None,
         default_retry_backoff: RetryBackoff | None = None,
         fair: bool | None = None,
@@ -81,6 +84,8 @@ class Queues:
         share, as in {"acme": 3}; unlisted groups keep their weights. `order_by` lists metadata keys: tasks with the
         same values are processed one at a time, in submission order. With `dead_stops_order`, a dead task blocks those
         behind it. `pause_for` pauses the queue for that duration.
+
+        Finished tasks keep their payloads for `payload_retention`. A negative one overrides the server's default with none.
         """
         request = queue_settings.request(
             queue,
@@ -95,6 +100,7 @@ class Queues:
             default_timeout=default_timeout,
             default_claim_timeout=default_claim_timeout,
             retention=retention,
+            payload_retention=payload_retention,
             default_max_attempts=default_max_attempts,
             default_retry_backoff=default_retry_backoff,
             fair=fair,
@@ -217,6 +223,13 @@ class Schedules:
         `cron` is an expression such as "0 3 * * *", and `time_zone` a name such as "Europe/Berlin" (default: UTC).
         `missed` specifies which ticks are submitted late if no node could process them on time.
         """
+        request = self._request(name, cron, task, time_zone, paused, missed)
+        answer = await self._nodes.call("ScheduleService/PutSchedule", request, schedules_pb2.PutScheduleResponse)
+        return to_dataclass(Schedule, answer.schedule)
+
+    def _request(
+        self, name: str, cron: str, task: Submit, time_zone: str, paused: bool, missed: str
+    ) -> schedules_pb2.PutScheduleRequest:
         if missed not in _MISSED:
             raise ValueError(f"missed: must be one of {', '.join(_MISSED)}, got {missed!r}")
         submit = wire.submit(task, self._codec)
@@ -224,11 +237,9 @@ class Schedules:
             if key not in task.metadata:
                 # Ticks don't belong to the trace that created their schedule.
                 submit.metadata.pop(key, None)
-        request = schedules_pb2.PutScheduleRequest(
+        return schedules_pb2.PutScheduleRequest(
             name=name, cron=cron, time_zone=time_zone, paused=paused, missed=_MISSED[missed], task=submit
         )
-        answer = await self._nodes.call("ScheduleService/PutSchedule", request, schedules_pb2.PutScheduleResponse)
-        return to_dataclass(Schedule, answer.schedule)
 
     async def get(self, name: str, *, ticks: int = 0) -> Schedule | None:
         """Returns a schedule with its next `ticks` ticks, or None if it doesn't exist."""
@@ -274,18 +285,33 @@ class Tasks:
         self._nodes = nodes
 
     async def list(
-        self, which: TaskFilter = _EVERY, *, newest_first: bool = False, with_payload: bool = False
+        self,
+        which: TaskFilter = _EVERY,
+        *,
+        newest_first: bool = False,
+        with_payload: bool = False,
+        order: Literal["uuid", "submit_time", "due_time"] = "uuid",
     ) -> AsyncIterator[ListedTask]:
-        """Yields the matching tasks, oldest first by default. A task that matches throughout appears exactly once."""
+        """Yields the matching tasks, oldest first by default. A task that matches throughout appears exactly once,
+        unless its position in the order changes.
+
+        Generated uuids follow the submit time. The order `due_time` lists only scheduled and retrying tasks.
+        """
         if _is_nothing(which):
             return
-        request = looking_pb2.ListTasksRequest(
-            filter=_filter(which), page_size=_PAGE, newest_first=newest_first, with_payload=with_payload
-        )
+        async for page in self._pages(_filter(which), order, newest_first=newest_first, with_payload=with_payload):
+            for listed in page:
+                yield to_dataclass(ListedTask, listed)
+
+    async def _pages(
+        self, wanted: looking_pb2.TaskFilter, order: str = "uuid", **options: Any
+    ) -> AsyncIterator[Sequence[pb.ListedTask]]:
+        request = looking_pb2.ListTasksRequest(filter=wanted, page_size=_PAGE, order=order, **options)
         while True:
             answer = await self._nodes.call("ListTasks", request, pb.ListTasksResponse, changes=False)
-            for listed in answer.tasks:
-                yield to_dataclass(ListedTask, listed)
+            if (wanted.statuses or wanted.unique_key or order != "uuid") and "task_statuses" not in answer.capabilities:
+                raise errors.too_old("status, unique_key and order")
+            yield answer.tasks
             request.page_token = answer.next_page_token
             if not answer.next_page_token:
                 return
@@ -313,12 +339,20 @@ class Tasks:
         """Makes all matching tasks claimable immediately, and resets their failure counts. Returns their number.
 
         Without `state`, dead tasks return to the state they were claimed from. `from_step` discards that durable step
-        and the later ones that may depend on it, so that they run again.
+        and the later ones that may depend on it, so that they run again. Retrying tasks are included if the filter's
+        `status` names them.
         """
         kind = (looking_pb2.RequeueTasksRequest, looking_pb2.RequeueTasksResponse)
         return await self._change(
             "RequeueTasks", kind, which, include_in_flight, everything, new_state=state, from_step=from_step
         )
+
+    async def run_now(self, which: TaskFilter, *, everything: bool = False) -> int:
+        """Like `requeue`, but `status` defaults to `scheduled`: ends the delay of the matching tasks."""
+        _check_not_empty(which, everything)
+        if not _is_nothing(which) and which.status is None:
+            which = replace(which, status="scheduled")
+        return await self.requeue(which)
 
     async def update(
         self,
@@ -348,23 +382,25 @@ class Tasks:
         everything: bool,
         **changes: str | int | None,
     ) -> int:
-        if which == _EVERY and not everything:
-            raise ValueError("the filter is empty; pass everything=True to select all tasks in all queues")
+        _check_not_empty(which, everything)
         if _is_nothing(which):
             return 0
+        wanted = _filter(which)
+        target = looking_pb2.BulkTarget(filter=wanted, include_in_flight=include_in_flight, max_tasks=_CHANGED_AT_ONCE)
         changed = 0
-        token = ""
+        if wanted.statuses or wanted.unique_key:
+            # A call may fail over to an older node, which ignores these fields. The uuids bound what it changes.
+            wanted.is_archived = which.archived
+            async for page in self._pages(wanted):
+                if page:
+                    target.filter.uuids[:] = [listed.task.uuid for listed in page]
+                    changed += (await self._nodes.call(method, kind[0](target=target, **changes), kind[1])).changed
+            return changed
         while True:
-            target = looking_pb2.BulkTarget(
-                filter=_filter(which),
-                include_in_flight=include_in_flight,
-                max_tasks=_CHANGED_AT_ONCE,
-                page_token=token,
-            )
             answer = await self._nodes.call(method, kind[0](target=target, **changes), kind[1])
             changed += int(answer.changed)
-            token = answer.next_page_token
-            if not token:
+            target.page_token = answer.next_page_token
+            if not target.page_token:
                 return changed
 
     async def dead(self, queue: str = "") -> tuple[DeadCause, ...]:
@@ -386,11 +422,16 @@ class Tasks:
         return to_dataclass(Waiting, answer.waiting) if answer.HasField("waiting") else None
 
 
+def _check_not_empty(which: TaskFilter, everything: bool) -> None:
+    if which == _EVERY and not everything:
+        raise ValueError("the filter is empty; pass everything=True to select all tasks in all queues")
+
+
 def _is_nothing(which: TaskFilter) -> bool:
-    """Whether no task can match. The server would treat an empty list of uuids as no restriction."""
+    """Whether no task can match. The server would treat an empty list or key as no restriction."""
     if not isinstance(which, TaskFilter):
         raise TypeError(f"which: must be a TaskFilter, such as TaskFilter(queue={which!r}), got {which!r}")
-    return which.uuids is not None and len(which.uuids) == 0
+    return any(given is not None and len(given) == 0 for given in (which.uuids, which.status, which.unique_key))
 
 
 def _filter(which: TaskFilter) -> looking_pb2.TaskFilter:
@@ -405,6 +446,8 @@ def _filter(which: TaskFilter) -> looking_pb2.TaskFilter:
         updated_before=scalars.nanoseconds(which.updated_before),
         uuids=[str(uuid) for uuid in which.uuids or ()],
         run=which.run,
+        statuses=[which.status] if isinstance(which.status, str) else which.status,
+        unique_key=which.unique_key,
         **without_none(
             is_in_flight=which.in_flight,
             is_delayed=which.delayed,

@@ -70,7 +70,7 @@ class Messaging:
 
         Returns False if the name already has a value, or has timed out. Raises TaskFailed if no such task is live.
         """
-        request = steps_pb2.SignalTaskRequest(**_target(task), name=name, value=VALUES.encode(value))
+        request = steps_pb2.SignalTaskRequest(**target_fields(task), name=name, value=VALUES.encode(value))
         answer = await self._nodes.call("SignalTask", request, steps_pb2.SignalTaskResponse)
         if not answer.HasField("step"):
             raise TaskFailed(f"cannot signal {name!r}: task {request.uuid or task} has finished or does not exist", "")
@@ -84,7 +84,7 @@ class Messaging:
 
         Raises TaskFailed if no such task is live, and ResourceExhausted while its inbox is full.
         """
-        target = {"submit": wire.submit(task, self._codec)} if isinstance(task, Submit) else _target(task)
+        target = {"submit": wire.submit(task, self._codec)} if isinstance(task, Submit) else target_fields(task)
         request = pb.SendMessageRequest(topic=topic, value=VALUES.encode(value), **target)
         sent = await self._call_since_6("SendMessage", request, pb.SendMessageResponse, key=idempotency_key)
         if not sent.uuid:
@@ -108,7 +108,7 @@ class Messaging:
 
         Raises TaskFailed if the task ends without the value, and TimeoutError after `timeout` (None waits indefinitely).
         """
-        request = steps_pb2.GetStepRequest(**_target(task), name=name, is_prefix=prefix)
+        request = steps_pb2.GetStepRequest(**target_fields(task), name=name, is_prefix=prefix)
         return await self._await_value(request, f"value {name!r}", kind, timeout)
 
     async def steps(self, task: Task | str | UUID) -> list[SavedStep]:
@@ -165,7 +165,8 @@ async def load_steps(nodes: _Server, uuid: str) -> steps_pb2.GetStepsResponse:
             return whole
 
 
-def _target(task: Target) -> dict[str, Any]:
+def target_fields(task: Target) -> dict[str, Any]:
+    """Returns the fields of a request that identify a task."""
     return {"queue": task[0], "unique_key": task[1]} if isinstance(task, tuple) else {"uuid": wire.uuid_of(task)}
 
 

@@ -87,7 +87,7 @@ class Task(_Origin):
     uuid: str = ""
     queue: str = ""
     current_state: str = "submitted-working"
-    """An archived task is `completed` or `canceled`, and no longer has a payload."""
+    """An archived task is `completed` or `canceled`, and has a payload only during its queue's payload_retention."""
     auto_target_state: str = "submitted"
     """The state that a claim or a timeout swaps with the current one."""
     submit_time: datetime = _EPOCH
@@ -134,6 +134,9 @@ class Task(_Origin):
     """The number of values that its durable steps and waits have."""
     is_canceling: bool = False
     """Whether the task was canceled, and is still live so that its handler can compensate."""
+    status: str = field(default="", compare=False)
+    """scheduled, blocked, waiting, running, retrying, suspended, dead, completed, canceled or expired. Set only by
+    `Client.get` and `Tasks.list`, unless the server is too old."""
 
     def decode(self, codec: Codec[T] = JSON) -> T:
         """Decodes the payload with a codec."""

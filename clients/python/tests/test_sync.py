@@ -5,6 +5,7 @@ import inspect
 import os
 import threading
 from datetime import timedelta
+from uuid import UUID
 
 import pytest
 from driving import SECOND, UNKNOWN, address
@@ -115,12 +116,23 @@ def test_a_submitters_task_cancels_in_any_state(app, is_duplicate):
     assert app.client.cancel(task).current_state == "canceled"
 
 
+def test_a_bulk_change_by_status_covers_all_pages(client):
+    join = client.gather([Submit("q")] * 1001, Submit("q"))
+    assert UUID(next(client.parts(join)).uuid).version == 7
+    assert client.queues.get("q").figures.statuses["waiting"] == 1001
+    assert client.tasks.cancel(TaskFilter(queue="q", status=[])) == 0
+    assert client.tasks.cancel(TaskFilter(queue="q", unique_key="")) == 0
+    assert client.tasks.update(TaskFilter(queue="q", status="waiting"), priority=3) == 1001
+    assert (client.get(join).status, client.get(join).priority) == ("blocked", 0)
+
+
 def test_schedules(client):
     put = client.schedules.put("nightly", "0 3 * * *", Submit("q", "report"), time_zone="Europe/Berlin", missed="none")
     assert put.next_tick.minute == 0
     assert put.task.payload == b'"report"'
     assert len(client.schedules.get("nightly", ticks=3).next_ticks) == 3
     assert client.schedules.run("nightly").metadata["corndogs.schedule"] == "nightly"
+    assert (True, "waiting") in [(each.is_manual, each.status) for each in client.schedules.get("nightly").recent]
     assert [schedule.name for schedule in client.schedules.list()] == ["nightly"]
     assert client.schedules.delete("nightly")
     assert not client.schedules.delete("nightly")

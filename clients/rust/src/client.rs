@@ -14,7 +14,7 @@ use crate::placeholder::Placeholder;
 use crate::proto::{
     CancelTaskRequest, CompleteTaskRequest, ExtendTaskRequest, FailTaskRequest,
     GetNextTasksRequest, GetNextTasksResponse, GetQueueAndStateCountsRequest, GetQueuesRequest,
-    GetTaskStateByIdRequest, GetTaskStateCountsRequest, SubmitTaskRequest, SubmitTasksRequest,
+    GetTaskRequest, GetTaskStateCountsRequest, SubmitTaskRequest, SubmitTasksRequest,
 };
 use crate::retry::{CallPolicy, NodeClient, Nodes, PublicClient, TriedResponse};
 use crate::shared_submits::SharedSubmits;
@@ -180,13 +180,21 @@ impl Client {
     /// # Errors
     /// The errors of any [`Client`] call.
     pub async fn get(&self, uuid: Uuid) -> Result<Option<Task>, Error> {
-        let request = GetTaskStateByIdRequest {
-            uuid: uuid.to_string(),
-            queue: String::new(),
+        let uuid = uuid.to_string();
+        self.look_up(GetTaskRequest {
+            uuid,
             ..Default::default()
-        };
-        let answer = self.read(request, NodeClient::get_task_state_by_id).await?;
-        answer.task.map(Task::try_from).transpose()
+        })
+        .await
+    }
+
+    pub(crate) async fn look_up(&self, mut request: GetTaskRequest) -> Result<Option<Task>, Error> {
+        request.with_kept_payload = true;
+        let found = self.read(request, NodeClient::get_task).await?;
+        found
+            .task
+            .map(|task| Task::with_status(task, found.status))
+            .transpose()
     }
 
     /// Claims a task. Returns `None` if no task becomes available within the claim's wait time.
@@ -404,7 +412,7 @@ fn required_task(answered: Option<proto::Task>) -> Result<Task, Error> {
     answered.ok_or(Error::NotFound)?.try_into()
 }
 
-fn submitted_task(task: proto::Task) -> Result<Task, Error> {
+pub(crate) fn submitted_task(task: proto::Task) -> Result<Task, Error> {
     let origin = Origin::Submit;
     Task::try_from(task).map(|task| Task { origin, ..task })
 }

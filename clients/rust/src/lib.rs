@@ -53,6 +53,7 @@ mod steps;
 mod submit;
 mod task;
 mod task_context;
+mod task_filter;
 mod task_requests;
 mod testing;
 mod token;
@@ -73,6 +74,7 @@ pub use queue_settings::QueueChange;
 pub use steps::{Awaited, Message, Receipt, TaskRef, Winner};
 pub use submit::Submit;
 pub use task::{Part, Progress, Run, Task};
+pub use task_filter::{TaskFilter, TaskList};
 pub use testing::TestRun;
 pub use tokio_util::sync::CancellationToken;
 #[cfg(feature = "tls")]

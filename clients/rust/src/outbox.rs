@@ -29,7 +29,7 @@ impl<C> Submit<C> {
     /// PostgreSQL can't store.
     pub fn row(self) -> Result<Row, Error> {
         let request = self.into_request()?;
-        let uuid = Uuid::try_parse(&request.uuid).unwrap_or_else(|_| Uuid::new_v4());
+        let uuid = Uuid::try_parse(&request.uuid).unwrap_or_else(|_| Uuid::now_v7());
         let mut task = to_json(request);
         if has_nul(&task) {
             let why =

@@ -121,6 +121,14 @@ impl QueueChange {
         self
     }
 
+    /// How long finished tasks keep their payloads and step values. `None` keeps none, and zero selects the server's
+    /// default. Requires cluster version 6.
+    pub fn payload_retention(mut self, time: Option<Duration>) -> Self {
+        let seconds = |time: Duration| if time.is_zero() { 0 } else { to_s(time) };
+        self.request.payload_retention = Some(time.map_or(-1, seconds));
+        self
+    }
+
     /// Whether a dead task blocks the other tasks with the same `order_by` values.
     pub fn dead_stops_order(mut self, stops: bool) -> Self {
         self.request.dead_stops_order = Some(stops);
@@ -142,6 +150,10 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
         (
             "max_waiting_per_group",
             asked.max_waiting_per_group() > settings.max_waiting_per_group,
+        ),
+        (
+            "payload_retention",
+            asked.payload_retention() > 0 && settings.payload_retention == 0,
         ),
         ("order_by", has_order && settings.order_by.is_empty()),
         (

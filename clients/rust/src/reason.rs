@@ -54,6 +54,18 @@ impl Error {
     }
 }
 
+/// Converts the error of a call that needs no lease, and that older servers lack.
+pub(crate) fn explain(error: Error) -> Error {
+    match error {
+        // The sender holds no lease, so another precondition has failed.
+        Error::LeaseLost(why) => Error::Invalid(why),
+        error if error.reason() == Some("unimplemented") => {
+            Error::Invalid("this call requires cluster version 6".into())
+        }
+        error => error,
+    }
+}
+
 fn reason_of(status: &Status) -> &str {
     reason_header(status).unwrap_or_else(|| legacy::reason(status.code(), status.message()))
 }

@@ -220,7 +220,7 @@ impl<C> Submit<C> {
 
     /// Assigns a uuid, unless the task has one.
     pub(crate) fn with_uuid(self) -> (Self, Uuid) {
-        let uuid = Uuid::try_parse(&self.request.uuid).unwrap_or_else(|_| Uuid::new_v4());
+        let uuid = Uuid::try_parse(&self.request.uuid).unwrap_or_else(|_| Uuid::now_v7());
         (self.uuid(uuid), uuid)
     }
 

@@ -22,7 +22,7 @@ pub struct Task {
     pub state: String,
     /// The state that the next claim or timeout puts it in.
     pub auto_target_state: String,
-    /// Its payload; empty once the task is archived.
+    /// Its payload; empty once the task is archived, unless its queue keeps payloads.
     pub payload: Bytes,
     /// Tasks with a higher priority are claimed first.
     pub priority: i64,
@@ -79,6 +79,7 @@ pub struct Task {
 #[derive(Debug, Clone, Eq)]
 pub enum Origin {
     Submit,
+    Lookup { status: String },
     Other,
 }
 
@@ -192,6 +193,21 @@ impl From<Progress> for proto::Progress {
 }
 
 impl Task {
+    /// One of `scheduled`, `blocked`, `waiting`, `running`, `retrying`, `suspended`, `dead`, `completed`, `canceled` and
+    /// `expired`. `None` unless the task was looked up or listed, or if the server is too old to report it.
+    #[must_use]
+    pub fn status(&self) -> Option<&str> {
+        match &self.origin {
+            Origin::Lookup { status } if !status.is_empty() => Some(status),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn with_status(task: proto::Task, status: String) -> Result<Self, Error> {
+        let origin = Origin::Lookup { status };
+        Self::try_from(task).map(|task| Self { origin, ..task })
+    }
+
     /// Deserializes the payload from JSON.
     ///
     /// # Errors

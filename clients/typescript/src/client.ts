@@ -9,6 +9,7 @@ import { toBase64 } from "./platform.js";
 import { Queues } from "./queues.js";
 import { checkNames, gatherRequests, inherited, requestOf, uuidOf } from "./requests.js";
 import {
+  type FoundTask,
   isOver,
   type Part,
   partOf,
@@ -16,6 +17,7 @@ import {
   type RunResponse,
   resultOf,
   runOf,
+  type Status,
   type SubmittedTask,
   type Task,
   taskOf,
@@ -23,9 +25,10 @@ import {
 import { Schedules } from "./schedules.js";
 import { check, type Schema } from "./schema.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
-import { deadFiltersOf, filtersOf, type ListedTask, type TaskFilter } from "./task-filter.js";
+import { bulkFilterOf, changeAll, filtersOf, type ListedTask, type ListOptions, type TaskFilter } from "./task-filter.js";
 import {
   addressOf,
+  callVersion6,
   cancelByKey,
   type Receipt,
   readSteps,
@@ -37,6 +40,7 @@ import {
 } from "./task-values.js";
 import { placeholderFor, restorePayloads } from "./transport/placeholder.js";
 import type { AnyDefinition, InputAnd, Submission, SubmissionData, SubmitOptions, TaskDefinition, TaskRef } from "./types.js";
+import { timeOrderedUuid } from "./uuid.js";
 import { encode } from "./values.js";
 import * as wire from "./wire.js";
 
@@ -145,7 +149,7 @@ export class Client {
     const requests = await gatherRequests(parts, join, inherited(this));
     const last = requests.at(-1) as wire.Submit;
     // A different uuid in the response then identifies an existing task with the same key.
-    if (last.uniqueKey) last.uuid ??= crypto.randomUUID();
+    if (last.uniqueKey) last.uuid ??= timeOrderedUuid();
     const task = (await this.#submitAll(requests, options)).at(-1) as wire.Task;
     const existing = Boolean(last.uniqueKey) && task.uuid !== last.uuid;
     if (existing) {
@@ -185,10 +189,29 @@ export class Client {
     }
   }
 
-  /** Returns the current state of a live or finished task, or `undefined` if it doesn't exist. */
-  async get(task: TaskRef, options?: CallOptions): Promise<Task | undefined> {
-    const found = await this.connection.call<wire.Found>("GetTask", { uuid: uuidOf(task) }, options);
-    return found.task && taskOf(found.task);
+  /**
+   * Returns a live or finished task, or `undefined` if it doesn't exist. A unique key selects the live task that has it,
+   * or else the one that finished last.
+   */
+  async get(task: TaskTarget, options?: CallOptions): Promise<FoundTask | undefined> {
+    let found = await callVersion6<wire.Found>(this.connection, "GetTask", await addressOf(task, "get"), options);
+    // An older server would reject this field in the first call.
+    if (found.isPayloadKept)
+      found = await this.connection.call("GetTask", { uuid: found.task?.uuid, withKeptPayload: true }, options);
+    return found.task && { ...taskOf(found.task), status: found.status as Status };
+  }
+
+  /** Submits a copy of a finished task. Without a new `input`, which is plain JSON, its payload must have been kept. */
+  async rerun(task: TaskRef, options: ChangeOptions & { input?: unknown } = {}): Promise<SubmittedTask> {
+    checkNames(options, ["input", "signal", "idempotencyKey"]);
+    const payload = options.input === undefined ? undefined : toBase64((await encode(undefined, options.input, "input")).json);
+    const answer = await callVersion6<{ task: wire.Task; existing?: boolean }>(
+      this.connection,
+      "RerunTask",
+      { uuid: uuidOf(task), payload },
+      options,
+    );
+    return { ...taskOf(answer.task), existing: answer.existing ?? false };
   }
 
   /**
@@ -211,19 +234,25 @@ export class Client {
     }
   }
 
-  /** Iterates over the matching tasks, fetching pages as needed: `list({ of: sendMail, state: "dead" })`. */
+  /** Iterates over the matching tasks, fetching pages as needed: `list({ of: sendMail, status: "dead" })`. */
   async *list<Args = unknown, Result = unknown>(
     wanted: TaskFilter<Args, Result> = {},
-    options?: CallOptions,
+    { order, newestFirst, signal }: ListOptions = {},
   ): AsyncGenerator<ListedTask<Args, Result>, void> {
+    const request = { withPayload: true, order: order?.replace("Time", "_time"), newestFirst };
     for (const filter of filtersOf(wanted)) {
-      let page: { tasks?: { task: wire.Task }[]; nextPageToken?: string } = {};
+      let page: { tasks?: { task: wire.Task; status?: Status }[]; nextPageToken?: string } = {};
       do {
-        page = await this.connection.call("ListTasks", { filter, withPayload: true, pageToken: page.nextPageToken }, options);
+        page = await callVersion6(
+          this.connection,
+          "ListTasks",
+          { ...request, filter, pageToken: page.nextPageToken },
+          { signal },
+        );
         for (const listed of page.tasks ?? []) {
           const task = defined<Result>(listed.task, { definition: wanted.of });
           const args = await check(wanted.of?.options.input, task.input, task.name).catch(() => undefined);
-          yield Object.assign(task, { args: args as Args | undefined });
+          yield Object.assign(task, { status: listed.status, args: args as Args | undefined });
         }
       } while (page.nextPageToken);
     }
@@ -231,23 +260,30 @@ export class Client {
 
   /**
    * Retries one dead task, or all that match a filter, with a new set of attempts. Returns their number. Saved steps
-   * are kept, except for uncaught failures, and for `fromStep` and the steps that may depend on it.
+   * are kept, except for uncaught failures, and for `fromStep` and the steps that may depend on it. A filter's
+   * `status` can select other tasks, such as `retrying` ones.
    */
   async requeue(tasks: TaskRef | Omit<TaskFilter, "state">, options: CallOptions & { fromStep?: string } = {}): Promise<number> {
     checkNames(options, ["fromStep", "signal"]);
-    const isOne = typeof tasks === "string" || "uuid" in Object(tasks);
-    let count = 0;
-    for (const filter of isOne
-      ? [{ uuids: [uuidOf(tasks as TaskRef)], currentState: "dead" }]
-      : deadFiltersOf(tasks as TaskFilter)) {
-      let page: { changed?: wire.Int64; nextPageToken?: string } = {};
-      do {
-        const target = { filter, maxTasks: wire.MAX_BATCH, pageToken: page.nextPageToken };
-        page = await this.connection.call("RequeueTasks", { target, fromStep: options.fromStep }, options);
-        count += Number(page.changed ?? 0);
-      } while (page.nextPageToken);
-    }
-    return count;
+    const filter = bulkFilterOf(tasks, "requeue");
+    return changeAll(this.connection, "RequeueTasks", filter.status ? filter : { ...filter, state: "dead" }, options);
+  }
+
+  /** Ends the delay of one scheduled task, or of all that match a filter. Returns their number. */
+  async runNow(tasks: TaskRef | Omit<TaskFilter, "state">, { signal }: CallOptions = {}): Promise<number> {
+    return changeAll(this.connection, "RequeueTasks", { status: "scheduled", ...bulkFilterOf(tasks, "runNow") }, { signal });
+  }
+
+  /** Cancels the live tasks that match a filter, except running ones unless `includeRunning` is set. Returns their number. */
+  async cancelAll(
+    filter: TaskFilter,
+    options: CallOptions & { includeRunning?: boolean; force?: boolean } = {},
+  ): Promise<number> {
+    checkNames(options, ["includeRunning", "force", "signal"]);
+    return changeAll(this.connection, "CancelTasks", bulkFilterOf(filter, "cancelAll"), {
+      ...options,
+      force: options.force || undefined,
+    });
   }
 
   /**

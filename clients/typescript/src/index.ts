@@ -25,11 +25,11 @@ export type { Limit, LimitKey, LimitOptions, Limits, LimitUse } from "./limits.j
 export type { Logger } from "./log.js";
 export type { CallOptions, ChangeOptions } from "./nodes.js";
 export type { PauseOptions, Queue, QueueSettings, Queues } from "./queues.js";
-export type { Part, Run, SubmittedTask, Task } from "./responses.js";
-export type { DeclaredSchedule, Schedule, ScheduleOptions, Schedules, SyncOptions } from "./schedules.js";
+export type { FoundTask, Part, Run, Status, SubmittedTask, Task } from "./responses.js";
+export type { DeclaredSchedule, Schedule, ScheduleOptions, ScheduleOutcome, Schedules, SyncOptions } from "./schedules.js";
 export type { Schema } from "./schema.js";
 export type { ClientOptions, TlsOptions } from "./settings.js";
 export { defineTask } from "./task.js";
-export type { ListedTask, TaskFilter } from "./task-filter.js";
+export type { ListedTask, ListOptions, TaskFilter } from "./task-filter.js";
 export type { Receipt, SavedStep, TaskTarget, ValueOptions } from "./task-values.js";
 export type { AnyDefinition, Backoff, Row, Submission, SubmitOptions, TaskDefinition, TaskOptions, TaskRef } from "./types.js";

@@ -30,6 +30,11 @@ export function isUnknownField(error: unknown, field: string): boolean {
   return reason === "unknown_field" && message.includes(`'${field}'`);
 }
 
+/** Returns the field that such a rejection names. */
+export function unknownField({ message }: CorndogsError): string | undefined {
+  return /'(\w+)'/.exec(message)?.[1];
+}
+
 /** Adapts one worker's operations. */
 export class Legacy {
   #sendDetailsFrom = 0;

@@ -1,10 +1,10 @@
 /** Queue settings and statistics. */
 
 import { type Span, seconds } from "./duration.js";
-import { errorOf } from "./errors.js";
-import { isUnknownField } from "./legacy.js";
 import type { Caller, CallOptions, ChangeOptions } from "./nodes.js";
 import { backoffOf, checkNames, int64 } from "./requests.js";
+import type { Status } from "./responses.js";
+import { callVersion6 } from "./task-values.js";
 import type { Backoff } from "./types.js";
 import * as wire from "./wire.js";
 
@@ -33,6 +33,8 @@ export interface QueueSettings {
   deadStopsOrder: boolean;
   /** How long finished tasks are kept. */
   retention: Span;
+  /** How long finished tasks keep their inputs and step values. */
+  payloadRetention?: Span | "off";
   /** Applies to tasks that don't set `maxAttempts`. */
   defaultMaxAttempts: number;
   /** Applies to tasks that don't set `backoff`. */
@@ -48,6 +50,8 @@ export interface Queue {
   readonly waiting: number;
   readonly delayed: number;
   readonly inFlight: number;
+  /** The number of live tasks with each status; empty if the server is too old to report it. */
+  readonly statuses: Readonly<Partial<Record<Status, number>>>;
 }
 
 /** The duration of a pause, and its reason. */
@@ -67,11 +71,13 @@ const OTHERS = [
   "orderBy",
   "deadStopsOrder",
   "retention",
+  "payloadRetention",
   "defaultBackoff",
 ];
 
 type WireSettings = Partial<Record<(typeof COUNTS)[number] | "maxClaimsPerS" | "retention" | "pausedUntil", wire.Int64>> &
   Partial<Pick<QueueSettings, "groupBy" | "fair" | "orderBy" | "deadStopsOrder">> & {
+    payloadRetention?: wire.Int64;
     weights?: wire.Amounts;
     defaultRetryBackoff?: wire.Backoff;
     rateLimit?: { amount?: wire.Int64; per?: wire.Int64 };
@@ -94,6 +100,7 @@ function rateLimitOf(limit: { amount: number; per: Span }): WireSettings["rateLi
 }
 
 function settingsIn(said: WireSettings = {}): QueueSettings {
+  const keptS = Number(said.payloadRetention ?? 0);
   return {
     maxInFlight: Number(said.maxInFlight ?? 0),
     ...(said.rateLimit && { rateLimit: { amount: Number(said.rateLimit.amount), per: { seconds: Number(said.rateLimit.per) } } }),
@@ -107,6 +114,7 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     orderBy: said.orderBy ?? [],
     deadStopsOrder: said.deadStopsOrder ?? false,
     retention: { seconds: Number(said.retention ?? 0) },
+    ...(keptS !== 0 && { payloadRetention: keptS < 0 ? "off" : { seconds: keptS } }),
     defaultMaxAttempts: Number(said.defaultMaxAttempts ?? 0),
     defaultBackoff: said.defaultRetryBackoff ? backoffIn(said.defaultRetryBackoff) : null,
   };
@@ -124,7 +132,7 @@ export class Queues {
   /** Changes the given settings, which apply across all workers. Returns all settings. */
   async set(queue: string, settings: Partial<QueueSettings>, options?: ChangeOptions): Promise<QueueSettings> {
     checkNames(settings, [...COUNTS, ...OTHERS]);
-    const { rateLimit, maxClaimsPerSecond, retention, defaultBackoff, orderBy, ...same } = settings;
+    const { rateLimit, maxClaimsPerSecond, retention, payloadRetention, defaultBackoff, orderBy, ...same } = settings;
     const request = {
       queue,
       ...same,
@@ -132,21 +140,21 @@ export class Queues {
       maxClaimsPerS: int64("maxClaimsPerSecond", maxClaimsPerSecond),
       rateLimit: rateLimit === null ? {} : rateLimit && rateLimitOf(rateLimit),
       retention: seconds("retention", retention),
+      payloadRetention: payloadRetention === "off" ? -1 : seconds("payloadRetention", payloadRetention),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),
       // The server treats an empty list as "unchanged".
       orderBy: orderBy?.length === 0 ? [""] : orderBy,
     };
-    const response = await this.#caller.call<{ settings?: WireSettings }>("SetQueue", request, options).catch((cause) => {
-      if (!isUnknownField(cause, "rateLimit")) throw cause;
-      const message = "rateLimit: the server is too old for this setting; upgrade it, or use `limits.set`";
-      throw errorOf("failed_precondition", message, { cause, reason: "cluster_version" });
-    });
+    const response = await callVersion6<{ settings?: WireSettings }>(this.#caller, "SetQueue", request, options);
     return settingsIn(response.settings);
   }
 
   /** Returns a queue's settings and task counts. */
   async get(queue: string, options?: CallOptions): Promise<Queue> {
-    type Response = { settings?: WireSettings; figures?: Partial<Record<"waiting" | "delayed" | "inFlight", wire.Int64>> };
+    type Response = {
+      settings?: WireSettings;
+      figures?: Partial<Record<"waiting" | "delayed" | "inFlight", wire.Int64>> & { statuses?: wire.Amounts };
+    };
     const { settings, figures } = await this.#caller.call<Response>("GetQueue", { queue }, options);
     return {
       settings: settingsIn(settings),
@@ -154,6 +162,7 @@ export class Queues {
       waiting: Number(figures?.waiting ?? 0),
       delayed: Number(figures?.delayed ?? 0),
       inFlight: Number(figures?.inFlight ?? 0),
+      statuses: wire.numbers(figures?.statuses),
     };
   }
 

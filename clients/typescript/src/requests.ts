@@ -16,6 +16,7 @@ import type {
   TaskOptions,
   TaskRef,
 } from "./types.js";
+import { timeOrderedUuid } from "./uuid.js";
 import { encode, jsonOf } from "./values.js";
 import * as wire from "./wire.js";
 
@@ -162,7 +163,7 @@ export async function requestOf(submission: SubmissionData, from: Inherited): Pr
 /** Builds the submit requests for the parts, followed by that of the join that depends on them. */
 export async function gatherRequests(parts: Iterable<Submission>, join: Submission, from: Inherited): Promise<wire.Submit[]> {
   const [last, ...wanted] = await Promise.all([join, ...parts].map((each) => requestOf(each, from)));
-  const named = wanted.map((part) => ({ ...part, uuid: part.uuid ?? crypto.randomUUID(), keepResult: true }));
+  const named = wanted.map((part) => ({ ...part, uuid: part.uuid ?? timeOrderedUuid(), keepResult: true }));
   const { after = [], ...rest } = last as wire.Submit;
   return [...named, { ...rest, after: [...after, ...named.map(({ uuid }) => uuid)] }];
 }

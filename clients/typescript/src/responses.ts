@@ -37,6 +37,16 @@ export interface Task<Result = unknown> {
   readonly "~result"?: Result;
 }
 
+/** Where a task is in its lifecycle. */
+export type Status =
+  "scheduled" | "blocked" | "waiting" | "running" | "retrying" | "suspended" | "dead" | "completed" | "canceled" | "expired";
+
+/** A task that was looked up or listed. */
+export interface FoundTask<Result = unknown> extends Task<Result> {
+  /** Unset if the server is too old to report it. */
+  readonly status?: Status;
+}
+
 /** What a submit returns. */
 export interface SubmittedTask<Result = unknown> extends Task<Result> {
   /** No task was created, because this existing task has the unique key. */

@@ -4,7 +4,7 @@ import type { Connection } from "./connection.js";
 import { errorOf } from "./errors.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { checkNames, requestOf } from "./requests.js";
-import { jsonOrText, type Task, taskOf } from "./responses.js";
+import { jsonOrText, type Status, type Task, taskOf } from "./responses.js";
 import type { Submission } from "./types.js";
 import * as wire from "./wire.js";
 
@@ -48,6 +48,25 @@ export interface Schedule {
   /** The number of ticks that submitted a task, and the number that were skipped. */
   readonly submitted: number;
   readonly skipped: number;
+  /** Its most recent tasks, newest first. */
+  readonly recent: readonly ScheduleOutcome[];
+  readonly lastSuccess: Date | undefined;
+  /** How many of its tasks have become dead or expired since the last success. */
+  readonly consecutiveFailures: number;
+  /** How many attempts have failed since the last success. */
+  readonly failedAttempts: number;
+}
+
+/** A task that a schedule submitted. */
+export interface ScheduleOutcome {
+  readonly uuid: string;
+  readonly time: Date;
+  /** Whether it was submitted on request, and not by a tick. */
+  readonly isManual: boolean;
+  /** `undefined` if it is no longer known. */
+  readonly status: Status | undefined;
+  readonly runTimeMs: number;
+  readonly lastError: string | undefined;
 }
 
 interface WireSchedule extends Partial<Record<"nextTick" | "lastTick" | "submitted" | "skipped", wire.Int64>> {
@@ -56,6 +75,15 @@ interface WireSchedule extends Partial<Record<"nextTick" | "lastTick" | "submitt
   timeZone?: string;
   paused?: boolean;
   task: wire.Submit;
+  recent?: (Pick<ScheduleOutcome, "status" | "lastError"> & {
+    taskUuid: string;
+    time: wire.Int64;
+    isManual?: boolean;
+    runTimeUs?: wire.Int64;
+  })[];
+  lastSuccess?: wire.Int64;
+  consecutiveFailures?: wire.Int64;
+  failedAttempts?: wire.Int64;
 }
 
 function scheduleOf({ name, cron, task, ...said }: WireSchedule): Schedule {
@@ -69,6 +97,17 @@ function scheduleOf({ name, cron, task, ...said }: WireSchedule): Schedule {
     lastTick: wire.dateOf(said.lastTick),
     submitted: Number(said.submitted ?? 0),
     skipped: Number(said.skipped ?? 0),
+    recent: (said.recent ?? []).map((each) => ({
+      uuid: each.taskUuid,
+      time: wire.dateOf(each.time) ?? new Date(0),
+      isManual: each.isManual ?? false,
+      status: each.status,
+      runTimeMs: Number(each.runTimeUs ?? 0) / 1000,
+      lastError: each.lastError,
+    })),
+    lastSuccess: wire.dateOf(said.lastSuccess),
+    consecutiveFailures: Number(said.consecutiveFailures ?? 0),
+    failedAttempts: Number(said.failedAttempts ?? 0),
   };
 }
 
@@ -86,7 +125,7 @@ export class Schedules {
 
   /**
    * Creates or replaces the schedule with this name. `cron` has five fields, or six with seconds first, or is a
-   * shorthand such as `@daily`.
+   * shorthand such as `@daily` or `@every 90m`.
    */
   async put(name: string, cron: string, task: Submission, options: ScheduleOptions = {}): Promise<Schedule> {
     checkNames(options, ["timeZone", "missed", "paused", "signal", "idempotencyKey"]);

@@ -1,8 +1,10 @@
-/** Selects tasks for listing and requeueing. */
+/** Selects tasks for listing and for bulk operations. */
 
-import { checkNames } from "./requests.js";
-import type { Task } from "./responses.js";
-import type { AnyDefinition } from "./types.js";
+import type { Caller, CallOptions } from "./nodes.js";
+import { checkNames, uuidOf } from "./requests.js";
+import type { FoundTask, Status } from "./responses.js";
+import { callVersion6 } from "./task-values.js";
+import type { AnyDefinition, TaskRef } from "./types.js";
 import * as wire from "./wire.js";
 
 /** Matches the tasks that meet all of the given conditions. */
@@ -11,29 +13,47 @@ export interface TaskFilter<Args = unknown, Result = unknown> {
   of?: AnyDefinition & { readonly "~types"?: { args: Args; result: Result } };
   /** Default: the queue of `of`, or else all queues. */
   queue?: string;
-  /** Such as `dead` or `completed`. Default: all live tasks, including dead ones. */
+  /** Tasks with one of these statuses; an empty list matches none. Default: all live tasks, including dead ones. */
+  status?: Status | readonly Status[];
+  /** Such as `dead`, or a state that the application defines. */
   state?: string;
+  /** The unique key. A list by key includes finished tasks. */
+  unique?: string;
+  /** An empty list matches no task. */
+  uuids?: readonly string[];
   run?: string;
   /** Labels and other metadata. */
   metadata?: Readonly<Record<string, string>>;
 }
 
+/** The order of a list. Each alias of a definition is listed separately. */
+export interface ListOptions extends CallOptions {
+  /** Default: by uuid; generated uuids follow the submit time. `dueTime` lists only scheduled and retrying tasks. */
+  order?: "submitTime" | "dueTime";
+  newestFirst?: boolean;
+}
+
 /** A task in a list. */
-export interface ListedTask<Args = unknown, Result = unknown> extends Task<Result> {
+export interface ListedTask<Args = unknown, Result = unknown> extends FoundTask<Result> {
   /** Its input as a handler receives it; `undefined` if that doesn't match the schema or is no longer stored. */
   readonly args: Args | undefined;
 }
 
 /** Returns one protocol filter for each name of the definition. */
 export function filtersOf(filter: TaskFilter): object[] {
-  checkNames(filter, ["of", "queue", "state", "run", "metadata"]);
-  const { of, queue = of?.queue, state, run, metadata } = filter;
+  checkNames(filter, ["of", "queue", "status", "state", "unique", "uuids", "run", "metadata"]);
+  const { of, queue = of?.queue, status, state, unique, uuids, run, metadata } = filter;
+  // The server would treat these as no restriction.
+  if ([status, unique, uuids].some((given) => given?.length === 0)) return [];
   const common = {
     queue,
+    statuses: status && [status].flat(),
     currentState: state,
+    uniqueKey: unique,
+    uuids,
     run,
     metadata,
-    isArchived: ["completed", "canceled", "expired"].includes(state ?? ""),
+    isArchived: ["completed", "canceled", "expired"].includes(state ?? "") || undefined,
   };
   if (!of) return [common];
   return [of.name, ...(of.options.aliases ?? [])].map((name) => ({
@@ -42,12 +62,32 @@ export function filtersOf(filter: TaskFilter): object[] {
   }));
 }
 
-/** Like {@link filtersOf}, for dead tasks. An unset variable must not widen a bulk operation. */
-export function deadFiltersOf(filter: TaskFilter): object[] {
-  const { metadata = {}, ...others } = filter ?? {};
+/** Returns the filter of a bulk operation, which an unset variable must not widen. */
+export function bulkFilterOf(tasks: TaskRef | TaskFilter, method: string): TaskFilter {
+  if (typeof tasks === "string" || "uuid" in Object(tasks)) return { uuids: [uuidOf(tasks as TaskRef)] };
+  const { metadata = {}, ...others } = (tasks ?? {}) as TaskFilter;
   const conditions = [...Object.values(others), ...Object.values(metadata)];
   if (conditions.length === 0 || !conditions.every(Boolean)) {
-    throw new TypeError("requeue: expected a task, its uuid, or a filter without empty conditions");
+    throw new TypeError(`${method}: expected a task, its uuid, or a filter without empty conditions`);
   }
-  return filtersOf({ ...filter, state: "dead" });
+  return tasks as TaskFilter;
+}
+
+/** Runs a bulk operation, and returns the number of changed tasks. In JSON, older nodes reject unknown conditions. */
+export async function changeAll(
+  caller: Caller,
+  method: string,
+  wanted: TaskFilter,
+  { signal, includeRunning, ...changes }: CallOptions & { includeRunning?: boolean; force?: boolean; fromStep?: string },
+): Promise<number> {
+  let count = 0;
+  for (const filter of filtersOf(wanted)) {
+    let page: { changed?: wire.Int64; nextPageToken?: string } = {};
+    do {
+      const target = { filter, includeInFlight: includeRunning, maxTasks: wire.MAX_BATCH, pageToken: page.nextPageToken };
+      page = await callVersion6(caller, method, { target, ...changes }, { signal });
+      count += Number(page.changed ?? 0);
+    } while (page.nextPageToken);
+  }
+  return count;
 }

@@ -1,6 +1,7 @@
 /** The calls with which a client sends messages to a task and reads its durable values. */
 
 import { type CorndogsError, errorOf, ResultMissing, TaskFailed } from "./errors.js";
+import { unknownField } from "./legacy.js";
 import type { Caller, CallOptions, Policy } from "./nodes.js";
 import { requestOf, uuidOf } from "./requests.js";
 import { jsonOrText } from "./responses.js";
@@ -36,7 +37,7 @@ export interface SavedStep {
   readonly name: string;
   /** What wrote it. A `pending` step has begun or failed, and will run again. */
   readonly source: wire.Step["source"];
-  /** `undefined` once the task has finished. */
+  /** `undefined` once the task has finished, unless its payload is kept. */
   readonly value: unknown;
   readonly savedAt: Date | undefined;
   /** The last error of the step or child. */
@@ -64,10 +65,15 @@ export async function addressOf(task: TaskTarget, method: string): Promise<Addre
   return { queue, uniqueKey };
 }
 
-function callVersion6<Response>(caller: Caller, method: string, request: object, policy: Policy): Promise<Response> {
+/** Makes a call whose method or fields an older server rejects. */
+export function callVersion6<Response>(caller: Caller, method: string, request: object, policy?: Policy): Promise<Response> {
   return caller.call<Response>(method, request, policy).catch((cause: CorndogsError) => {
+    if (cause?.reason === "unknown_field") {
+      const message = `${unknownField(cause) ?? method}: the server is too old for this request; upgrade all nodes`;
+      throw errorOf("failed_precondition", message, { cause, reason: "cluster_version" });
+    }
     if (cause?.code !== "unimplemented") throw cause;
-    throw errorOf(cause.code, `${method} requires cluster version 6 (step_recovery); upgrade all nodes`, { cause });
+    throw errorOf(cause.code, `${method} requires cluster version 6; upgrade all nodes`, { cause });
   });
 }
 

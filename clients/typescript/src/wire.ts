@@ -92,6 +92,8 @@ export interface Outcome {
 
 export interface Found extends Outcome {
   task?: Task;
+  status?: string;
+  isPayloadKept?: boolean;
   isArchived?: boolean;
   isInFlight?: boolean;
   errorDetails?: Partial<Fail["errorDetails"]>;

@@ -154,6 +154,16 @@ describe("a client", { concurrency: true }, () => {
     assert.equal((await client.queues.get("set")).paused, undefined);
   });
 
+  test("runs one delayed task now, and never widens a cancel", async () => {
+    const options = { queue: "early", delay: { hours: 1 } };
+    const [first] = await client.submitMany([mail.with({ order: 1 }, options), mail.with({ order: 2 }, options)]);
+    assert.deepEqual([await client.requeue(first), await client.runNow(first)], [0, 1]);
+    await assert.rejects(client.cancelAll({ queue: "early", unique: undefined }), /empty conditions/);
+    for (const empty of [{ status: [] }, { uuids: [] }]) assert.equal(await client.cancelAll({ queue: "early", ...empty }), 0);
+    const { waiting, scheduled } = (await client.queues.get("early")).statuses;
+    assert.deepEqual([waiting, scheduled], [1, 1]);
+  });
+
   test("keeps schedules, and their pause through a deployment", async () => {
     const tick = mail.with({ order: 1 }, { queue: "ticks" });
     await client.schedules.put("often", "* * * * * *", tick);
@@ -164,8 +174,12 @@ describe("a client", { concurrency: true }, () => {
       [put.paused, put.timeZone, put.task],
       [true, "Europe/Berlin", { name: "mail", queue: "ticks", input: { order: 1 } }],
     );
-    assert.deepEqual(await client.schedules.list(), [put]);
+    const [listed, ...others] = await client.schedules.list();
+    // A list has fewer outcomes.
+    assert.deepEqual([{ ...listed, recent: put.recent }, ...others], [put]);
     assert.equal((await client.schedules.run("often"))?.metadata["corndogs.schedule"], "often");
+    const last = (await client.schedules.get("often"))?.recent[0];
+    assert.deepEqual([last?.isManual, last?.status], [true, "waiting"]);
     await assert.rejects(client.schedules.put("wrong", "never", tick), InvalidArgument);
     assert.deepEqual([await client.schedules.delete("often"), await client.schedules.delete("often")], [true, false]);
 

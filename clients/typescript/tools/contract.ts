@@ -245,6 +245,14 @@ async function doBatch(items: readonly BatchItem<{ n: number; mode: string }>[],
   });
 }
 
+function filterOf({ queue, statuses, state, unique_key }: Loose): corndogs.TaskFilter {
+  return JSON.parse(JSON.stringify({ queue, status: statuses, state, unique: unique_key }));
+}
+
+function summaryOf(task: corndogs.FoundTask | undefined): object | undefined {
+  return task && { uuid: task.uuid, status: task.status ?? "", arguments: task.input ?? null };
+}
+
 const REQUESTS: Record<string, (request: Loose) => unknown> = {
   open: ({ addresses }) => {
     client = new corndogs.Client(addresses);
@@ -273,6 +281,19 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
   steps: async ({ uuid }) => (await client.steps(uuid)).map(({ name, source }) => ({ name, source })),
   cancel: async ({ uuid, force }) => void (await client.cancel(uuid, { force })),
   in_place: runInPlace,
+  get: async (task) => summaryOf(await client.get(targetOf(task))),
+  list: async (request) => {
+    const [tasks, order] = [[] as unknown[], request.order?.replace("_time", "Time")];
+    for await (const task of client.list(filterOf(request), { order, newestFirst: request.newest_first }))
+      tasks.push(summaryOf(task));
+    return tasks;
+  },
+  cancel_all: (request) => client.cancelAll(filterOf(request)),
+  requeue: (request) => client.requeue(filterOf(request)),
+  run_now: (request) => client.runNow(filterOf(request)),
+  rerun: async ({ uuid, arguments: input }) => (await client.rerun(uuid, { input })).uuid,
+  keep_payloads: async ({ queue, value }) =>
+    void (await client.queues.set(queue, { payloadRetention: value < 0 ? "off" : { seconds: value } })),
   work: ({
     queue,
     concurrency,

@@ -23,7 +23,9 @@ from corndogs_client import (
     ResultMissing,
     Retry,
     RetryBackoff,
+    Task,
     TaskFailed,
+    TaskFilter,
     Unavailable,
     current_batch,
     current_job,
@@ -248,6 +250,16 @@ durable = DurableSteps(act, STEPS, say)
 STEPS |= durable.handlers()
 
 
+def filter_of(statuses: list[str] | None = None, **others: Any) -> TaskFilter:
+    return TaskFilter(status=statuses, **others)
+
+
+def summary(task: Task | None) -> dict[str, Any] | None:
+    if task is None:
+        return None
+    return {"uuid": task.uuid, "status": task.status, "arguments": json.loads(task.payload or "null")}
+
+
 class Calls(StepCalls):
     """Requests that one client serves."""
 
@@ -283,6 +295,28 @@ class Calls(StepCalls):
 
     async def signal(self, name: str, value: int, uuid: str = "", queue: str = "", unique_key: str = "") -> bool:
         return await self.client.signal(uuid or (queue, unique_key), name, value)
+
+    async def get(self, uuid: str = "", queue: str = "", unique_key: str = "") -> Any:
+        return summary(await self.client.get(uuid or (queue, unique_key)))
+
+    async def cancel_all(self, **wanted: Any) -> int:
+        return await self.client.tasks.cancel(filter_of(**wanted))
+
+    async def requeue(self, **wanted: Any) -> int:
+        return await self.client.tasks.requeue(filter_of(**wanted))
+
+    async def run_now(self, **wanted: Any) -> int:
+        return await self.client.tasks.run_now(filter_of(**wanted))
+
+    async def rerun(self, uuid: str, arguments: Any = None) -> str:
+        return (await self.client.rerun(uuid, arguments)).uuid
+
+    async def keep_payloads(self, queue: str, value: int) -> None:
+        await self.client.queues.set(queue, payload_retention=timedelta(seconds=value))
+
+    async def list(self, order: Any = "uuid", newest_first: bool = False, **wanted: Any) -> Any:
+        found = self.client.tasks.list(filter_of(**wanted), order=order, newest_first=newest_first, with_payload=True)
+        return [summary(each.task) async for each in found]
 
     async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
         declare_cancelable()

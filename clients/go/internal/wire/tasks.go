@@ -120,12 +120,17 @@ type TasksResponse struct {
 
 // Get is GetTaskRequest.
 type Get struct {
-	UUID   string `json:"uuid"`
-	WaitMs Int    `json:"waitMs,omitempty"`
+	Queue           string `json:"queue,omitempty"`
+	UniqueKey       string `json:"uniqueKey,omitempty"`
+	WithKeptPayload bool   `json:"withKeptPayload,omitempty"`
+	UUID            string `json:"uuid"`
+	WaitMs          Int    `json:"waitMs,omitempty"`
 }
 
 // TaskDetails is GetTaskResponse, and ListedTask.
 type TaskDetails struct {
+	Status        string `json:"status"`
+	IsPayloadKept bool   `json:"isPayloadKept"`
 	Task          *Task  `json:"task"`
 	IsArchived    bool   `json:"isArchived"`
 	IsInFlight    bool   `json:"isInFlight"`
@@ -138,6 +143,8 @@ type List struct {
 	Filter      Filter `json:"filter"`
 	PageToken   string `json:"pageToken,omitempty"`
 	WithPayload bool   `json:"withPayload"`
+	Order       string `json:"order,omitempty"`
+	NewestFirst bool   `json:"newestFirst,omitempty"`
 }
 
 // Filter is TaskFilter.
@@ -148,6 +155,8 @@ type Filter struct {
 	Metadata     map[string]string `json:"metadata,omitempty"`
 	OrArchived   bool              `json:"orArchived"`
 	UUIDs        []string          `json:"uuids,omitempty"`
+	Statuses     []string          `json:"statuses,omitempty"`
+	UniqueKey    string            `json:"uniqueKey,omitempty"`
 }
 
 // ListResponse is ListTasksResponse.

@@ -232,7 +232,7 @@ class GetTaskStateByIDResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class GetNextTaskRequest(_message.Message):
-    __slots__ = ("queue", "current_state", "override_timeout", "override_current_state", "override_auto_target_state", "worker", "wait_ms", "queues", "queue_weights")
+    __slots__ = ("queue", "current_state", "override_timeout", "override_current_state", "override_auto_target_state", "worker", "wait_ms", "queues", "queue_weights", "reports_lost_attempts")
     class QueueWeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -249,6 +249,7 @@ class GetNextTaskRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     QUEUE_WEIGHTS_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_LOST_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     current_state: str
     override_timeout: int
@@ -258,7 +259,8 @@ class GetNextTaskRequest(_message.Message):
     wait_ms: int
     queues: _containers.RepeatedScalarFieldContainer[str]
     queue_weights: _containers.ScalarMap[str, int]
-    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., override_timeout: _Optional[int] = ..., override_current_state: _Optional[str] = ..., override_auto_target_state: _Optional[str] = ..., worker: _Optional[str] = ..., wait_ms: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., queue_weights: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    reports_lost_attempts: bool
+    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., override_timeout: _Optional[int] = ..., override_current_state: _Optional[str] = ..., override_auto_target_state: _Optional[str] = ..., worker: _Optional[str] = ..., wait_ms: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., queue_weights: _Optional[_Mapping[str, int]] = ..., reports_lost_attempts: bool = ...) -> None: ...
 
 class GetNextTaskResponse(_message.Message):
     __slots__ = ("task", "capabilities")

@@ -1,3 +1,4 @@
+from corndogs_client._proto import looking_pb2 as _looking_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -84,32 +85,42 @@ class ValueCount(_message.Message):
     def __init__(self, value: _Optional[str] = ..., tasks: _Optional[int] = ...) -> None: ...
 
 class ListCausesRequest(_message.Message):
-    __slots__ = ("queue", "only_dead", "page_size", "page_token", "cause")
+    __slots__ = ("queue", "only_dead", "page_size", "page_token", "cause", "filter", "error_part", "payload_part", "metadata_value")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     ONLY_DEAD_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    ERROR_PART_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_PART_FIELD_NUMBER: _ClassVar[int]
+    METADATA_VALUE_FIELD_NUMBER: _ClassVar[int]
     queue: str
     only_dead: bool
     page_size: int
     page_token: str
     cause: str
-    def __init__(self, queue: _Optional[str] = ..., only_dead: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ...) -> None: ...
+    filter: _looking_pb2.TaskFilter
+    error_part: str
+    payload_part: str
+    metadata_value: str
+    def __init__(self, queue: _Optional[str] = ..., only_dead: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., filter: _Optional[_Union[_looking_pb2.TaskFilter, _Mapping]] = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., metadata_value: _Optional[str] = ...) -> None: ...
 
 class ListCausesResponse(_message.Message):
-    __slots__ = ("causes", "next_page_token", "cause_count", "read_at", "counted_percent")
+    __slots__ = ("causes", "next_page_token", "cause_count", "read_at", "counted_percent", "is_filtered")
     CAUSES_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CAUSE_COUNT_FIELD_NUMBER: _ClassVar[int]
     READ_AT_FIELD_NUMBER: _ClassVar[int]
     COUNTED_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    IS_FILTERED_FIELD_NUMBER: _ClassVar[int]
     causes: _containers.RepeatedCompositeFieldContainer[Cause]
     next_page_token: str
     cause_count: int
     read_at: int
     counted_percent: int
-    def __init__(self, causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., cause_count: _Optional[int] = ..., read_at: _Optional[int] = ..., counted_percent: _Optional[int] = ...) -> None: ...
+    is_filtered: bool
+    def __init__(self, causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., cause_count: _Optional[int] = ..., read_at: _Optional[int] = ..., counted_percent: _Optional[int] = ..., is_filtered: bool = ...) -> None: ...
 
 class ListRunsRequest(_message.Message):
     __slots__ = ("state", "search", "page_size", "page_token")

@@ -39,7 +39,7 @@ class PutScheduleResponse(_message.Message):
     def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures")
+    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures", "failed_attempts")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -57,6 +57,7 @@ class Schedule(_message.Message):
     RECENT_FIELD_NUMBER: _ClassVar[int]
     LAST_SUCCESS_FIELD_NUMBER: _ClassVar[int]
     CONSECUTIVE_FAILURES_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
@@ -74,7 +75,20 @@ class Schedule(_message.Message):
     recent: _containers.RepeatedCompositeFieldContainer[ScheduleOutcome]
     last_success: int
     consecutive_failures: int
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ...) -> None: ...
+    failed_attempts: int
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ..., failed_attempts: _Optional[int] = ...) -> None: ...
+
+class CheckScheduleRequest(_message.Message):
+    __slots__ = ("schedule",)
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    schedule: PutScheduleRequest
+    def __init__(self, schedule: _Optional[_Union[PutScheduleRequest, _Mapping]] = ...) -> None: ...
+
+class CheckScheduleResponse(_message.Message):
+    __slots__ = ("schedule",)
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    schedule: Schedule
+    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ...) -> None: ...
 
 class GetScheduleRequest(_message.Message):
     __slots__ = ("name", "ticks")

@@ -40,6 +40,8 @@ def _value(name: str, hint: Any, message: Any) -> Any:
     value = getattr(message, name)
     if hint is datetime:
         return scalars.timestamp(value) if value or not optional else None
+    if hint is Task:
+        return wire.task(value, status=message.status)
     if optional and not message.HasField(name):
         return None
     return _converted(hint, value)
@@ -51,8 +53,6 @@ def _converted(hint: Any, value: Any) -> Any:
         return tuple(_converted(typing.get_args(hint)[0], part) for part in value)
     if origin is Mapping:
         return dict(value)
-    if hint is Task:
-        return wire.task(value)
     if hint is datetime:
         return scalars.timestamp(value)
     if dataclasses.is_dataclass(hint):

@@ -10,7 +10,7 @@ from .._status import Code
 from ..model import RateLimit, RetryBackoff
 from . import scalars
 
-_DURATIONS = ("default_timeout", "default_claim_timeout", "retention")
+_DURATIONS = ("default_timeout", "default_claim_timeout", "retention", "payload_retention")
 
 
 class QueueOptions(TypedDict, total=False):
@@ -27,6 +27,7 @@ class QueueOptions(TypedDict, total=False):
     default_timeout: timedelta
     default_claim_timeout: timedelta
     retention: timedelta
+    payload_retention: timedelta
     default_max_attempts: int
     default_retry_backoff: RetryBackoff
     fair: bool
@@ -87,6 +88,7 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
         "max_waiting_per_group": request.max_waiting_per_group and not settings.max_waiting_per_group,
         "order_by": any(request.order_by) and not settings.order_by,
         "pause_for": request.pause_for and not settings.paused_until,
+        "payload_retention": request.payload_retention > 0 and not settings.payload_retention,
         "rate_limit": request.HasField("rate_limit")
         and (not settings.rate_limit.amount if request.rate_limit.amount else settings.max_claims_per_s),
     }

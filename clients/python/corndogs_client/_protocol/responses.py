@@ -10,12 +10,7 @@ from ..model import Completion, QueueCounts, Task
 from . import wire
 
 _TaskResponse = (
-    pb.GetTaskStateByIDResponse
-    | pb.GetNextTaskResponse
-    | pb.UpdateTaskResponse
-    | pb.ExtendTaskResponse
-    | pb.CancelTaskResponse
-    | pb.FailTaskResponse
+    pb.GetNextTaskResponse | pb.UpdateTaskResponse | pb.ExtendTaskResponse | pb.CancelTaskResponse | pb.FailTaskResponse
 )
 
 

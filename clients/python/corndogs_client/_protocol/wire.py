@@ -5,7 +5,7 @@ import functools
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any, TypeVar, cast
-from uuid import UUID, uuid4
+from uuid import UUID
 
 from .._proto import corndogs_pb2 as pb
 from .._proto import looking_pb2, queues_pb2
@@ -14,6 +14,7 @@ from .._serialization.values import AppValues
 from ..codec import Codec, Json
 from ..model import Claim, Part, Progress, RetryBackoff, Run, Submit, Task
 from . import scalars
+from .outbox import new_uuid
 
 T = TypeVar("T")
 
@@ -66,7 +67,9 @@ def _progress_of(message: pb.Progress) -> Progress:
     return Progress(message.done, message.total, message.text)
 
 
-def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = False, submitted: bool = False) -> Task:
+def task(
+    message: pb.Task, *, payload: bytes | None = None, existing: bool = False, submitted: bool = False, status: str = ""
+) -> Task:
     """Converts a task from a response. `payload` replaces one that the response omits."""
     made = _TaskDraft()
     made.uuid = message.uuid
@@ -101,6 +104,7 @@ def task(message: pb.Task, *, payload: bytes | None = None, existing: bool = Fal
     made.failed_attempts = message.failed_attempts
     made.step_count = message.step_count
     made.is_canceling = message.is_canceling
+    made.status = status
     made.__class__ = Task
     return cast(Task, made)
 
@@ -236,7 +240,7 @@ def within_message_size(request: pb.CompleteTaskRequest) -> pb.CompleteTaskReque
 
 def as_join_part(part: Submit) -> Submit:
     """Prepares a part of a join: assigns its uuid before it is sent, and sets keep_result."""
-    return dataclasses.replace(part, uuid=part.uuid or uuid4(), keep_result=True)
+    return dataclasses.replace(part, uuid=part.uuid or new_uuid(), keep_result=True)
 
 
 def target(held: Task) -> dict[str, Any]:

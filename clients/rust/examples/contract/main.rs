@@ -15,10 +15,12 @@ use tokio::sync::mpsc;
 
 use events::{Response, say};
 use functions::{Act, GO, Values, bulk, handle};
+use lookups::Lookup;
 
 mod durable;
 mod events;
 mod functions;
+mod lookups;
 
 #[derive(Deserialize)]
 struct Request {
@@ -42,6 +44,13 @@ enum What {
     Cancel { uuid: Uuid, force: Option<bool> },
     Respond(Response),
     InPlace(InPlace),
+    Get(Lookup),
+    List(Lookup),
+    CancelAll(Lookup),
+    Requeue(Lookup),
+    RunNow(Lookup),
+    Rerun(Lookup),
+    KeepPayloads(Lookup),
     Go,
 }
 
@@ -209,6 +218,13 @@ async fn answer(client: Client, id: u64, what: What) {
             .cancel_task(uuid, force == Some(true))
             .await
             .map(|_| Value::Null),
+        What::Get(wanted) => wanted.get(&client).await,
+        What::List(wanted) => wanted.list(&client).await,
+        What::CancelAll(wanted) => client.cancel_all(wanted.filter()).await.map(Value::from),
+        What::Requeue(wanted) => client.requeue(wanted.filter()).await.map(Value::from),
+        What::RunNow(wanted) => client.run_now(wanted.filter()).await.map(Value::from),
+        What::Rerun(wanted) => wanted.rerun(&client).await,
+        What::KeepPayloads(wanted) => wanted.keep_payloads(&client).await,
         _ => return,
     };
     respond(id, answer);

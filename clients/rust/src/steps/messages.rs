@@ -9,6 +9,7 @@ use uuid::Uuid;
 use crate::proto::{
     CancelTaskRequest, GetStepRequest, GetStepsRequest, GetStepsResponse, SendMessageRequest,
 };
+use crate::reason::explain;
 use crate::results::MAX_WAIT;
 use crate::retry::{CallPolicy, NodeClient};
 use crate::{Client, Error, Submit, Task, json};
@@ -280,16 +281,5 @@ impl Client {
             }
             request.page_token = page.next_page_token;
         }
-    }
-}
-
-fn explain(error: Error) -> Error {
-    match error {
-        // The sender holds no lease, so another precondition has failed.
-        Error::LeaseLost(why) => Error::Invalid(why),
-        error if error.reason() == Some("unimplemented") => {
-            Error::Invalid("this call requires cluster version 6".into())
-        }
-        error => error,
     }
 }

@@ -81,7 +81,12 @@ class InPlace implements Caller {
       case "SubmitTasks":
         return { tasks: await this.#runAll(request.tasks) };
       case "GetTask":
-        return { task: known?.task, ...known?.outcome, isArchived: true };
+        return {
+          task: known?.task,
+          ...known?.outcome,
+          isArchived: true,
+          status: known?.isLive ? "running" : known?.task.currentState,
+        };
       case "GetParts":
         return { parts: known?.submit.after?.map((part) => this.#part(part)) };
       case "GetSteps":

@@ -45,6 +45,10 @@ type request struct {
 	Weights     map[string]int `json:"queue_weights"`
 	Name        string
 	Value       int64
+	Statuses    []string
+	State       string
+	Order       corndogs.Order
+	NewestFirst bool `json:"newest_first"`
 
 	Prompt                        int64
 	Error, Topic, Signal          string
@@ -140,6 +144,8 @@ func call(client *corndogs.Client, asked request) {
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(asked.Timeout.span(), time.Minute))
 	defer cancel()
 	switch {
+	case slices.Contains(lookups, asked.Do):
+		value, err = lookUp(ctx, client, asked)
 	case asked.Do == "send":
 		value, err = send(ctx, client, asked)
 	case asked.Do == "value" && asked.Prefix:

@@ -54,7 +54,7 @@ pub fn child_step(name: &str, outcome: &str) -> Step {
 
 impl MemoryTask {
     pub fn new(request: SubmitTaskRequest) -> Self {
-        let uuid = Uuid::try_parse(&request.uuid).unwrap_or_else(|_| Uuid::new_v4());
+        let uuid = Uuid::try_parse(&request.uuid).unwrap_or_else(|_| Uuid::now_v7());
         let task = proto::Task {
             uuid: uuid.to_string(),
             queue: request.queue,
