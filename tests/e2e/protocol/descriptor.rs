@@ -212,7 +212,8 @@ const CALLS: &str = "SubmitTask GetTaskStateByID GetNextTask UpdateTask Complete
                      GetTask GetTaskHistory GetParts GetRun ListRuns CancelRun ListTasks ListDeadCauses ListCauses CancelTasks RequeueTasks UpdateTasks \
                      GetOverview GetQueueFigures GetWorkers GetHistory \
                      SetQueue GetQueue ListQueueSettings SetLimit GetLimits PauseLimit \
-                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers ReleaseTask BeginStep GetStep SendMessage";
+                     SaveStep SignalTask SuspendTask GetSteps ListConnectedWorkers ReleaseTask BeginStep GetStep SendMessage \
+                     RerunTask GetFunctions";
 
 /// The messages and fields that came with cluster version 5.
 const VERSION_5_FIELDS: &str = "
@@ -267,7 +268,7 @@ RunningTask: uuid 1, queue 2, function 3, attempt 4 int64, claim_time 5 int64, u
 
 /// The messages and fields that came with cluster version 6.
 const VERSION_6_FIELDS: &str = "
-GetNextTaskRequest: queue_weights 9 map string int64
+GetNextTaskRequest: queue_weights 9 map string int64, reports_lost_attempts 10 bool
 GetNextTaskResponse: capabilities 2 repeated string
 GetNextTasksResponse: capabilities 2 repeated string
 CompleteTaskResponse: reason 6
@@ -318,9 +319,35 @@ ReadSignals: names 1 repeated string
 GetStepRequest: uuid 1, queue 2, unique_key 3, name 4, is_prefix 5 bool, message_id 6, wait_ms 7 int64
 GetStepResponse: step 1 Step, uuid 2, state 3, has_ended 4 bool
 DroppedSteps: names 1 repeated string, canceled_children 2 repeated string
+GetTaskResponse: status 12, has_custom_state 13 bool, run_time_us 14 int64, is_payload_kept 15 bool
+ListTasksResponse: notes 3 repeated string, capabilities 4 repeated string
+ListedTask: status 7, has_custom_state 8 bool, run_time_us 9 int64
+LineFigures: is_custom_state 15 bool
+GetHistoryRequest: function 6
+HistoryStep: worked_p99_us 6 int64
+GetOverviewResponse: statuses 16 map string int64
+QueueOverview: statuses 20 map string int64, has_custom_states 21 bool
+GetFunctionsRequest: queue 1, since 2 int64, until 3 int64, search 4, max_functions 5 int32
+GetFunctionsResponse: functions 1 repeated FunctionStats, has_more 2 bool, window_start 3 int64, window_end 4 int64, is_complete 5 bool
+FunctionStats: queue 1, function 2, events 3 EventCounts, run_time 4 Lengths, earlier_p50_us 5 int64, recent_p50_us 6 int64
+ListCausesRequest: filter 6 TaskFilter, error_part 7, payload_part 8, metadata_value 9
+ListCausesResponse: is_filtered 6 bool
+GetTaskRequest: unique_key 4, queue 5, with_kept_payload 6 bool
+TaskFilter: statuses 17 repeated string, unique_key 18
+ListTasksRequest: order 14, uuid_suffix 15
+RerunTaskRequest: uuid 1, payload 2 optional bytes
+QueueSettings: payload_retention 21 int64
+SetQueueRequest: payload_retention 21 optional int64
+GetQueueResponse: payload_retention 8 int64
+QueueFigures: statuses 7 map string int64
+Schedule: recent 15 repeated ScheduleOutcome, last_success 16 int64, consecutive_failures 17 int64, failed_attempts 18 int64
+CheckScheduleRequest: schedule 1 PutScheduleRequest
+CheckScheduleResponse: schedule 1 Schedule
+ScheduleOutcome: time 1 int64, is_manual 2 bool, task_uuid 3, status 4, run_time_us 5 int64, last_error 6
 ";
 
-const SCHEDULE_CALLS: &str = "PutSchedule GetSchedule ListSchedules DeleteSchedule RunSchedule";
+const SCHEDULE_CALLS: &str =
+    "PutSchedule GetSchedule ListSchedules DeleteSchedule RunSchedule CheckSchedule";
 
 type Fields = BTreeMap<i32, String>;
 
@@ -507,6 +534,7 @@ fn assert_calls(service: &ServiceDescriptorProto, calls: &str) {
             // Whoever changes a limit gets it as it is now.
             let shows = match call {
                 "SetLimit" | "PauseLimit" => "GetLimits",
+                "RerunTask" => "SubmitTask",
                 _ => call,
             };
             (call.to_owned(), of(call, "Request"), of(shows, "Response"))

@@ -9,7 +9,7 @@ use super::step_throttle::StepThrottle;
 use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, BulkCursor, command::Kind};
 use crate::queue::Outcome;
-use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::list::{Order, Scope, Search};
 use crate::store::rows::Direction;
 
 /// The number of tasks in the first scan for the next match, which is usually among them.
@@ -83,18 +83,47 @@ impl Node {
         let search = Search {
             filter: &filter,
             scope: Scope::Live,
+            order: Order::Uuid,
             direction: Direction::Forward,
         };
         let mut limit = FIRST_SCAN_LIMIT;
         loop {
-            let piece = self.scan_chunk(search, after, limit).await?;
-            limit = SCAN_CHUNK_TASKS;
+            let piece = self
+                .scan_chunk(search, after.map(|uuid| (0, uuid)), limit)
+                .await?;
             if !piece.rows.is_empty() {
                 return Ok(after.map(|uuid| cursor(uuid, before_seq)));
             }
-            after = piece.resume;
+            after = piece.resume.map(|(_, uuid)| uuid);
             if after.is_none() {
                 return Ok(Some(cursor(Uuid::max(), before_seq)));
+            }
+            if limit == SCAN_CHUNK_TASKS && !filter.unique_key.is_empty() {
+                return Ok(Some(cursor(
+                    self.skip_to_key(search, after).await?,
+                    before_seq,
+                )));
+            }
+            limit = SCAN_CHUNK_TASKS;
+        }
+    }
+
+    /// The uuid just before that of the next match, from the index of unique keys.
+    async fn skip_to_key(
+        &self,
+        mut search: Search<'_>,
+        after: Option<Uuid>,
+    ) -> Result<Uuid, NodeError> {
+        search.order = Order::SubmitTime;
+        let (mut first, mut resume) = (u128::MAX, None);
+        loop {
+            let piece = self.scan_chunk(search, resume, SCAN_CHUNK_TASKS).await?;
+            for row in piece.rows.iter().filter(|row| Some(row.uuid) > after) {
+                first = first.min(row.uuid.as_u128().saturating_sub(1));
+            }
+            resume = piece.resume;
+            if resume.is_none() {
+                return Ok(Uuid::from_u128(first));
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::now::ClockReading;
 use crate::proto::cluster::{ClockSet, SetClock};
 use crate::proto::durable::{Filter, Ripen, command::Kind};
 use crate::queue::admin::clock_epoch;
-use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::list::{Order, Scope, Search};
 use crate::raft::ChangeFailure;
 use crate::raft::member_id::MemberId;
 use crate::store::rows::{DEAD, Direction, Task};
@@ -163,6 +163,7 @@ async fn count_future_tasks(node: &Node, set: &mut ClockSet) -> Result<(), NodeE
     let search = Search {
         filter: &filter,
         scope: Scope::Live,
+        order: Order::Uuid,
         direction: Direction::Backward,
     };
     let until = clock::monotonic() + COUNT_TIMEOUT;

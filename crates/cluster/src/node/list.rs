@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
 use super::{Node, NodeError};
 use crate::clock;
 use crate::queue::TaskRow;
-use crate::queue::read::list::{self, ListPage, Search};
+use crate::queue::read::list::{self, Cursor, ListPage, Search};
 
 /// The number of tasks scanned per lock acquisition, which takes a few hundred microseconds.
 pub(super) const SCAN_CHUNK_TASKS: usize = 256;
@@ -30,7 +28,7 @@ pub enum RowDecision {
 }
 
 impl Node {
-    /// Passes the tasks that match `search` to `take` in uuid order, starting after `after`. Stops when the page is
+    /// Passes the tasks that match `search` to `take` in its order, starting after `after`. Stops when the page is
     /// full or enough tasks have been scanned.
     ///
     /// The state is at least as new as the call. Returns the cursor for the next call; `None` if all tasks were
@@ -41,9 +39,9 @@ impl Node {
     pub async fn list(
         &self,
         search: Search<'_>,
-        mut after: Option<Uuid>,
+        mut after: Option<Cursor>,
         mut take: impl FnMut(&TaskRow) -> RowDecision,
-    ) -> Result<Option<Uuid>, NodeError> {
+    ) -> Result<Option<Cursor>, NodeError> {
         self.read(|_| Ok(())).await?;
         let (mut looked_at, mut payload_bytes, mut has_found) = (0, 0, false);
         let until = clock::monotonic() + SCAN_TIMEOUT;
@@ -55,7 +53,7 @@ impl Node {
                     RowDecision::Passed => payload_bytes += row.payload.len(),
                     RowDecision::Full => return Ok(after),
                 }
-                after = Some(row.uuid);
+                after = Some(search.cursor(row));
             }
             looked_at += piece.looked_at;
             payload_bytes += piece.skipped_bytes;
@@ -70,10 +68,13 @@ impl Node {
     }
 
     /// Reads one chunk of a list from this node's local state. Yields first, so that other work can run.
-    pub(super) async fn scan_chunk(
+    ///
+    /// # Errors
+    /// If the state can't be read.
+    pub async fn scan_chunk(
         &self,
         search: Search<'_>,
-        after: Option<Uuid>,
+        after: Option<Cursor>,
         limit: usize,
     ) -> Result<ListPage, NodeError> {
         tokio::task::yield_now().await;

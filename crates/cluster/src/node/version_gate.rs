@@ -1,6 +1,7 @@
 //! Rejects features that an older binary would silently ignore, until the cluster version shows that all members
 //! support them.
 
+use super::schedules::interval;
 use super::{Node, NodeError};
 use crate::proto::durable::{
     CancelRun, Command, Complete, OrderBy, Submit, Wait, bulk, command::Kind,
@@ -11,7 +12,17 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 11] = [
+const REQUIREMENTS: [Requirement; 14] = [
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.payload_retention_s.is_some_and(|seconds| seconds != 0)),
+        version::KEPT_PAYLOADS,
+        "payload_retention requires cluster version 6; finish the upgrade of all nodes and retry",
+    ),
+    (
+        uses_interval,
+        version::SCHEDULE_OUTCOMES,
+        "@every requires cluster version 6; finish the upgrade of all nodes and retry",
+    ),
     (
         |kind| matches!(kind, Kind::Release(_)),
         version::RELEASES,
@@ -21,6 +32,11 @@ const REQUIREMENTS: [Requirement; 11] = [
         |kind| matches!(kind, Kind::WriteRecords(_)),
         version::RECORDS,
         "records require cluster version 6; finish the upgrade of all nodes and retry",
+    ),
+    (
+        selects_by_status_or_key,
+        version::TASK_STATUSES,
+        "changing tasks by status or unique key requires cluster version 6; finish the upgrade of all nodes and retry",
     ),
     (
         uses_step_recovery,
@@ -93,6 +109,10 @@ impl Node {
     }
 }
 
+fn uses_interval(kind: &Kind) -> bool {
+    matches!(kind, Kind::PutSchedule(put) if put.schedule.iter().any(|schedule| schedule.cron.starts_with(interval::PREFIX)))
+}
+
 fn uses_limit_options(kind: &Kind) -> bool {
     match kind {
         Kind::SetLimit(set) => {
@@ -104,6 +124,12 @@ fn uses_limit_options(kind: &Kind) -> bool {
         Kind::SetQueue(set) => set.max_waiting_per_group.is_some_and(|tasks| tasks > 0),
         _ => false,
     }
+}
+
+fn selects_by_status_or_key(kind: &Kind) -> bool {
+    let Kind::Bulk(step) = kind else { return false };
+    let filter = step.filter.as_ref();
+    filter.is_some_and(|filter| filter.statuses != 0 || !filter.unique_key.is_empty())
 }
 
 fn uses_retry_fallback(kind: &Kind) -> bool {

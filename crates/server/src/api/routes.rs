@@ -19,7 +19,9 @@ use super::request::authorization::{
 };
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
-use super::tasks::{bulk, completions, inspect, lifecycle, steps, submit, submit_each};
+use super::tasks::{
+    bulk, completions, inspect, lifecycle, list, rerun, steps, submit, submit_each,
+};
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
@@ -189,12 +191,15 @@ calls! {
         GetTaskStateByID: run_read(inspect::get_state),
             GetTaskStateByIdRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
         GetTask: run_long_poll(inspect::get_task),
-            GetTaskRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+            GetTaskRequest: |r, needs| match r.unique_key.is_empty() {
+                true => needs.require_on_task(ANY_ROLE, &r.uuid, "", 0),
+                false => needs.require_on_filter(ANY_ROLE, &r.queue, RoleScope::AnyQueue),
+            };
         GetTaskHistory: run_read(inspect::get_history),
             GetTaskHistoryRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
         GetParts: run_read(parts::get),
             GetPartsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
-        ListTasks: run_read(inspect::list),
+        ListTasks: run_read(list::list),
             ListTasksRequest: |r, needs| {
                 let queue = r.filter.as_ref().map_or("", |filter| &filter.queue);
                 needs.require_on_filter(READ, queue, RoleScope::AnyQueue)
@@ -219,6 +224,9 @@ calls! {
         RequeueTasks: run_audited(bulk::requeue_tasks),
             RequeueTasksRequest: |r, needs| needs.require_for_bulk(r.target.as_ref()),
             audit: |r, _| Some(summarize_request(r)), act: |r| r.target.as_ref();
+        RerunTask: run_audited(rerun::rerun),
+            RerunTaskRequest: |r, needs| needs.require_on_task(OPERATE, &r.uuid, "", 0),
+            audit: |r, _| Some(format!("{}{}", r.uuid, if r.payload.is_some() { ", with a new payload" } else { "" }));
         // Updating a single task requires the same role as UpdateTask.
         UpdateTasks: run_audited(bulk::update_tasks),
             UpdateTasksRequest: |r, needs| match single_target(r) {
@@ -240,6 +248,8 @@ calls! {
             GetOverviewRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
         GetQueueFigures: run_read(stats::get_queues),
             GetQueueFiguresRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+        GetFunctions: run_read(stats::get_functions),
+            GetFunctionsRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
         GetWorkers: run_read(stats::get_workers),
             GetWorkersRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
         ListConnectedWorkers: run_read(connected_workers::list),
@@ -284,6 +294,8 @@ calls! {
             audit: |r, _| Some(format!("{}: {}{}", r.name, r.cron, if r.paused { ", paused" } else { "" }));
         GetSchedule: run_read(schedules::get),
             GetScheduleRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
+        CheckSchedule: run_read(schedules::check),
+            CheckScheduleRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
         ListSchedules: run_read(schedules::list),
             ListSchedulesRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
         DeleteSchedule: run_audited(setting_changes::delete_schedule),

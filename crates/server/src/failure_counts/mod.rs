@@ -27,7 +27,7 @@ use crate::store::{StoreError, View};
 
 use entry::CauseCache;
 pub use entry::FailureEntry;
-pub use metadata_counts::{MetadataCounts, WORKER_KEY};
+pub use metadata_counts::{MetadataCounts, WORKER_KEY, labels};
 use orphaned_tasks::OrphanCache;
 pub use orphaned_tasks::OrphanedTask;
 pub use table::{CauseGroup, FailureTable, RequeuedCounts};
@@ -189,6 +189,26 @@ impl FailureCounter {
         counting.reach = page.resume.map_or(ScanProgress::All, ScanProgress::DownTo);
         Ok(())
     }
+}
+
+/// Adds tasks that a search has found to a table of its own.
+///
+/// # Errors
+/// If the node is stopping.
+pub async fn count_into(
+    mut table: FailureTable,
+    tasks: Vec<FailedTask>,
+) -> Result<FailureTable, NodeError> {
+    let counted = CAUSES_THREAD.run(move || {
+        let found = tasks.into_iter().map(ScanEvent::Found).collect();
+        for update in to_updates(found, &mut CauseCache::default()) {
+            table.apply(update);
+        }
+        table
+    });
+    counted
+        .await
+        .map_err(|error| NodeError::Unavailable(error.to_string()))
 }
 
 fn to_updates(steps: Vec<ScanEvent>, causes: &mut CauseCache) -> Vec<table::CountUpdate> {

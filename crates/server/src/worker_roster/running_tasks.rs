@@ -4,7 +4,7 @@ use crate::node::{Node, NodeError};
 use crate::proto::durable::Filter;
 use crate::proto::v1alpha1::RunningTask;
 use crate::queue::base::payloads::PayloadBudget;
-use crate::queue::read::list::{self, Scope, Search};
+use crate::queue::read::list::{self, Order, Scope, Search};
 use crate::queue::read::stuck::{self, WorkerLiveness};
 use crate::store::rows::{Direction, Name, Task};
 
@@ -51,9 +51,10 @@ pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
         let search = Search {
             filter: &filter,
             scope: Scope::Live,
+            order: Order::Uuid,
             direction: Direction::Forward,
         };
-        let (usual, mut after) = (history.usual_run_time(&queue), None);
+        let mut after = None;
         loop {
             if scanned >= MAX_SCANNED_TASKS || backlog.is_spent() {
                 return Ok(RunningTasks {
@@ -66,7 +67,7 @@ pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
             let waiting = page.rows.iter().filter(|task| !task.is_in_flight());
             waiting.for_each(|task| backlog.charge(task));
             let running = page.rows.iter().filter(|task| task.is_in_flight());
-            leases.extend(running.map(|task| to_lease(task, usual, now_ns)));
+            leases.extend(running.map(|task| to_lease(task, history.usual_run_time(task), now_ns)));
             (scanned, after) = (scanned + page.looked_at, page.resume);
             tokio::task::yield_now().await;
             if after.is_none() {
@@ -82,7 +83,7 @@ pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
 
 fn to_lease(task: &Task, usual: Option<(u64, i64)>, now_ns: i64) -> Lease {
     let (usual_us, overdue_after_ns) = usual.unwrap_or((0, i64::MAX));
-    let function = task.extras.metadata.get("function");
+    let function = task.extras.function();
     Lease {
         task: RunningTask {
             uuid: task.uuid.to_string(),
@@ -93,7 +94,7 @@ fn to_lease(task: &Task, usual: Option<(u64, i64)>, now_ns: i64) -> Lease {
             attempt: task.attempt,
             claim_time: task.claimed_ns,
             usual_us: i64::try_from(usual_us).unwrap_or(i64::MAX),
-            is_overdue: now_ns.saturating_sub(task.claimed_ns) > overdue_after_ns,
+            is_overdue: now_ns > overdue_after_ns,
         },
         worker: task.worker.clone(),
         session: task.extras.session.clone(),

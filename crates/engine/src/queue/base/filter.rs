@@ -5,17 +5,22 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::proto::durable::{Condition, Filter};
-use crate::store::counts::Counts;
-use crate::store::rows::{DEAD, Direction, Task, TaskList};
+use crate::store::counts::{Counts, QueueCounts};
+use crate::store::rows::{DEAD, Direction, LaneCount, Status, Statuses, Task, TaskList};
 use crate::store::view::PAGE_BYTES;
 use crate::store::{StoreError, TaskPage, UuidPage, View};
 
 /// A queue with more states than this has no task list of its own, so a filter on that queue scans all tasks.
 const MAX_LISTED_STATES: usize = 100;
+/// With more queues than this, a filter without a queue scans tasks instead of consulting each queue.
+const MAX_CONSULTED_QUEUES: usize = 1000;
+const ONLY_DEAD: Statuses = Statuses::of(&[Status::Dead]);
 
 /// Whether the task meets all conditions of the filter.
-pub fn matches(filter: &Filter, task: &Task) -> bool {
+pub fn matches(filter: &Filter, task: &Task, is_archived: bool) -> bool {
     matches_name(&filter.queue, &task.queue)
+        && (filter.statuses == 0 || Statuses(filter.statuses).contains(task.status(is_archived)))
+        && matches_name(&filter.unique_key, task.original_unique_key())
         && matches_name(&filter.current_state, &task.current_state)
         && matches_name(&filter.worker, &task.worker)
         && matches_name(&filter.run, &task.extras.run)
@@ -74,10 +79,15 @@ pub fn may_match_live(filter: &Filter, counts: &Counts) -> bool {
     if !filter.run.is_empty() && counts.runs().get(&filter.run).is_none() {
         return false;
     }
+    let has_status = |queue: &QueueCounts| {
+        let mut wanted = Statuses(filter.statuses).iter();
+        filter.statuses == 0 || wanted.any(|status| queue.with_status(status) > 0)
+    };
     if filter.queue.is_empty() {
-        return counts.total() > 0;
+        let mut queues = counts.queues().iter().enumerate();
+        return queues.any(|(at, (_, queue))| at >= MAX_CONSULTED_QUEUES || has_status(queue));
     }
-    let Some(queue) = counts.queue(&filter.queue) else {
+    let Some(queue) = counts.queue(&filter.queue).filter(|it| has_status(it)) else {
         return false;
     };
     let holds_state = || queue.states.get(&filter.current_state).is_some();
@@ -105,19 +115,40 @@ fn matches_metadata(filter: &Filter, task: &Task) -> bool {
 
 /// Returns the task list that contains all live tasks that may match, or `None` if all tasks must be scanned. Bulk
 /// operations also use it, so changing this choice requires a new cluster version.
-pub(crate) fn live_list<'a>(counts: &Counts, filter: &'a Filter) -> Option<TaskList<'a>> {
+pub(crate) fn live_list<'a>(counts: &'a Counts, filter: &'a Filter) -> Option<TaskList<'a>> {
     if !filter.run.is_empty() {
         return Some(TaskList::Run { run: &filter.run });
     }
     match (&*filter.queue, &*filter.current_state) {
-        ("", DEAD) => Some(TaskList::Dead),
+        ("", _) if wants_only_dead(filter) => Some(TaskList::Dead),
         ("", _) => None,
         (queue, "") => {
-            let states = counts.queue(queue).map_or(0, |queue| queue.states.len());
-            (states <= MAX_LISTED_STATES).then_some(TaskList::Queue { queue })
+            let states = counts.queue(queue).map(|queue| &queue.states);
+            if states.is_some_and(|states| states.len() > MAX_LISTED_STATES) {
+                return None;
+            }
+            let lanes = states.into_iter().flat_map(|states| states.iter());
+            let mut lanes =
+                lanes.filter(|(state, lane)| may_hold(state, **lane, Statuses(filter.statuses)));
+            Some(match (lanes.next(), lanes.next()) {
+                (Some((state, _)), None) => TaskList::State { queue, state },
+                _ => TaskList::Queue { queue },
+            })
         }
         (queue, state) => Some(TaskList::State { queue, state }),
     }
+}
+
+/// Whether all live tasks that match are in the state `dead`.
+fn wants_only_dead(filter: &Filter) -> bool {
+    filter.current_state == DEAD || Statuses(filter.statuses) == ONLY_DEAD
+}
+
+fn may_hold(state: &str, lane: LaneCount, wanted: Statuses) -> bool {
+    (wanted.contains(Status::Running) && lane.in_flight > 0)
+        || (wanted.contains(Status::Dead) && state == DEAD)
+        || (wanted.contains(Status::Waiting) && state != DEAD && lane.claimable() > 0)
+        || (wanted.intersects(Statuses::DELAYED) && lane.delayed > 0)
 }
 
 /// Returns the next page of tasks that may match: the uuids listed in the filter, or else those in `list`. Returns

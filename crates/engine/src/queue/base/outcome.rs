@@ -20,6 +20,11 @@ pub enum TaskRow {
 }
 
 impl TaskRow {
+    /// Whether the task is in the archive.
+    pub fn is_archived(&self) -> bool {
+        matches!(self, Self::Archived(_))
+    }
+
     /// Whether the task is archived or dead.
     pub fn is_finished(&self) -> bool {
         match self {

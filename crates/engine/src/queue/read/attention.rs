@@ -4,7 +4,7 @@ use super::backlog::BacklogChange;
 use super::queue_stats::EventTotals;
 use crate::queue::base::interned_names;
 use crate::store::counts::QueueCounts;
-use crate::store::rows::Name;
+use crate::store::rows::{Name, Status, Statuses, is_custom_state};
 use crate::store::stats::{Event, StatsCell};
 
 /// How many minutes are reported individually.
@@ -25,10 +25,16 @@ pub struct Activity {
     pub minutes: [(u64, u64); MINUTES],
     /// How the backlog changed in each of the last complete minutes, newest first.
     pub changes: [BacklogChange; TREND_MINUTES],
+    /// Whether a limit applies to the queue. Its trend then omits delayed tasks, which don't wait for the limit.
+    pub is_limited: bool,
+    /// By how many the delayed tasks grew in the current minute, and in those of `changes`.
+    pub delayed: [i64; TREND_MINUTES + 1],
     /// All events of the last few minutes.
     pub lately: EventTotals,
     /// The end of the last minute in which an attempt failed, nanoseconds since 1970; 0 if none did.
     pub last_failed_ns: i64,
+    /// Whether a task was in a state that the application chose.
+    pub has_custom_states: bool,
 }
 
 /// Counts of live tasks by condition.
@@ -46,6 +52,30 @@ pub struct TaskCounts {
     pub held_back: u64,
     /// In the state `dead`.
     pub dead: u64,
+    /// The same tasks by status.
+    pub statuses: StatusCounts,
+}
+
+/// Counts of live tasks by status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StatusCounts([u64; Status::Completed as usize]);
+
+impl StatusCounts {
+    /// The counts of a queue.
+    pub fn of(queue: &QueueCounts) -> Self {
+        let mut counts = Self::default();
+        for status in Statuses::LIVE.iter() {
+            counts.0[status as usize] = queue.with_status(status);
+        }
+        counts
+    }
+
+    /// Each live status with its count.
+    pub fn iter(self) -> impl Iterator<Item = (Status, u64)> {
+        Statuses::LIVE
+            .iter()
+            .map(move |it| (it, self.0[it as usize]))
+    }
 }
 
 impl TaskCounts {
@@ -59,6 +89,7 @@ impl TaskCounts {
             suspended,
             held_back,
             dead,
+            statuses: StatusCounts::of(counts),
         }
     }
 
@@ -69,6 +100,9 @@ impl TaskCounts {
         self.held_back += more.held_back;
         self.suspended += more.suspended;
         self.dead += more.dead;
+        for (sum, more) in self.statuses.0.iter_mut().zip(more.statuses.0) {
+            *sum += more;
+        }
     }
 }
 
@@ -76,6 +110,7 @@ impl Activity {
     /// Adds the events of one of the queue's states, from a slot that began `minutes_ago` minutes ago.
     pub(super) fn add(&mut self, minutes_ago: usize, state: &Name, cell: &StatsCell) {
         self.cell.merge(cell);
+        self.has_custom_states |= is_custom_state(state);
         if minutes_ago <= FAILING_MINUTES {
             self.lately.add(cell);
         }
@@ -84,6 +119,14 @@ impl Activity {
             .and_then(|at| self.changes.get_mut(at))
         {
             change.add(state, cell);
+        }
+        if self.is_limited
+            && let Some(delayed) = self.delayed.get_mut(minutes_ago)
+        {
+            *delayed += cell
+                .count(Event::DelayBegan)
+                .checked_signed_diff(cell.count(Event::DelayEnded))
+                .unwrap_or(0);
         }
         if let Some(minute) = (MINUTES - 1).checked_sub(minutes_ago) {
             let (submitted, ended) = &mut self.minutes[minute];
@@ -99,13 +142,16 @@ impl Activity {
 
     /// How the backlog changes per minute.
     pub fn trend(&self) -> BacklogChange {
-        let mut changes = self.changes;
+        let mut changes: [_; TREND_MINUTES] =
+            std::array::from_fn(|at| self.changes[at].without(self.delayed[at + 1]));
+        let last = changes[0];
         changes.sort_by_key(|change| change.growth());
-        let (median, last) = (changes[TREND_MINUTES / 2], self.changes[0]);
+        let median = changes[TREND_MINUTES / 2];
         // A change of direction counts as soon as the current minute confirms the last one.
-        let (submitted, ended) = self.minutes[MINUTES - 1];
+        let (added, finished) = self.minutes[MINUTES - 1];
+        let current = BacklogChange { added, finished }.without(self.delayed[0]);
         let direction = last.growth().cmp(&0);
-        let is_confirmed = direction.is_ne() && direction == submitted.cmp(&ended);
+        let is_confirmed = direction.is_ne() && direction == current.added.cmp(&current.finished);
         let has_turned = is_confirmed && direction != median.growth().cmp(&0);
         if has_turned { last } else { median }
     }
@@ -122,10 +168,6 @@ const REASONS: [&str; 5] = ["paused", UNCLAIMED, GROWING, "dead", "failing"];
 /// Which of the reasons apply to a queue.
 pub type AttentionFlags = [bool; REASONS.len()];
 
-fn failure_count(cell: &StatsCell) -> u64 {
-    cell.count(Event::Failed) + cell.count(Event::TimedOut)
-}
-
 /// Returns the number of tasks that need attention or, if the queue needs none, its waiting and in-flight tasks.
 pub fn affected_tasks(
     tasks: &TaskCounts,
@@ -138,7 +180,7 @@ pub fn affected_tasks(
     }
     let waits = is_paused || is_unclaimed || is_growing;
     // Most of these tasks are waiting to be retried.
-    let failed = activity.map_or(0, |activity| failure_count(&activity.cell));
+    let failed = activity.map_or(0, |activity| activity.cell.failures());
     let all = [
         (waits, tasks.waiting),
         (is_dead, tasks.dead),

@@ -13,7 +13,7 @@ use crate::proto::durable::{QueueSettings, RateLimit};
 use crate::queue::base::interned_names;
 use crate::queue::limits::rate_limit;
 use crate::store::counts::{BlockedCounts, Queues};
-use crate::store::rows::Name;
+use crate::store::rows::{Name, is_custom_state};
 use crate::store::stats::{Event, Resolution, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
@@ -106,13 +106,7 @@ impl OverviewSnapshot {
     /// duration, and the copy costs a twelfth as much as for an hour.
     pub fn last_minutes(view: &dyn View, now_ns: i64) -> Self {
         let now_ns = now_ns.max(view.header().now.wall_ns);
-        let until_ns = Resolution::Minute.slot_of(now_ns).begin_ns();
-        let since_ns = until_ns.saturating_sub(RECENT_MINUTES * MINUTE_NS);
-        // A window that ends exactly now would include the minute that is just starting.
-        let later_ns = now_ns.saturating_add(1);
-        let window = view.stats();
-        let window = window.window(since_ns, until_ns, later_ns, Some(Resolution::Minute));
-        Self::for_window(view, window, now_ns, None)
+        Self::for_window(view, recent_minutes(view, now_ns), now_ns, None)
     }
 
     fn for_window(view: &dyn View, window: Window, now_ns: i64, only: Option<&Name>) -> Self {
@@ -124,7 +118,12 @@ impl OverviewSnapshot {
             if subject.kind != SubjectKind::Lane || !is_meant(&subject.queue) {
                 continue;
             }
-            let queue = activity.entry(subject.queue.clone()).or_default();
+            let queue = activity
+                .entry(subject.queue.clone())
+                .or_insert_with(|| Activity {
+                    is_limited: is_limited(view, &subject.queue),
+                    ..Activity::default()
+                });
             let minutes_ago = now_ns.saturating_sub(slot.begin_ns()) / MINUTE_NS;
             let minutes_ago = usize::try_from(minutes_ago).unwrap_or(usize::MAX);
             queue.add(minutes_ago, &subject.state, cell);
@@ -214,6 +213,23 @@ impl OverviewSnapshot {
     }
 }
 
+/// The complete minutes that metrics cover.
+pub fn recent_minutes(view: &dyn View, now_ns: i64) -> Window {
+    let until_ns = Resolution::Minute.slot_of(now_ns).begin_ns();
+    let since_ns = until_ns.saturating_sub(RECENT_MINUTES * MINUTE_NS);
+    // A window that ends exactly now would include the minute that is just starting.
+    let later_ns = now_ns.saturating_add(1);
+    view.stats()
+        .window(since_ns, until_ns, later_ns, Some(Resolution::Minute))
+}
+
+fn is_limited(view: &dyn View, queue: &str) -> bool {
+    let settings = view.controls().get(queue).map(|control| &control.settings);
+    settings.is_some_and(|it| {
+        it.max_in_flight > 0 || it.max_in_flight_per_group > 0 || it.max_claims_per_s > 0
+    }) || view.controls().limits().for_queue(queue).next().is_some()
+}
+
 fn single_queue(queues: &Queues, name: &Name) -> Queues {
     let mut only = Queues::default();
     if let Some((name, counts)) = queues.get(name) {
@@ -258,6 +274,10 @@ impl Overview {
             let Some(counts) = view.counts().queue(&queue.name) else {
                 continue;
             };
+            queue.activity.has_custom_states |= counts
+                .states
+                .iter()
+                .any(|(state, _)| is_custom_state(state));
             let mut looks = lane_heads::MAX_PRIORITIES;
             let states = counts.states.iter().map(|(state, _)| state);
             for state in states.filter(|state| **state != interned_names::dead()) {

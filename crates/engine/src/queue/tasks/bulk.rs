@@ -18,7 +18,7 @@ use crate::queue::rules::{declined, transition, unique_keys};
 use crate::queue::steps::children::ChildOperation;
 use crate::queue::steps::recovery;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{CachedHash, Direction, Name, Task, TransitionKind};
+use crate::store::rows::{CachedHash, Direction, Name, Statuses, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -62,7 +62,7 @@ pub(crate) fn step(
         },
     };
     let look = |task: &Arc<Task>, found: &mut Matches| {
-        let is_meant = filter::matches(&filter, task)
+        let is_meant = filter::matches(&filter, task, false)
             && queue_scope::is_authorized(
                 view,
                 slice::from_ref(&filter.checked_queue),
@@ -166,6 +166,15 @@ fn from_step(act: &Act) -> Option<&str> {
     }
 }
 
+/// Whether the task has a due time, and the filter names its status. A filter for all live tasks names none, so that it
+/// doesn't run scheduled tasks early.
+fn names_delay(bulk: &durable::Bulk, task: &Task) -> bool {
+    let named = Statuses(bulk.filter.as_ref().map_or(0, |filter| filter.statuses));
+    let status = task.status(false);
+    let is_selective = !Statuses::LIVE.iter().all(|live| named.contains(live));
+    is_selective && named.contains(status) && Statuses::TIMED.contains(status)
+}
+
 fn parse_cursor(cursor: Option<&BulkCursor>) -> Result<Option<(Uuid, u64)>, Rejection> {
     let cursor = cursor.map(|cursor| Ok((parse_uuid(&cursor.uuid)?, cursor.before_seq)));
     cursor.transpose()
@@ -192,6 +201,14 @@ fn plan_change(
                 reason: "",
             };
             return Ok(Ok(cancellation::cancel(view, before.clone(), options)));
+        }
+        Act::Requeue(requeue) if requeue.new_state.is_empty() && names_delay(bulk, before) => {
+            let in_place = durable::Requeue {
+                new_state: before.current_state.to_string(),
+                auto_target_state: before.auto_target_state.to_string(),
+                ..durable::Requeue::default()
+            };
+            to_requeued(view, now, &in_place, before)
         }
         Act::Requeue(requeue) => to_requeued(view, now, requeue, before),
         Act::Change(change) => {

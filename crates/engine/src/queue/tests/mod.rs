@@ -10,7 +10,9 @@
 mod audit_records;
 mod bursts;
 mod clock_epochs;
+mod deliveries;
 mod filter_model;
+mod finished_tasks;
 mod fuzz;
 mod history_limits;
 mod idempotency;
@@ -19,6 +21,7 @@ mod large_payloads;
 mod limit_histories;
 mod limit_replay;
 mod limit_trees;
+mod lists;
 mod malformed;
 mod model;
 mod model_assertions;

@@ -8,7 +8,7 @@ use super::random_log::{QUEUES, STATES};
 use crate::now::Now;
 use crate::proto::durable::{Filter, Schedule};
 use crate::queue::base::lookup;
-use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::read::{list, task_history};
 use crate::queue::schedule;
 use crate::queue::workflows::{results, runs};
@@ -148,6 +148,7 @@ pub fn assert_same_lists(store: &MemoryStore, model: &Model, filter: &Filter, li
             let search = Search {
                 filter,
                 scope,
+                order: Order::Uuid,
                 direction,
             };
             let (mut found, mut after) = (Vec::new(), None);

@@ -64,10 +64,7 @@ impl<K: Ord + Clone, V> RowPage<K, V> {
     /// Adds the rows of another page of the same range. Call [`Self::finalize`] on the result.
     pub fn merge(&mut self, other: Self, direction: Direction) {
         self.rows.extend(other.rows);
-        self.resume = match (self.resume.take(), other.resume) {
-            (Some(a), Some(b)) if direction.is_after(&a, &b) => Some(b),
-            (a, b) => a.or(b),
-        };
+        self.resume = direction.first(self.resume.take(), other.resume);
     }
 
     /// Drops the rows beyond the resume key, and sorts the rest.

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use super::cow_map::CowMap;
 use super::group_counts::{GroupCounts, subtract_count};
 use super::run_counts::LiveRuns;
-use crate::store::rows::{CountKey, DEAD, LaneCount, Name, Task, lane_name, split_lane};
+use crate::store::rows::{
+    CountKey, DEAD, LaneCount, Name, Status, Statuses, Task, lane_name, split_lane,
+};
 
 /// The counts of each queue that holds live tasks.
 pub type Queues = CowMap<QueueCounts>;
@@ -48,9 +50,26 @@ pub struct QueueCounts {
     pub delayed: u64,
     /// The counts of each state.
     pub states: CowMap<LaneCount>,
+    /// The tasks with each of [`Statuses::DELAYED`]. The other statuses follow from the fields above.
+    by_delay: [u64; Status::Waiting as usize],
 }
 
 impl QueueCounts {
+    /// The number of live tasks with a status.
+    pub fn with_status(&self, status: Status) -> u64 {
+        match status {
+            Status::Running => self.in_flight,
+            Status::Dead => self
+                .states
+                .get(DEAD)
+                .map_or(0, |(_, lane)| lane.live - lane.in_flight),
+            Status::Waiting => self
+                .total
+                .saturating_sub(self.in_flight + self.delayed + self.dead()),
+            _ => self.by_delay.get(status as usize).copied().unwrap_or(0),
+        }
+    }
+
     /// The number of dead tasks: in the state `dead`, and neither delayed nor held by a worker.
     pub fn dead(&self) -> u64 {
         let dead = self.states.get(DEAD);
@@ -78,6 +97,9 @@ impl Counts {
         for (queue, now, before) in self.queues.differences(&before.queues, &none) {
             let states = now.states.differences(&before.states, &no_count);
             lanes.extend(states.map(|(state, ..)| CountKey::State(queue, state).names()));
+            let statuses = Statuses::DELAYED.iter();
+            let changed = statuses.filter(|it| now.with_status(*it) != before.with_status(*it));
+            lanes.extend(changed.map(|status| CountKey::Status(queue, status).names()));
         }
         lanes.extend(self.groups.changed_since(&before.groups));
         let held_back = self.held_back.differences(&before.held_back, &no_count);
@@ -130,6 +152,12 @@ impl Counts {
             CountKey::State(queue, state) => return self.lane(queue, state),
             CountKey::Group(queue, state, group) => return self.groups.lane(queue, state, group),
             CountKey::Run(run, lane) => return self.runs.lane(run, lane),
+            CountKey::Status(queue, status) => {
+                return LaneCount {
+                    live: self.queue(queue).map_or(0, |it| it.with_status(status)),
+                    ..LaneCount::default()
+                };
+            }
             CountKey::Blocked(queue) => self.held_back.get(queue),
             CountKey::Suspended(queue) => self.suspended.get(queue),
             CountKey::Unit(queue, lane) => {
@@ -149,6 +177,9 @@ impl Counts {
                 self.groups.add(queue, &state, &group.into(), count);
             }
             CountKey::Run(run, lane) => self.runs.add(&run.into(), lane, count),
+            CountKey::Status(queue, status) => {
+                self.queues.get_or_default(queue).by_delay[status as usize] = count.live;
+            }
             CountKey::Blocked(queue) => *self.held_back.get_or_default(queue) = count,
             CountKey::Suspended(queue) => *self.suspended.get_or_default(queue) = count,
             CountKey::Unit(queue, lane) => {
@@ -164,6 +195,9 @@ impl Counts {
         self.add(queue, state, LaneCount::of(task));
         if let Some(group) = task.group() {
             self.groups.add(queue, state, group, LaneCount::of(task));
+        }
+        if let Some(delayed) = self.delay_count(task) {
+            *delayed += 1;
         }
         self.runs.add_task(task);
         for (unit, count) in unit_counts(task) {
@@ -197,9 +231,20 @@ impl Counts {
         if task.is_suspended() && !subtract_count(&mut self.suspended, queue, count) {
             return false;
         }
+        match self.delay_count(task) {
+            Some(0) => return false,
+            Some(delayed) => *delayed -= 1,
+            None => {}
+        }
         self.remove_task_units(task)
             && self.runs.remove_task(task)
             && self.subtract(queue, state, count)
+    }
+
+    fn delay_count(&mut self, task: &Task) -> Option<&mut u64> {
+        let status = task.is_delayed.then(|| task.status(false))?;
+        let queue = self.queues.get_mut(&task.queue)?;
+        queue.by_delay.get_mut(status as usize)
     }
 
     fn remove_task_units(&mut self, task: &Task) -> bool {

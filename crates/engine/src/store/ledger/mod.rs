@@ -292,6 +292,7 @@ impl Ledger {
         self.add_hash(after.hash());
         let moved = before.current_state != after.current_state
             || before.group() != after.group()
+            || (before.is_delayed && before.status(false) != after.status(false))
             || before.is_suspended() != after.is_suspended()
             || before.blocked_join().is_some() != after.blocked_join().is_some()
             || before.extras.is_in_order != after.extras.is_in_order;
@@ -345,20 +346,12 @@ impl Ledger {
     }
 }
 
-/// The unique key that a task was submitted with, even while another task holds it.
-fn original_unique_key(task: &Task) -> &Name {
-    match task.extras.unique_key.is_empty() {
-        true => &task.extras.lost_key,
-        false => &task.extras.unique_key,
-    }
-}
-
 /// Rejects a change that would turn one task into another.
 fn check_same_task(before: &Task, after: &Task) -> Result<()> {
     let same = before.uuid == after.uuid
         && before.seq == after.seq
         && before.queue == after.queue
-        && original_unique_key(before) == original_unique_key(after);
+        && before.original_unique_key() == after.original_unique_key();
     if same {
         return Ok(());
     }

@@ -1,10 +1,12 @@
 //! The keys of the counts table, and the names of lanes.
 
 use super::name::Name;
+use super::status::{Status, Statuses};
 use crate::store::reserved::SEPARATOR;
 
 const BLOCKED_LANE: &str = "\u{1f}";
 const SUSPENDED_LANE: &str = "\u{1f}suspended";
+const STATUS_PREFIX: &str = "\u{1f}status ";
 const RUN_PREFIX: char = '\u{1f}';
 const UNIT_PREFIX: char = '\u{1e}';
 
@@ -19,6 +21,8 @@ pub enum CountKey<'a> {
     Blocked(&'a Name),
     /// A queue's suspended tasks.
     Suspended(&'a Name),
+    /// A queue's tasks with one of [`Statuses::DELAYED`].
+    Status(&'a Name, Status),
     /// A run, and the [`lane_name`] of a queue and a state.
     Run(&'a str, &'a Name),
     /// A queue, and the [`lane_name`] of a unit and a group.
@@ -33,6 +37,11 @@ impl<'a> CountKey<'a> {
         }
         if let Some(queue) = queue.strip_prefix(UNIT_PREFIX) {
             return Self::Unit(queue, lane);
+        }
+        if let Some(name) = lane.strip_prefix(STATUS_PREFIX)
+            && let Some(status) = Statuses::DELAYED.iter().find(|it| it.name() == name)
+        {
+            return Self::Status(queue, status);
         }
         match (&**lane, split_lane(lane)) {
             (BLOCKED_LANE, _) => Self::Blocked(queue),
@@ -49,6 +58,10 @@ impl<'a> CountKey<'a> {
             Self::Group(queue, state, group) => (queue.clone(), group_lane(state, group)),
             Self::Blocked(queue) => (queue.clone(), BLOCKED_LANE.into()),
             Self::Suspended(queue) => (queue.clone(), SUSPENDED_LANE.into()),
+            Self::Status(queue, status) => (
+                queue.clone(),
+                [STATUS_PREFIX, status.name()].concat().into(),
+            ),
             Self::Run(run, lane) => (format!("{RUN_PREFIX}{run}").into(), lane.clone()),
             Self::Unit(queue, lane) => (format!("{UNIT_PREFIX}{queue}").into(), lane.clone()),
         }
@@ -92,6 +105,11 @@ mod tests {
             (CountKey::Group(&queue, "s", "g\x1fh"), "q", "s\x1fg\x1fh"),
             (CountKey::Blocked(&queue), "q", "\x1f"),
             (CountKey::Suspended(&queue), "q", "\x1fsuspended"),
+            (
+                CountKey::Status(&queue, Status::Retrying),
+                "q",
+                "\x1fstatus retrying",
+            ),
             (CountKey::Run("r", &lane), "\x1fr", "x\x1fy"),
             (CountKey::Unit("q", &lane), "\x1eq", "x\x1fy"),
         ] {

@@ -49,6 +49,14 @@ impl Direction {
         }
     }
 
+    /// The first of two positions at which scans have stopped. `None` is the end.
+    pub fn first<K: Ord>(self, a: Option<K>, b: Option<K>) -> Option<K> {
+        match (a, b) {
+            (Some(a), Some(b)) if self.is_after(&a, &b) => Some(b),
+            (a, b) => a.or(b),
+        }
+    }
+
     /// Sorts items by key in this direction.
     pub fn sort<T, K: Ord>(self, items: &mut [T], key: impl Fn(&T) -> &K) {
         items.sort_unstable_by(|a, b| match self {

@@ -20,6 +20,7 @@ mod header;
 mod history;
 mod indexes;
 pub mod key;
+mod label;
 mod lane_count;
 mod link;
 mod name;
@@ -28,6 +29,7 @@ pub mod record;
 pub mod schema;
 mod sizes;
 pub mod stats;
+mod status;
 mod steps;
 pub mod table;
 mod task;
@@ -49,12 +51,15 @@ pub use header::{Header, Position, StoredHeader, Totals};
 pub use history::{History, MIN_RETAINED_TRANSITIONS, Transition, TransitionKind};
 pub use indexes::*;
 pub use key::Direction;
+pub use label::{Label, MAX_UUID_SKEW_MS, SubmitOrder};
+pub(crate) use label::{LabelEntry, TaskLabels};
 pub use lane_count::LaneCount;
 pub use link::{Link, LinkDirection, LinkKey};
 pub use name::Name;
 pub use record::Record;
 pub use schema::TableSchema;
 pub use sizes::{MIN_BLOB_BYTES, RowSizes, find_blobs};
+pub use status::{Status, Statuses, is_custom_state};
 pub use steps::{
     Cancellation, ChildTask, Inbox, OpenWait, ParentLink, PendingStep, StepFailure, StepRow,
     StepSource, StepState, StepTotals, StepValue, ValueDetails, WaitDetails,

@@ -6,6 +6,7 @@ pub(super) mod limit_warnings;
 pub(crate) mod page_token;
 pub(super) mod responses;
 pub mod results;
+pub(super) mod statuses;
 pub(super) mod steps;
 pub(super) mod submit;
 pub(crate) mod translator;

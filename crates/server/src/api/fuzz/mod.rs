@@ -17,7 +17,7 @@ use super::convert::{failures, page_token, validate};
 use super::monitoring::stats;
 use super::queues::{schedules, settings};
 use super::request::idempotency;
-use super::tasks::{batch, bulk, inspect};
+use super::tasks::{batch, bulk, list_filter};
 use super::wire::{deadline, status};
 use crate::access::Caller;
 use crate::now::Now;
@@ -26,7 +26,7 @@ use crate::proto::durable::{
 };
 use crate::proto::v1alpha1 as api;
 use crate::queue::base::response_size;
-use crate::queue::read::list::{self, Search};
+use crate::queue::read::list::{self, Order, Search};
 use crate::queue::rules::idempotency_records;
 use crate::queue::{BulkProgress, Outcome, Rejection, TaskRow, apply};
 use crate::store::rows::{Direction, Position};
@@ -177,7 +177,7 @@ impl Server {
         match method {
             20 => check_read(request, |request: api::ListTasksRequest| {
                 let given = request.filter.unwrap_or_default();
-                let (filter, scope) = inspect::parse_filter("filter", &given)?;
+                let (filter, scope) = list_filter::parse_filter("filter", &given)?;
                 let direction = match request.newest_first {
                     false => Direction::Forward,
                     true => Direction::Backward,
@@ -185,6 +185,7 @@ impl Server {
                 let search = Search {
                     filter: &filter,
                     scope,
+                    order: Order::Uuid,
                     direction,
                 };
                 let piece = list::read_page(view, search, None, 10).unwrap();

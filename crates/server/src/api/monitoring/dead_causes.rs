@@ -17,7 +17,7 @@ use crate::proto::durable::Filter;
 use crate::proto::v1alpha1::{
     DeadCause, ListDeadCausesRequest, ListDeadCausesResponse, TaskFilter,
 };
-use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::{BulkProgress, TaskRow};
 use crate::store::rows::{DEAD, Direction, Name};
 
@@ -60,6 +60,7 @@ pub async fn list(
     let search = Search {
         filter: &filter,
         scope: Scope::Live,
+        order: Order::Uuid,
         direction: Direction::Backward,
     };
     let (mut groups, mut tasks) = (DeadCauseGroups::default(), 0);
@@ -75,7 +76,8 @@ pub async fn list(
         RowDecision::Taken
     };
     let after = after.map(|after| after.uuid);
-    let resume = node.list(search, after, take).await.map_err(to_status)?;
+    let resume = node.list(search, after.map(|uuid| (0, uuid)), take).await;
+    let resume = resume.map_err(to_status)?.map(|(_, uuid)| uuid);
     let token = |uuid| {
         let before_seq = 0;
         page_token::encode(METHOD, &given, BulkProgress { uuid, before_seq })

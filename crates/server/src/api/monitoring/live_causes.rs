@@ -4,7 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use prost::Message;
 use tonic::Status;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
@@ -14,13 +16,18 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::{page_token, validate};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
+use crate::api::tasks::list_filter::{ListFilter, parse_filter};
 use crate::api::wire::status::to_status;
-use crate::failure_counts::{CauseGroup, FailureTable, MetadataCounts};
+use crate::clock;
+use crate::failure_counts::{self, CauseGroup, FailureTable, MetadataCounts};
 use crate::proto::v1alpha1::{
-    Cause, CauseInQueue, CauseValues, ListCausesRequest, ListCausesResponse, TaskFilter, ValueCount,
+    Cause, CauseInQueue, CauseValues, ListCausesRequest, ListCausesResponse, ListTasksRequest,
+    TaskFilter, ValueCount,
 };
 use crate::queue::BulkProgress;
-use crate::store::rows::Name;
+use crate::queue::read::list::{Order, Scope, Search};
+use crate::store::failed_tasks::FailedTask;
+use crate::store::rows::{DEAD, Direction, Name};
 
 const METHOD: &str = "ListCauses";
 const DEFAULT_CAUSES: usize = 100;
@@ -28,6 +35,9 @@ const DEFAULT_CAUSES: usize = 100;
 const MAX_QUEUES: usize = 100;
 /// The maximum number of values listed per metadata key.
 const MAX_VALUES: usize = 5;
+/// How long a call with filters scans tasks, and how many it reads per acquisition of the store lock.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+const SCAN_CHUNK_TASKS: usize = 256;
 
 /// Handles `ListCauses`.
 ///
@@ -47,13 +57,9 @@ pub async fn list(
             size.unsigned_abs() as usize
         }
     };
-    let given = TaskFilter {
-        queue: request.queue.clone(),
-        is_in_flight: request.only_dead.then_some(false),
-        last_error: request.cause.clone(),
-        ..TaskFilter::default()
-    };
-    let after = page_token::decode("page_token", METHOD, &given, &request.page_token)?;
+    let filters = filters_of(&request);
+    let (method, given) = &token_scope(&request, filters.as_ref());
+    let after = page_token::decode("page_token", method, given, &request.page_token)?;
     // A linearizable read brings the local state, and therefore the counts, up to date.
     backend.node.read(|_| Ok(())).await.map_err(to_status)?;
     let read_at = backend.node.clock().now().wall_ns;
@@ -80,7 +86,7 @@ pub async fn list(
         let last = last.filter(|_| causes.len() > most);
         let next_page_token = last.map_or_else(String::new, |(Reverse((before_seq, uuid)), ..)| {
             let (before_seq, uuid) = (*before_seq, *uuid);
-            page_token::encode(METHOD, &given, BulkProgress { uuid, before_seq })
+            page_token::encode(method, given, BulkProgress { uuid, before_seq })
         });
         let shown = causes.into_iter().take(most);
         let causes = shown.map(|(_, cause, queues)| {
@@ -93,9 +99,97 @@ pub async fn list(
             cause_count: saturating_i64(cause_count as u64),
             read_at,
             counted_percent: i32::try_from(book.percent).unwrap_or(100),
+            is_filtered: filters.is_some(),
         }
     };
-    backend.tally.read(answer).await.map_err(to_status)
+    match &filters {
+        Some(filters) => Ok(answer(
+            &count_matching(backend, &request, filters, sees).await?,
+        )),
+        None => backend.tally.read(answer).await.map_err(to_status),
+    }
+}
+
+fn token_scope(
+    request: &ListCausesRequest,
+    filters: Option<&ListTasksRequest>,
+) -> (String, TaskFilter) {
+    let method = filters.map_or_else(
+        || METHOD.to_owned(),
+        |filters| format!("{METHOD}{}", xxh3_128(&filters.encode_to_vec())),
+    );
+    let given = TaskFilter {
+        queue: request.queue.clone(),
+        is_in_flight: request.only_dead.then_some(false),
+        last_error: request.cause.clone(),
+        ..TaskFilter::default()
+    };
+    (method, given)
+}
+
+/// The request's conditions that the node's counts cannot apply, if it has any.
+fn filters_of(request: &ListCausesRequest) -> Option<ListTasksRequest> {
+    let filters = ListTasksRequest {
+        filter: request.filter.clone(),
+        error_part: request.error_part.clone(),
+        payload_part: request.payload_part.clone(),
+        metadata_value: request.metadata_value.clone(),
+        ..ListTasksRequest::default()
+    };
+    (filters != ListTasksRequest::default()).then_some(filters)
+}
+
+/// Counts the failed tasks that match.
+async fn count_matching(
+    backend: &Backend,
+    request: &ListCausesRequest,
+    filters: &ListTasksRequest,
+    sees: impl Fn(&str) -> bool,
+) -> Result<FailureTable, Status> {
+    let finer = ListFilter::from_request(filters, false)?;
+    let (mut filter, scope) = parse_filter("filter", &filters.filter.clone().unwrap_or_default())?;
+    if scope != Scope::Live {
+        validate::invalid::<()>("filter", "only live tasks have causes")?;
+    }
+    if filter.queue.is_empty() {
+        filter.queue.clone_from(&request.queue);
+    }
+    if request.only_dead && filter.current_state.is_empty() {
+        DEAD.clone_into(&mut filter.current_state);
+    }
+    let search = Search {
+        filter: &filter,
+        scope,
+        order: Order::Uuid,
+        direction: Direction::Backward,
+    };
+
+    let _turn = backend.lists.acquire().await;
+    let until = clock::monotonic() + SCAN_TIMEOUT;
+    let (mut table, mut after, mut scanned) = (FailureTable::default(), None, 0);
+    loop {
+        let chunk = backend
+            .node
+            .scan_chunk(search, after, SCAN_CHUNK_TASKS)
+            .await
+            .map_err(to_status)?;
+        let rows = chunk.rows.iter().filter(|row| {
+            sees(&row.queue) && finer.matches(row) && finer.matches_payload(&row.payload)
+        });
+        let failed: Vec<_> = rows.filter_map(|row| FailedTask::of(row)).collect();
+        if !failed.is_empty() {
+            table = failure_counts::count_into(table, failed)
+                .await
+                .map_err(to_status)?;
+        }
+        (after, scanned) = (chunk.resume, scanned + chunk.looked_at as u64);
+        if after.is_none() || clock::monotonic() >= until {
+            let live = backend.node.read_local(|view| Ok(view.counts().total()));
+            let percent = scanned * 100 / live.map_err(to_status)?.max(1);
+            table.percent = after.map_or(100, |_| percent.clamp(1, 99));
+            return Ok(table);
+        }
+    }
 }
 
 /// A tie-breaker for causes with the same number of tasks.

@@ -9,6 +9,7 @@ use super::delay_message::{self, Delay, DelayContext};
 use super::{archive_status, incidents, stats};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
+use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, invalid};
 use crate::api::queues::settings;
 use crate::api::request::authorization::READ;
@@ -130,6 +131,7 @@ fn queues_to_proto(
         blocked: saturating_i64(overview.tasks.held_back),
         suspended: saturating_i64(overview.tasks.suspended),
         dead: saturating_i64(overview.tasks.dead),
+        statuses: statuses::counts_to_proto(overview.tasks.statuses),
         events: Some(stats::events_to_proto(&overview.events)),
         queues: queues
             .map(|(queue, delay)| queue_to_proto(queue, delay, roster, now))
@@ -268,6 +270,8 @@ fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now
         in_flight: saturating_i64(queue.tasks.in_flight),
         delayed: saturating_i64(queue.tasks.delayed),
         dead: saturating_i64(queue.tasks.dead),
+        statuses: statuses::counts_to_proto(queue.tasks.statuses),
+        has_custom_states: queue.activity.has_custom_states,
         oldest_age_ms: age_ns / NS_PER_MS,
         events: Some(stats::events_to_proto(&EventTotals::of(cell))),
         waited: Some(stats::histogram_to_proto(cell.wait_times())),

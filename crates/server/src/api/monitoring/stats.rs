@@ -14,12 +14,16 @@ use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::*;
+use crate::queue::read::functions;
 use crate::queue::read::queue_stats::{
     self, EventTotals, LaneStats, VisibilityFilter, WorkerActivity,
 };
-use crate::store::rows::DEAD;
-use crate::store::stats::{Event, Flows, Histogram, Resolution, StatsCell, SubjectKind, Window};
+use crate::store::rows::{DEAD, is_custom_state};
+use crate::store::stats::{
+    Event, Flows, Histogram, Resolution, StatsCell, Subject, SubjectKind, Window,
+};
 use crate::store::{StoreError, View};
+use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 const NS_PER_MS: i64 = 1_000_000;
@@ -105,6 +109,53 @@ pub async fn get_workers(
     caller: Arc<Caller>,
 ) -> Result<GetWorkersResponse, Status> {
     let query = workers_query(request, backend.node.clock().now().wall_ns, &caller)?;
+    backend.node.read(query).await.map_err(to_status)
+}
+
+pub async fn get_functions(
+    backend: &Backend,
+    request: GetFunctionsRequest,
+    caller: Arc<Caller>,
+) -> Result<GetFunctionsResponse, Status> {
+    let asked = RequestedWindow::parse(
+        request.since,
+        request.until,
+        backend.node.clock().now().wall_ns,
+    )?;
+    let limit = parse_row_limit("max_functions", request.max_functions)?;
+    validate_names(&[("queue", &request.queue), ("search", &request.search)])?;
+    let is_selected = |subject: &Subject| {
+        subject.worker.contains(&request.search)
+            && caller.has_role(READ, RoleScope::Queue(&subject.queue))
+    };
+    let query = |view: &dyn View| {
+        let (window, now_ns) = asked.resolve(view);
+        let window = window.of_functions();
+        let mut found = functions::busiest(view, window, non_empty(&request.queue));
+        found.retain(|(subject, _)| is_selected(subject));
+        let slowdowns = functions::slowdowns(view, now_ns, is_selected);
+        let listed = found.iter().take(limit).map(|(subject, cell)| {
+            let slowdown = slowdowns
+                .get(subject)
+                .filter(|it| it.since_ns < window.end_ns());
+            FunctionStats {
+                queue: subject.queue.to_string(),
+                function: subject.worker.to_string(),
+                events: Some(events_to_proto(&EventTotals::of(cell))),
+                run_time: Some(histogram_to_proto(cell.work_times())),
+                earlier_p50_us: slowdown.map_or(0, |it| saturating_i64(it.before_us)),
+                recent_p50_us: slowdown.map_or(0, |it| saturating_i64(it.now_us)),
+            }
+        });
+        Ok(GetFunctionsResponse {
+            functions: listed.collect(),
+            has_more: found.len() > limit,
+            window_start: window.begin_ns(),
+            window_end: window.end_ns(),
+            is_complete: view.has(version::FUNCTION_STATISTICS)
+                && view.stats().is_complete(window, SubjectKind::Function),
+        })
+    };
     backend.node.read(query).await.map_err(to_status)
 }
 
@@ -214,27 +265,40 @@ pub fn history_query(
     validate_names(&[
         ("queue", &request.queue),
         ("current_state", &request.current_state),
+        ("function", &request.function),
     ])?;
+    if !request.function.is_empty() && !request.current_state.is_empty() {
+        return invalid("current_state", "must be empty if function is set");
+    }
     Ok(move |view: &dyn View| {
         let (queue, state) = (non_empty(&request.queue), non_empty(&request.current_state));
+        let (function, sees) = (non_empty(&request.function), visibility_filter(caller));
         // The overall total includes lanes that had no row of their own.
-        let is_sum = (queue, state) == (None, None) && caller.has_role(READ, RoleScope::AllQueues);
+        let is_sum = (queue, state, function) == (None, None, None) && sees(None);
         let (mut window, now_ns) = asked.resolve(view);
         if is_sum && view.stats().has_sums() {
             let (since_ns, until_ns, sums) =
                 (asked.since_ns, asked.until_ns, window.resolution().sums());
             window = view.stats().window(since_ns, until_ns, now_ns, Some(sums));
         }
-        let steps = queue_stats::history(view, window, queue, state, &visibility_filter(caller));
+        let steps = match function {
+            Some(function) => {
+                window = window.of_functions();
+                queue_stats::function_history(view, window, queue, function, &sees)
+            }
+            None => queue_stats::history(view, window, queue, state, &sees),
+        };
         let steps = steps.iter().map(|(slot, step)| HistoryStep {
             start: slot.begin_ns(),
             events: Some(events_to_proto(&step.totals)),
             unfinished: step.unfinished.map(saturating_i64),
             waited_p50_us: saturating_i64(step.waited.quantile_us(50)),
             worked_p50_us: saturating_i64(step.worked.quantile_us(50)),
+            worked_p99_us: saturating_i64(step.worked.quantile_us(99)),
         });
         let kind = match is_sum {
             true => SubjectKind::AllLanes,
+            false if function.is_some() => SubjectKind::Function,
             false => SubjectKind::Lane,
         };
         Ok(GetHistoryResponse {
@@ -272,6 +336,7 @@ fn lane_to_proto(line: &LaneStats, now_ns: i64, sees: &VisibilityFilter) -> Line
     LineFigures {
         queue: line.queue.to_string(),
         state: line.state.to_string(),
+        is_custom_state: is_custom_state(&line.state),
         live: saturating_i64(counts.live),
         waiting: saturating_i64(waiting),
         in_flight: saturating_i64(counts.in_flight),

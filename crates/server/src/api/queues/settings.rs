@@ -9,6 +9,7 @@ use super::groups;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::limit_fields;
 use crate::api::convert::responses::{self, saturating_i64};
+use crate::api::convert::statuses;
 use crate::api::convert::submit::translate_backoff;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::request::authorization::READ;
@@ -20,6 +21,8 @@ use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
 use crate::queue::limits::{queue_limits as engine_limits, rate_limit};
+use crate::queue::read::attention::StatusCounts;
+use crate::queue::rules::kept_payloads;
 use crate::store::View;
 use crate::store::controls::MAX_WEIGHTS;
 
@@ -57,7 +60,13 @@ pub async fn get(
 ) -> Result<api::GetQueueResponse, Status> {
     validate_get(&request)?;
     let now = backend.node.clock().now();
-    let look = |view: &dyn View| Ok(describe_queue(view, &request, now));
+    let look = |view: &dyn View| {
+        let kept_ns = kept_payloads::retention_ns(view, &request.queue)?;
+        Ok(api::GetQueueResponse {
+            payload_retention: saturating_i64(kept_ns.unsigned_abs().div_ceil(1_000_000_000)),
+            ..describe_queue(view, &request, now)
+        })
+    };
     let mut found = backend.node.read(look).await.map_err(to_status)?;
     if let (0, Some(default)) = (found.retention, backend.archive_retention) {
         found.retention = saturating_i64(default.as_secs().max(1));
@@ -109,6 +118,8 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
             "requires `paused` to be true, because it sets the duration of the pause",
         );
     }
+    let payload_retention = request.payload_retention();
+    validate::range("payload_retention", -1..=MAX_LIMIT, payload_retention)?;
     validate::range("pause_for", 0..=validate::MAX_RETRY_S, request.pause_for)?;
     if let Some(reason) = &request.pause_reason {
         validate::name("pause_reason", reason)?;
@@ -133,6 +144,7 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         )?,
         default_timeout_s: signed("default_timeout", request.default_timeout)?,
         default_claim_timeout_s: signed("default_claim_timeout", request.default_claim_timeout)?,
+        payload_retention_s: request.payload_retention,
         retention_s: signed("retention", request.retention)?,
         default_max_attempts: signed("default_max_attempts", request.default_max_attempts)?,
         default_backoff: request.default_retry_backoff.map(translate_backoff),
@@ -257,6 +269,7 @@ pub(crate) fn settings_to_proto(
         default_timeout: kept.default_timeout_s,
         default_claim_timeout: kept.default_claim_timeout_s,
         retention: kept.retention_s,
+        payload_retention: kept.payload_retention_s,
         default_max_attempts: kept.default_max_attempts,
         default_retry_backoff: kept
             .default_backoff
@@ -294,6 +307,7 @@ pub fn describe_queue(
         ),
         claims_used: saturating_i64(engine_limits::claims_used(view, queue, now)),
         paused_since: kept.paused_since_ns,
+        statuses: statuses::counts_to_proto(counts.map(StatusCounts::of).unwrap_or_default()),
         regrouping: kept.regrouping.is_some(),
     };
     let (groups, has_more_groups) = match kept.group_by.is_empty() {
@@ -307,6 +321,7 @@ pub fn describe_queue(
         has_more_groups,
         retention: kept.retention_s,
         trimmed_retention: 0,
+        payload_retention: 0,
         accepts_rate_limit: rate_limit::can_set(view, queue),
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tonic::Status;
 
-use super::inspect;
+use super::list_filter::parse_filter;
 use crate::api::convert::page_token;
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -121,7 +121,7 @@ pub(crate) fn build_command(
     act: Act,
 ) -> CheckResult<durable::Bulk> {
     let given = target.filter.unwrap_or_default();
-    let (filter, scope) = inspect::parse_filter("target.filter", &given)?;
+    let (filter, scope) = parse_filter("target.filter", &given)?;
     if scope != Scope::Live {
         return invalid("target.filter", "only live tasks can be changed");
     }

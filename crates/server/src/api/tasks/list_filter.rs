@@ -1,26 +1,22 @@
-//! Filters that only `ListTasks` supports: by uuid prefix, by metadata value under any key, by error or payload substring, by
-//! status, and by failure cause.
+//! Translates task filters, and applies the conditions that only reads support: parts of the uuid, the error or the
+//! payload, a metadata value under any key, and the failure cause.
 
+use bytes::Bytes;
 use uuid::Uuid;
 
+use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::error_causes;
-use crate::proto::v1alpha1::ListTasksRequest;
+use crate::proto::durable::{Condition, Filter};
+use crate::proto::v1alpha1::{ListTasksRequest, TaskFilter};
 use crate::queue::TaskRow;
-use crate::store::rows::{DEAD, Direction, TaskCondition};
+use crate::queue::read::list::Scope;
+use crate::store::rows::{DEAD, Direction, Statuses};
 
 /// The number of hex digits in a uuid.
 const UUID_DIGITS: usize = 32;
 /// How much of a payload is searched.
-const MAX_SEARCHED_BYTES: usize = 64 << 10;
-const STATUSES: [&str; 6] = [
-    "waiting",
-    "running",
-    "delayed",
-    "blocked",
-    "suspended",
-    "dead",
-];
+pub const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
 /// The conditions that a row must meet in addition to the task filter.
 pub struct ListFilter {
@@ -35,6 +31,8 @@ pub struct ListFilter {
     pasted_error: Option<String>,
     payload_part: String,
     status: String,
+    /// Lowercase hex digits.
+    uuid_suffix: String,
 }
 
 impl ListFilter {
@@ -46,11 +44,9 @@ impl ListFilter {
         validate::message("cause", request.cause.as_deref().unwrap_or_default())?;
         validate::message("error_part", &request.error_part)?;
         validate::message("payload_part", &request.payload_part)?;
-        if !request.status.is_empty() && !STATUSES.contains(&&*request.status) {
-            return invalid(
-                "status",
-                format!("must be one of {}, or empty", STATUSES.join(", ")),
-            );
+        let uuid_suffix = request.uuid_suffix.replace('-', "").to_lowercase();
+        if uuid_suffix.len() > UUID_DIGITS || !uuid_suffix.chars().all(|c| c.is_ascii_hexdigit()) {
+            return invalid("uuid_suffix", "must be the end of a uuid");
         }
         // Masking a cause a second time could turn it into another cause.
         let error = request.cause.as_deref().filter(|_| !is_known_cause);
@@ -60,6 +56,7 @@ impl ListFilter {
                 .filter(|masked| !masked.is_empty()),
             payload_part: request.payload_part.clone(),
             status: request.status.clone(),
+            uuid_suffix,
             range: uuid_prefix_range(&request.uuid_prefix)?,
             metadata_value: request.metadata_value.clone(),
             cause: request.cause.clone(),
@@ -76,8 +73,9 @@ impl ListFilter {
             .is_dead
             .map(|is_dead| if is_dead { "dead" } else { "not dead" });
         let part = Some(&*self.error_part).filter(|part| !part.is_empty());
+        let method = format!("{method}{}", self.uuid_suffix);
         let method = match (&*self.payload_part, &*self.status) {
-            ("", "") => method.to_owned(),
+            ("", "") => method,
             words => format!("{method}{words:?}"),
         };
         match [range.as_deref(), value, self.cause.as_deref(), dead, part] {
@@ -104,7 +102,7 @@ impl ListFilter {
         })
     }
 
-    /// Whether the row meets the conditions.
+    /// Whether the row meets the conditions, apart from that on the payload.
     pub fn matches(&self, row: &TaskRow) -> bool {
         let has_value = |value: &str| {
             let mut values = row.extras.metadata.values();
@@ -121,17 +119,22 @@ impl ListFilter {
             && self
                 .is_dead
                 .is_none_or(|is_dead| (*row.current_state == *DEAD) == is_dead)
-            && (self.status.is_empty() || status_of(row) == self.status)
-            && (self.payload_part.is_empty() || self.has_payload_part(row))
+            && self
+                .range
+                .is_none_or(|(first, last)| (first..=last).contains(&row.uuid))
+            && (self.uuid_suffix.is_empty()
+                || row.uuid.simple().to_string().ends_with(&self.uuid_suffix))
             && self
                 .cause
                 .as_ref()
                 .is_none_or(|cause| self.has_cause(row, cause))
     }
 
-    fn has_payload_part(&self, row: &TaskRow) -> bool {
-        let searched = &row.payload[..row.payload.len().min(MAX_SEARCHED_BYTES)];
-        String::from_utf8_lossy(searched).contains(&self.payload_part)
+    /// Whether a payload meets its condition.
+    pub fn matches_payload(&self, payload: &[u8]) -> bool {
+        let searched = &payload[..payload.len().min(MAX_SEARCHED_BYTES)];
+        self.payload_part.is_empty()
+            || String::from_utf8_lossy(searched).contains(&self.payload_part)
     }
 
     fn has_cause(&self, row: &TaskRow, cause: &str) -> bool {
@@ -141,17 +144,69 @@ impl ListFilter {
     }
 }
 
-fn status_of(row: &TaskRow) -> &'static str {
-    match row.condition() {
-        _ if matches!(row, TaskRow::Archived(_)) => "archived",
-        _ if row.is_dead() => "dead",
-        _ if row.is_suspended() => "suspended",
-        TaskCondition::Claimable => "waiting",
-        TaskCondition::InFlight => "running",
-        TaskCondition::Delayed => "delayed",
-        TaskCondition::HeldBack | TaskCondition::Behind => "blocked",
-        TaskCondition::Dead => "dead",
-    }
+/// Translates a filter. The scope specifies whether it covers live tasks, archived tasks, or both.
+///
+/// # Errors
+/// If a field is invalid; the error prefixes the field's name with `path`.
+pub fn parse_filter(path: &str, filter: &TaskFilter) -> CheckResult<(Filter, Scope)> {
+    let read = || {
+        validate::name("queue", &filter.queue)?;
+        validate::name("current_state", &filter.current_state)?;
+        validate::name("worker", &filter.worker)?;
+        validate::name("run", &filter.run)?;
+        validate::metadata("metadata", filter.metadata.iter())?;
+        for (field, time) in [
+            ("submitted_from", filter.submitted_from),
+            ("submitted_before", filter.submitted_before),
+            ("updated_from", filter.updated_from),
+            ("updated_before", filter.updated_before),
+        ] {
+            validate::time(field, time)?;
+        }
+        validate::not_negative("attempt", filter.attempt)?;
+        validate::message("last_error", filter.last_error())?;
+        let uuids = validate::uuids("uuids", &filter.uuids)?;
+        validate::name("unique_key", &filter.unique_key)?;
+        let statuses = statuses::parse("statuses", &filter.statuses)?;
+        let [live, finished] =
+            [Statuses::LIVE, Statuses::FINISHED].map(|it| statuses.intersects(it));
+        let scope = match (filter.is_archived, filter.or_archived) {
+            (None, _) if live && finished => Scope::Both,
+            (None, _) if live => Scope::Live,
+            (None, _) if finished => Scope::Archived,
+            (None, true) => Scope::Both,
+            (Some(_), true) => {
+                return invalid("is_archived", "cannot be combined with or_archived");
+            }
+            (Some(true), false) => Scope::Archived,
+            (None | Some(false), false) => Scope::Live,
+        };
+        let condition = |holds: Option<bool>| holds.map(|holds| Condition { holds });
+        let read = Filter {
+            queue: filter.queue.clone(),
+            current_state: filter.current_state.clone(),
+            worker: filter.worker.clone(),
+            metadata: filter.metadata.clone(),
+            submitted_from_ns: filter.submitted_from,
+            submitted_before_ns: filter.submitted_before,
+            updated_from_ns: filter.updated_from,
+            updated_before_ns: filter.updated_before,
+            is_in_flight: condition(filter.is_in_flight),
+            is_delayed: condition(filter.is_delayed),
+            uuids: uuids
+                .iter()
+                .map(|uuid| Bytes::copy_from_slice(uuid.as_bytes()))
+                .collect(),
+            attempt: filter.attempt,
+            last_error: filter.last_error.clone(),
+            run: filter.run.clone(),
+            statuses: statuses.0,
+            unique_key: filter.unique_key.clone(),
+            ..Filter::default()
+        };
+        Ok((read, scope))
+    };
+    read().map_err(|invalid| invalid.nested_in(path))
 }
 
 /// The range of uuids with this prefix.

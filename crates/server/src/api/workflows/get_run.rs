@@ -21,7 +21,7 @@ use crate::proto::v1alpha1 as api;
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
 use crate::queue::read::joins;
-use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::read::queue_stats::count_suspended;
 use crate::queue::workflows::cancel_run::is_canceled_in;
 use crate::queue::workflows::runs;
@@ -308,6 +308,7 @@ async fn oldest_pending_tasks(
         let search = Search {
             filter,
             scope: Scope::Live,
+            order: Order::Uuid,
             direction: Direction::Forward,
         };
         let mut compared = 0;

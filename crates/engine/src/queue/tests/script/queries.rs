@@ -11,9 +11,10 @@ use crate::proto::durable;
 use crate::proto::durable::bulk::Act;
 use crate::proto::durable::{Bulk, BulkCursor, Condition, Filter, Number};
 use crate::queue::base::lookup;
-use crate::queue::read::list::{Scope, Search};
+use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
 use crate::queue::read::{joins, list, task_history, wait_reasons};
+use crate::queue::rules::kept_payloads;
 use crate::queue::tests::{bytes_of, uuid_of};
 use crate::queue::workflows::{results, runs};
 use crate::queue::{Outcome, TaskRow};
@@ -292,9 +293,10 @@ fn print_list(store: &MemoryStore, args: &mut ArgumentConsumer) -> Result<String
     let search = Search {
         filter: &read_filter(args)?,
         scope,
+        order: Order::Uuid,
         direction,
     };
-    let piece = list::read_page(store, search, after, limit)?;
+    let piece = list::read_page(store, search, after.map(|uuid| (0, uuid)), limit)?;
     let mut output = String::new();
     for row in &piece.rows {
         let place = match row {
@@ -303,8 +305,22 @@ fn print_list(store: &MemoryStore, args: &mut ArgumentConsumer) -> Result<String
         };
         writeln!(output, "{place} {}", print_task(row)?)?;
     }
-    if let Some(resume) = piece.resume {
+    if let Some((_, resume)) = piece.resume {
         writeln!(output, "looked as far as {}", name_of(resume))?;
     }
     Ok(output)
+}
+
+/// A task, with its kept payload.
+pub fn print_found(store: &MemoryStore, args: &mut ArgumentConsumer) -> Result<String> {
+    let uuid = uuid_of(args.next_pos().ok_or("no name")?);
+    let Some(row) = lookup::find_by_uuid(store, uuid)? else {
+        return Ok("unknown".into());
+    };
+    Ok(
+        match kept_payloads::attach(store, store.header().now, row)? {
+            TaskRow::Live(task) => format!("live {}", print_task(&task)?),
+            TaskRow::Archived(task) => format!("archived {}", print_task(&task)?),
+        },
+    )
 }

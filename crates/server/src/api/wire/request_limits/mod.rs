@@ -32,7 +32,7 @@ const MAX_LENIENT_ENTRIES: usize = 1000;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 32] = [
+const ENTRY_LIMITS: [(&str, usize); 33] = [
     ("BeginStepRequest.caught", MAX_BATCH_TASKS),
     ("ReadSignals.names", MAX_BATCH_TASKS),
     ("SuspendTaskRequest.caught", MAX_BATCH_TASKS),
@@ -50,6 +50,7 @@ const ENTRY_LIMITS: [(&str, usize); 32] = [
     ("GetNextTaskRequest.queues", MAX_QUEUES),
     ("GetNextTaskRequest.queue_weights", MAX_QUEUES + 1),
     ("TaskFilter.metadata", MAX_METADATA_ENTRIES),
+    ("TaskFilter.statuses", MAX_METADATA_ENTRIES),
     ("TaskFilter.uuids", MAX_BATCH_TASKS),
     ("SubmitTaskRequest.costs", MAX_COSTS),
     ("CompleteTaskRequest.used", MAX_COSTS),
