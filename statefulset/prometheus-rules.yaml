@@ -178,6 +178,18 @@ groups:
           runbook: >-
             `corndogs dead causes` shows why they failed. After fixing a cause, retry its tasks with `corndogs dead requeue --cause TEXT`, or discard
             them with `corndogs dead purge`. Either resolves this alert.
+      - alert: CorndogsScheduleFails
+        expr: |-
+          max by (namespace, job, schedule) (corndogs_schedule_consecutive_failures) >= 1
+          or max by (namespace, job, schedule) (corndogs_schedule_failed_attempts) >= 5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The tasks of schedule {{ $labels.schedule }} are failing.
+          runbook: >-
+            `corndogs schedule get NAME` shows the recent tasks and their errors. After fixing the cause, retry a failed task, or submit a new one with
+            `corndogs schedule trigger NAME`. The next completed task resolves this alert, and so does pausing the schedule.
 
       - alert: CorndogsRelayLags
         expr: max by (namespace, job) (corndogs_relay_lag_seconds) > 300

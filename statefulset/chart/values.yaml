@@ -210,6 +210,10 @@ prometheusRule:
     waitingSeconds: 1800
     # CorndogsDeadTasksGrow: fires if more than this many tasks of a queue become dead within five minutes.
     deadTasks: 0
+    # CorndogsScheduleFails: fires if this many tasks of a schedule have become dead or expired since its last success.
+    scheduleFailures: 1
+    # CorndogsScheduleFails: also fires if this many attempts have failed since then.
+    scheduleFailedAttempts: 5
     # CorndogsSlowSyncs: fires if the p99 log fsync latency exceeds this.
     syncSeconds: 0.1
     # CorndogsDiskFillsUp: fires if a disk will be full within this time, at the last hour's growth rate.

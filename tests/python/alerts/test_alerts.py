@@ -94,9 +94,9 @@ def test_grafana_knows_every_field_of_the_dashboard():
     assert_within(DASHBOARD, json.loads(json.dumps(Dashboard.from_json(DASHBOARD), cls=JSONEncoder)))
 
 
-def call(port, method, request):
+def call(port, method, request, service="CorndogsService"):
     """A call by HTTP and JSON."""
-    url = f"http://127.0.0.1:{port}/corndogs.v1alpha1.CorndogsService/{method}"
+    url = f"http://127.0.0.1:{port}/corndogs.v1alpha1.{service}/{method}"
     asked = urllib.request.Request(url, json.dumps(request).encode(), {"content-type": "application/json"})
     with urllib.request.urlopen(asked, timeout=PATIENCE) as answer:
         return json.load(answer)
@@ -169,15 +169,17 @@ def watched(disk, tmp_path):
 
 
 def harm_queues(watched):
-    """One queue without a worker, and one whose only task dies."""
+    """One queue without a worker, and one whose only task, from a schedule, dies."""
     for _ in range(3):
         call(watched.port, "SubmitTask", {"queue": "alone"})
-    call(watched.port, "SubmitTask", {"queue": "sick", "maxAttempts": "1"})
+    schedule = {"name": "leap", "cron": "0 0 29 2 *", "task": {"queue": "sick", "maxAttempts": "1"}}
+    call(watched.port, "PutSchedule", schedule, "ScheduleService")
+    call(watched.port, "RunSchedule", {"name": "leap"}, "ScheduleService")
     task = call(watched.port, "GetNextTask", {"queue": "sick"})["task"]
     call(watched.port, "FailTask", {"uuid": task["uuid"], "attempt": task["attempt"], "message": "no route to host"})
     with pytest.raises(urllib.error.HTTPError):
         call(watched.port, "GetTask", {"uuid": "unknown"})
-    return {"CorndogsNobodyClaims", "CorndogsOldBacklog", "CorndogsDeadTasksGrow"}
+    return {"CorndogsNobodyClaims", "CorndogsOldBacklog", "CorndogsDeadTasksGrow", "CorndogsScheduleFails"}
 
 
 def harm_disks(watched):

@@ -3,14 +3,18 @@
 from binascii import crc32
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from typing import Any
 
+from .._proto import schedules_pb2 as pb
 from .._protocol.wire import FUNCTION
+from .._runtime.event_loops import run_blocking
+from .._status import Code
 from ..app import OWNER, App, Every
-from ..errors import InvalidArgument
+from ..errors import CorndogsError, InvalidArgument
 from ..looking import Schedule
+from ..model import Submit
+from .differences import PROGRAM, RELEASED_PROGRAM, queue_differences, schedule_differences
 
-PROGRAM = "program"
-"""The metadata key that identifies the program that created a schedule, by its module and some of its functions."""
 _NAMED = 8
 
 
@@ -34,19 +38,16 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
             f"another app named {app.name} owns the schedules {', '.join(sorted(taken))}; rename this app, or take "
             f"them over with: {command}"
         )
-    _check(app)
-    for queue, settings in app.queues.items():
-        if settings:
-            if not is_tried:
-                app.client.queues.set(queue, **settings)
-            said = ", ".join(f"{name}={value}" for name, value in settings.items())
-            yield f"{'would set ' if is_tried else ''}queue {queue}: {said}"
+    checked = _check(app)
+    if checked is None and not is_tried:
+        _check_by_saving(app)
+    yield from _put_queues(app, is_tried)
     for every in app.schedules.values():
         known = there.pop(every.name, None)
         paused = known is not None and known.paused
         zone = every.time_zone or "UTC"
         if is_tried:
-            yield f"{'would replace' if known else 'would add'} {every.name}: {every.cron} {zone}"
+            yield _preview(app, every, checked[every.name] if checked else _request(app, every))
             continue
         done = _put(app, every, every.name, paused)
         following = "paused" if paused else f"next {done.next_tick:%Y-%m-%d %H:%M} UTC" if done.next_tick else "never"
@@ -58,11 +59,59 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
         if not is_tried:
             app.client.schedules.delete(name)
         yield f"{'would delete' if is_tried else 'deleted'} {name}"
+    if checked is None and is_tried:
+        yield "the schedules were not validated, because this server is too old to do so without saving them"
 
 
-def _check(app: App) -> None:
-    """Has the server validate each schedule, as a paused schedule with a temporary name. If this is interrupted, the
-    next run deletes that schedule.
+def _put_queues(app: App, is_tried: bool) -> Iterator[str]:
+    for queue, settings in app.queues.items():
+        if settings and is_tried:
+            changes = ", ".join(queue_differences(app.client.queues.get(queue).settings, settings))
+            yield f"would set queue {queue}: {changes}" if changes else f"unchanged queue {queue}"
+        elif settings:
+            app.client.queues.set(queue, **settings)
+            yield f"queue {queue}: " + ", ".join(f"{name}={value}" for name, value in settings.items())
+
+
+def _preview(app: App, every: Every, wanted: pb.Schedule | pb.PutScheduleRequest) -> str:
+    current = _read(app, "GetSchedule", pb.GetScheduleRequest(name=every.name), pb.GetScheduleResponse)
+    if not current.name:
+        return f"would add {every.name}: {every.cron} {every.time_zone or 'UTC'}"
+    changes = ", ".join(schedule_differences(current, wanted))
+    return f"would replace {every.name}: {changes}" if changes else f"unchanged {every.name}"
+
+
+def _read(app: App, method: str, request: Any, response: Any) -> pb.Schedule:
+    """Returns a schedule's message, which has all options of its task, unlike `Schedule`."""
+    call = app.client.schedules._calls._nodes.call(f"ScheduleService/{method}", request, response, changes=False)
+    schedule: pb.Schedule = run_blocking(call).schedule
+    return schedule
+
+
+def _request(app: App, every: Every) -> pb.PutScheduleRequest:
+    task = _template(app, every)
+    return app.client.schedules._calls._request(every.name, every.cron, task, every.time_zone, False, every.missed)
+
+
+def _check(app: App) -> dict[str, pb.Schedule] | None:
+    """Returns the schedules as the server would save them, or None if it is too old to report that."""
+    checked = {}
+    for every in app.schedules.values():
+        request = pb.CheckScheduleRequest(schedule=_request(app, every))
+        try:
+            checked[every.name] = _read(app, "CheckSchedule", request, pb.CheckScheduleResponse)
+        except InvalidArgument as error:
+            raise InvalidArgument(f"schedule {every.name}: {error}", error._code) from None
+        except CorndogsError as error:
+            if error._code == Code.UNIMPLEMENTED:
+                return None
+            raise
+    return checked
+
+
+def _check_by_saving(app: App) -> None:
+    """Has an older server validate each schedule, as a paused schedule with a temporary name. If this is interrupted,
+    the next run deletes that schedule.
     """
     name = f"{app.name}.(being checked)"
     try:
@@ -70,17 +119,21 @@ def _check(app: App) -> None:
             try:
                 _put(app, every, name, paused=True)
             except InvalidArgument as error:
-                raise InvalidArgument(f"schedule {every.name}: {error}", error.code) from None
+                raise InvalidArgument(f"schedule {every.name}: {error}", error._code) from None
     finally:
         app.client.schedules.delete(name)
 
 
-def _put(app: App, every: Every, name: str, paused: bool) -> Schedule:
+def _template(app: App, every: Every) -> Submit:
     # A sample of function names identifies the program. Sorting by hash keeps the sample mostly stable as functions are
     # added and removed.
     functions = sorted(app.functions, key=lambda function: crc32(function.encode()))[:_NAMED]
     program = " ".join([app.module, *functions])
-    task = replace(every.task, metadata={**every.task.metadata, PROGRAM: program})
+    return replace(every.task, metadata={**every.task.metadata, PROGRAM: program})
+
+
+def _put(app: App, every: Every, name: str, paused: bool) -> Schedule:
+    task = _template(app, every)
     return app.client.schedules.put(
         name, every.cron, task, time_zone=every.time_zone, missed=every.missed, paused=paused
     )
@@ -89,7 +142,7 @@ def _put(app: App, every: Every, name: str, paused: bool) -> Schedule:
 def _is_own(app: App, schedule: Schedule) -> bool:
     """Whether this program created a schedule: it came from the same module, with mostly the same functions."""
     metadata: Mapping[str, str] = schedule.task.metadata
-    if (program := metadata.get(PROGRAM)) is None:
+    if (program := metadata.get(PROGRAM, metadata.get(RELEASED_PROGRAM))) is None:
         # Earlier versions don't record the program.
         return (
             schedule.name in {every.name for every in app.schedules.values()} or metadata.get(FUNCTION) in app.functions

@@ -9,7 +9,7 @@ use prost::Message;
 use super::base::step::{Step, parse_uuid, reject};
 use super::base::{document, lookup};
 use super::tasks::submit::{self, SubmitPlan};
-use super::{Outcome, Rejection, TaskRow};
+use super::{Outcome, Rejection, TaskRow, schedule_outcomes};
 use crate::now::Now;
 use crate::proto::durable::{
     DeleteSchedule, PlanTick, PutSchedule, RunSchedule, Schedule, Submit, Tick,
@@ -24,6 +24,8 @@ pub const MAX_SCHEDULES: u64 = 10_000;
 pub const NAME_KEY: &str = "corndogs.schedule";
 /// The metadata key for the tick at which a task was submitted.
 pub const TICK_KEY: &str = "corndogs.tick";
+/// The metadata key for the program that manages a schedule. It is not copied to tasks.
+const OWNER_KEY: &str = "corndogs.owner";
 
 /// Decodes a schedule's document.
 ///
@@ -109,8 +111,9 @@ pub(super) fn delete(view: &impl View, delete: DeleteSchedule) -> Result<Step, S
     let Some(value) = view.documents().get(SCHEDULES, &delete.name).cloned() else {
         return Ok((Outcome::Schedule(None), Vec::new()));
     };
-    let change = document::replace(view, SCHEDULES, delete.name, None);
-    Ok((Outcome::Schedule(Some(value)), vec![change]))
+    let mut changes = Vec::from_iter(schedule_outcomes::delete(view, &delete.name));
+    changes.push(document::replace(view, SCHEDULES, delete.name, None));
+    Ok((Outcome::Schedule(Some(value)), changes))
 }
 
 pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, StoreError> {
@@ -162,6 +165,8 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
             (Outcome::Task(None), Vec::new())
         }
     };
+    let source = (&*tick.name, schedule.generation);
+    schedule_outcomes::track(view, source, tick.tick_ns, false, &mut changes)?;
     changes.push(document::write(view, SCHEDULES, tick.name, &schedule));
     Ok((outcome, changes))
 }
@@ -201,6 +206,8 @@ pub(super) fn run(view: &impl View, now: Now, run: RunSchedule) -> Result<Step, 
             schedule.submitted += 1;
             let outcome = Outcome::Task(Some(TaskRow::Live(new.task.clone())));
             let mut changes = new.into_changes();
+            let source = (&*run.name, schedule.generation);
+            schedule_outcomes::track(view, source, run.run_ns, true, &mut changes)?;
             changes.push(document::write(view, SCHEDULES, run.name, &schedule));
             (outcome, changes)
         }
@@ -221,7 +228,10 @@ fn build_submit(name: &str, schedule: &Schedule, uuid: &Bytes, time: String) -> 
 }
 
 /// Rejects a uuid that already exists: a schedule that was deleted and recreated may repeat a tick.
-fn plan_submit(view: &impl View, now: Now, submit: Submit) -> Result<SubmitPlan, StoreError> {
+fn plan_submit(view: &impl View, now: Now, mut submit: Submit) -> Result<SubmitPlan, StoreError> {
+    if view.has(version::SCHEDULE_OUTCOMES) {
+        submit.metadata.remove(OWNER_KEY);
+    }
     match parse_uuid(&submit.uuid) {
         Ok(uuid) if lookup::find_by_uuid(view, uuid)?.is_some() => {
             Ok(SubmitPlan::Refused(Rejection::UuidTaken { uuid }))

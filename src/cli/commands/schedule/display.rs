@@ -1,12 +1,17 @@
 //! Formats schedules in human-readable form.
 
+use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::{format_relative, format_timestamp};
 
 use crate::cli::flags::request_fields::FUNCTION_KEY;
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
-use crate::cli::output::text_format::{format_pairs, format_payload, format_section};
-use crate::proto::v1alpha1::{ListSchedulesResponse, MissedTicks, Schedule};
+use crate::cli::output::text_format::{
+    format_backoff, format_costs, format_pairs, format_payload, format_section,
+};
+use crate::proto::v1alpha1::{
+    ListSchedulesResponse, MissedTicks, Schedule, ScheduleOutcome, SubmitTaskRequest,
+};
 
 pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
     if response.schedules.is_empty() {
@@ -19,6 +24,9 @@ pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
         "queue",
         "next_tick",
         "last_tick",
+        "last_outcome",
+        "last_success",
+        "failures",
         "function",
     ];
     let mut rows = vec![header_row(&titles)];
@@ -29,17 +37,61 @@ pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
         };
         let none = if schedule.paused { "paused" } else { "none" };
         let queue = schedule.task.as_ref().map(|task| escape_name(&task.queue));
+        let newest = schedule.recent.first();
         vec![
             escape_name(&schedule.name),
             escape_control(&schedule.cron),
             format_time_zone(schedule),
             queue.unwrap_or_default(),
             at(schedule.next_tick, none),
-            at(schedule.last_tick, "none"),
+            at(schedule.last_tick, "none") + manual_suffix(schedule),
+            newest
+                .map(|task| escape_control(&task.status))
+                .unwrap_or_default(),
+            newest
+                .map(|_| at(schedule.last_success, "none"))
+                .unwrap_or_default(),
+            format_failures(schedule).unwrap_or_default(),
             function_of(schedule).unwrap_or_default(),
         ]
     }));
-    remove_empty_columns(&mut rows, &["function"]);
+    let optional = ["last_outcome", "last_success", "failures", "function"];
+    remove_empty_columns(&mut rows, &optional);
+    format_table(&rows)
+}
+
+fn manual_suffix(schedule: &Schedule) -> &'static str {
+    match schedule.recent.first() {
+        Some(newest) if newest.is_manual => " (manual)",
+        _ => "",
+    }
+}
+
+/// The failures since the last success.
+fn format_failures(schedule: &Schedule) -> Option<String> {
+    let (count, noun) = match schedule.consecutive_failures {
+        0 => (schedule.failed_attempts, "attempt"),
+        tasks => (tasks, "task"),
+    };
+    let plural = if count == 1 { "" } else { "s" };
+    (count > 0).then(|| format!("{count} {noun}{plural}"))
+}
+
+fn format_recent(recent: &[ScheduleOutcome]) -> String {
+    let titles = ["time", "trigger", "status", "run_time", "uuid", "error"];
+    let mut rows = vec![header_row(&titles)];
+    rows.extend(recent.iter().map(|task| {
+        let run_time = (task.run_time_us > 0).then(|| durations::latency(task.run_time_us));
+        vec![
+            format_relative(task.time),
+            if task.is_manual { "manual" } else { "tick" }.to_owned(),
+            escape_control(&task.status),
+            run_time.unwrap_or_default(),
+            escape_control(&task.task_uuid),
+            escape_control(task.last_error.lines().next().unwrap_or_default()),
+        ]
+    }));
+    remove_empty_columns(&mut rows, &["run_time", "error"]);
     format_table(&rows)
 }
 
@@ -75,7 +127,10 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         ("paused", schedule.paused.to_string()),
         ("missed", missed_ticks_name(schedule.missed()).to_owned()),
         ("next_tick", at(schedule.next_tick)),
-        ("last_tick", at(schedule.last_tick)),
+        (
+            "last_tick",
+            at(schedule.last_tick) + manual_suffix(schedule),
+        ),
         ("last_task_uuid", or(&schedule.last_task_uuid, "none")),
         ("submitted", schedule.submitted.to_string()),
         ("skipped", schedule.skipped.to_string()),
@@ -88,26 +143,65 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         let skipped = format_timestamp(schedule.last_skipped) + &why;
         pairs.push(("last_skipped", skipped));
     }
+    // Earlier servers record no outcomes.
+    let has_outcomes = !schedule.recent.is_empty();
+    pairs.extend(has_outcomes.then(|| ("last_success", at(schedule.last_success))));
+    pairs.extend(format_failures(schedule).map(|failures| ("failures", failures)));
     let mut text = format_pairs(&pairs);
+    if has_outcomes {
+        text.push_str(&format_section("recent", &format_recent(&schedule.recent)));
+    }
     if !schedule.next_ticks.is_empty() {
         let ticks = schedule.next_ticks.iter();
         let ticks: Vec<String> = ticks.map(|tick| format_timestamp(*tick)).collect();
         text.push_str(&format_section("next_ticks", &ticks.join("\n")));
     }
     if let Some(task) = &schedule.task {
-        let states = match task.auto_target_state.as_str() {
-            "" => task.current_state.clone(),
-            target => format!("{} > {target}", task.current_state),
-        };
-        let mut pairs = vec![
-            ("queue", escape_name(&task.queue)),
-            ("states", escape_control(&states)),
-            ("payload", format!("{} bytes", task.payload.len())),
-        ];
-        pairs.extend(function_of(schedule).map(|name| ("function", name)));
-        text.push_str(&format_section("task", &format_pairs(&pairs)));
+        text.push_str(&format_section("task", &format_template(task)));
     }
     text
+}
+
+fn format_template(task: &SubmitTaskRequest) -> String {
+    let states = match task.auto_target_state.as_str() {
+        "" if task.current_state == "submitted" => String::new(),
+        "" => task.current_state.clone(),
+        target => format!("{} > {target}", task.current_state),
+    };
+    let attempts = match (task.max_attempts, task.queue_max_attempts) {
+        (0, Some(false)) => "unlimited".to_owned(),
+        (0, _) => "default".to_owned(),
+        (attempts, Some(true)) => format!("{attempts}, unless the queue has a default"),
+        (attempts, _) => attempts.to_string(),
+    };
+    let duration = |seconds: i64| match seconds {
+        ..0 => "none".to_owned(),
+        _ => durations::compact(seconds),
+    };
+    let mut labels = task.metadata.clone();
+    let function = labels.remove(FUNCTION_KEY).unwrap_or_default();
+    labels.remove("corndogs.owner");
+    let labels = labels
+        .iter()
+        .map(|(key, value)| escape_control(&format!("{key}={value}")));
+    let backoff = task.retry_backoff.as_ref().map(format_backoff);
+    let mut pairs = vec![
+        ("queue", escape_name(&task.queue)),
+        ("function", escape_control(&function)),
+        ("states", escape_control(&states)),
+        ("priority", task.priority.to_string()),
+        ("unique_key", escape_control(&task.unique_key)),
+        ("max_attempts", attempts),
+        ("retry_backoff", backoff.unwrap_or_default()),
+        ("timeout", duration(task.timeout)),
+        ("claim_timeout", duration(task.claim_timeout)),
+        ("expires_in", duration(task.expires_in)),
+        ("costs", format_costs(&task.costs)),
+        ("metadata", labels.collect::<Vec<_>>().join("\n")),
+        format_payload(&task.payload),
+    ];
+    pairs.retain(|(_, value)| !value.is_empty());
+    format_pairs(&pairs)
 }
 
 fn missed_ticks_name(missed: MissedTicks) -> &'static str {

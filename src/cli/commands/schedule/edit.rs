@@ -4,6 +4,7 @@
 //! the last of two concurrent changes wins.
 
 use clap::{Arg, Args, ValueEnum};
+use corndogs_clock::durations;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 
@@ -42,7 +43,7 @@ struct ScheduleFlags {
     /// first Monday, and @hourly, @daily, @weekly, @monthly and @yearly.
     #[arg(long, required_unless_present = "every")]
     cron: Option<String>,
-    /// Submit a task at this interval, such as 30s, 5m or 6h, instead of --cron. The interval must divide a minute, an hour or a day evenly.
+    /// Submit a task at this interval, such as 30s, 90m or 7d, instead of --cron. Ticks are aligned to the clock, not to the time of this command.
     #[arg(long, value_name = "DURATION", value_parser = interval_to_cron, conflicts_with = "cron")]
     every: Option<String>,
     /// The IANA name of the time zone, such as Europe/Berlin [default: UTC].
@@ -96,22 +97,21 @@ impl ScheduleFlags {
     }
 }
 
-/// Returns the cron expression for an interval.
+/// Returns the cron expression for an interval. Plain cron is preferred, because earlier servers lack `@every`.
 fn interval_to_cron(text: &str) -> Result<String, String> {
     let seconds = parse_seconds(text)?;
+    if seconds <= 0 {
+        return Err("must be greater than 0".to_owned());
+    }
     let steps = |unit: i64, whole: i64| {
-        (seconds > 0 && seconds < whole && seconds % unit == 0 && whole % seconds == 0)
-            .then_some(seconds / unit)
+        (seconds < whole && seconds % unit == 0 && whole % seconds == 0).then_some(seconds / unit)
     };
     let cron = steps(1, 60)
         .map(|step| format!("*/{step} * * * * *"))
         .or_else(|| steps(60, 3600).map(|step| format!("*/{step} * * * *")))
         .or_else(|| steps(3600, 86_400).map(|step| format!("0 */{step} * * *")))
         .or_else(|| (seconds == 86_400).then(|| "@daily".to_owned()));
-    cron.ok_or_else(|| {
-        "must divide a minute, an hour or a day evenly, such as 5m; for other times, use --cron"
-            .to_owned()
-    })
+    Ok(cron.unwrap_or_else(|| format!("@every {}", durations::compact(seconds))))
 }
 
 /// Create a schedule
@@ -322,18 +322,21 @@ mod tests {
     use super::interval_to_cron;
 
     #[test]
-    fn only_intervals_that_cron_keeps_exactly_are_accepted() {
+    fn intervals_become_plain_cron_only_if_it_keeps_them_exactly() {
         for (interval, cron) in [
             ("30", "*/30 * * * * *"),
             ("1m", "*/1 * * * *"),
             ("1h", "0 */1 * * *"),
             ("6h", "0 */6 * * *"),
             ("1d", "@daily"),
+            ("45s", "@every 45s"),
+            ("90m", "@every 1h30m"),
+            ("7d", "@every 7d"),
         ] {
             assert_eq!(interval_to_cron(interval).as_deref(), Ok(cron));
         }
-        for uneven in ["0", "-5", "45s", "90s", "7m", "90m", "5h", "2d"] {
-            assert!(interval_to_cron(uneven).is_err(), "{uneven}");
+        for invalid in ["0", "-5", "500ms"] {
+            assert!(interval_to_cron(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -31,7 +31,7 @@ verbs! {
     }
 }
 
-/// Show a schedule and its next run times
+/// Show a schedule, its recent outcomes and its next run times
 #[derive(Debug, Args)]
 pub struct GetSchedule {
     /// The schedule's name.

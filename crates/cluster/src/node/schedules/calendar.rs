@@ -11,6 +11,8 @@ use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
+use super::interval;
+
 const NS_PER_S: i64 = 1_000_000_000;
 
 /// The maximum number of fixed times of day that an expression is split into.
@@ -20,6 +22,8 @@ const MAX_FIXED_TIMES: usize = 48;
 pub struct Calendar {
     /// The calendar ticks whenever one of these does.
     crons: Vec<Cron>,
+    /// The interval of `@every`, in seconds.
+    interval_s: Option<i64>,
     time_zone: TimeZone,
 }
 
@@ -44,15 +48,26 @@ impl Calendar {
             .year(Year::Disallowed)
             .build();
         let unreadable = |error: CronError| CalendarError::Cron(error.to_string());
-        parser.parse(expression).map_err(unreadable)?;
-        let crons = split_fixed_times(expression).into_iter();
-        let crons = crons.map(|expression| parser.parse(&expression).map_err(unreadable));
-        let crons = crons.collect::<Result<_, _>>()?;
+        let interval_s = expression
+            .strip_prefix(interval::PREFIX)
+            .map(interval::parse);
+        let interval_s = interval_s.transpose().map_err(CalendarError::Cron)?;
+        let mut crons = Vec::new();
+        if interval_s.is_none() {
+            parser.parse(expression).map_err(unreadable)?;
+            for expression in split_fixed_times(expression) {
+                crons.push(parser.parse(&expression).map_err(unreadable)?);
+            }
+        }
         let time_zone = match time_zone {
             "" => TimeZone::UTC,
             name => TimeZone::get(name).map_err(|_| CalendarError::TimeZone)?,
         };
-        Ok(Self { crons, time_zone })
+        Ok(Self {
+            crons,
+            interval_s,
+            time_zone,
+        })
     }
 
     /// The first tick after `moment_ns`, both in nanoseconds since 1970; `None` if there is no further tick.
@@ -60,6 +75,7 @@ impl Calendar {
         let at = self.zoned_at(moment_ns)?;
         let next = |cron: &Cron| to_ns(&cron.find_next_occurrence(&at, false).ok()?);
         let nexts = self.crons.iter().filter_map(next);
+        let nexts = nexts.chain(self.interval_ticks(&at));
         nexts.filter(|next_ns| *next_ns > moment_ns).min()
     }
 
@@ -68,7 +84,13 @@ impl Calendar {
         let at = self.zoned_at(moment_ns)?;
         let last = |cron: &Cron| to_ns(&cron.find_previous_occurrence(&at, true).ok()?);
         let lasts = self.crons.iter().filter_map(last);
+        let lasts = lasts.chain(self.interval_ticks(&at));
         lasts.filter(|last_ns| *last_ns <= moment_ns).max()
+    }
+
+    fn interval_ticks(&self, at: &Zoned) -> impl Iterator<Item = i64> {
+        let interval_s = self.interval_s.into_iter();
+        interval_s.flat_map(move |interval_s| interval::ticks_around(interval_s, at))
     }
 
     /// The timestamp in the calendar's time zone, truncated to whole seconds.
@@ -296,6 +318,32 @@ mod tests {
                 at += NS_PER_S;
                 assert_eq!(calendar.last_tick_until(at), Some(at));
             }
+        }
+    }
+
+    #[test]
+    fn intervals_are_exact_across_midnight_and_clock_changes() {
+        let calendar = Calendar::parse("@every 7h", "Europe/Berlin").unwrap();
+        let start = parse_ns("2026-03-27T00:00:00Z");
+        let mut at = calendar.next_tick_after(start).unwrap();
+        for _ in 0..20 {
+            let next = at + 7 * 3600 * NS_PER_S;
+            for moment in [at, at + 1, next - 1] {
+                assert_eq!(calendar.next_tick_after(moment), Some(next));
+                assert_eq!(calendar.last_tick_until(moment), Some(at));
+            }
+            at = next;
+        }
+        assert_eq!(calendar.next_tick_after(i64::MAX), None);
+    }
+
+    /// Santiago skips a midnight, and Havana repeats one.
+    #[test]
+    fn intervals_of_whole_days_tick_at_local_midnight() {
+        let after = "2026-01-01T12:00:00Z";
+        for zone in ["", "Europe/Berlin", "America/Santiago", "America/Havana"] {
+            let weekly: [String; 53] = ticks("0 0 * * SUN", zone, after);
+            assert_eq!(ticks("@every 7d", zone, after), weekly, "{zone}");
         }
     }
 

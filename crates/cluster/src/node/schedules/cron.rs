@@ -3,6 +3,10 @@
 //! Schedules are stored in the canonical form, so an existing schedule keeps its ticks even if later versions interpret
 //! input differently.
 
+use corndogs_clock::durations;
+
+use super::interval;
+
 /// The error message that describes the expected format.
 const FORMAT_HINT: &str = "must be minute, hour, day of month, month and day of week, such as '0 3 * * *', or a name such as @daily";
 const DAY_ABBREVIATIONS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
@@ -39,6 +43,12 @@ const MONTH_NAMES: [&str; 12] = [
 /// If the expression is malformed.
 pub fn normalize(text: &str) -> Result<String, String> {
     let fields: Vec<&str> = text.split_whitespace().collect();
+    if let [name, duration @ ..] = &fields[..]
+        && name.eq_ignore_ascii_case(interval::PREFIX.trim_end())
+    {
+        let seconds = interval::parse(&duration.join(" "))?;
+        return Ok([interval::PREFIX, &durations::compact(seconds)].concat());
+    }
     let [before @ .., day, month, weekday] = &fields[..] else {
         return normalize_alias(&fields);
     };
@@ -136,6 +146,8 @@ mod tests {
             ("30 0 0 1 * MON", "30 0 0 1 * MON"),
             ("@midnight", "@daily"),
             ("@Daily", "@daily"),
+            ("@Every  90m", "@every 1h30m"),
+            ("@every 1w 2d", "@every 9d"),
         ] {
             assert_eq!(normalize(written).as_deref(), Ok(stored), "{written}");
             assert_eq!(normalize(stored).as_deref(), Ok(stored), "{written}");
@@ -146,6 +158,14 @@ mod tests {
             "0, 30 3 * * *",
             "0 3 * *",
             "3:00",
+            "@every",
+            "@every 5",
+            "@every 0s",
+            "@every -5m",
+            "@every 500ms",
+            "@every 1.5h",
+            "@every 1M",
+            "@every 4294967295w",
             "0 0 0 1 1 * 2030",
             "0 3 , * *",
         ] {

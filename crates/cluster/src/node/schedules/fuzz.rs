@@ -42,6 +42,8 @@ fn seeds() -> Vec<Vec<u8>> {
         ("0 9 * * 5#2", ""),
         ("0 0 15W * *", ""),
         ("@daily", "Asia/Kathmandu"),
+        ("@every 1h30m", ""),
+        ("@every 2d", "America/Santiago"),
     ];
     calendars
         .map(|(cron, zone)| {

@@ -23,6 +23,7 @@ use crate::store::rows::Name;
 pub mod calendar;
 pub mod cron;
 mod due;
+pub mod interval;
 
 use calendar::Calendar;
 

@@ -21,9 +21,9 @@ use crate::node::schedules::cron::normalize;
 use crate::node::schedules::next_ticks;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1::*;
+use crate::queue::schedule_outcomes::{self, MAX_RECENT};
 use crate::queue::{Outcome, schedule};
-use crate::store::StoreError;
-use crate::store::reserved;
+use crate::store::{StoreError, View, reserved};
 
 /// The maximum encoded size of a template. It is limited because all schedules are kept in memory.
 const MAX_TASK_BYTES: usize = 32 << 10;
@@ -34,16 +34,28 @@ const MAX_TICKS: i32 = 100;
 /// The maximum and default numbers of schedules per page.
 const MAX_PAGE: i32 = 1000;
 const DEFAULT_PAGE: usize = 100;
+/// How many recent tasks each schedule has in a list.
+const LISTED_RECENT: usize = 5;
+/// A page ends after reading this many live tasks, because the lock blocks responses.
+const MAX_PAGE_LOOKUPS: usize = 1000;
 
 /// Proposes a command whose outcome is an optional schedule.
 async fn execute_for_schedule(
     backend: &Backend,
+    name: &str,
     kind: Kind,
     terms: CommandContext,
-) -> Result<Option<durable::Schedule>, Status> {
+) -> Result<Option<Schedule>, Status> {
+    let outcomes = backend
+        .node
+        .read_local(|view| read_outcomes(view, name, MAX_RECENT));
+    let outcomes = outcomes.map_err(to_status)?;
     match backend.execute(kind, terms).await? {
         Outcome::Schedule(None) => Ok(None),
-        Outcome::Schedule(Some(value)) => Ok(Some(decode_schedule(&value)?)),
+        Outcome::Schedule(Some(value)) => {
+            let schedule = decode_schedule(&value)?;
+            Ok(Some(schedule_to_proto(name, schedule, outcomes)))
+        }
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
@@ -163,7 +175,7 @@ fn decode_schedule(value: &Bytes) -> Result<durable::Schedule, Status> {
 }
 
 /// Converts a schedule to its public message.
-fn schedule_to_proto(name: &str, schedule: durable::Schedule) -> Schedule {
+fn schedule_to_proto(name: &str, schedule: durable::Schedule, outcomes: Outcomes) -> Schedule {
     let uuid = Uuid::from_slice(&schedule.last_uuid);
     Schedule {
         name: name.to_owned(),
@@ -180,7 +192,66 @@ fn schedule_to_proto(name: &str, schedule: durable::Schedule) -> Schedule {
         next_ticks: Vec::new(),
         last_skipped: schedule.last_skipped_ns,
         skip_reason: schedule.skip_reason,
+        recent: outcomes.recent,
+        last_success: outcomes.totals.last_success_ns,
+        consecutive_failures: outcomes.totals.failures,
+        failed_attempts: outcomes.totals.failed_attempts,
     }
+}
+
+#[derive(Default)]
+struct Outcomes {
+    totals: durable::ScheduleOutcomes,
+    recent: Vec<ScheduleOutcome>,
+    /// How many live tasks were read.
+    lookups: usize,
+}
+
+fn read_outcomes(view: &dyn View, name: &str, limit: usize) -> Result<Outcomes, StoreError> {
+    let totals = schedule_outcomes::find(view, name)?;
+    let (mut recent, mut lookups) = (Vec::new(), 0);
+    for task in totals.recent.iter().take(limit) {
+        lookups += usize::from(task.end.is_none());
+        let summary = schedule_outcomes::summary(view, task)?;
+        recent.push(ScheduleOutcome {
+            time: task.time_ns,
+            is_manual: task.is_manual,
+            task_uuid: Uuid::from_slice(&task.uuid).unwrap_or_default().to_string(),
+            status: summary.status,
+            run_time_us: summary.run_time_ns / 1000,
+            last_error: summary.error,
+        });
+    }
+    Ok(Outcomes {
+        totals,
+        recent,
+        lookups,
+    })
+}
+
+pub async fn check(
+    backend: &Backend,
+    request: CheckScheduleRequest,
+    _: Arc<Caller>,
+) -> Result<CheckScheduleResponse, Status> {
+    let request = request.schedule.unwrap_or_default();
+    let name = request.name.clone();
+    let parsed = parse_schedule(backend, request).await?;
+    let schedule = Some(schedule_to_proto(
+        &name,
+        parsed.clone(),
+        Outcomes::default(),
+    ));
+    let put = durable::PutSchedule {
+        name,
+        schedule: Some(parsed),
+    };
+    let command = durable::Command {
+        kind: Some(Kind::PutSchedule(put)),
+        ..Default::default()
+    };
+    backend.node.check_version(&[command]).map_err(to_status)?;
+    Ok(CheckScheduleResponse { schedule })
 }
 
 pub async fn put(
@@ -198,8 +269,7 @@ pub async fn put(
             ..parse_schedule(backend, request).await?
         }),
     };
-    let schedule = execute_for_schedule(backend, Kind::PutSchedule(put), terms).await?;
-    let schedule = schedule.map(|schedule| schedule_to_proto(&name, schedule));
+    let schedule = execute_for_schedule(backend, &name, Kind::PutSchedule(put), terms).await?;
     Ok((PutScheduleResponse { schedule }, 1))
 }
 
@@ -211,11 +281,14 @@ pub async fn get(
     validate_required_name("name", &request.name)?;
     validate::range("ticks", 0..=MAX_TICKS.into(), request.ticks.into())?;
     let node = &backend.node;
-    let found = node.read(|view| schedule::find(view, &request.name));
-    let Some(found) = found.await.map_err(to_status)? else {
+    let found = node.read(|view| {
+        let outcomes = read_outcomes(view, &request.name, MAX_RECENT)?;
+        Ok((schedule::find(view, &request.name)?, outcomes))
+    });
+    let (Some(found), outcomes) = found.await.map_err(to_status)? else {
         return Ok(GetScheduleResponse { schedule: None });
     };
-    let mut schedule = schedule_to_proto(&request.name, found);
+    let mut schedule = schedule_to_proto(&request.name, found, outcomes);
     let next_ns = schedule.next_tick;
     let ticks = usize::try_from(request.ticks).unwrap_or(0);
     if next_ns != 0 && ticks > 0 {
@@ -246,15 +319,17 @@ pub async fn list(
     let listed = backend.node.read(|view| {
         let all = view.documents().of_kind(reserved::SCHEDULES);
         let mut rest = all.filter(|(name, _)| ***name > *request.after);
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let (mut page, mut bytes, mut lookups) = (Vec::new(), 0, 0);
         let more = loop {
             let Some((name, value)) = rest.next() else {
                 break false;
             };
-            if page.len() == limit {
+            if page.len() == limit || lookups >= MAX_PAGE_LOOKUPS {
                 break true;
             }
-            let schedule = schedule_to_proto(name, schedule::decode(value)?);
+            let outcomes = read_outcomes(view, name, LISTED_RECENT)?;
+            lookups += outcomes.lookups;
+            let schedule = schedule_to_proto(name, schedule::decode(value)?, outcomes);
             // The field's tag and length take up to five more bytes.
             bytes += schedule.encoded_len() + 5;
             if bytes > MAX_PAGE_BYTES && !page.is_empty() {
@@ -276,8 +351,8 @@ pub async fn delete(
     let name = request.name;
     validate_required_name("name", &name)?;
     let delete = durable::DeleteSchedule { name: name.clone() };
-    let schedule = execute_for_schedule(backend, Kind::DeleteSchedule(delete), terms).await?;
-    let schedule = schedule.map(|schedule| schedule_to_proto(&name, schedule));
+    let schedule =
+        execute_for_schedule(backend, &name, Kind::DeleteSchedule(delete), terms).await?;
     let deleted = i64::from(schedule.is_some());
     Ok((DeleteScheduleResponse { schedule }, deleted))
 }

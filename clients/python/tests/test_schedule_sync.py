@@ -1,0 +1,68 @@
+"""The dry run of `corndogs-schedules`, and how it marks its schedules."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from corndogs_client import App, InvalidArgument, RetryBackoff
+from corndogs_client._app.schedule_sync import put
+from pytest_corndogs import corndogs
+
+__all__ = ["corndogs"]
+
+
+def make(cron="@yearly"):
+    app = App("shop")
+    app.every(cron, app.task(name="report")(lambda: None))
+    backoff = RetryBackoff(timedelta(seconds=5))
+    app.queue("shop", max_in_flight=10, default_retry_backoff=backoff, order_by="customer", retention=timedelta(0))
+    return app
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_dry_run_only_reads_and_shows_what_it_would_undo(corndogs, monkeypatch, is_old):
+    app, calls = make(), []
+    nodes = app.client.schedules._calls._nodes
+    call = nodes.call
+
+    def recorded(method, *args, **options):
+        calls.append(method.rpartition("/")[2])
+        return call(method.replace("CheckSchedule", "Unknown") if is_old else method, *args, **options)
+
+    def dry_run():
+        calls.clear()
+        lines = list(put(app, is_tried=True))
+        assert set(calls) == {"ListSchedules", "CheckSchedule", "GetSchedule", "GetQueue"}
+        assert not is_old or "not validated" in lines.pop()
+        return lines
+
+    monkeypatch.setattr(nodes, "call", recorded)
+    assert dry_run()[1] == "would add shop.report: @yearly UTC"
+    list(put(app))
+    assert ("DeleteSchedule" in calls) == is_old
+    assert dry_run() == ["unchanged queue shop", "unchanged shop.report"]
+    app.client.queues.set("shop", max_in_flight=2)
+    app.client.schedules.put("shop.report", "@daily", replace(app.schedules["report"].task, priority=3), paused=True)
+    assert dry_run() == [
+        "would set queue shop: max_in_flight=10 (now 2)",
+        "would replace shop.report: cron='@yearly' (now '@daily'), priority=unset (now 3)",
+    ]
+
+
+def test_dry_run_uses_the_servers_reading_of_the_expression(corndogs):
+    with pytest.raises(InvalidArgument, match=r"schedule shop\.report: .*cron"):
+        list(put(make("@every 0s"), is_tried=True))
+    list(put(make("@every 90m")))
+    assert "unchanged shop.report" in put(make("@every 5400s"), is_tried=True)
+
+
+def test_program_label_is_still_recognized_but_no_longer_reaches_tasks(corndogs):
+    app = make()
+    task, schedules = app.schedules["report"].task, app.client.schedules
+    for name, module in [("report", app.module), ("removed", app.module), ("foreign", "other")]:
+        metadata = {**task.metadata, "program": f"{module} report"}
+        schedules.put(f"shop.{name}", "@yearly", replace(task, metadata=metadata))
+    list(put(app))
+    assert [schedule.name for schedule in schedules.list()] == ["shop.foreign", "shop.report"]
+    assert set(schedules.run("shop.report").metadata) == {"app", "function", "corndogs.schedule", "corndogs.tick"}
