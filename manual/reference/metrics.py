@@ -18,6 +18,8 @@ _DEFINING_FILES = r"crates/server/src/http/metrics/|crates/postgres/src/metrics"
 _GAUGE_LABELS = {
     "corndogs_build_info": ["version"],
     "corndogs_certificate_end_timestamp_seconds": ["of"],
+    "corndogs_function_recent_events": ["queue", "function", "event"],
+    "corndogs_function_run_seconds": ["queue", "function", "percentile"],
     "corndogs_history_bytes": ["kind"],
     "corndogs_history_limit_bytes": ["kind"],
     "corndogs_limit_units": ["limit", "condition"],
@@ -31,6 +33,9 @@ _GAUGE_LABELS = {
     "corndogs_queue_tasks": ["queue", "condition"],
     "corndogs_queue_waiting_seconds": ["queue"],
     "corndogs_relay_reaches": ["peer"],
+    "corndogs_schedule_consecutive_failures": ["schedule"],
+    "corndogs_schedule_failed_attempts": ["schedule"],
+    "corndogs_schedule_last_success_timestamp_seconds": ["schedule"],
     "corndogs_state_differs": ["peer"],
     "corndogs_tasks_in_queue": ["queue", "current_state"],
 }

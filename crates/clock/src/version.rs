@@ -98,16 +98,17 @@ gates! {
     6 DECLINED_TASKS "A task that one worker cannot run is offered to other workers."
     6 QUEUE_WEIGHTS "A claim can weight its queues."
     6 RECORDS "Keyed records are available."
+    6 LOST_ATTEMPT_REPORTS "A task whose last lease has expired can be delivered again, so that a worker reports its failure."
     6 QUEUE_RATE_LIMITS "A queue's settings include a rate limit with a sliding window."
     6 STEP_RECOVERY "Steps have retry policies and saved failures, handlers can handle cancellation, and tasks have inboxes."
     6 RESUMED_COSTS "A resumed task reserves its costs again, and reported usage replaces them."
     6 HELD_ORDERING_KEYS "A task holds its ordering key while it waits for its next claim."
     6 TASK_STATUSES "Bulk operations can select tasks by status and by unique key."
-    6 FINISHED_KEYS "Finished tasks can be found by their unique keys."
     6 KEPT_PAYLOADS "The archive can keep payloads and step values."
+    6 ACTIVITY_DETAILS "Tasks record when they advance, and the statistics when workers appear and tasks are delayed."
     6 FUNCTION_STATISTICS "The statistics count attempts by function."
     6 SCHEDULE_OUTCOMES "Schedules record the outcomes of their tasks, and can have intervals."
-    6 STANDING_CLAIMS "The leader can append waiting claims to an entry."
+    6 DELEGATED_CLAIMS "Sessions have fences, so the leader can claim for the worker streams of followers."
 }
 
 /// Enables the test version in debug builds.

@@ -12,6 +12,8 @@ from test_dashboard_limits import set_limit
 def test_idle_and_hung_workers_are_listed(start, open_page, tmp_path):
     clock = ServerClock(tmp_path)
     server = start(clock=clock)
+    # This waits for the newest cluster version, which measures functions.
+    set_limit(server, name="any", queues=["else"])
     page = open_page(server, "cluster")
 
     def claim(queue: str, worker: str) -> dict:

@@ -51,6 +51,8 @@ pub struct FailureEntry {
     /// When the last attempt failed, in nanoseconds since 1970. For a dead task without a failed attempt, the time of
     /// its last update.
     pub failed_ns: i64,
+    /// The same for its first failed attempt.
+    pub first_failed_ns: i64,
     /// The worker of the last failed attempt.
     pub worker: Name,
     /// The number of its most recent attempts that all ended with an expired lease.
@@ -77,6 +79,9 @@ impl FailureEntry {
             expired_leases,
             first_expiry_ns,
             failed_ns: failure.map_or(task.update_time_ns, |failure| failure.at_ns),
+            first_failed_ns: task
+                .first_failure()
+                .map_or(task.update_time_ns, |first| first.at_ns),
             worker: failure.map_or_else(Name::default, |failure| failure.worker.clone()),
             requeued: requeues.collect(),
             is_part: task.is_dead && task.extras.joins > 0,

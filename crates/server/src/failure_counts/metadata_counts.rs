@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use corndogs_engine::traces::context;
 
 use super::entry::FailureEntry;
+use crate::store::rows::Extras;
 
 /// The maximum number of keys.
 const MAX_KEYS: usize = 32;
@@ -67,6 +68,11 @@ impl MetadataCounts {
         }
     }
 
+    /// The values of a key, unless it has too many.
+    pub fn get(&self, key: &str) -> Option<&BTreeMap<String, u64>> {
+        self.0.get(key)?.as_ref()
+    }
+
     /// Each key with its values, or with `None` if it has too many.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Option<&BTreeMap<String, u64>>)> {
         let known = self.0.iter();
@@ -88,10 +94,22 @@ fn add_bounded(
 }
 
 fn metadata_pairs(task: &FailureEntry) -> impl Iterator<Item = (&str, &str)> {
-    let metadata = task.extras.metadata.iter();
-    let metadata = metadata.map(|(key, value)| (&**key, &**value));
-    let metadata = metadata
-        .filter(|(key, _)| ![context::TRACEPARENT, context::TRACESTATE, WORKER_KEY].contains(key));
     let worker = (!task.worker.is_empty()).then_some((WORKER_KEY, &*task.worker));
-    metadata.chain(worker)
+    labels(&task.extras).chain(worker)
+}
+
+/// The metadata that can identify whom a failure affects.
+pub fn labels(extras: &Extras) -> impl Iterator<Item = (&str, &str)> {
+    const IGNORED: [&str; 5] = [
+        context::TRACEPARENT,
+        context::TRACESTATE,
+        WORKER_KEY,
+        "corndogs.owner",
+        "corndogs.tick",
+    ];
+    let metadata = extras
+        .metadata
+        .iter()
+        .map(|(key, value)| (&**key, &**value));
+    metadata.filter(|(key, _)| !IGNORED.contains(key))
 }

@@ -21,6 +21,8 @@ const MAX_REQUEUES: usize = 20_000;
 const MAX_DEAD_PARTS: usize = 1000;
 /// The maximum number of tasks tracked whose leases keep expiring.
 const MAX_POISON_TASKS: usize = 1000;
+/// The maximum number of recently failed tasks tracked.
+const MAX_RECENT_TASKS: usize = 2000;
 /// After this long without a failure, the next one begins a new series.
 const SERIES_GAP_NS: i64 = 240_000_000_000;
 /// How long a cause without tasks is retained after its last failure.
@@ -48,6 +50,8 @@ pub struct FailureTable {
     parts: BTreeSet<Uuid>,
     /// The tasks whose leases have expired repeatedly; only a subset if there are very many.
     pub poison: BTreeMap<Uuid, FailureEntry>,
+    /// The retrying and dead tasks that failed most recently, by the time of that failure.
+    pub recent: BTreeMap<(i64, Uuid), FailureEntry>,
     /// The failures that the statistics count twice.
     pub repeats: RepeatedFailures,
 }
@@ -146,6 +150,11 @@ impl FailureTable {
                 false => group.retried += 1,
             }
             group.values.add(task);
+            self.recent
+                .insert((task.failed_ns, task.uuid), task.clone());
+            if self.recent.len() > MAX_RECENT_TASKS {
+                self.recent.pop_first();
+            }
         }
     }
 
@@ -160,6 +169,7 @@ impl FailureTable {
             }
         }
         self.poison.remove(&task.uuid);
+        self.recent.remove(&(task.failed_ns, task.uuid));
         if task.is_part {
             self.parts.remove(&task.uuid);
         }

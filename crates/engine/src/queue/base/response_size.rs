@@ -91,6 +91,7 @@ fn added_fields_len(task: &Task) -> usize {
         // Counted by `base_fields_len`.
         unique_key: _,
         lost_key: _,
+        kept_since_ns: _,
         behind: _,
         metadata: _,
         backoff: _,
@@ -105,6 +106,7 @@ fn added_fields_len(task: &Task) -> usize {
         parents: _,
         step_state: _,
         next_task: _,
+        advanced_ns: _,
         session: _,
         previous_task: _,
         errors: _,
@@ -114,8 +116,10 @@ fn added_fields_len(task: &Task) -> usize {
         is_in_order: _,
         unstarted_attempts: _,
         has_unlimited_attempts: _,
+        reports_loss: _,
         declined: _,
         charged_costs: _,
+        schedule: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])

@@ -36,6 +36,15 @@ impl BacklogChange {
         }
     }
 
+    /// Omits the growth of the delayed tasks, which count as added when their delay ends.
+    #[must_use]
+    pub fn without(self, delayed: i64) -> Self {
+        Self {
+            added: self.added.saturating_sub_signed(delayed),
+            finished: self.finished + delayed.max(0).unsigned_abs().saturating_sub(self.added),
+        }
+    }
+
     /// By how many tasks the backlog grew; negative if it shrank, and 0 if it was about steady.
     pub fn growth(self) -> i64 {
         match self.added.abs_diff(self.finished) < self.added.max(self.finished) / STEADY_RATIO {

@@ -8,11 +8,11 @@ use crate::store::rows::Name;
 use crate::store::stats::{Histogram, Resolution, SlotKey, SubjectKind, Window};
 
 /// Processing counts as slower if it takes this many times as long as before.
-const SLOWDOWN_FACTOR: u64 = 3;
+pub(super) const SLOWDOWN_FACTOR: u64 = 3;
 /// The minimum processing time for a slowdown to be reported. Shorter times don't make a queue late.
-const MIN_DURATION_US: u64 = 10_000;
+pub(super) const MIN_DURATION_US: u64 = 10_000;
 /// The minimum number of samples, both before and after the start of a slowdown.
-const MIN_SAMPLES: u64 = 5;
+pub(super) const MIN_SAMPLES: u64 = 5;
 
 /// A queue is late once a task has waited this long.
 pub const LATE_AFTER_NS: i64 = 60_000_000_000;

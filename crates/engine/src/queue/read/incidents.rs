@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::functions;
 use crate::store::View;
 use crate::store::rows::{DEAD, Name};
-use crate::store::stats::{Event, Resolution, StatsCell, SubjectKind, Window};
+use crate::store::stats::{Event, Resolution, StatsCell, Subject, SubjectKind, Window};
 
 const MINUTE_NS: i64 = 60_000_000_000;
 /// How far back incidents are reported.
@@ -66,23 +67,53 @@ pub struct QueueIncidents {
     pub failing: Vec<QueueIncident>,
     /// Incidents in which a full queue rejected tasks.
     pub full: Vec<QueueIncident>,
+    /// The evidence that failures have been resolved.
+    pub successes: LastSuccesses,
+}
+
+/// The end of the last slot with a successful attempt, in nanoseconds since 1970; 0 if the last day had none.
+#[derive(Debug, Default)]
+pub struct LastSuccesses {
+    /// For the queues with incidents.
+    pub queues: BTreeMap<Name, i64>,
+    /// For those of their functions that have statistics.
+    pub functions: BTreeMap<Subject, i64>,
+}
+
+impl LastSuccesses {
+    fn find(view: &dyn View, windows: [Window; 2], failing: &[QueueIncident], now_ns: i64) -> Self {
+        let mut last = Self::default();
+        let ended = failing.iter().filter(|one| one.until_ns.is_some());
+        last.queues.extend(ended.map(|one| (one.queue.clone(), 0)));
+        if last.queues.is_empty() {
+            return last;
+        }
+        for (slot, subject, cell) in windows.iter().flat_map(|it| view.stats().rows_in(*it)) {
+            if subject.kind == SubjectKind::Lane
+                && *subject.state != *DEAD
+                && let Some(last_ns) = last.queues.get_mut(&subject.queue)
+                && success_count(cell) > 0
+            {
+                *last_ns = slot.end_ns();
+            }
+        }
+        for (slot, subject, cell) in functions::last_day(view, now_ns) {
+            if last.queues.contains_key(&subject.queue) {
+                let last_ns = last.functions.entry(subject.clone()).or_default();
+                if cell.work_times().count() > cell.count(Event::Failed) {
+                    *last_ns = slot.end_ns();
+                }
+            }
+        }
+        last
+    }
 }
 
 impl SlotCounts {
     /// Adds the events of a queue and state.
     fn add(&mut self, cell: &StatsCell) {
-        self.failed += failure_count(cell);
-        // Some attempts succeed with an update instead of a completion. Their tasks have also left the state.
-        let left = cell.flows().iter().map(|flow| flow.count).sum::<u64>();
-        let otherwise = [
-            Event::Claimed,
-            Event::Canceled,
-            Event::Expired,
-            Event::Throttled,
-        ];
-        let otherwise = otherwise.map(|event| cell.count(event)).iter().sum::<u64>();
-        let moved = left.saturating_sub(otherwise + failure_count(cell));
-        self.went_well += moved.max(cell.count(Event::Completed));
+        self.failed += cell.failures();
+        self.went_well += success_count(cell);
         self.tasks += cell.count(Event::FirstFailed);
         self.dead += cell.count(Event::Dead);
         self.submitted += cell.count(Event::Submitted);
@@ -120,8 +151,18 @@ impl SlotCounts {
     }
 }
 
-fn failure_count(cell: &StatsCell) -> u64 {
-    cell.count(Event::Failed) + cell.count(Event::TimedOut)
+fn success_count(cell: &StatsCell) -> u64 {
+    // Some attempts succeed with an update instead of a completion. Their tasks have also left the state.
+    let left = cell.flows().iter().map(|flow| flow.count).sum::<u64>();
+    let otherwise = [
+        Event::Claimed,
+        Event::Canceled,
+        Event::Expired,
+        Event::Throttled,
+    ];
+    let otherwise = otherwise.map(|event| cell.count(event)).iter().sum::<u64>();
+    let moved = left.saturating_sub(otherwise + cell.failures());
+    moved.max(cell.count(Event::Completed))
 }
 
 type Slots = BTreeMap<u32, SlotCounts>;
@@ -177,6 +218,7 @@ pub fn detect(view: &dyn View, now_ns: i64, only: Option<&str>) -> QueueIncident
         episodes.retain(|one| one.until_ns.is_none_or(|until_ns| until_ns > begin_ns));
         episodes.sort_by(|a, b| (a.since_ns, &a.queue).cmp(&(b.since_ns, &b.queue)));
     }
+    found.successes = LastSuccesses::find(view, [hours, minutes], &found.failing, now_ns);
     found
 }
 

@@ -214,6 +214,38 @@ pub struct HistoryStep {
     pub unfinished: Option<u64>,
 }
 
+impl HistoryStep {
+    fn add(&mut self, cell: &StatsCell) {
+        self.totals.add(cell);
+        self.waited.merge(cell.wait_times());
+        self.worked.merge(cell.work_times());
+    }
+}
+
+/// Like [`history`], for a function in one queue or all.
+pub fn function_history(
+    view: &dyn View,
+    window: Window,
+    queue: Option<&str>,
+    function: &str,
+    sees: &VisibilityFilter,
+) -> BTreeMap<SlotKey, HistoryStep> {
+    let mut steps: BTreeMap<_, _> = window
+        .slots()
+        .map(|slot| (slot, HistoryStep::default()))
+        .collect();
+    for (slot, subject, cell) in view.stats().rows_in(window) {
+        if subject.kind == SubjectKind::Function
+            && *subject.worker == *function
+            && queue.is_none_or(|queue| *subject.queue == *queue)
+            && sees(Some(&subject.queue))
+        {
+            steps.entry(slot).or_default().add(cell);
+        }
+    }
+    steps
+}
+
 /// Returns the statistics of each slot in the window, for one queue or all, and for one state or all. Slots without
 /// events are included.
 pub fn history(
@@ -241,9 +273,7 @@ pub fn history(
             _ => false,
         };
         if is_meant && let Some(step) = steps.get_mut(&slot) {
-            step.totals.add(cell);
-            step.waited.merge(cell.wait_times());
-            step.worked.merge(cell.work_times());
+            step.add(cell);
         }
     }
     if window.resolution().has_only_sums() {

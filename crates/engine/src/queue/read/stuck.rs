@@ -10,9 +10,12 @@ use crate::queue::TaskRow;
 use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::workflows::joins::PartStatus;
 use crate::queue::workflows::links::{join_links, linked_join};
-use crate::store::rows::{DEAD, Direction, IfPartFails, Name, Task, TaskCondition, TaskList};
-use crate::store::stats::{Histogram, Resolution, SubjectKind};
+use crate::store::rows::{
+    DEAD, Direction, IfPartFails, Name, StepSource, Task, TaskCondition, TaskList,
+};
+use crate::store::stats::{Histogram, Resolution, Subject, SubjectKind};
 use crate::store::{StoreError, View};
+use crate::version;
 
 const MINUTE_NS: i64 = 60_000_000_000;
 const DAY_NS: i64 = 24 * 60 * MINUTE_NS;
@@ -34,6 +37,8 @@ const MAX_SCANNED_RUN_TASKS: usize = 500;
 pub struct WorkerLiveness {
     seen: BTreeMap<Name, i64>,
     worked: BTreeMap<Name, Histogram>,
+    /// The run times of the last week, so that a daily function has enough. `None` in earlier cluster versions.
+    functions: Option<BTreeMap<Subject, Histogram>>,
 }
 
 impl WorkerLiveness {
@@ -58,20 +63,55 @@ impl WorkerLiveness {
                 _ => {}
             }
         }
+        if view.has(version::FUNCTION_STATISTICS) {
+            let week = figures.window(
+                now_ns - 7 * DAY_NS,
+                now_ns,
+                now_ns,
+                Some(Resolution::FunctionDay),
+            );
+            let totals = figures
+                .totals(week, SubjectKind::Function, None)
+                .into_iter();
+            signs.functions = Some(
+                totals
+                    .map(|(subject, cell)| (subject.clone(), cell.worked))
+                    .collect(),
+            );
+        }
         signs
     }
 
-    /// A queue's median run time in microseconds, and the run time in nanoseconds after which a task is overdue. `None`
+    /// The run times of a task's function or, if it has none, of its queue.
+    fn run_times(&self, task: &Task) -> Option<&Histogram> {
+        match (&self.functions, task.extras.function()) {
+            (Some(functions), Some(name)) => {
+                functions.get(&Subject::function(task.queue.clone(), name.into()))
+            }
+            _ => self.worked.get(&task.queue),
+        }
+    }
+
+    /// The median run time of such a task in microseconds, and the timestamp after which this one is overdue. `None`
     /// if too few attempts have finished.
-    pub fn usual_run_time(&self, queue: &str) -> Option<(u64, i64)> {
+    pub fn usual_run_time(&self, task: &Task) -> Option<(u64, i64)> {
         let worked = self
-            .worked
-            .get(queue)
+            .run_times(task)
             .filter(|worked| worked.count() >= MIN_SAMPLES)?;
         let slow_ns = i64::try_from(worked.quantile_us(99).saturating_mul(1000)).ok()?;
+        let step = task.extras.steps.as_ref().and_then(|steps| {
+            steps
+                .timeline
+                .iter()
+                .rfind(|step| matches!(step.source, StepSource::Worker))
+        });
+        let advanced_ns = task
+            .claimed_ns
+            .max(task.extras.advanced_ns)
+            .max(step.map_or(0, |step| step.at_ns));
         Some((
             worked.quantile_us(50),
-            slow_ns.saturating_mul(SILENCE_FACTOR).max(MINUTE_NS),
+            advanced_ns.saturating_add(slow_ns.saturating_mul(SILENCE_FACTOR).max(MINUTE_NS)),
         ))
     }
 
@@ -82,7 +122,7 @@ impl WorkerLiveness {
         }
         let seen = self.seen.get(&task.worker).copied().unwrap_or(0);
         let seen_ns = seen.max(task.claimed_ns).max(task.update_time_ns);
-        let worked = self.worked.get(&task.queue);
+        let worked = self.run_times(task).or(self.worked.get(&task.queue));
         let most_us = worked.map_or(0, |worked| worked.quantile_us(99));
         let most_ns = i64::try_from(most_us.saturating_mul(1000)).unwrap_or(i64::MAX);
         let patience_ns = MIN_SILENCE_NS.max(most_ns.saturating_mul(SILENCE_FACTOR));

@@ -35,9 +35,12 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         update_time_ns: now.wall_ns,
         timed_from: before.timeout_start(now),
         extras: match extend.progress.filter(|_| knows_progress) {
-            Some(said) => before
-                .extras
-                .with(|extras| extras.progress = Some(to_progress(said))),
+            Some(said) => before.extras.with(|extras| {
+                let previous = extras.progress.replace(to_progress(said));
+                if previous != extras.progress && view.has(version::ACTIVITY_DETAILS) {
+                    extras.advanced_ns = now.wall_ns;
+                }
+            }),
             None => before.extras.clone(),
         },
         ..Task::clone(&before)

@@ -61,6 +61,14 @@ impl FailedTask {
         transitions.find(|one| is_failure(one))
     }
 
+    /// The earliest of its counted failures that its history retains.
+    pub fn first_failure(&self) -> Option<&Transition> {
+        let failures = self.history.newest_first().filter(|one| is_failure(one));
+        failures
+            .take(usize::try_from(self.extras.failures).unwrap_or(0))
+            .last()
+    }
+
     /// The ends of its most recent attempts, newest first, for as long as those were expired leases.
     pub fn expired_leases(&self) -> impl Iterator<Item = &Transition> {
         let ends = self

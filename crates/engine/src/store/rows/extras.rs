@@ -126,9 +126,23 @@ rare_fields! {
     StepState step_state: Option<Box<StepState>>;
     /// Whether its handler handles cancellation, and whether it was canceled.
     Cancellation cancellation: Cancellation;
+    /// Whether it is delivered again if its lease expires, although it has no attempts left.
+    ReportsLoss reports_loss: bool;
+    /// The schedule that submitted it: its name, and the id of its outcomes.
+    Schedule schedule: Option<Box<(Name, u64)>>;
+    /// When its progress last changed, nanoseconds since 1970.
+    Advanced advanced_ns: i64;
+    /// When it was archived, steady time, if its payload was kept then.
+    KeptSince kept_since_ns: Option<i64>;
 }
 
 impl Extras {
+    /// The name of the function that runs the task.
+    pub fn function(&self) -> Option<&str> {
+        let name = self.metadata.get("function")?;
+        (!name.is_empty()).then_some(name)
+    }
+
     /// Declares the costs again that were charged when the task was suspended.
     pub fn restore_paid_costs(&mut self) {
         if let Some(steps) = self

@@ -18,7 +18,7 @@ impl Stats {
         let mut delta = self.close_minute(minute, unfinished);
         for resolution in Resolution::ALL
             .into_iter()
-            .flat_map(|all| [all, all.sums()])
+            .flat_map(|all| [all, all.sums(), all.functions()])
         {
             // The open minute must not also have a closed slot, whereas its hour and its day do have one.
             let is_minute = resolution.length_ns() == Resolution::Minute.length_ns();
@@ -45,7 +45,7 @@ impl Stats {
     }
 
     /// The first closed slot of the same length at or after one.
-    fn first_slot_from(&self, slot: SlotKey) -> Option<SlotKey> {
+    pub(super) fn first_slot_from(&self, slot: SlotKey) -> Option<SlotKey> {
         let (first, _) = self.closed.range(slot..).next()?;
         (first.resolution == slot.resolution).then_some(*first)
     }

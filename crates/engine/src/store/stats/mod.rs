@@ -1,4 +1,4 @@
-//! Statistics: the events of each minute, hour and day, by queue, state and worker.
+//! Statistics: the events of each minute, hour and day, by queue, state, worker and function.
 //!
 //! Statistics are updated with each change and are part of the replicated state: their rows are in the state hash, the
 //! checkpoint and the snapshot. They use the replicated clock. Changes are recorded only in the open (current) minute.
@@ -8,9 +8,10 @@
 //! Memory is bounded in three ways. Slots expire ([`Resolution::retained_slots`]). A slot holds at most 500 lanes and
 //! 500 workers, and all others share an overflow row. Each resolution has a maximum number of rows, beyond which its
 //! oldest slots are dropped and a marker row records that ([`SubjectKind::Dropped`]). The sums over all lanes have
-//! their own slots (`sums`).
+//! their own slots (`sums`), and so do functions (`functions`).
 
 mod clock_rewind;
+mod functions;
 mod open_minute;
 mod record;
 mod sums;
@@ -133,7 +134,7 @@ impl Stats {
         let mut delta = self.close_minute(slot, unfinished);
         for resolution in Resolution::ALL
             .into_iter()
-            .flat_map(|all| [all, all.sums()])
+            .flat_map(|all| [all, all.sums(), all.functions()])
         {
             let first = resolution.first_retained(clock_ns);
             while let Some(old) = self.oldest_slot(resolution)
@@ -151,6 +152,12 @@ impl Stats {
         record::record_change(&mut self.open, change, now_ns, version);
         if version::FIRST_FAILURE_COUNTS.is_in(version) {
             record::record_first_failure(&mut self.open, change);
+        }
+        if version::ACTIVITY_DETAILS.is_in(version) {
+            record::record_details(&mut self.open, change, now_ns);
+        }
+        if version::FUNCTION_STATISTICS.is_in(version) {
+            self.record_function(change, now_ns, version);
         }
     }
 
@@ -186,6 +193,13 @@ impl Stats {
         let minute = self.open.slot;
         let mut delta = unfinished.map_or(0, |unfinished| self.close_sums(unfinished));
         for entry in self.open.rotate(next) {
+            if matches!(
+                entry.subject.kind,
+                SubjectKind::Function | SubjectKind::OtherFunctions
+            ) {
+                delta = delta.wrapping_add(self.close_function(minute, entry));
+                continue;
+            }
             for resolution in [Resolution::Hour, Resolution::Day] {
                 let slot = resolution.slot_of(minute.begin_ns());
                 let added = self.merge(slot, &entry.subject, &entry.cell);
@@ -202,7 +216,7 @@ impl Stats {
             };
             self.insert_row(key, row);
         }
-        delta
+        delta.wrapping_add(self.limit_functions(minute))
     }
 
     /// Adds statistics to a closed slot's row. Returns the state hash delta.
@@ -287,7 +301,7 @@ impl Stats {
     /// Drops the oldest slots while a resolution has too many rows, and leaves a marker in the last dropped slot.
     /// Returns the state hash delta.
     fn evict_oldest(&mut self, resolution: Resolution) -> u64 {
-        let mut delta = 0u64;
+        let mut delta = self.thin_oldest_functions(resolution);
         let mut dropped = None;
         while self.cells.get(&resolution).copied().unwrap_or(0) > resolution.max_cells()
             && let Some(old) = self.oldest_slot(resolution)

@@ -39,6 +39,9 @@ pub(super) struct OpenMinute {
     booked: Vec<usize>,
     lanes: usize,
     workers: usize,
+    /// The rows of functions by queue and name, which are found without allocating a subject.
+    function_index: BTreeMap<Name, BTreeMap<Name, usize>>,
+    pub functions: usize,
     nobody: Name,
     /// A buffer for hashing.
     room: Vec<u8>,
@@ -64,6 +67,8 @@ impl OpenMinute {
             booked: Vec::new(),
             lanes: 0,
             workers: 0,
+            function_index: BTreeMap::new(),
+            functions: 0,
             nobody: Name::default(),
             room: Vec::new(),
         }
@@ -72,6 +77,16 @@ impl OpenMinute {
     /// The row in which to record an event. Its hash is updated at the end of the log entry.
     pub fn cell_mut(&mut self, names: SubjectRef<'_>) -> Option<&mut StatsCell> {
         let at = self.find(names);
+        self.cell_at(at)
+    }
+
+    /// The position of a function's row.
+    pub fn find_function(&self, queue: &str, function: &str) -> Option<usize> {
+        self.function_index.get(queue)?.get(function).copied()
+    }
+
+    /// Like `cell_mut`, for a position.
+    pub fn cell_at(&mut self, at: usize) -> Option<&mut StatsCell> {
         let entry = self.entries.get_mut(at)?;
         if !entry.is_booked {
             entry.is_booked = true;
@@ -121,6 +136,11 @@ impl OpenMinute {
         } else {
             Subject::unnamed(other)
         };
+        self.find_or_push(subject)
+    }
+
+    /// The position of a subject's row, which is added regardless of any limit.
+    pub fn find_or_push(&mut self, subject: Subject) -> usize {
         match self.index.get(&subject) {
             Some(at) => *at,
             None => self.push(subject, StatsCell::default()),
@@ -134,6 +154,11 @@ impl OpenMinute {
         };
         let at = self.entries.len();
         self.index.insert(subject.clone(), at);
+        if subject.kind == SubjectKind::Function {
+            let in_queue = self.function_index.entry(subject.queue.clone());
+            in_queue.or_default().insert(subject.worker.clone(), at);
+            self.functions += 1;
+        }
         self.entries.push(OpenRow {
             subject,
             cell,

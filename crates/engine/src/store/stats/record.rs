@@ -103,6 +103,29 @@ pub(super) fn record_first_failure(open: &mut OpenMinute, change: &Change) {
     }
 }
 
+/// Counts the start or end of a delay, and records a worker's first claim.
+pub(super) fn record_details(open: &mut OpenMinute, change: &Change, now_ns: i64) {
+    let (before, after) = change.live_rows();
+    let [was_delayed, is_delayed] =
+        [before, after].map(|task| task.is_some_and(|task| task.is_delayed && !task.is_dead()));
+    if was_delayed != is_delayed
+        && let Some(task) = before.or(after)
+        && let Some(cell) = open.cell_mut(lane_of(task))
+    {
+        cell.add(match is_delayed {
+            true => Event::DelayBegan,
+            false => Event::DelayEnded,
+        });
+    }
+    if let (Some(before), Some(after)) = (before, after)
+        && is_claim(before, after)
+        && let Some(names) = worker_of(after, &after.worker)
+        && let Some(cell) = open.cell_mut(names)
+    {
+        cell.mark_seen(now_ns);
+    }
+}
+
 /// Counts a task's destination, if it left its state.
 fn record_flow(open: &mut OpenMinute, change: &Change) {
     let (Some(before), after) = change.live_rows() else {
@@ -209,7 +232,7 @@ fn worker_of<'a>(task: &'a Task, worker: &'a Name) -> Option<SubjectRef<'a>> {
     })
 }
 
-fn us_between(from_ns: i64, to_ns: i64) -> u64 {
+pub(super) fn us_between(from_ns: i64, to_ns: i64) -> u64 {
     let us = to_ns.saturating_sub(from_ns) / NS_PER_US;
     u64::try_from(us).unwrap_or(0)
 }

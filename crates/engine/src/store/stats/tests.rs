@@ -71,6 +71,41 @@ impl Kept {
         self.hash = self.hash.wrapping_add(self.figures.end_entry());
     }
 
+    /// One log entry that completes a task of each of these functions.
+    fn complete(&mut self, now_ns: i64, functions: impl IntoIterator<Item = String>, version: u32) {
+        self.advance(now_ns);
+        for name in functions {
+            let mut task = task(1);
+            task.extras = task
+                .extras
+                .with(|extras| extras.metadata = [("function".to_owned(), name)].into());
+            let before = Arc::new(task);
+            let change = Change::Complete {
+                after: before.clone(),
+                before,
+                next: None,
+            };
+            self.figures.record(&change, self.clock_ns, version);
+        }
+        self.hash = self.hash.wrapping_add(self.figures.end_entry());
+    }
+
+    /// The attempts of each function, and whether none is omitted.
+    fn functions(&self, resolution: Resolution) -> (BTreeMap<&str, u64>, bool) {
+        let window = self
+            .figures
+            .window(0, i64::MAX, self.clock_ns, Some(resolution.functions()));
+        let totals = self
+            .figures
+            .totals(window, SubjectKind::Function, None)
+            .into_iter();
+        let totals = totals.map(|(subject, cell)| (&*subject.worker, cell.attempts()));
+        (
+            totals.collect(),
+            self.figures.is_complete(window, SubjectKind::Function),
+        )
+    }
+
     /// Writes the changed rows, and restarts from the written ones.
     fn restart(&mut self) {
         for (key, cell) in self.figures.freeze() {
@@ -145,6 +180,56 @@ impl Kept {
 fn names(prefix: &str, count: usize) -> impl Iterator<Item = String> + use<> {
     let prefix = prefix.to_owned();
     (0..count).map(move |number| format!("{prefix}{number:04}"))
+}
+
+#[test]
+fn flood_of_function_names_displaces_neither_lanes_nor_established_functions() {
+    let mut kept = Kept::default();
+    kept.complete(NS_PER_S, ["old".to_owned()], version::NEWEST);
+    for minute in 1..=45 {
+        let flood = (0..510).map(|number| format!("job-{minute}-{number}"));
+        kept.complete(
+            minute * 60 * NS_PER_S,
+            flood.chain(["old".to_owned()]),
+            version::NEWEST,
+        );
+        if minute == 2 {
+            kept.restart();
+        }
+    }
+    kept.complete(
+        46 * 60 * NS_PER_S,
+        vec!["new".to_owned(); 2],
+        version::NEWEST,
+    );
+    kept.advance(47 * 60 * NS_PER_S);
+    kept.restart();
+    for (resolution, rows) in Resolution::ALL.into_iter().zip([20_000, 500, 500]) {
+        let (found, is_complete) = kept.functions(resolution);
+        assert_eq!((found["old"], found["new"], is_complete), (46, 2, false));
+        assert!(found.len() <= rows);
+        let lanes = kept
+            .figures
+            .window(0, i64::MAX, kept.clock_ns, Some(resolution));
+        assert!(kept.figures.is_complete(lanes, SubjectKind::Lane));
+    }
+}
+
+#[test]
+fn functions_count_from_their_version_survive_a_rewind_and_expire() {
+    const DAY_NS: i64 = 86_400 * NS_PER_S;
+    let mut kept = Kept::default();
+    let names = ["f", "", "a\0b", &"x".repeat(256)].map(str::to_owned);
+    for (day, version) in [(1, 5), (1, 6), (2, 6)] {
+        kept.complete(day * DAY_NS, names.clone(), version);
+        kept.restart();
+    }
+    kept.turn_back(DAY_NS + 600 * NS_PER_S);
+    kept.restart();
+    assert_eq!(kept.functions(Resolution::Hour), ([("f", 2)].into(), false));
+    kept.advance(200 * DAY_NS);
+    kept.restart();
+    assert!(kept.disk.is_empty());
 }
 
 #[test]

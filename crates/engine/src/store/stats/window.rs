@@ -29,6 +29,13 @@ impl Window {
         self.end.begin_ns()
     }
 
+    /// The same period in the slots that hold functions.
+    pub fn of_functions(self) -> Self {
+        let resolution = self.resolution().functions();
+        let [first, end] = [self.first, self.end].map(|slot| SlotKey { resolution, ..slot });
+        Self { first, end }
+    }
+
     /// Its slots in order, at most one more than are kept.
     pub fn slots(self) -> impl Iterator<Item = SlotKey> {
         let resolution = self.first.resolution;
@@ -66,11 +73,12 @@ impl Stats {
         Window { first, end }
     }
 
-    /// Whether no slot of the window was dropped, and no lanes (or workers, depending on `kind`) share an overflow row.
+    /// Whether no slot of the window was dropped, and no lanes (or workers or functions, depending on `kind`) share an overflow row.
     pub fn is_complete(&self, window: Window, kind: SubjectKind) -> bool {
         let other = match kind {
             SubjectKind::Worker => SubjectKind::OtherWorkers,
             SubjectKind::Lane => SubjectKind::OtherLanes,
+            SubjectKind::Function => SubjectKind::OtherFunctions,
             // Sums include every lane.
             _ => SubjectKind::Dropped,
         };

@@ -278,8 +278,8 @@ fn new_worker_annotations(
     };
     let mut first: BTreeMap<(&Name, &Name), i64> = BTreeMap::new();
     let mut queues: BTreeMap<&Name, i64> = BTreeMap::new();
-    for (slot, subject, _) in workers(window) {
-        let at_ns = slot.begin_ns();
+    for (slot, subject, cell) in workers(window) {
+        let at_ns = cell.first_seen_ns().unwrap_or(slot.begin_ns());
         let worker = first.entry((&subject.worker, &subject.queue));
         for begin_ns in [
             worker.or_insert(at_ns),
@@ -299,16 +299,19 @@ fn new_worker_annotations(
     let before: Vec<_> = before.map(|(_, subject, _)| subject).collect();
     let known: BTreeSet<&Name> = before.iter().map(|subject| &subject.worker).collect();
     let worked_on: BTreeSet<&Name> = before.iter().map(|subject| &subject.queue).collect();
-    let mut together: BTreeMap<i64, BTreeSet<&str>> = BTreeMap::new();
-    for ((worker, queue), at_ns) in first {
+    let mut together: BTreeMap<i64, (i64, BTreeSet<&str>)> = BTreeMap::new();
+    for ((worker, queue), seen_ns) in first {
+        let at_ns = window.resolution().slot_of(seen_ns).begin_ns();
         let began_ns = queues.get(queue).copied().unwrap_or(at_ns);
         let had_others = worked_on.contains(queue) || began_ns < at_ns;
         // A worker that was active in the first slot may have started before the window.
         if at_ns > begin_ns && had_others && !known.contains(worker) {
-            together.entry(at_ns).or_default().insert(worker);
+            let (time, workers) = together.entry(at_ns).or_insert((seen_ns, BTreeSet::new()));
+            *time = seen_ns.min(*time);
+            workers.insert(worker);
         }
     }
-    let marks = together.into_iter().map(|(time, workers)| Mark {
+    let marks = together.into_values().map(|(time, workers)| Mark {
         time,
         kind: "worker".to_owned(),
         text: match workers.len() {

@@ -6,7 +6,7 @@ use super::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::api::convert::responses::saturating_i64;
 use crate::proto::v1alpha1::BacklogTrend;
 use crate::queue::read::blocking_limits::BlockingLimit;
-use crate::queue::read::delay_analysis::{DelayAnalysis, Slowdown};
+use crate::queue::read::delay_analysis::Slowdown;
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::group_key;
 use crate::worker_roster::{OverdueTasks, QueueWorkers, Roster};
@@ -48,7 +48,7 @@ impl DelayContext<'_> {
             }
             facts.extend([self.describe_workers(queue), describe_limits(queue)]);
         }
-        facts.push(describe_slowdown(analysis, self.now_ns));
+        facts.extend(analysis.slower.map(|it| describe_slowdown(it, self.now_ns)));
         let trend =
             trend(queue, self.now_ns).filter(|it| it.added_per_minute + it.finished_per_minute > 0);
         facts.extend(trend.map(|trend| format!("the backlog is {}", trend.text)));
@@ -127,10 +127,14 @@ pub fn describe_overdue(overdue: &OverdueTasks, now_ns: i64) -> String {
         (_, workers) => format!("{workers} workers have"),
     };
     format!(
-        "{who} held {} for {}{}; a task usually takes {}",
+        "{who} held {} for {}{}; {} usually takes {}",
         format_count(overdue.tasks, "task"),
         if overdue.tasks > 1 { "up to " } else { "" },
         durations::approximate(now_ns.saturating_sub(overdue.longest.claim_time)),
+        match &*overdue.longest.function {
+            "" => "a task",
+            function => function,
+        },
         durations::approximate(overdue.longest.usual_us.saturating_mul(1000)),
     )
 }
@@ -191,7 +195,7 @@ fn describe_limits(queue: &QueueSummary) -> String {
         return String::new();
     };
     let limits = [
-        (settings.max_in_flight_per_group, "in flight per group"),
+        (settings.max_in_flight_per_group, "running per group"),
         (settings.max_claims_per_s, "claims per second"),
     ];
     let limits = limits.iter().filter(|(limit, _)| *limit > 0);
@@ -213,15 +217,13 @@ fn describe_limits(queue: &QueueSummary) -> String {
     }
 }
 
-fn describe_slowdown(why: &DelayAnalysis, now_ns: i64) -> String {
-    let Some(Slowdown {
+/// Describes an increase in run time.
+pub fn describe_slowdown(slowdown: Slowdown, now_ns: i64) -> String {
+    let Slowdown {
         since_ns,
         before_us,
         now_us,
-    }) = why.slower
-    else {
-        return String::new();
-    };
+    } = slowdown;
     let us = |us: u64| {
         durations::approximate(i64::try_from(us).unwrap_or(i64::MAX).saturating_mul(1000))
     };
@@ -279,16 +281,13 @@ mod tests {
 
     #[test]
     fn a_slowdown_is_reported_with_both_medians() {
-        let analysis = DelayAnalysis {
-            slower: Some(Slowdown {
-                since_ns: 0,
-                before_us: 200_000,
-                now_us: 3_500_000,
-            }),
-            ..DelayAnalysis::default()
+        let slowdown = Slowdown {
+            since_ns: 0,
+            before_us: 200_000,
+            now_us: 3_500_000,
         };
         assert_eq!(
-            describe_slowdown(&analysis, 61_000_000_000),
+            describe_slowdown(slowdown, 61_000_000_000),
             "run time rose from 200 ms to 3.5 s about 1 min ago"
         );
     }

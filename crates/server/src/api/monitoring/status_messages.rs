@@ -145,7 +145,7 @@ pub fn describe_dead_part(part: Option<&Task>) -> String {
 /// Explains that a run is stuck because missing workers hold its tasks.
 pub fn describe_missing_workers(tasks: u64) -> String {
     match tasks {
-        1 => "a missing worker holds its last task in flight".to_owned(),
+        1 => "a missing worker holds its last running task".to_owned(),
         tasks => format!(
             "missing workers hold {tasks} of its tasks, and no other worker is processing the run"
         ),

@@ -6,11 +6,13 @@
 //! the recorder stores it.
 
 mod descriptions;
+mod functions;
 mod limit_usage;
 mod node_stats;
 #[cfg(target_os = "linux")]
 mod process;
 mod queues;
+mod schedules;
 mod tasks;
 
 use std::collections::BTreeMap;
@@ -108,9 +110,13 @@ impl Metrics {
         self.write_process_info(&mut text).await;
         self.record_tls_reload_failures().await;
         let mut counted = None;
+        let mut functions = Vec::new();
+        let mut schedules = Vec::new();
         if let Some(node) = node {
             if let Some((totals, queues, looked)) = read_replicated_state(node).await {
+                schedules = schedules::collect(node)?;
                 let busiest = QueueMetrics::collect(node, looked).await?;
+                functions = functions::collect(node)?;
                 counted = Some((totals, queues, busiest, limit_usage::collect(node).await?));
             }
             // Read these here: the thread that renders the text has low priority, and must never hold locks that
@@ -122,6 +128,8 @@ impl Metrics {
             if let Some((totals, queues, busiest, units)) = counted {
                 tasks::write(&mut text, totals, &queues);
                 busiest.write(&mut text);
+                functions::write(&mut text, &functions);
+                schedules::write(&mut text, schedules);
                 limit_usage::write(&mut text, &units);
             }
             text.0.push_str(&self.recorder.render());

@@ -33,12 +33,18 @@ pub enum Event {
     Refused = 10,
     /// Leases that a worker released without using an attempt. Before cluster version 5, they count as failed.
     Throttled = 11,
+    /// Tasks that became scheduled, blocked, retrying or suspended. Counted from cluster version 6 on, as is the next one.
+    DelayBegan = 13,
+    /// Tasks that left those statuses.
+    DelayEnded = 14,
 }
 
 /// The index, among the event counts, of the number of unfinished tasks at the end of a slot. The value is stored plus
 /// one, so that 0 means unknown.
 const UNFINISHED: usize = 7;
-const COUNTS: usize = 12;
+/// The index, among the event counts, of [`StatsCell::first_seen_ns`].
+const FIRST_SEEN: usize = 12;
+const COUNTS: usize = 15;
 
 /// The kinds of subjects that statistics describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,9 +61,13 @@ pub enum SubjectKind {
     Dropped = 5,
     /// All lanes together, in slots that hold only sums.
     AllLanes = 6,
+    /// A function in a queue.
+    Function = 7,
+    /// A marker that the slot omits some functions.
+    OtherFunctions = 8,
 }
 
-key_of_kinds!(SubjectKind: Lane, Worker, OtherLanes, OtherWorkers, Dropped, AllLanes);
+key_of_kinds!(SubjectKind: Lane, Worker, OtherLanes, OtherWorkers, Dropped, AllLanes, Function, OtherFunctions);
 
 /// The lane or worker that statistics describe. Names that don't apply to its kind are empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +78,7 @@ pub struct Subject {
     pub queue: Name,
     /// The state. For a lane, the tasks' state before the event; for a worker, the tasks' state while it works on them.
     pub state: Name,
-    /// The worker.
+    /// The worker, or the function.
     pub worker: Name,
 }
 
@@ -80,6 +90,16 @@ key_of_fields!(Subject {
 });
 
 impl Subject {
+    /// A function in a queue.
+    pub fn function(queue: Name, function: Name) -> Self {
+        Self {
+            kind: SubjectKind::Function,
+            queue,
+            state: Name::default(),
+            worker: function,
+        }
+    }
+
     /// A subject without names.
     pub fn unnamed(kind: SubjectKind) -> Self {
         Self {
@@ -144,6 +164,31 @@ impl StatsCell {
         self.last_seen_ns
     }
 
+    /// When a worker was first seen in the slot, or a function at all, nanoseconds since 1970. Recorded from cluster
+    /// version 6 on.
+    pub fn first_seen_ns(&self) -> Option<i64> {
+        i64::try_from(self.counts[FIRST_SEEN])
+            .ok()
+            .filter(|at_ns| *at_ns > 0)
+    }
+
+    pub(in crate::store) fn mark_seen(&mut self, at_ns: i64) {
+        if self.first_seen_ns().is_none_or(|first_ns| at_ns < first_ns) {
+            self.counts[FIRST_SEEN] = at_ns.max(1).unsigned_abs();
+        }
+    }
+
+    /// The attempts that failed or timed out.
+    pub fn failures(&self) -> u64 {
+        self.count(Event::Failed)
+            .saturating_add(self.count(Event::TimedOut))
+    }
+
+    /// The attempts that were completed, failed or timed out.
+    pub fn attempts(&self) -> u64 {
+        self.count(Event::Completed).saturating_add(self.failures())
+    }
+
     /// How long tasks waited.
     pub fn wait_times(&self) -> &Histogram {
         &self.waited
@@ -159,25 +204,33 @@ impl StatsCell {
         &self.flows
     }
 
-    /// A copy with its timestamp moved earlier by `by_ns`.
+    /// A copy with its timestamps moved earlier by `by_ns`.
     pub(in crate::store) fn shifted_back(&self, by_ns: i64) -> Self {
         let last_seen_ns = match self.last_seen_ns {
             0 => 0,
             seen_ns => seen_ns.saturating_sub(by_ns).max(1),
         };
-        Self {
+        let mut shifted = Self {
             last_seen_ns,
             ..self.clone()
+        };
+        if let Some(first_ns) = self.first_seen_ns() {
+            shifted.mark_seen(first_ns.saturating_sub(by_ns));
         }
+        shifted
     }
 
     /// Adds the statistics of another cell.
     pub fn merge(&mut self, other: &Self) {
-        let unfinished = self.counts[UNFINISHED];
+        let (unfinished, first_seen) = (self.counts[UNFINISHED], self.counts[FIRST_SEEN]);
         for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count = count.saturating_add(*more);
         }
         self.counts[UNFINISHED] = unfinished;
+        self.counts[FIRST_SEEN] = first_seen;
+        if let Some(first_ns) = other.first_seen_ns() {
+            self.mark_seen(first_ns);
+        }
         self.last_seen_ns = self.last_seen_ns.max(other.last_seen_ns);
         self.waited.merge(&other.waited);
         self.worked.merge(&other.worked);

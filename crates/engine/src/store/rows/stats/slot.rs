@@ -19,9 +19,15 @@ pub enum Resolution {
     HourSum = 5,
     /// A day's sum over all lanes.
     DaySum = 6,
+    /// A minute's functions. They have their own slots, so that they never displace lanes and workers.
+    FunctionMinute = 7,
+    /// An hour's functions.
+    FunctionHour = 8,
+    /// A day's functions.
+    FunctionDay = 9,
 }
 
-key_of_kinds!(Resolution: Minute, Hour, Day, MinuteSum, HourSum, DaySum);
+key_of_kinds!(Resolution: Minute, Hour, Day, MinuteSum, HourSum, DaySum, FunctionMinute, FunctionHour, FunctionDay);
 
 impl Resolution {
     /// The resolutions with per-lane statistics, finest first.
@@ -30,9 +36,18 @@ impl Resolution {
     /// The slots of the same length that hold only sums.
     pub fn sums(self) -> Self {
         match self {
-            Self::Minute | Self::MinuteSum => Self::MinuteSum,
-            Self::Hour | Self::HourSum => Self::HourSum,
-            Self::Day | Self::DaySum => Self::DaySum,
+            Self::Minute | Self::MinuteSum | Self::FunctionMinute => Self::MinuteSum,
+            Self::Hour | Self::HourSum | Self::FunctionHour => Self::HourSum,
+            Self::Day | Self::DaySum | Self::FunctionDay => Self::DaySum,
+        }
+    }
+
+    /// The slots of the same length that hold functions.
+    pub fn functions(self) -> Self {
+        match self.sums() {
+            Self::MinuteSum => Self::FunctionMinute,
+            Self::HourSum => Self::FunctionHour,
+            _ => Self::FunctionDay,
         }
     }
 
@@ -44,26 +59,26 @@ impl Resolution {
     /// How long a slot is, nanoseconds.
     pub fn length_ns(self) -> i64 {
         match self {
-            Self::Minute | Self::MinuteSum => NS_PER_MINUTE,
-            Self::Hour | Self::HourSum => 60 * NS_PER_MINUTE,
-            Self::Day | Self::DaySum => 24 * 60 * NS_PER_MINUTE,
+            Self::Minute | Self::MinuteSum | Self::FunctionMinute => NS_PER_MINUTE,
+            Self::Hour | Self::HourSum | Self::FunctionHour => 60 * NS_PER_MINUTE,
+            Self::Day | Self::DaySum | Self::FunctionDay => 24 * 60 * NS_PER_MINUTE,
         }
     }
 
     /// How many slots are kept before the current one: 2 hours, 8 days, 100 days; sums of minutes for a day.
     pub fn retained_slots(self) -> u32 {
         match self {
-            Self::Minute => 120,
+            Self::Minute | Self::FunctionMinute => 120,
             Self::MinuteSum => 24 * 60,
-            Self::Hour | Self::HourSum => 8 * 24,
-            Self::Day | Self::DaySum => 100,
+            Self::Hour | Self::HourSum | Self::FunctionHour => 8 * 24,
+            Self::Day | Self::DaySum | Self::FunctionDay => 100,
         }
     }
 
     /// The maximum number of rows retained; beyond that, the oldest slots are dropped.
     pub(in crate::store) fn max_cells(self) -> usize {
         match self {
-            Self::Minute | Self::Hour => 20_000,
+            Self::Minute | Self::Hour | Self::FunctionMinute | Self::FunctionHour => 20_000,
             _ => 10_000,
         }
     }

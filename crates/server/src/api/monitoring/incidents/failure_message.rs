@@ -12,12 +12,7 @@ const QUIET_NS: i64 = 60_000_000_000;
 /// Sets the incident's text and, if all failures occurred on one worker, its subject.
 pub fn describe(incident: &mut Incident, queues: &[&str], groups: &[&CauseGroup], now_ns: i64) {
     let tasks = incident.tasks.unsigned_abs();
-    let mut facts = match &incident.causes[..] {
-        [] => Vec::new(),
-        [one] if one.cause.is_empty() => vec!["timed out or no error message".to_owned()],
-        [one] => vec![quote(&one.cause)],
-        _ => vec![format_count(incident.cause_count.unsigned_abs(), "cause")],
-    };
+    let mut facts = Vec::from_iter(describe_causes(incident));
     if groups
         .iter()
         .all(|group| group.series.after_ns < incident.since)
@@ -56,7 +51,17 @@ pub fn describe(incident: &mut Incident, queues: &[&str], groups: &[&CauseGroup]
     );
 }
 
-/// Names every label that all failures share, the label with the most values, and the workers.
+/// Quotes the incident's only cause, or counts its causes.
+pub fn describe_causes(incident: &Incident) -> Option<String> {
+    Some(match &incident.causes[..] {
+        [] => return None,
+        [one] if one.cause.is_empty() => "timed out or no error message".to_owned(),
+        [one] => quote(&one.cause),
+        _ => format_count(incident.cause_count.unsigned_abs(), "cause"),
+    })
+}
+
+/// Names every label that all or most failures share, the label with the most values, and the workers.
 fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<String> {
     let mut all = MetadataCounts::default();
     groups
@@ -64,6 +69,7 @@ fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<Str
         .for_each(|group| all.merge(&group.series.values));
     let failures: u64 = groups.iter().map(|group| group.series.failures).sum();
     let (mut shared, mut widest, mut workers) = (Vec::new(), None, None);
+    let mut common = Vec::new();
     for (key, values) in all.iter().filter_map(|(key, values)| Some((key, values?))) {
         let only = values.iter().find(|(_, count)| **count == failures);
         if key == WORKER_KEY {
@@ -75,12 +81,20 @@ fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<Str
             ));
         } else if let Some((value, _)) = only {
             shared.push(format!("{key} {value:.80}"));
-        } else if values.len() as u64 * 2 <= incident.tasks.unsigned_abs() {
+        } else if let Some((value, _)) =
+            values.iter().find(|(_, count)| **count * 5 >= failures * 4)
+        {
+            common.push(format!("{key} {value:.80}"));
+        } else if (2..=incident.tasks.unsigned_abs() / 2).contains(&(values.len() as u64)) {
             // A key with more values identifies tasks, and not whom they affect.
             widest = widest.max(Some((values.len() as u64, key)));
         }
     }
     let shared = (!shared.is_empty()).then(|| format!("all with {}", shared.join(", ")));
     let widest = widest.map(|(count, key)| format!("{} affected", format_count(count, key)));
-    [shared, widest, workers].into_iter().flatten().collect()
+    let common = (!common.is_empty()).then(|| format!("most with {}", common.join(", ")));
+    [shared, common, widest, workers]
+        .into_iter()
+        .flatten()
+        .collect()
 }

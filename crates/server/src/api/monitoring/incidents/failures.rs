@@ -11,15 +11,16 @@ use crate::api::monitoring::formatting::{format_count, format_list, quote};
 use crate::api::monitoring::live_causes;
 use crate::failure_counts::{CauseGroup, FailureTable};
 use crate::proto::v1alpha1::{Cause, Incident};
-use crate::queue::read::incidents::QueueIncident;
+use crate::queue::read::incidents::{LastSuccesses, QueueIncident};
 use crate::store::rows::Name;
+use crate::store::stats::Subject;
 
 /// The maximum number of queue incidents to correlate. The largest are kept.
 const MAX_QUEUE_INCIDENTS: usize = 200;
 /// A cause with less than 1/n of the failures, where n is this number, is treated as unrelated background noise.
 const MIN_CAUSE_SHARE_DIVISOR: u64 = 100;
 /// The maximum number of causes listed in an incident.
-const MAX_CAUSES: usize = 5;
+pub const MAX_CAUSES: usize = 5;
 /// The maximum number of queues listed in an incident.
 const MAX_QUEUES: usize = 100;
 /// An incident that starts within this time after the end of another can be merged with it.
@@ -29,6 +30,7 @@ const MERGE_GAP_NS: i64 = 180_000_000_000;
 pub struct FailureAnalysis<'a> {
     /// The queues' periods of unusual failures, restricted to the queues that the caller may read.
     pub episodes: &'a [QueueIncident],
+    pub successes: &'a LastSuccesses,
     pub now_ns: i64,
     pub book: &'a FailureTable,
     pub sees: &'a dyn Fn(&str) -> bool,
@@ -42,6 +44,8 @@ type FailuresByCause<'a> = BTreeMap<&'a Name, u64>;
 struct IncidentGroup<'a> {
     episodes: Vec<&'a QueueIncident>,
     causes: FailuresByCause<'a>,
+    /// Whether the failures of an episode stopped only because its attempts did.
+    is_unresolved: bool,
 }
 
 impl<'a> FailureAnalysis<'a> {
@@ -64,9 +68,11 @@ impl<'a> FailureAnalysis<'a> {
         largest.truncate(MAX_QUEUE_INCIDENTS);
         let mut together: Vec<IncidentGroup<'a>> = Vec::new();
         for episode in largest {
+            let causes = self.causes_of(episode);
             let mut new = IncidentGroup {
                 episodes: vec![episode],
-                causes: self.causes_of(episode),
+                is_unresolved: self.is_unresolved(episode, &causes),
+                causes,
             };
             // The new incident may connect several existing groups.
             let (ours, others) = together.into_iter().partition(|one| new.is_related_to(one));
@@ -78,6 +84,33 @@ impl<'a> FailureAnalysis<'a> {
             together.push(new);
         }
         together
+    }
+
+    /// Whether an episode that has ended left failed tasks, and their queue or their functions have not succeeded since.
+    fn is_unresolved(&self, episode: &QueueIncident, causes: &FailuresByCause<'a>) -> bool {
+        let is_earlier = |success: Option<&i64>| {
+            success
+                .zip(episode.until_ns)
+                .is_some_and(|(success_ns, until_ns)| *success_ns < until_ns)
+        };
+        let has_not_succeeded = |name: &String| {
+            is_earlier(self.successes.functions.get(&Subject::function(
+                episode.queue.clone(),
+                name.as_str().into(),
+            )))
+        };
+        let groups = causes
+            .keys()
+            .flat_map(|cause| self.book.queues_with_cause(cause));
+        let mut groups = groups
+            .filter(|(queue, group)| **queue == episode.queue && group.task_count() > 0)
+            .peekable();
+        groups.peek().is_some()
+            && groups.all(|(queue, group)| {
+                let functions = group.values.get("function").filter(|it| !it.is_empty());
+                is_earlier(self.successes.queues.get(queue))
+                    || functions.is_some_and(|it| it.keys().all(has_not_succeeded))
+            })
     }
 
     fn causes_of(&self, episode: &QueueIncident) -> FailuresByCause<'a> {
@@ -114,7 +147,9 @@ impl<'a> FailureAnalysis<'a> {
             *queues.entry(&episode.queue).or_default() +=
                 episode.tasks.saturating_sub(repeats).max(1);
         }
-        let tasks = saturating_i64(queues.values().sum());
+        let dead = self.count_dead(one);
+        // A task that died in the incident may have first failed before it.
+        let tasks = saturating_i64(dead.max(queues.values().sum()));
         let mut queues: Vec<_> = queues.into_iter().collect();
         queues.sort_by_key(|(queue, tasks)| (Reverse(*tasks), *queue));
         let queues: Vec<&str> = queues.into_iter().map(|(queue, _)| queue).collect();
@@ -122,7 +157,9 @@ impl<'a> FailureAnalysis<'a> {
         causes.sort_by_key(|(cause, failures)| (Reverse(**failures), **cause));
         let causes: Vec<&Name> = causes.into_iter().map(|(cause, _)| *cause).collect();
         let until = one.episodes.iter().map(|one| one.until_ns);
-        let until = until.reduce(|a, b| a.zip(b).map(|(a, b)| a.max(b)));
+        let until = until
+            .reduce(|a, b| a.zip(b).map(|(a, b)| a.max(b)))
+            .flatten();
         let shown = causes.iter().take(MAX_CAUSES);
         let shown = shown.map(|cause| Cause {
             failures: saturating_i64(one.causes.get(cause).copied().unwrap_or(0)),
@@ -136,9 +173,9 @@ impl<'a> FailureAnalysis<'a> {
                 .map(|one| one.since_ns)
                 .min()
                 .unwrap_or(0),
-            until: until.flatten().unwrap_or(0),
+            until: until.filter(|_| !one.is_unresolved).unwrap_or(0),
             tasks,
-            dead: saturating_i64(self.count_dead(one)),
+            dead: saturating_i64(dead),
             causes: shown.collect(),
             cause_count: saturating_i64(causes.len() as u64),
             queues: queues
@@ -153,6 +190,9 @@ impl<'a> FailureAnalysis<'a> {
             .flat_map(|cause| self.cause_groups(one, cause));
         let groups: Vec<_> = groups.map(|(_, group)| group).collect();
         failure_message::describe(&mut incident, &queues, &groups, self.now_ns);
+        if one.is_unresolved && until.is_some() {
+            incident.text += "; no success since";
+        }
         incident
     }
 
@@ -225,12 +265,13 @@ impl<'a> FailureAnalysis<'a> {
 impl<'a> IncidentGroup<'a> {
     fn is_related_to(&self, other: &Self) -> bool {
         let is_near = |a: &&QueueIncident, b: &&QueueIncident| {
-            let end_ns = |one: &QueueIncident| {
+            let end_ns = |one: &QueueIncident, group: &Self| {
                 one.until_ns
+                    .filter(|_| !group.is_unresolved)
                     .unwrap_or(i64::MAX)
                     .saturating_add(MERGE_GAP_NS)
             };
-            a.since_ns <= end_ns(b) && b.since_ns <= end_ns(a)
+            a.since_ns <= end_ns(b, other) && b.since_ns <= end_ns(a, self)
         };
         let are_near = self
             .episodes
@@ -245,6 +286,7 @@ impl<'a> IncidentGroup<'a> {
 
     fn merge(&mut self, other: Self) {
         self.episodes.extend(other.episodes);
+        self.is_unresolved |= other.is_unresolved;
         for (cause, failures) in other.causes {
             *self.causes.entry(cause).or_default() += failures;
         }

@@ -1,5 +1,6 @@
 //! Incidents: current problems and those of the last day, with one message for each group of related problems.
 
+mod failing_labels;
 mod failure_message;
 mod failures;
 mod stalls;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use tonic::Status;
 
-use super::delay_message::{Delay, estimate_drain_time};
+use super::delay_message::{Delay, describe_slowdown, estimate_drain_time};
 use super::formatting;
 use crate::access::{Caller, RoleScope};
 use crate::api::request::authorization::READ;
@@ -22,7 +23,7 @@ use crate::proto::v1alpha1::Incident;
 use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::read::incidents::{self, QueueIncident, QueueIncidents};
 use crate::queue::read::overview::QueueSummary;
-use crate::queue::read::{largest_group, stuck};
+use crate::queue::read::{functions, largest_group, stuck};
 use crate::queue::schedule;
 use crate::store::reserved;
 use crate::store::rows::Task;
@@ -35,6 +36,8 @@ const DAY_NS: i64 = 24 * 3_600_000_000_000;
 const MAX_INCIDENTS: usize = 200;
 /// The maximum number of late queues that are sampled for their most common metadata value.
 const MAX_SAMPLED_QUEUES: usize = 5;
+/// Shorter run times vary severalfold with the load of the network and the disks, which is no incident.
+const MIN_SLOW_US: u64 = 250_000;
 
 /// Returns the incidents, and the percentage of live tasks scanned so far. Ongoing incidents come first, ordered by the
 /// number of affected tasks, followed by resolved ones. `queues` are the queues that need attention, each with the
@@ -51,7 +54,11 @@ pub async fn collect(
 ) -> Result<(Vec<Incident>, i32), Status> {
     let sees = |queue: &str| caller.has_role(READ, RoleScope::Queue(queue));
     let look = |view: &dyn View| {
-        let QueueIncidents { failing, full } = incidents::detect(view, now_ns, None);
+        let QueueIncidents {
+            failing,
+            full,
+            successes,
+        } = incidents::detect(view, now_ns, None);
         let ours = |all: Vec<QueueIncident>| {
             let ours = all.into_iter().filter(|one| sees(&one.queue));
             ours.collect::<Vec<_>>()
@@ -60,12 +67,13 @@ pub async fn collect(
             true => skipped_schedules(view, now_ns)?,
             false => Vec::new(),
         };
-        Ok::<_, StoreError>((ours(failing), ours(full), skipped))
+        Ok::<_, StoreError>((ours(failing), ours(full), skipped, successes))
     };
-    let (failing, full, skipped) = backend.node.read_local(look).map_err(to_status)?;
+    let (failing, full, skipped, successes) = backend.node.read_local(look).map_err(to_status)?;
     let told = backend.tally.read(|book| {
         let troubles = FailureAnalysis {
             episodes: &failing,
+            successes: &successes,
             now_ns,
             book,
             sees: &sees,
@@ -80,7 +88,9 @@ pub async fn collect(
         (incidents, parts, book.percent)
     });
     let (mut incidents, parts, percent) = told.await.map_err(to_status)?;
-    add_backlogs(&mut incidents, queues, now_ns);
+    add_backlogs(&mut incidents, queues, &failing, now_ns);
+    incidents.extend(label_incidents(backend, &failing, caller, now_ns).await?);
+    incidents.extend(slowdown_incidents(backend, &sees, now_ns)?);
     add_largest_groups(backend, &mut incidents)?;
     let full = full.iter().map(stalls::full_queue_incident);
     let skipped = skipped
@@ -104,6 +114,59 @@ pub async fn collect(
         incident.text = formatting::escape_bidi(&incident.text);
     }
     Ok((incidents, i32::try_from(percent).unwrap_or(100)))
+}
+
+async fn label_incidents(
+    backend: &Backend,
+    episodes: &[QueueIncident],
+    caller: &Caller,
+    now_ns: i64,
+) -> Result<Vec<Incident>, Status> {
+    let sees = |queue: &str| caller.has_role(READ, RoleScope::Queue(queue));
+    let queues = backend
+        .tally
+        .read(|table| failing_labels::select(table, episodes, &sees, now_ns - DAY_NS));
+    let mut queues = queues.await.map_err(to_status)?;
+    if queues.is_empty() {
+        return Ok(Vec::new());
+    }
+    for queue in &mut queues {
+        backend
+            .node
+            .read_local(|view| queue.sample_successes(view))
+            .map_err(to_status)?;
+        tokio::task::yield_now().await;
+    }
+    let incidents = backend.tally.read(|table| {
+        queues
+            .iter()
+            .filter_map(|queue| queue.incident(table))
+            .collect()
+    });
+    incidents.await.map_err(to_status)
+}
+
+fn slowdown_incidents(
+    backend: &Backend,
+    sees: &dyn Fn(&str) -> bool,
+    now_ns: i64,
+) -> Result<Vec<Incident>, Status> {
+    let find = |view: &dyn View| Ok(functions::slowdowns(view, now_ns, |it| sees(&it.queue)));
+    let mut found = backend.node.read_local(find).map_err(to_status)?;
+    found.retain(|_, slowdown| slowdown.now_us >= MIN_SLOW_US);
+    let incidents = found.into_iter().map(|(subject, slowdown)| {
+        let (function, queue) = (subject.worker.to_string(), subject.queue.to_string());
+        let change = describe_slowdown(slowdown, now_ns);
+        Incident {
+            kind: "slower".to_owned(),
+            text: format!("{function} in {queue} has become slower: its {change}"),
+            since: slowdown.since_ns,
+            queues: vec![queue],
+            subject: function,
+            ..Incident::default()
+        }
+    });
+    Ok(incidents.collect())
 }
 
 fn rank(incident: &Incident) -> (u8, Reverse<i64>, Reverse<i64>) {
@@ -138,14 +201,21 @@ fn add_largest_groups(backend: &Backend, incidents: &mut [Incident]) -> Result<(
 }
 
 /// Adds incidents for paused and late queues. The backlog of a queue with ongoing failures is part of that incident.
-fn add_backlogs(incidents: &mut Vec<Incident>, queues: &[(&QueueSummary, &Delay)], now_ns: i64) {
+fn add_backlogs(
+    incidents: &mut Vec<Incident>,
+    queues: &[(&QueueSummary, &Delay)],
+    episodes: &[QueueIncident],
+    now_ns: i64,
+) {
+    let ongoing = episodes.iter().filter(|one| one.until_ns.is_none());
+    let ongoing: BTreeSet<&str> = ongoing.map(|one| &*one.queue).collect();
     let mut failing = BTreeSet::new();
     for one in incidents.iter_mut().filter(|one| one.kind == "failing") {
         let theirs = queues.iter().map(|(queue, _)| *queue);
         let theirs = theirs.filter(|queue| one.queues.iter().any(|name| **name == *queue.name));
         let theirs: Vec<_> = theirs.filter(|queue| queue.late.is_some()).collect();
         one.done_at = estimate_drain_time(&theirs, now_ns);
-        if one.until == 0 {
+        if one.until == 0 && one.queues.iter().any(|queue| ongoing.contains(&**queue)) {
             failing.extend(one.queues.iter().cloned());
         }
     }
