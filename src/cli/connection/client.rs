@@ -15,7 +15,7 @@ use serde::Serialize;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{self, Endpoint};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::address::resolve;
 use super::tls::TlsFlags;
@@ -190,6 +190,12 @@ impl ClientFlags {
         let reason = match tokio::time::timeout(limit, answer).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(status)) if is_outcome_unknown(&status) => format_status(&status) + in_doubt,
+            Ok(Err(status))
+                if status.code() == Code::Unimplemented && status.message().is_empty() =>
+            {
+                format_status(&status)
+                    + "the server does not have this call; it may need an upgrade"
+            }
             Ok(Err(status)) => format_status(&status),
             Err(_) => format!("no response within {limit:?}{in_doubt}"),
         };

@@ -14,6 +14,15 @@ pub const DEAD: &str = "dead";
 /// The placeholder cause for tasks without an error.
 pub const NO_ERROR: &str = "(no error)";
 
+/// Selects tasks by status.
+#[derive(Debug, Default, Args)]
+pub struct StatusFlag {
+    /// Tasks with one of these statuses, separated by commas: scheduled, blocked, waiting, running, retrying, suspended,
+    /// dead, completed, canceled or expired.
+    #[arg(long = "status", value_name = "STATUS", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    pub statuses: Vec<String>,
+}
+
 /// Selects the tasks that match all given flags.
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Filters")]
@@ -21,8 +30,9 @@ pub struct FilterFlags {
     /// Tasks in this queue.
     #[arg(short, long)]
     queue: Option<String>,
-    /// Tasks in this state, such as submitted or dead. `task list` and --all also accept waiting, active, scheduled,
-    /// retrying, blocked, suspended and failed.
+    #[command(flatten)]
+    status: StatusFlag,
+    /// Tasks in this custom state. For `task list` and --all, a name that is not in use may also be a status.
     #[arg(long, value_name = "STATE")]
     state: Option<String>,
     /// The released spelling of --state, which always takes the name literally.
@@ -101,6 +111,7 @@ impl FilterFlags {
             is_archived: None,
             or_archived: false,
             uuids: self.uuids,
+            statuses: self.status.statuses,
             attempt: self.attempt.unwrap_or_default(),
             last_error: self.last_error,
             ..self.content.to_filter()?
@@ -111,6 +122,9 @@ impl FilterFlags {
 /// The filters that all commands for many tasks share.
 #[derive(Debug, Default, Args)]
 pub struct ContentFlags {
+    /// Tasks with this unique key. `task list` then includes finished tasks.
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    unique_key: Option<String>,
     /// Tasks of this function (job name or type).
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     function: Option<String>,
@@ -158,6 +172,7 @@ impl ContentFlags {
     pub fn to_filter(&self) -> Result<TaskFilter, CommandError> {
         Ok(TaskFilter {
             metadata: collect_metadata(self.metadata.clone(), self.function.clone())?,
+            unique_key: self.unique_key.clone().unwrap_or_default(),
             worker: self.worker.clone().unwrap_or_default(),
             run: self.run.clone().unwrap_or_default(),
             submitted_from: self.submitted_from.unwrap_or_default(),
@@ -183,10 +198,6 @@ pub struct ExtraFilter {
     pub error_part: String,
     pub payload_part: String,
     pub cause: Option<String>,
-    /// One of the results of [`status_of`], or empty.
-    pub status: &'static str,
-    /// Distinguishes tasks that wait for a retry from those that are scheduled for later.
-    pub was_attempted: Option<bool>,
 }
 
 impl ExtraFilter {
@@ -199,23 +210,12 @@ impl ExtraFilter {
         listed.task.as_ref().is_none_or(|task| {
             task.last_error.to_lowercase().contains(&self.error_part)
                 && String::from_utf8_lossy(&task.payload).contains(&self.payload_part)
-                && (self.status.is_empty() || status_of(listed) == self.status)
-                && self
-                    .was_attempted
-                    .is_none_or(|was| was == (task.attempt > 0))
         })
     }
 
     /// Returns a suffix for the result of [`describe_filter`]. It goes to the audit trail, so it quotes no payload.
     pub fn describe(&self) -> String {
-        let status = match self.was_attempted {
-            Some(true) => "retrying",
-            Some(false) => "scheduled",
-            None if self.status == "delayed" => "",
-            None => self.status,
-        };
         let parts = [
-            ("", status),
             ("error ", self.cause.as_deref().unwrap_or_default()),
             ("error contains ", &self.error_part),
             (
@@ -231,21 +231,6 @@ impl ExtraFilter {
         parts
             .map(|(label, text)| format!(", {label}{text:.MAX_ERROR_CHARS$}"))
             .collect()
-    }
-}
-
-/// What a listed task is doing.
-pub fn status_of(listed: &ListedTask) -> &'static str {
-    match &listed.task {
-        _ if listed.is_in_flight => "in flight",
-        _ if listed.is_archived => "archived",
-        Some(task) if task.current_state == DEAD => "dead",
-        _ if listed.is_suspended => "suspended",
-        _ if !listed.is_delayed => "waiting",
-        Some(task) if task.join.as_ref().is_some_and(|join| join.is_held_back) => "blocked",
-        // It waits for the task that holds its unique key.
-        Some(task) if !task.unique_key.is_empty() && task.not_before == 0 => "blocked",
-        _ => "delayed",
     }
 }
 
@@ -286,9 +271,12 @@ pub fn describe_filter(filter: &TaskFilter, cause: &str) -> String {
         0 => String::new(),
         attempt => attempt.to_string(),
     };
+    let statuses = filter.statuses.join(" or ");
     let named = [
         ("queue", &filter.queue),
         ("state", &filter.current_state),
+        ("status", &statuses),
+        ("unique key", &filter.unique_key),
         ("worker", &filter.worker),
         ("run", &filter.run),
         ("attempt", &attempt),

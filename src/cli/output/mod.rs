@@ -3,6 +3,7 @@
 pub mod command_result;
 pub mod name_hints;
 pub mod print;
+pub mod status_counts;
 pub mod table;
 pub mod text_format;
 pub mod time_format;

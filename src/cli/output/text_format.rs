@@ -71,6 +71,10 @@ pub fn join_blocks(blocks: impl IntoIterator<Item = String>) -> String {
 
 /// Formats a task. Optional fields that are not set are left out.
 pub fn format_task(task: &Task) -> String {
+    format_pairs(&task_fields(task)) + &format_metadata(task)
+}
+
+pub fn task_fields(task: &Task) -> Vec<(&'static str, String)> {
     let mut pairs = vec![
         ("uuid", escape_control(&task.uuid)),
         ("queue", escape_name(&task.queue)),
@@ -123,16 +127,25 @@ pub fn format_task(task: &Task) -> String {
     ];
     let given = given.into_iter();
     pairs.extend(given.filter_map(|(name, value)| Some((name, value?))));
-    let mut text = format_pairs(&pairs);
-    if !task.metadata.is_empty() {
-        let metadata: Vec<_> = task
-            .metadata
-            .iter()
-            .map(|(key, value)| (escape_control(key), escape_control(value)))
-            .collect();
-        text.push_str(&format_section("metadata", &format_pairs(&metadata)));
+    pairs
+}
+
+pub fn format_metadata(task: &Task) -> String {
+    let entries = task.metadata.iter();
+    let entries = entries.map(|(key, value)| (escape_control(key), escape_control(value)));
+    match task.metadata.is_empty() {
+        true => String::new(),
+        false => format_section("metadata", &format_pairs(&entries.collect::<Vec<_>>())),
     }
-    text
+}
+
+/// A duration in microseconds; empty if there is none.
+pub fn format_run_time(us: i64) -> String {
+    match us {
+        ..=0 => String::new(),
+        1..60_000_000 => durations::latency(us),
+        _ => durations::compact(us / 1_000_000),
+    }
 }
 
 /// As in `3 of 10, pages`.

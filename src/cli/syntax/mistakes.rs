@@ -174,8 +174,8 @@ mod tests {
             ("runs cancel --watch", "runs list cancel --watch"),
             ("queue stats", "stats queues"),
             ("stats mail", "stats queues -q mail"),
-            ("task promote UUID", "task requeue UUID"),
-            ("task logs UUID", "task history UUID"),
+            ("task promote UUID", "task run-now UUID"),
+            ("task logs UUID", "task history UUID --as-logs"),
             ("dead retry UUID", "task requeue UUID --only-dead"),
             ("dead delete UUID", "task cancel UUID --state dead"),
             (

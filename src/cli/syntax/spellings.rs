@@ -53,7 +53,9 @@ const SHORTCUTS: &[(&str, &str)] = &[
     ("claim", "task claim"),
     ("complete", "task complete"),
     ("cancel", "task cancel"),
-    ("retry", "task requeue"),
+    ("retry", "task retry"),
+    ("task logs", "task history --as-logs"),
+    ("task log", "task history --as-logs"),
     ("list", "task list"),
     ("ls", "task list"),
     ("purge", "queue purge"),
@@ -68,7 +70,6 @@ const SHORTCUTS: &[(&str, &str)] = &[
     ("task wait", "task get --wait=36500d"),
     ("task retry-all", "task requeue --all"),
     ("dead retry-all", "dead requeue"),
-    ("queue delete", "queue purge"),
     ("task count", "task list --count"),
     ("task counts", "queue counts --by-state"),
     ("dead get", "task get"),
@@ -85,6 +86,7 @@ const SHORTCUTS: &[(&str, &str)] = &[
     ("backup restore", "restore"),
     ("backup verify", "verify"),
     ("audit list", "audit"),
+    ("functions", "stats functions"),
     ("job", "task"),
     ("dlq", "dead"),
     ("cron", "schedule"),
@@ -141,16 +143,15 @@ fn to_bulk(command: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
     let [noun, typed, rest @ ..] = words else {
         return None;
     };
-    let has = |flag| {
-        rest.iter()
-            .any(|word| word.to_string_lossy().split('=').next() == Some(flag))
-    };
+    let has = |flag| has_flag(rest, flag);
     let task = command.find_subcommand(noun).filter(|_| noun == "task")?;
-    let is_promotion = (typed == "promote" || typed == "run-now") && !has("--delayed");
     let bulk = match task.find_subcommand(typed)?.get_name() {
         "submit" if has("--file") => "task submit-many",
+        "requeue" if typed == "retry" && !has("--all") => "task requeue --only-failed",
         _ if !has("--all") => return None,
-        "requeue" if is_promotion => "task requeue-many --delayed",
+        "run-now" if has("--delayed") => "task requeue-many",
+        "run-now" if typed == "promote" => "task requeue-many --delayed",
+        "run-now" => "task requeue-many --run-now",
         "requeue" => "task requeue-many",
         "cancel" => "task cancel-many",
         "update" => "task update-many",
@@ -174,8 +175,19 @@ fn add_implied_verb(command: &Command, words: &[OsString]) -> Option<Vec<OsStrin
     let is_explicit = rest.first().is_some_and(|next| {
         verbs.find_subcommand(next).is_some() || ["-h", "--help", "help"].iter().any(|h| next == h)
     });
-    let head = [*noun].into_iter().chain((!is_explicit).then_some(*verb));
+    let verb = match *noun {
+        "stats" if has_flag(rest, "--functions") => "functions",
+        "stats" if has_flag(rest, "--function") => "history",
+        _ => verb,
+    };
+    let head = [*noun].into_iter().chain((!is_explicit).then_some(verb));
     Some(head.map(OsString::from).chain(rest.to_vec()).collect())
+}
+
+fn has_flag(words: &[OsString], flag: &str) -> bool {
+    words
+        .iter()
+        .any(|word| word.to_string_lossy().split('=').next() == Some(flag))
 }
 
 fn split(words: &str) -> Vec<OsString> {

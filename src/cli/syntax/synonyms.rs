@@ -18,13 +18,10 @@ const VERBS: &[Synonyms] = &[
             "info", "inspect", "status", "result", "stats", "size", "length", "latency",
         ],
     ),
-    ("history", &[], &["log", "logs"]),
+    ("run-now", &[], &["promote"]),
+    ("rerun", &[], &["run-again", "resubmit"]),
     ("delete", &["rm"], &["remove"]),
-    (
-        "requeue",
-        &["retry"],
-        &["redrive", "replay", "promote", "run-now"],
-    ),
+    ("requeue", &["retry"], &["redrive", "replay"]),
     ("requeue-many", &["retry-many"], &[]),
     ("submit", &["enqueue"], &["add", "create", "push", "call"]),
     (

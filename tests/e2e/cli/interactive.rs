@@ -116,14 +116,17 @@ async fn a_claim_that_finds_nothing_says_why() {
     done(&server, "queue resume q").await;
     done(&server, "queue set q --max-in-flight 1 --retention 7d").await;
     done(&server, "next-task -q q").await;
-    says(&done(&server, "next-task -q q").await, &["max_in_flight"]);
+    says(
+        &done(&server, "next-task -q q").await,
+        &["concurrency limit of 1"],
+    );
     let other = done(&server, "next-task -q q --current-state other").await;
     says(&other, &["no task"]);
     assert!(
         done(&server, "queue get q")
             .await
             .stdout
-            .contains("retention:     7d")
+            .contains("retention:   7d")
     );
 }
 
@@ -136,7 +139,7 @@ async fn an_act_that_does_nothing_says_where_the_task_is() {
     says(&waiting, &["1 already waiting", "--new-state"]);
     api.claim(claim("ada")).await.unwrap().unwrap();
     let held = done(&server, "requeue-tasks -q q").await;
-    says(&held, &["1 in flight", "--include-in-flight"]);
+    says(&held, &["1 running", "--include-in-flight"]);
     let complete = |state: &str| {
         format!(
             "complete-task --uuid {} -q q --current-state {state}",

@@ -251,7 +251,7 @@ def test_refusals_name_the_field(cli):
 def test_people_read_lines(cli):
     task = cli.task("submit-task", "--payload", "readable")
     text = cli.run("get-task", "--uuid", task["uuid"]).stdout.decode()
-    assert task["uuid"] in text and "submitted-working" in text
+    assert task["uuid"] in text and " waiting\n" in text
     assert not text.startswith("{")
     assert b"total_task_count" in cli.run("get-queues").stdout
 

@@ -64,7 +64,7 @@ def test_each_customer_has_an_amount_of_its_own(cli):
     globex = submit(cli, "exports", customer="globex")
     assert [claim(cli, "exports") for _ in range(4)] == [*acme[:2], globex, None]
     why = said(cli, "get-task", acme[2])
-    assert "waits: for `exports` of acme: needs 1, 0 of 2 remaining; capacity is released when an in-flight task ends" in why
+    assert " for `exports` of acme: needs 1, 0 of 2 remaining; capacity is released when an in-flight task ends" in why
     none = subprocess.run(
         [BINARY, "next-task", "-q", "exports", *cli.address], capture_output=True, check=False, env=environment()
     )
@@ -95,7 +95,7 @@ def test_tokens_are_reserved_and_then_corrected(cli):
     small = submit(cli, "chat", "--cost", "tokens=10", org="acme")
     assert (claim(cli, "chat"), claim(cli, "chat")) == (first, None)
     why = said(cli, "get-task", small)
-    assert "waits: for `org` of acme: needs 10 tokens, 1,000 of 10,000 remaining" in why
+    assert " for `org` of acme: needs 10 tokens, 1,000 of 10,000 remaining" in why
     assert f"task {large} is first in line, and needs 8,000" in why
     done = said(cli, "complete-task", first, "--used", "tokens=1500")
     assert "costs:             9,000 tokens" in done
@@ -216,7 +216,7 @@ def test_an_order_names_the_task_that_must_end_first(cli):
     why = said(cli, "get-task", second)
     assert f"tasks with account=7 are processed sequentially: {first} (claimed by me) must finish first" in why
     cli.run("fail-task", first, "--retry-after", "1h")
-    assert f"{first} (waiting for a retry) must finish first" in said(cli, "get-task", second)
+    assert f"{first} (retrying) must finish first" in said(cli, "get-task", second)
     assert "order_by: account" in said(cli, "queue", "get", "ledger")
     cli.run("queue", "set", "ledger", "--order-by", "")
     assert claim(cli, "ledger") == second

@@ -155,7 +155,7 @@ def test_hung_worker_is_one_incident_with_or_without_a_backlog(node, clock, back
     assert re.search(
         rf"{uuid}.* 20 min \(usually", node.text("worker", "list", "--tasks")
     )
-    assert "running_for" in node.text("task", "list", "--in-flight")
+    assert "run_time" in node.text("task", "list", "--in-flight")
 
 
 def test_task_that_outlives_its_workers_is_named(node, clock):

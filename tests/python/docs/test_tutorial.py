@@ -54,4 +54,4 @@ def test_the_tutorial_works_as_written(server, tmp_path):
         if worker:
             worker.send_signal(signal.SIGINT)
             worker.wait(PATIENCE)
-    assert log.read_text(encoding="utf-8").count("sent mail to") == 32
+    assert log.read_text(encoding="utf-8").count("sent mail to") == 33

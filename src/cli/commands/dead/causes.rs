@@ -12,14 +12,14 @@ use serde::Serialize;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
-use crate::cli::flags::filter::NO_ERROR;
+use crate::cli::flags::filter::{AgeFlag, ContentFlags, NO_ERROR};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::table::format_paragraph;
 use crate::cli::output::text_format::group_digits;
 use crate::cli::output::time_format::format_short_time;
 use crate::proto::v1alpha1::{
     Cause, CauseInQueue, CauseValues, DeadCause, ListCausesRequest, ListCausesResponse,
-    ListDeadCausesRequest, ListDeadCausesResponse,
+    ListDeadCausesRequest, ListDeadCausesResponse, TaskFilter,
 };
 
 /// The maximum number of queues, and of values per metadata key, that are listed.
@@ -45,6 +45,10 @@ pub struct ListCauses {
     #[arg(long = "max", value_name = "N", default_value_t = 20)]
     most: usize,
     #[command(flatten)]
+    age: AgeFlag,
+    #[command(flatten)]
+    content: ContentFlags,
+    #[command(flatten)]
     watch: WatchFlag,
     #[command(flatten)]
     client: ClientFlags,
@@ -66,14 +70,54 @@ impl ListCauses {
             .await
     }
 
+    fn to_request(&self) -> Result<ListCausesRequest, CommandError> {
+        let (mut filter, extra) = (self.content.to_filter()?, self.content.to_extra_filter());
+        filter.updated_before = self.age.updated_before();
+        Ok(ListCausesRequest {
+            queue: self.queue.clone(),
+            only_dead: !self.retried,
+            filter: (filter != TaskFilter::default() || !extra.is_empty()).then_some(filter),
+            error_part: extra.error_part,
+            payload_part: extra.payload_part,
+            ..ListCausesRequest::default()
+        })
+    }
+
+    /// Points to failures that are not dead yet, which may be the larger problem.
+    async fn retrying_note(&self, mut request: ListCausesRequest) -> Option<String> {
+        if self.retried || self.client.format == OutputFormat::Json || request.filter.is_some() {
+            return None;
+        }
+        request.only_dead = false;
+        let all = fetch_causes(&self.client, &request, MAX_PAGE_SIZE)
+            .await
+            .ok()?;
+        let tasks: i64 = all.causes.iter().map(|cause| cause.retried).sum();
+        (tasks > 0).then(|| {
+            format!(
+                "not shown: {} retrying; add --retried to include them",
+                format_task_count(tasks)
+            )
+        })
+    }
+
     async fn query(&self) -> Result<CommandOutput, CommandError> {
+        let request = self.to_request()?;
+        let is_filtered = request.filter.is_some();
         let is_json = self.client.format == OutputFormat::Json;
         let most = if is_json { 0 } else { self.most };
-        let found = match fetch_causes(&self.client, &self.queue, !self.retried, most).await {
+        let found = match fetch_causes(&self.client, &request, most).await {
             Err(CommandError::Failed(why)) if why.contains("UNIMPLEMENTED") => None,
             found => Some(found?),
         };
+        if is_filtered && !found.as_ref().is_some_and(|found| found.is_filtered) {
+            return Err(CommandError::Failed(
+                "the server cannot filter causes\nhint: upgrade it, or use `corndogs dead list`"
+                    .to_owned(),
+            ));
+        }
         let by_queue = match is_json || found.is_none() {
+            true if is_filtered => found.as_ref().map(split_by_queue).unwrap_or_default(),
             true => fetch_causes_by_queue(&self.client, &self.queue).await?,
             false => ListDeadCausesResponse::default(),
         };
@@ -92,12 +136,18 @@ impl ListCauses {
         let answer = self.client.render(&printed, |printed| {
             printed.over_all_queues.iter().map(format_cause).collect()
         })?;
-        Ok(if counted < 100 {
+        let mut answer = if counted < 100 && is_filtered {
+            answer.with_note(&format!(
+                "the search covered only {counted} % of the tasks; select a queue to narrow it"
+            ))
+        } else if counted < 100 {
             answer.with_note(&format!(
                 "the node started recently and has counted only {counted} % of the tasks; try again shortly"
             ))
         } else if is_empty {
             let none = answer.with_note(match self.retried {
+                false if is_filtered => "no dead task matches; --retried includes retrying tasks",
+                true if is_filtered => "no failed task matches",
                 true => "no live task has failed",
                 false => "no dead tasks",
             });
@@ -109,15 +159,21 @@ impl ListCauses {
             ))
         } else {
             answer
-        })
+        };
+        let notes = answer
+            .note
+            .take()
+            .into_iter()
+            .chain(self.retrying_note(request).await);
+        answer.note = notes.reduce(|first, second| format!("{first}; {second}"));
+        Ok(answer)
     }
 }
 
 /// Fetches the `most` largest causes across all queues, or all of them if `most` is 0.
 async fn fetch_causes(
     client: &ClientFlags,
-    queue: &str,
-    only_dead: bool,
+    request: &ListCausesRequest,
     most: usize,
 ) -> Result<ListCausesResponse, CommandError> {
     let most = if most == 0 { usize::MAX } else { most };
@@ -125,11 +181,9 @@ async fn fetch_causes(
     loop {
         let left = most.saturating_sub(sum.causes.len());
         let request = ListCausesRequest {
-            queue: queue.to_owned(),
-            only_dead,
             page_size: i32::try_from(left.min(MAX_PAGE_SIZE)).unwrap_or_default(),
             page_token: sum.next_page_token,
-            ..ListCausesRequest::default()
+            ..request.clone()
         };
         let mut page = client.read(request, TaskService::list_causes).await?;
         sum.causes.append(&mut page.causes);
@@ -169,6 +223,27 @@ async fn fetch_causes_by_queue(
         read_at: read_at.unwrap_or_default(),
         ..ListDeadCausesResponse::default()
     })
+}
+
+/// The counts per queue, without the last errors, which are known only across queues.
+fn split_by_queue(found: &ListCausesResponse) -> ListDeadCausesResponse {
+    let causes = found.causes.iter().flat_map(|cause| {
+        cause
+            .queues
+            .iter()
+            .filter(|one| one.dead > 0)
+            .map(|one| DeadCause {
+                queue: one.queue.clone(),
+                cause: cause.cause.clone(),
+                tasks: one.dead,
+                ..DeadCause::default()
+            })
+    });
+    ListDeadCausesResponse {
+        causes: causes.collect(),
+        read_at: found.read_at,
+        ..ListDeadCausesResponse::default()
+    }
 }
 
 /// Merges a page's causes into those of the previous pages.

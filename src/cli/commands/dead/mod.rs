@@ -89,6 +89,7 @@ impl ListDead {
             )?),
             with_payload: self.with_payload,
             cause: self.cause,
+            order: "submit_time".to_owned(),
             page_size: self.limit.unwrap_or_default(),
             ..ListTasksRequest::default()
         };

@@ -7,7 +7,7 @@ use corndogs_console::timestamp::{format_relative, format_timestamp};
 use crate::cli::output::table::{format_table, header_row};
 use crate::cli::output::text_format::format_units;
 use crate::cli::output::text_format::{format_pairs, join_blocks};
-use crate::proto::v1alpha1::{GetLimitsResponse, Limit, LimitUse, UncountedClaims};
+use crate::proto::v1alpha1::{GetLimitsResponse, Limit, LimitUse, QueueSettings, UncountedClaims};
 
 const OVERSIZED_REMEDY: &str = "raise the amount or cancel the task";
 
@@ -41,6 +41,41 @@ pub fn format_settings(response: &GetLimitsResponse) -> String {
         }
         format_pairs(&pairs)
     }))
+}
+
+/// The limits that are settings of a queue instead of named limits, under the names of their flags.
+pub fn queue_limits(queue: &QueueSettings) -> impl Iterator<Item = (&'static str, i64)> {
+    // `--rate-limit N/s` sets this field beside its named limit.
+    let is_named = queue
+        .rate_limit
+        .is_some_and(|rate| (rate.amount, rate.per) == (queue.max_claims_per_s, 1));
+    let limits = [
+        ("concurrency", queue.max_in_flight),
+        ("max_in_flight_per_group", queue.max_in_flight_per_group),
+        (
+            "max_claims_per_s",
+            if is_named { 0 } else { queue.max_claims_per_s },
+        ),
+    ];
+    limits.into_iter().filter(|(_, amount)| *amount != 0)
+}
+
+pub fn format_queue_limits(queues: &[QueueSettings]) -> String {
+    let mut rows = vec![header_row(&["queue", "limit", "amount"])];
+    for queue in queues {
+        let row = |(name, amount): (&str, i64)| {
+            vec![
+                escape_name(&queue.queue),
+                name.to_owned(),
+                format_units(amount),
+            ]
+        };
+        rows.extend(queue_limits(queue).map(row));
+    }
+    format!(
+        "limits set with `corndogs queue set`:\n{}",
+        format_table(&rows)
+    )
 }
 
 /// As in `2,000,000 tokens per 1d`, or `2 at once`.

@@ -10,8 +10,8 @@ use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::format_timestamp;
 
-pub use self::display::{describe_blocking_limit, format_limit_key};
-use self::display::{format_limits, format_settings};
+pub use self::display::{describe_blocking_limit, format_limit_key, queue_limits};
+use self::display::{format_limits, format_queue_limits, format_settings};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
@@ -20,9 +20,11 @@ use crate::cli::flags::amounts::{parse_override, parse_period, parse_units};
 use crate::cli::flags::request_fields::parse_list_item;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
+use crate::cli::output::text_format::join_blocks;
 use crate::clock;
 use crate::proto::v1alpha1::{
-    GetLimitsRequest, GetLimitsResponse, Limit, PauseLimitRequest, SetLimitRequest,
+    GetLimitsRequest, GetLimitsResponse, Limit, ListQueueSettingsRequest, PauseLimitRequest,
+    QueueSettings, SetLimitRequest,
 };
 
 const UNKNOWN_LIMIT_MESSAGE: &str = "limit not found";
@@ -221,7 +223,7 @@ pub async fn unknown_limits_warning(client: &ClientFlags, names: &[String]) -> O
 
 /// Show rate limits, concurrency limits and quotas with their usage
 ///
-/// The keys that are closest to their limit are listed first.
+/// The keys that are closest to their limit are listed first. The concurrency limits of whole queues follow.
 #[derive(Debug, Args)]
 pub struct ListLimits {
     /// Show only the limit with this name.
@@ -244,6 +246,32 @@ pub struct ListLimits {
     client: ClientFlags,
 }
 
+#[derive(serde::Serialize)]
+struct AllLimits {
+    #[serde(flatten)]
+    named: GetLimitsResponse,
+    /// The queues that have limits among their settings.
+    queues: Vec<QueueSettings>,
+}
+
+async fn fetch_limited_queues(client: &ClientFlags) -> Result<Vec<QueueSettings>, CommandError> {
+    let (mut queues, mut request) = (Vec::new(), ListQueueSettingsRequest::default());
+    loop {
+        let page = client
+            .read(request.clone(), TaskService::list_queue_settings)
+            .await?;
+        let limited = page
+            .queues
+            .iter()
+            .filter(|queue| queue_limits(queue).next().is_some());
+        queues.extend(limited.cloned());
+        match page.queues.last().filter(|_| page.more) {
+            Some(last) => request.after_queue.clone_from(&last.queue),
+            None => return Ok(queues),
+        }
+    }
+}
+
 impl ListLimits {
     async fn run(self) -> Result<CommandOutput, CommandError> {
         self.watch
@@ -258,9 +286,19 @@ impl ListLimits {
             find: self.key.clone(),
             ..GetLimitsRequest::default()
         };
-        let response = self.client.read(request, TaskService::get_limits).await?;
-        let answer = self.client.render(&response, format_limits)?;
-        Ok(match response.limits.is_empty() {
+        let all = AllLimits {
+            named: self.client.read(request, TaskService::get_limits).await?,
+            queues: match self.name.is_empty() && self.key.is_empty() {
+                true => fetch_limited_queues(&self.client).await?,
+                false => Vec::new(),
+            },
+        };
+        let answer = self.client.render(&all, |all| {
+            let named = (!all.named.limits.is_empty()).then(|| format_limits(&all.named));
+            let queues = (!all.queues.is_empty()).then(|| format_queue_limits(&all.queues));
+            join_blocks(named.into_iter().chain(queues))
+        })?;
+        Ok(match all.named.limits.is_empty() && all.queues.is_empty() {
             true if !self.name.is_empty() => {
                 answer.with_failure(&unknown_limit_message(&self.client, &self.name).await)
             }

@@ -12,9 +12,8 @@ use crate::cli::connection::client::{ClientFlags, ClusterService, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
-use crate::cli::output::table::{
-    format_paragraph, format_table, header_row, optional_count, remove_empty_columns,
-};
+use crate::cli::output::status_counts::StatusCounts;
+use crate::cli::output::table::{format_paragraph, format_table, header_row, remove_empty_columns};
 use crate::cli::output::text_format::{format_pairs, group_digits};
 use crate::cli::output::time_format::format_short_time;
 use crate::proto::cluster::StatusRequest;
@@ -116,20 +115,18 @@ fn format_archive(status: &ArchiveStatus) -> String {
 }
 
 fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>) -> String {
-    let sums = [
-        ("queues", response.queue_count),
-        ("waiting", response.waiting),
-        ("in flight", response.in_flight),
-        ("delayed", response.delayed - response.blocked),
-        ("dead", response.dead),
-    ];
-    let mut sums = sums.map(|(name, count)| (name, count.to_string())).to_vec();
-    for (name, count) in [
-        ("blocked", response.blocked),
-        ("suspended", response.suspended),
-    ] {
-        sums.extend((count > 0).then(|| (name, count.to_string())));
-    }
+    let total = StatusCounts::of(&QueueOverview {
+        statuses: response.statuses.clone(),
+        waiting: response.waiting,
+        in_flight: response.in_flight,
+        delayed: response.delayed,
+        dead: response.dead,
+        blocked: response.blocked,
+        suspended: response.suspended,
+        ..QueueOverview::default()
+    });
+    let mut sums = vec![("queues", response.queue_count.to_string())];
+    sums.extend(total.pairs());
     let archived = response.archive.as_ref().filter(|status| status.tasks > 0);
     sums.extend(archived.map(|status| ("archived", format_archive(status))));
     let incidents = match cluster_warning {
@@ -145,20 +142,14 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
     if response.queues.is_empty() {
         return begin;
     }
-    let titles = header_row(&[
-        "queue",
-        "waiting",
-        "in flight",
-        "delayed",
-        "dead",
-        "blocked",
-        "suspended",
-        "workers",
-        "attention",
-    ]);
-    let rows = response.queues.iter().map(queue_row);
+    let statuses = StatusCounts::titles(std::iter::once(&total));
+    let titles = header_row(&[&["queue"], &statuses[..], &["workers", "attention"]].concat());
+    let rows = response
+        .queues
+        .iter()
+        .map(|queue| queue_row(queue, &statuses));
     let mut rows: Vec<_> = [titles].into_iter().chain(rows).collect();
-    remove_empty_columns(&mut rows, &["blocked", "suspended", "workers"]);
+    remove_empty_columns(&mut rows, &["workers"]);
     let late = response.queues.iter().map(|queue| &queue.late);
     let is_told = |why: &str| response.incidents.iter().any(|one| one.text.contains(why));
     let late: String = late
@@ -169,19 +160,11 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
     format!("{begin}{gap}{late}\n{}", format_table(&rows))
 }
 
-fn queue_row(queue: &QueueOverview) -> Vec<String> {
-    let counts = [
-        queue.waiting,
-        queue.in_flight,
-        queue.delayed - queue.blocked,
-        queue.dead,
-    ];
-    let counts = counts.iter().map(i64::to_string);
+fn queue_row(queue: &QueueOverview, statuses: &[&str]) -> Vec<String> {
     let needs = queue.needs.join(", ");
     [escape_name(&queue.queue)]
         .into_iter()
-        .chain(counts)
-        .chain([queue.blocked, queue.suspended].map(optional_count))
+        .chain(StatusCounts::of(queue).cells(statuses))
         .chain([queue
             .workers
             .map(|count| count.to_string())

@@ -4,6 +4,7 @@ use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
+use crate::cli::commands::limit::queue_limits;
 use crate::cli::output::text_format::{self, format_pairs};
 use crate::proto::v1alpha1::QueueSettings;
 
@@ -41,10 +42,8 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
         ("dead_stops_order", true_or_empty(settings.dead_stops_order)),
     ];
     pairs.extend(texts.into_iter().filter(|(_, text)| !text.is_empty()));
+    pairs.extend(queue_limits(settings).map(|(name, amount)| (name, amount.to_string())));
     let numbers = [
-        ("max_in_flight", settings.max_in_flight),
-        ("max_in_flight_per_group", settings.max_in_flight_per_group),
-        ("max_claims_per_s", settings.max_claims_per_s),
         ("max_waiting", settings.max_waiting),
         ("max_waiting_per_group", settings.max_waiting_per_group),
         ("max_attempts", settings.default_max_attempts),
@@ -59,7 +58,20 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
     let given = numbers.into_iter().chain(lengths);
     let given = given.filter(|(_, number, _)| *number != 0);
     pairs.extend(given.map(|(name, _, text)| (name, text)));
+    if settings.payload_retention != 0 {
+        pairs.push((
+            "payload_retention",
+            format_payload_retention(settings.payload_retention),
+        ));
+    }
     let backoff = settings.default_retry_backoff.as_ref();
     pairs.extend(backoff.map(|backoff| ("retry_backoff", text_format::format_backoff(backoff))));
     pairs
+}
+
+pub fn format_payload_retention(seconds: i64) -> String {
+    match seconds {
+        ..=0 => "off".to_owned(),
+        seconds => durations::compact(seconds),
+    }
 }

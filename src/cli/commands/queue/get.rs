@@ -7,18 +7,19 @@ use corndogs_console::escape::escape_control;
 use corndogs_console::timestamp::format_timestamp;
 use serde::Serialize;
 
-use super::display::format_settings;
+use super::display::{format_payload_retention, format_settings};
 use super::rate_limit::{describe_limit, fetch_queue_limits};
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::filter::DEAD;
 use crate::cli::output::command_result::CommandOutput;
+use crate::cli::output::status_counts::StatusCounts;
 use crate::cli::output::table::{format_table, header_row};
 use crate::cli::output::text_format::{format_pairs, format_section};
 use crate::proto::v1alpha1::{
     GetOverviewRequest, GetQueueRequest, GetQueueResponse, GetTaskStateCountsRequest, GroupFigures,
-    Lengths, Limit, QueueFigures, QueueOverview,
+    Lengths, Limit, QueueOverview,
 };
 
 /// Show a queue's settings, limits, task counts and latency
@@ -99,7 +100,7 @@ impl GetQueue {
             || details
                 .response
                 .figures
-                .is_some_and(|figures| figures != QueueFigures::default());
+                .is_some_and(|figures| figures.waiting + figures.in_flight > 0);
         Ok(match has_tasks {
             true => answer,
             false => unknown_queue::fail_if_unknown(&self.client, &self.queue, answer).await,
@@ -114,6 +115,17 @@ fn format_details(details: &QueueDetails) -> String {
         .as_ref()
         .map(format_settings)
         .unwrap_or_default();
+    let is_inherited = response
+        .settings
+        .iter()
+        .all(|own| own.payload_retention == 0);
+    if is_inherited && response.payload_retention > 0 {
+        let length = format_payload_retention(response.payload_retention);
+        text += &format_pairs(&[(
+            "payload_retention",
+            format!("{length} (the server's default)"),
+        )]);
+    }
     if !details.limits.is_empty() {
         let limits: Vec<String> = details.limits.iter().map(describe_limit).collect();
         text += &format_section("limits", &limits.join("\n"));
@@ -146,7 +158,7 @@ fn format_groups(groups: &[GroupFigures]) -> String {
     if groups.is_empty() {
         return String::new();
     }
-    let titles = header_row(&["group", "waiting", "in flight", "delayed"]);
+    let titles = header_row(&["group", "waiting", "running", "delayed"]);
     let rows = groups.iter().map(|group| {
         let counts = [
             (group.waiting - group.delayed).max(0),
@@ -163,29 +175,18 @@ fn format_groups(groups: &[GroupFigures]) -> String {
 }
 
 fn format_stats(details: &QueueDetails) -> String {
-    let figures = details.response.figures.unwrap_or_default();
-    // `figures.waiting` is the count that max_waiting limits, which includes delayed tasks.
-    let waiting = match &details.overview {
-        Some(overview) => overview.waiting,
-        None => (figures.waiting - figures.delayed).max(0),
-    };
-    let mut pairs = vec![
-        ("waiting", waiting.to_string()),
-        ("in_flight", figures.in_flight.to_string()),
-        ("delayed", figures.delayed.to_string()),
-        ("dead", details.dead.to_string()),
-    ];
+    let figures = details.response.figures.clone().unwrap_or_default();
+    let counts = details.overview.clone().unwrap_or_else(|| QueueOverview {
+        statuses: figures.statuses.clone(),
+        // `figures.waiting` is the count that max_waiting limits, which includes delayed tasks.
+        waiting: figures.waiting - figures.delayed,
+        in_flight: figures.in_flight,
+        delayed: figures.delayed,
+        dead: details.dead,
+        ..QueueOverview::default()
+    });
+    let mut pairs = StatusCounts::of(&counts).pairs();
     if let Some(overview) = &details.overview {
-        let others = [
-            ("blocked", overview.blocked),
-            ("suspended", overview.suspended),
-        ]
-        .into_iter();
-        pairs.extend(
-            others
-                .filter(|(_, tasks)| *tasks > 0)
-                .map(|(name, tasks)| (name, tasks.to_string())),
-        );
         let age = durations::latency(overview.oldest_age_ms.saturating_mul(1000));
         pairs.push(("latency", format!("{age} (age of the oldest waiting task)")));
     }

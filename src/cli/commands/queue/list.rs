@@ -11,6 +11,7 @@ use super::display::non_default_settings;
 use super::rate_limit::{describe_limit, fetch_queue_limits};
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
+use crate::cli::output::status_counts::StatusCounts;
 use crate::cli::output::table::{format_table, header_row};
 use crate::proto::v1alpha1::{
     GetOverviewRequest, Limit, ListQueueSettingsRequest, QueueOverview, QueueSettings,
@@ -51,6 +52,7 @@ struct ListedQueue {
     delayed: i64,
     dead: i64,
     suspended: i64,
+    statuses: StatusCounts,
 }
 
 impl ListQueues {
@@ -91,6 +93,7 @@ impl ListQueues {
         }
         for counts in self.fetch_counts(limit + 1).await? {
             let queue = queues.entry(counts.queue.clone()).or_default();
+            queue.statuses = StatusCounts::of(&counts);
             queue.settings.queue = counts.queue;
             (queue.waiting, queue.in_flight) = (counts.waiting, counts.in_flight);
             (queue.delayed, queue.dead) = (counts.delayed, counts.dead);
@@ -126,22 +129,17 @@ impl ListQueues {
 }
 
 fn format_list(list: &QueueList, limits: &[Limit]) -> String {
-    let has_suspended = list.queues.iter().any(|queue| queue.suspended > 0);
-    let mut titles = vec!["queue", "waiting", "in flight", "delayed", "dead"];
-    titles.extend(has_suspended.then_some("suspended"));
-    titles.push("settings");
-    let header = header_row(&titles);
+    let statuses = StatusCounts::titles(list.queues.iter().map(|queue| &queue.statuses));
+    let header = header_row(&[&["queue"], &statuses[..], &["settings"]].concat());
     let rows = list.queues.iter().map(|queue| {
         let name = &queue.settings.queue;
         let settings = non_default_settings(&queue.settings).into_iter();
         let settings = settings.map(|(name, value)| format!("{name} {value}"));
         let limits = limits.iter().filter(|limit| limit.queues.contains(name));
         let settings: Vec<String> = settings.chain(limits.map(describe_limit)).collect();
-        let counts = [queue.waiting, queue.in_flight, queue.delayed, queue.dead];
         let cells = [escape_name(name)]
             .into_iter()
-            .chain(counts.map(|count| count.to_string()))
-            .chain(has_suspended.then(|| queue.suspended.to_string()));
+            .chain(queue.statuses.cells(&statuses));
         cells.chain([settings.join(", ")]).collect()
     });
     format_table(&[header].into_iter().chain(rows).collect::<Vec<_>>())

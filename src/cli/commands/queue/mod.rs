@@ -20,6 +20,7 @@ verbs! {
         Pause(settings::PauseQueue),
         Resume(settings::ResumeQueue),
         Purge(Box<purge::PurgeQueue>),
+        Delete(Box<purge::DeleteQueue>),
         Names(counts::GetQueues),
         Counts(counts::CountTasks),
     }

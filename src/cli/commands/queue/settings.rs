@@ -83,6 +83,10 @@ pub struct SetQueue {
     /// How long completed and canceled tasks are kept: seconds, or a duration such as 7d.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     retention: Option<i64>,
+    /// How long finished tasks keep their payloads and step values, for `task get` and `task rerun`: a duration such as 7d,
+    /// off, or default for the server's --payload-retention.
+    #[arg(long, value_name = "DURATION", value_parser = parse_payload_retention)]
+    payload_retention: Option<i64>,
     /// The number of failed or timed-out attempts after which a task moves to the dead-letter queue, unless the task specifies its own.
     #[arg(long, value_name = "N")]
     max_attempts: Option<i64>,
@@ -114,6 +118,7 @@ impl SetQueue {
             default_timeout: self.default_timeout,
             default_claim_timeout: self.default_claim_timeout,
             retention: self.retention,
+            payload_retention: self.payload_retention,
             default_max_attempts: self.max_attempts.or(self.attempts_from_retries),
             default_retry_backoff,
             fair: self.fair,
@@ -142,6 +147,52 @@ impl SetQueue {
         let new = self.retry_backoff.apply_to(old.unwrap_or(NEW_BACKOFF))?;
         Ok(Some(new.filter(|new| new.initial != 0).unwrap_or_default()))
     }
+}
+
+/// A duration of 0 keeps nothing, although the protocol's 0 stands for the server's default.
+fn parse_payload_retention(text: &str) -> Result<i64, String> {
+    match (text, parse_seconds(text)) {
+        ("default", _) => Ok(0),
+        ("off", _) | (_, Ok(0)) => Ok(-1),
+        (_, Ok(seconds @ 1..)) => Ok(seconds),
+        _ => Err("must be a duration such as 7d, off or default".to_owned()),
+    }
+}
+
+/// Restores the defaults. Only settings in use are sent, because a cluster rejects those of later versions.
+pub async fn reset_settings(client: &MutationFlags, queue: String) -> Result<(), CommandError> {
+    let current = get_queue(client, &queue).await?;
+    let old = current.settings.unwrap_or_default();
+    let zero = |value: i64| (value != 0).then_some(0);
+    let request = SetQueueRequest {
+        queue: queue.clone(),
+        paused: Some(false),
+        pause_for: 0,
+        pause_reason: None,
+        max_in_flight: zero(old.max_in_flight),
+        group_by: (!old.group_by.is_empty()).then(String::new),
+        max_in_flight_per_group: zero(old.max_in_flight_per_group),
+        max_claims_per_s: zero(old.max_claims_per_s),
+        max_waiting: zero(old.max_waiting),
+        max_waiting_per_group: zero(old.max_waiting_per_group),
+        default_timeout: zero(old.default_timeout),
+        default_claim_timeout: zero(old.default_claim_timeout),
+        retention: zero(old.retention),
+        payload_retention: zero(old.payload_retention),
+        default_max_attempts: zero(old.default_max_attempts),
+        default_retry_backoff: old.default_retry_backoff.map(|_| RetryBackoff::default()),
+        fair: old.fair.then_some(false),
+        weights: old.weights.into_keys().map(|group| (group, 0)).collect(),
+        order_by: vec![String::new(); old.order_by.len().min(1)],
+        dead_stops_order: old.dead_stops_order.then_some(false),
+        rate_limit: current.accepts_rate_limit.then(RateLimit::default),
+    };
+    client.mutate(request, TaskService::set_queue).await?;
+    if !current.accepts_rate_limit {
+        let saved = async |_: &[Limit]| Ok(CommandOutput::from_text(String::new()));
+        legacy_rate_limit::apply(client, &queue, RateLimit::default(), saved).await?;
+    }
+    Ok(())
 }
 
 /// Parses a group's weight for fair scheduling, such as `acme=3`.
@@ -242,17 +293,27 @@ async fn update_settings(
     client: &MutationFlags,
 ) -> Result<CommandOutput, CommandError> {
     let name = request.queue.clone();
-    let per_group = request.max_waiting_per_group;
+    let (per_group, payload_retention) = (request.max_waiting_per_group, request.payload_retention);
     let changed = client.mutate(request, TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
-    if per_group
-        .zip(settings)
-        .is_some_and(|(tasks, saved)| tasks != saved.max_waiting_per_group)
-    {
-        return Err(CommandError::Failed(
-            "the server ignored --max-waiting-per-group\nhint: upgrade the server".to_owned(),
-        ));
+    for (flag, given, saved) in [
+        (
+            "--max-waiting-per-group",
+            per_group,
+            settings.map(|saved| saved.max_waiting_per_group),
+        ),
+        (
+            "--payload-retention",
+            payload_retention,
+            settings.map(|saved| saved.payload_retention),
+        ),
+    ] {
+        if given.is_some() && given != saved {
+            return Err(CommandError::Failed(format!(
+                "the server ignored {flag}\nhint: upgrade the server"
+            )));
+        }
     }
     let answer = client.render(&SavedSettings { settings, limits }, |_| {
         let limits = limits.iter().map(rate_limit::describe_limit);

@@ -131,7 +131,7 @@ fn format_run(response: &GetRunResponse) -> String {
             "queue",
             "state",
             "live",
-            "in_flight",
+            "running",
             "delayed",
             "suspended",
         ])];
@@ -237,6 +237,7 @@ impl CancelRun {
             (true, _) if undo => {
                 answer.with_note("tasks submitted to the run from now on will not be canceled")
             }
+            (true, false) if response.tasks == 0 => answer.with_note("the run is canceled, and has no live tasks left"),
             (true, false) => {
                 answer.with_note("canceling the run's tasks; `corndogs runs get` shows the remaining ones")
             }

@@ -5,7 +5,7 @@ pub mod annotate;
 use clap::{Args, ValueEnum};
 use corndogs_clock::durations;
 use corndogs_console::CommandError;
-use corndogs_console::escape::{escape_control, escape_name};
+use corndogs_console::escape::{escape_control, escape_name, shell_quote};
 use corndogs_console::timestamp::format_relative;
 
 use crate::cli::connection::client::{ClientFlags, TaskService};
@@ -13,14 +13,17 @@ use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::request_fields::parse_past_time;
 use crate::cli::output::command_result::CommandOutput;
+use crate::cli::output::name_hints::did_you_mean;
 use crate::cli::output::table::{format_table, header_row, optional_count, remove_empty_columns};
 use crate::cli::output::time_format::rfc3339;
 use crate::proto::v1alpha1::*;
+use crate::store::rows::is_custom_state;
 
 verbs! {
-    /// Show queue statistics: throughput, latency and failures
+    /// Show throughput, latency and failures of queues and functions
     StatsCommand {
         Queues(ShowQueueStats),
+        Functions(ShowFunctions),
         History(ShowHistory),
         Annotate(annotate::Annotate),
     }
@@ -42,7 +45,9 @@ struct TimeWindowFlags {
     until: i64,
 }
 
-/// Show task counts and recent activity by queue and state
+/// Show task counts and recent activity by queue
+///
+/// A queue that defines its own states has a row for each state.
 #[derive(Debug, Args)]
 pub struct ShowQueueStats {
     /// Show only this queue [default: all].
@@ -91,12 +96,125 @@ impl ShowQueueStats {
             .read(request, TaskService::get_queue_figures)
             .await?;
         let answer = self.client.render(&response, format_queue_stats)?;
-        let answer = with_completeness_note(answer, response.has_more, response.is_complete);
-        Ok(match response.lines.is_empty() {
-            true => unknown_queue::fail_if_unknown(&self.client, &self.queue, answer).await,
-            false => answer,
+        Ok(match response.lines.last() {
+            None => unknown_queue::fail_if_unknown(&self.client, &self.queue, answer).await,
+            Some(last) if response.has_more => answer.with_note(&format!(
+                "more rows are available, and the last queue may be incomplete; increase --max, or continue with --after-queue {} --after-state {}",
+                shell_quote(&last.queue),
+                shell_quote(&last.state)
+            )),
+            Some(_) => with_completeness_note(answer, false, response.is_complete),
         })
     }
+}
+
+/// Show throughput, failures and run time by function
+///
+/// The functions with the most attempts come first. `stats history --function NAME` shows one function over time.
+#[derive(Debug, Args)]
+pub struct ShowFunctions {
+    /// Show only functions whose names contain this text.
+    #[arg(default_value_t, hide_default_value = true)]
+    search: String,
+    /// Show only this queue [default: all].
+    #[arg(short, long, default_value_t, hide_default_value = true)]
+    queue: String,
+    #[command(flatten)]
+    window: TimeWindowFlags,
+    /// Maximum number of rows to show, up to 1000.
+    #[arg(long = "max", value_name = "N", default_value_t = 100)]
+    max_functions: i32,
+    /// Set if the command was spelled `stats --functions`.
+    #[arg(long, hide = true)]
+    functions: bool,
+    #[command(flatten)]
+    watch: WatchFlag,
+    #[command(flatten)]
+    client: ClientFlags,
+}
+
+impl ShowFunctions {
+    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+        self.watch
+            .run(&self.client, async || self.query().await)
+            .await
+    }
+
+    async fn query(&self) -> Result<CommandOutput, CommandError> {
+        let request = GetFunctionsRequest {
+            queue: self.queue.clone(),
+            since: self.window.since,
+            until: self.window.until,
+            search: self.search.clone(),
+            max_functions: self.max_functions,
+        };
+        let response = self
+            .client
+            .read(request, TaskService::get_functions)
+            .await?;
+        let answer = self.client.render(&response, format_functions)?;
+        Ok(if response.has_more {
+            answer.with_note(
+                "more functions are available; increase --max, or give a part of the name",
+            )
+        } else if response.functions.is_empty() && response.is_complete {
+            let answer = answer.with_note("no attempt of a matching function ended in this period");
+            unknown_queue::fail_if_unknown(&self.client, &self.queue, answer).await
+        } else {
+            with_completeness_note(answer, false, response.is_complete)
+        })
+    }
+}
+
+fn format_functions(response: &GetFunctionsResponse) -> String {
+    let mut rows = vec![header_row(
+        &[
+            &["function", "queue"],
+            &ATTEMPT_TITLES[..],
+            &["median_changed"],
+        ]
+        .concat(),
+    )];
+    for one in &response.functions {
+        let run_time = one.run_time.unwrap_or_default();
+        let mut row = vec![escape_name(&one.function), escape_name(&one.queue)];
+        row.extend(attempt_cells(
+            &one.events.unwrap_or_default(),
+            [run_time.p50_us, run_time.p99_us],
+        ));
+        let [earlier, recent] = [one.earlier_p50_us, one.recent_p50_us].map(durations::latency);
+        row.push(match one.recent_p50_us {
+            0 => String::new(),
+            _ => format!("from {earlier} to {recent}"),
+        });
+        rows.push(row);
+    }
+    remove_empty_columns(&mut rows, &["median_changed"]);
+    format_window(response.window_start, response.window_end) + &format_table(&rows)
+}
+
+/// What is measured for a function.
+const ATTEMPT_TITLES: [&str; 6] = [
+    "completed",
+    "failed",
+    "timed_out",
+    "dead",
+    "run_time_p50",
+    "run_time_p99",
+];
+
+fn attempt_cells(events: &EventCounts, run_times_us: [i64; 2]) -> Vec<String> {
+    let counts = [
+        events.completed,
+        events.failed,
+        events.timed_out,
+        events.dead,
+    ];
+    let run_times = run_times_us.map(|us| match us {
+        0 => "-".to_owned(),
+        us => durations::latency(us),
+    });
+    counts.iter().map(i64::to_string).chain(run_times).collect()
 }
 
 /// List recently active workers and the outcomes of their tasks
@@ -170,6 +288,9 @@ pub struct ShowHistory {
     /// Show only this state [default: the total of all states].
     #[arg(long, default_value_t, hide_default_value = true)]
     current_state: String,
+    /// Show the attempts and run time of this function.
+    #[arg(long, value_name = "NAME", conflicts_with = "current_state", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    function: Option<String>,
     #[command(flatten)]
     window: TimeWindowFlags,
     /// Length of each interval [default: the shortest that is retained for the whole window].
@@ -188,7 +309,21 @@ enum StepLength {
 
 impl ShowHistory {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
+        let mut functions = Vec::new();
+        if self.function.is_some() {
+            // An older server would ignore the function and show all tasks. It rejects this call.
+            let request = GetFunctionsRequest {
+                queue: self.queue.clone(),
+                ..GetFunctionsRequest::default()
+            };
+            functions = self
+                .client
+                .read(request, TaskService::get_functions)
+                .await?
+                .functions;
+        }
         let request = GetHistoryRequest {
+            function: self.function.clone().unwrap_or_default(),
             queue: self.queue.clone(),
             current_state: self.current_state,
             since: self.window.since,
@@ -201,11 +336,25 @@ impl ShowHistory {
             },
         };
         let response = self.client.read(request, TaskService::get_history).await?;
-        let answer = self.client.render(&response, format_history)?;
-        let answer = with_completeness_note(answer, false, response.is_complete);
+        let mut answer = match self.function {
+            Some(_) => self.client.render(&response, format_function_history)?,
+            None => self.client.render(&response, format_history)?,
+        };
         let none = EventCounts::default();
         let mut steps = response.steps.iter();
         let is_empty = steps.all(|step| step.events.is_none_or(|events| events == none));
+        if let Some(name) = self.function.filter(|_| is_empty) {
+            let others = functions
+                .into_iter()
+                .map(|one| one.function)
+                .filter(|other| *other != name);
+            answer = answer.with_note(&format!(
+                "no attempt of {} ended in this period{}",
+                escape_name(&name),
+                did_you_mean(&name, others)
+            ));
+        }
+        let answer = with_completeness_note(answer, false, response.is_complete);
         Ok(match is_empty {
             true => unknown_queue::fail_if_unknown(&self.client, &self.queue, answer).await,
             false => answer,
@@ -229,12 +378,64 @@ fn format_window(start: i64, end: i64) -> String {
     format!("from {} to {}\n", rfc3339(start), rfc3339(end))
 }
 
+/// Combines the lines of one queue, unless it defines its own states.
+fn merge_built_in_states(lines: &[LineFigures]) -> Vec<LineFigures> {
+    let is_measured = |lengths: &Lengths| lengths.count > 0;
+    let mut waited = lines
+        .iter()
+        .filter_map(|line| line.waited)
+        .filter(is_measured);
+    let mut worked = lines
+        .iter()
+        .filter_map(|line| line.worked)
+        .filter(is_measured);
+    let oldest = lines
+        .iter()
+        .filter(|line| line.waiting > 0)
+        .max_by_key(|line| line.oldest_age_ms);
+    let tasks = |count: fn(&LineFigures) -> i64| lines.iter().map(count).sum();
+    let events = |count: fn(EventCounts) -> i64| {
+        lines.iter().filter_map(|line| line.events).map(count).sum()
+    };
+    let sum = LineFigures {
+        queue: lines[0].queue.clone(),
+        state: String::new(),
+        live: tasks(|line| line.live),
+        waiting: tasks(|line| line.waiting),
+        in_flight: tasks(|line| line.in_flight),
+        delayed: tasks(|line| line.delayed),
+        suspended: tasks(|line| line.suspended),
+        waited: waited.next(),
+        worked: worked.next(),
+        events: Some(EventCounts {
+            submitted: events(|one| one.submitted),
+            claimed: events(|one| one.claimed),
+            completed: events(|one| one.completed),
+            canceled: events(|one| one.canceled),
+            timed_out: events(|one| one.timed_out),
+            dead: events(|one| one.dead),
+            failed: events(|one| one.failed),
+            expired: events(|one| one.expired),
+            refused: events(|one| one.refused),
+            throttled: events(|one| one.throttled),
+        }),
+        ..oldest.cloned().unwrap_or_default()
+    };
+    // The quantiles of several states cannot be added.
+    match lines.iter().any(|line| is_custom_state(&line.state))
+        || waited.chain(worked).next().is_some()
+    {
+        true => lines.to_vec(),
+        false => vec![sum],
+    }
+}
+
 fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
     let mut rows = vec![header_row(&[
         "queue",
         "state",
         "waiting",
-        "in_flight",
+        "running",
         "delayed",
         "live",
         "oldest",
@@ -246,14 +447,18 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
         "dead",
         "failed",
         "expired",
-        "waited_p50",
-        "waited_p99",
-        "worked_p50",
-        "worked_p99",
+        "wait_time_p50",
+        "wait_time_p99",
+        "run_time_p50",
+        "run_time_p99",
         "suspended",
         "throttled",
     ])];
-    for line in &response.lines {
+    for line in response
+        .lines
+        .chunk_by(|a, b| a.queue == b.queue)
+        .flat_map(merge_built_in_states)
+    {
         let events = line.events.unwrap_or_default();
         let (waited, worked) = (
             line.waited.unwrap_or_default(),
@@ -283,7 +488,7 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
         row.extend([line.suspended, events.throttled].map(optional_count));
         rows.push(row);
     }
-    remove_empty_columns(&mut rows, &["suspended", "throttled"]);
+    remove_empty_columns(&mut rows, &["state", "suspended", "throttled"]);
     format_window(response.window_start, response.window_end) + &format_table(&rows)
 }
 
@@ -322,8 +527,7 @@ fn format_workers(response: &GetWorkersResponse) -> String {
 }
 
 fn format_history(response: &GetHistoryResponse) -> String {
-    let mut rows = vec![header_row(&[
-        "start",
+    let mut titles = vec![
         "submitted",
         "claimed",
         "completed",
@@ -332,25 +536,45 @@ fn format_history(response: &GetHistoryResponse) -> String {
         "dead",
         "failed",
         "expired",
-        "waited_p50",
-        "worked_p50",
+        "wait_time_p50",
+        "run_time_p50",
         "unfinished",
-    ])];
+    ];
     let throttled = |step: &HistoryStep| step.events.unwrap_or_default().throttled;
     let has_throttled = response.steps.iter().any(|step| throttled(step) > 0);
-    rows[0].extend(has_throttled.then(|| "throttled".to_owned()));
-    let mut marks = response.marks.iter().peekable();
-    let length_ns = response.step_length_s.saturating_mul(1_000_000_000);
-    for step in &response.steps {
-        let mut row = vec![rfc3339(step.start)];
-        row.extend(event_cells(&step.events.unwrap_or_default()));
+    titles.extend(has_throttled.then_some("throttled"));
+    format_steps(response, &titles, |step| {
+        let mut row = event_cells(&step.events.unwrap_or_default()).to_vec();
         row.extend([step.waited_p50_us, step.worked_p50_us].map(durations::latency));
         row.push(
             step.unfinished
                 .map_or("-".into(), |tasks| tasks.to_string()),
         );
         row.extend(has_throttled.then(|| throttled(step).to_string()));
-        rows.push(row);
+        row
+    })
+}
+
+fn format_function_history(response: &GetHistoryResponse) -> String {
+    format_steps(response, &ATTEMPT_TITLES, |step| {
+        attempt_cells(
+            &step.events.unwrap_or_default(),
+            [step.worked_p50_us, step.worked_p99_us],
+        )
+    })
+}
+
+/// A table with a row for each step, and the annotations between them.
+fn format_steps(
+    response: &GetHistoryResponse,
+    titles: &[&str],
+    cells: impl Fn(&HistoryStep) -> Vec<String>,
+) -> String {
+    let mut rows = vec![header_row(&[&["start"], titles].concat())];
+    let mut marks = response.marks.iter().peekable();
+    let length_ns = response.step_length_s.saturating_mul(1_000_000_000);
+    for step in &response.steps {
+        rows.push([vec![rfc3339(step.start)], cells(step)].concat());
         let end = step.start.saturating_add(length_ns);
         while let Some(mark) = marks.next_if(|mark| mark.time < end) {
             rows.push(annotation_row(mark));

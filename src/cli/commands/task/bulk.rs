@@ -3,24 +3,19 @@
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
+use corndogs_console::notice::print_note;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
-use super::requeue::requeue_delayed;
+use super::state_names::{RETRYING, SCHEDULED, supports_statuses};
 use super::steps::fetch_steps;
 use crate::cli::commands::audit::OperationKind;
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
-use crate::cli::flags::filter::{ContentFlags, FilterFlags, describe_filter};
+use crate::cli::flags::filter::{ContentFlags, DEAD, FilterFlags, describe_filter};
 use crate::cli::output::command_result::CommandOutput;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     CancelTasksRequest, RequeueTasksRequest, TaskFilter, UpdateTasksRequest,
-};
-
-const REQUEUE: OperationKind = OperationKind {
-    call: "RequeueTasks",
-    done: "requeued",
-    spares_waiting: false,
 };
 
 /// The tasks that a bulk operation changes, and its options.
@@ -31,8 +26,8 @@ pub struct SelectionFlags {
     /// Select all live tasks. Required if no other filter is given.
     #[arg(long)]
     everything: bool,
-    /// Accept the state names of `task list`, such as failed. A requeue of delayed, scheduled or retrying tasks then
-    /// runs them now. With this option, the verb may be written without -many.
+    /// Allows the verb to be written without -many, and --state to name a status. A requeue then selects dead and
+    /// retrying tasks by default.
     #[arg(long, conflicts_with = "idempotency_key")]
     all: bool,
     #[command(flatten)]
@@ -48,7 +43,7 @@ impl SelectionFlags {
         let extra = self.filter.to_extra_filter();
         let filter = self.filter.into_filter()?;
         if filter == TaskFilter::default() && extra.is_empty() && !self.everything {
-            let reason = "no tasks selected\nhint: select tasks with --queue, --state or another filter, or all \
+            let reason = "no tasks selected\nhint: select tasks with --queue, --status or another filter, or all \
              tasks with --everything";
             return Err(CommandError::Usage(reason.to_owned()));
         }
@@ -58,9 +53,7 @@ impl SelectionFlags {
             reach: self.reach,
             cause: String::new(),
         };
-        if may_translate {
-            tasks.translate_state(&client.client).await?;
-        }
+        tasks.resolve_names(&client.client, may_translate).await?;
         Ok(tasks)
     }
 }
@@ -161,7 +154,7 @@ pub async fn cancel(
 /// Requeue all tasks that match a filter
 ///
 /// The tasks become claimable immediately, and their failure counts are reset. Without --new-state, only dead and
-/// in-flight tasks are requeued. `--new-state submitted` also ends delays and retry backoffs.
+/// in-flight tasks are requeued, and scheduled or retrying ones if --status names them.
 #[derive(Debug, Args)]
 pub struct RequeueTasks {
     #[command(flatten)]
@@ -175,6 +168,9 @@ pub struct RequeueTasks {
     /// Discard this durable step and the later ones that may depend on it, so that they run again. Tasks without it are not changed.
     #[arg(long, value_name = "STEP", value_parser = clap::builder::NonEmptyStringValueParser::new(), conflicts_with = "dry_run")]
     from_step: Option<String>,
+    /// Set if the command was spelled `task run-now --all`.
+    #[arg(long, hide = true)]
+    run_now: bool,
     #[command(flatten)]
     client: MutationFlags,
 }
@@ -192,17 +188,30 @@ impl RequeueTasks {
             from_step: self.from_step.unwrap_or_default(),
         };
         let keeps_states = self.target.all && request == RequeueTasksRequest::default();
-        // Without a filter, this requeues only the dead tasks, as `dead requeue` does.
+        // Without a filter, this requeues only the tasks with the default statuses.
         self.target.everything |= keeps_states && !self.target.reach.include_in_flight;
-        let tasks = self.target.into_selection(&self.client).await?;
-        if !keeps_states || tasks.filter.is_delayed != Some(true) {
-            return requeue(&self.client, tasks, request).await;
+        let mut tasks = self.target.into_selection(&self.client).await?;
+        let filter = &mut tasks.filter;
+        if self.run_now {
+            filter.is_delayed.get_or_insert(true);
         }
-        let call = async |target: Option<_>| {
-            let done = requeue_delayed(&self.client, target.unwrap_or_default());
-            done.await.map(BulkReport::from)
-        };
-        tasks.execute(&self.client, REQUEUE, call).await
+        if filter.statuses.is_empty() && filter.current_state != DEAD {
+            let statuses: &[&str] = match filter.is_delayed {
+                _ if self.run_now => &[SCHEDULED],
+                _ if !keeps_states => &[],
+                Some(true) => &[SCHEDULED, RETRYING],
+                _ if !supports_statuses(&self.client.client, &filter.queue).await? => {
+                    print_note("retrying tasks are skipped until all nodes are upgraded");
+                    &[]
+                }
+                _ if tasks.reach.include_in_flight || filter.is_in_flight() => {
+                    &[DEAD, RETRYING, "running"]
+                }
+                _ => &[DEAD, RETRYING],
+            };
+            filter.statuses = statuses.iter().map(|name| (*name).to_owned()).collect();
+        }
+        requeue(&self.client, tasks, request).await
     }
 }
 
@@ -214,7 +223,8 @@ pub async fn requeue(
 ) -> Result<CommandOutput, CommandError> {
     let deed = OperationKind {
         spares_waiting: request.new_state.is_empty(),
-        ..REQUEUE
+        call: "RequeueTasks",
+        done: "requeued",
     };
     let call = async |target| {
         let request = RequeueTasksRequest {

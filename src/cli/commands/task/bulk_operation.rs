@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::list_and_history::fetch_matching;
 use super::no_op_reasons::explain_bulk_no_op;
-use super::state_names::resolve_state;
+use super::state_names::{self, has_due_time, is_finished};
 use crate::cli::commands::audit::{self, OperationKind};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue::has_had_state;
@@ -128,19 +128,36 @@ impl BulkSelection {
         }
     }
 
-    /// Translates a state name of other job queues, such as `failed`. A custom state of that name takes precedence even
-    /// while no task has it, because otherwise repeating a command would change unrelated tasks.
-    pub async fn translate_state(&mut self, client: &ClientFlags) -> Result<(), CommandError> {
+    /// Distinguishes statuses from states. A custom state takes precedence even while no task has it, because otherwise
+    /// repeating a command would change unrelated tasks.
+    pub async fn resolve_names(
+        &mut self,
+        client: &ClientFlags,
+        may_be_status: bool,
+    ) -> Result<(), CommandError> {
         let (queue, state) = (&self.filter.queue, &self.filter.current_state);
-        if !state.is_empty() && !has_had_state(client, queue, state).await? {
-            resolve_state(client, &mut self.filter, &mut self.extra, true).await;
+        if let [name] = self.filter.statuses.as_slice()
+            && state.is_empty()
+            && name != DEAD
+            && state_names::parse_status(name).is_some()
+            && !is_finished(name)
+            && has_had_state(client, queue, name).await?
+        {
+            return Err(CommandError::Usage(format!(
+                "{name} is both a status and a custom state; nothing was done\nhint: select the state with --state {name}, or the status with --status {name} and its tasks' --state"
+            )));
         }
-        match self.filter.is_archived {
-        Some(true) => Err(CommandError::Usage(
+        let is_unused =
+            may_be_status && !state.is_empty() && !has_had_state(client, queue, state).await?;
+        if is_unused || !self.filter.statuses.is_empty() {
+            state_names::resolve_names(client, &mut self.filter, is_unused).await;
+        }
+        match self.filter.statuses.iter().any(|status| is_finished(status)) {
+            true => Err(CommandError::Usage(
                 "finished tasks are in the archive, which cannot be changed\nhint: shorten their retention with `corndogs queue set QUEUE --retention 1h`".to_owned(),
             )),
-        _ => Ok(()),
-    }
+            false => Ok(()),
+        }
     }
 
     /// Changes the tasks or, in a dry run, only counts them.
@@ -153,8 +170,13 @@ impl BulkSelection {
         let is_paged = self.reach.max_tasks != 0 || !self.reach.page_token.is_empty();
         if !self.extra.is_empty() && (is_paged || client.idempotency_key().is_some()) {
             return Err(CommandError::Usage(
-                "--max-tasks, --page-token and --idempotency-key cannot be combined with --error, --cause or --payload-contains, or with the states delayed, scheduled, retrying, blocked and suspended".to_owned(),
+                "--max-tasks, --page-token and --idempotency-key cannot be combined with --error, --cause or --payload-contains".to_owned(),
             ));
+        }
+        if state_names::needs_statuses(&self.filter)
+            && !state_names::supports_statuses(&client.client, &self.filter.queue).await?
+        {
+            return Err(state_names::unsupported_error());
         }
         if self.reach.dry_run {
             let counts = self.count(&client.client, deed.spares_waiting).await?;
@@ -311,7 +333,10 @@ impl BulkSelection {
 
     fn list_request(&self) -> ListTasksRequest {
         ListTasksRequest {
-            filter: Some(self.filter.clone()),
+            filter: Some(TaskFilter {
+                is_archived: Some(false),
+                ..self.filter.clone()
+            }),
             page_size: 1000,
             cause: Some(self.cause.clone()).filter(|cause| !cause.is_empty()),
             ..ListTasksRequest::default()
@@ -334,6 +359,12 @@ impl BulkSelection {
     ) -> Result<BulkReport, CommandError> {
         let spares = |listed: &ListedTask| match listed.is_in_flight {
             true => !self.reach.include_in_flight,
+            false
+                if has_due_time(&listed.status)
+                    && self.filter.statuses.contains(&listed.status) =>
+            {
+                false
+            }
             false => {
                 spares_waiting
                     && listed
@@ -394,7 +425,15 @@ impl BulkSelection {
             let why = match sum.matched == 0 && !self.cause.is_empty() {
                 true => "no dead task has this cause; list the causes with `corndogs dead causes`"
                     .to_owned(),
-                false => explain_bulk_no_op(&client.client, self.filter, deed.spares_waiting).await,
+                false => {
+                    explain_bulk_no_op(
+                        &client.client,
+                        self.list_request(),
+                        &self.extra,
+                        deed.spares_waiting,
+                    )
+                    .await
+                }
             };
             answer.with_note(&match before {
                 Some(before) => format!("{why}; {before}"),

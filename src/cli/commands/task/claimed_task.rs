@@ -9,6 +9,7 @@ use corndogs_console::notice::print_note;
 use serde::Serialize;
 use tonic::{Request, Response, Status};
 
+use super::lookup::{KeyFlag, find_in_one_queue};
 use super::no_op_reasons::explain_if_unchanged;
 use super::submit_get_claim::{format_optional_task, is_other_task};
 use crate::cli::commands::limit::unknown_limits_warning;
@@ -124,6 +125,8 @@ pub fn format_completion(response: &CompleteTaskResponse) -> String {
 pub struct CancelTask {
     #[command(flatten)]
     target: TaskTarget,
+    #[command(flatten)]
+    key: KeyFlag,
     /// Archive the task immediately, even if its handler handles cancellation.
     #[arg(long)]
     force: bool,
@@ -133,7 +136,10 @@ pub struct CancelTask {
 
 impl CancelTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let named = self.target.into_task_ref();
+        let mut named = self.target.into_task_ref();
+        if let Some(key) = &self.key.unique_key {
+            named.uuid = find_in_one_queue(&self.client.client, &named.queue, key).await?;
+        }
         let request = CancelTaskRequest {
             force: self.force,
             ..named.clone().into()

@@ -2,35 +2,44 @@
 
 use std::io::Write;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
+use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::format_timestamp;
 use serde::Serialize;
 
-use super::state_names::resolve_state;
+use super::lookup::TaskLookup;
+use super::state_names::{self, has_due_time, is_finished, resolve_names};
 use super::task_table::format_tasks;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
-use crate::cli::flags::filter::{ExtraFilter, FilterFlags};
+use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
 use crate::cli::flags::request_fields::PageFlags;
-use crate::cli::flags::task_ref::TaskId;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
+use crate::cli::output::text_format::format_run_time;
 use crate::proto::v1alpha1::{
     GetTaskHistoryRequest, GetTaskHistoryResponse, ListDeadCausesRequest, ListTasksRequest,
-    ListTasksResponse, TaskFilter,
+    ListTasksResponse,
 };
+use crate::store::rows::is_custom_state;
 
 /// How much of a payload the server searches.
 const SEARCHED_PAYLOAD_BYTES: i64 = 64 << 10;
+const MAX_NOTES: usize = 5;
 
-/// Show a task's state transitions, attempts and errors
+/// Show a task's attempts, errors and other events
+///
+/// Corndogs stores no logs: a handler's output goes to the log of the worker that is shown here.
 #[derive(Debug, Args)]
 pub struct GetTaskHistory {
     #[command(flatten)]
-    task: TaskId,
+    task: TaskLookup,
+    /// Set if the command was spelled `task logs`.
+    #[arg(long, hide = true)]
+    as_logs: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -38,7 +47,7 @@ pub struct GetTaskHistory {
 impl GetTaskHistory {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let request = GetTaskHistoryRequest {
-            uuid: expand_uuid(&self.client, self.task.into_uuid()).await?,
+            uuid: self.task.find(&self.client).await?,
         };
         let response = self
             .client
@@ -47,6 +56,8 @@ impl GetTaskHistory {
         let answer = self.client.render(&response, format_history)?;
         Ok(if response.transitions.is_empty() {
             answer.with_failure("task not found")
+        } else if self.as_logs {
+            answer.with_note("Corndogs stores no logs, so this is the task's history; its output is in the logs of its workers")
         } else {
             answer
         })
@@ -55,22 +66,41 @@ impl GetTaskHistory {
 
 fn format_history(response: &GetTaskHistoryResponse) -> String {
     let titles = [
-        "time", "kind", "from", "to", "attempt", "worker", "operator", "error",
+        "time", "kind", "from", "to", "attempt", "run_time", "worker", "operator", "error",
     ];
     let mut rows = vec![header_row(&titles)];
+    let is_built_in =
+        |state: &str| state.is_empty() || !is_custom_state(state) || is_finished(state);
+    let mut states = response
+        .transitions
+        .iter()
+        .flat_map(|one| [&one.from_state, &one.to_state]);
+    let hides_states = states.all(|state| is_built_in(state));
+    let state = |name: &str| escape_name(if hides_states { "" } else { name });
+    let mut claim_time = None;
     rows.extend(response.transitions.iter().map(|one| {
+        let is_still_running =
+            ["updated", "canceling"].contains(&&*one.kind) && one.from_state == one.to_state;
+        let began = claim_time
+            .take_if(|_| !is_still_running)
+            .unwrap_or(one.time);
+        if one.kind == "claimed" {
+            claim_time = Some(one.time);
+        }
+        let has_died = hides_states && one.to_state == DEAD && one.from_state != DEAD;
         vec![
             format_timestamp(one.time),
-            escape_control(&one.kind),
-            escape_name(&one.from_state),
-            escape_name(&one.to_state),
+            escape_control(&one.kind) + if has_died { " (dead)" } else { "" },
+            state(&one.from_state),
+            state(&one.to_state),
             one.attempt.to_string(),
+            format_run_time(one.time.saturating_sub(began) / 1000),
             escape_name(&one.worker),
             escape_control(&one.operator),
             escape_control(&one.error),
         ]
     }));
-    remove_empty_columns(&mut rows, &["error"]);
+    remove_empty_columns(&mut rows, &["from", "to", "run_time", "operator", "error"]);
     let dropped = match response.dropped {
         0 => String::new(),
         dropped => format!("earlier transitions that are no longer retained: {dropped}\n"),
@@ -80,7 +110,8 @@ fn format_history(response: &GetTaskHistoryResponse) -> String {
 
 /// List tasks that match a filter
 ///
-/// Tasks are listed one page at a time in UUID order, oldest first.
+/// Tasks are listed one page at a time, oldest first. Finished tasks are listed with --status completed, --unique-key
+/// or --or-archived.
 #[derive(Debug, Args)]
 pub struct ListTasks {
     #[command(flatten)]
@@ -93,6 +124,9 @@ pub struct ListTasks {
     or_archived: bool,
     #[command(flatten)]
     page: PageFlags,
+    /// The order of the tasks [default: due-time if only scheduled or retrying tasks are selected, else submit-time].
+    #[arg(long, value_name = "ORDER")]
+    sort: Option<Order>,
     /// List the most recently submitted tasks first.
     #[arg(long)]
     newest_first: bool,
@@ -111,15 +145,38 @@ pub struct ListTasks {
     client: ClientFlags,
 }
 
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Order {
+    SubmitTime,
+    /// Lists only scheduled and retrying tasks.
+    DueTime,
+    Uuid,
+}
+
 impl ListTasks {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let may_translate = self.filter.allows_state_synonym();
-        let mut extra = self.filter.to_extra_filter();
+        let extra = self.filter.to_extra_filter();
         let mut filter = self.filter.into_filter()?;
         filter.is_archived = self.archived.then_some(true);
         filter.or_archived = self.or_archived;
-        resolve_state(&self.client, &mut filter, &mut extra, may_translate).await;
+        resolve_names(&self.client, &mut filter, may_translate).await;
+        if matches!(self.sort, Some(Order::SubmitTime | Order::DueTime))
+            && !state_names::supports_statuses(&self.client, &filter.queue).await?
+        {
+            return Err(state_names::unsupported_error());
+        }
+        let are_due = !filter.statuses.is_empty()
+            && filter.statuses.iter().all(|status| has_due_time(status));
+        let order = match self.sort {
+            Some(Order::Uuid) => "uuid",
+            Some(Order::DueTime) => "due_time",
+            None if self.count => "uuid",
+            None if are_due && !self.newest_first => "due_time",
+            None | Some(Order::SubmitTime) => "submit_time",
+        };
         let request = ListTasksRequest {
+            order: order.to_owned(),
             filter: Some(filter),
             page_size: self.page.page_size,
             page_token: self.page.page_token,
@@ -144,11 +201,15 @@ async fn count_all(
     extra: &ExtraFilter,
 ) -> Result<CommandOutput, CommandError> {
     request.page_size = 1000;
-    let mut count = 0;
+    let (mut count, mut notes) = (0, Vec::new());
     loop {
         let page = fetch_matching(client, request.clone(), extra).await?;
         count += page.tasks.len();
+        add_notes(&mut notes, page.notes);
         if page.next_page_token.is_empty() {
+            notes
+                .iter()
+                .for_each(|note| print_note(&escape_control(note)));
             let json = serde_json::json!({ "count": count });
             return client.render(&json, |_| format!("{count}\n"));
         }
@@ -162,19 +223,36 @@ async fn list_page(
     request: ListTasksRequest,
     extra: &ExtraFilter,
 ) -> Result<CommandOutput, CommandError> {
-    let queue = filter_queue(&request);
     let response = fetch_matching(client, request.clone(), extra).await?;
     let answer = client.render(&response, |r: &ListTasksResponse| {
         format_tasks(&r.tasks, request.with_payload)
     })?;
-    Ok(match response.next_page_token.as_str() {
-        "" if response.tasks.is_empty() => with_no_match_note(client, &queue, answer).await,
+    let answer = match response.next_page_token.as_str() {
+        "" if response.tasks.is_empty() => with_no_match_note(client, &request, answer).await,
         _ if client.format == OutputFormat::Json => answer,
         "" => answer,
         token => answer.with_note(&format!(
             "more tasks may match; continue with --page-token {token}, or use --all"
         )),
-    })
+    };
+    Ok(with_search_notes(answer, &response.notes))
+}
+
+/// Collects the notes of several pages.
+fn add_notes(notes: &mut Vec<String>, more: Vec<String>) {
+    for note in more {
+        if notes.len() < MAX_NOTES && !notes.contains(&note) {
+            notes.push(note);
+        }
+    }
+}
+
+/// Adds what the server could not search, and where else it found matches.
+fn with_search_notes(mut answer: CommandOutput, notes: &[String]) -> CommandOutput {
+    let notes = notes.iter().map(|note| escape_control(note));
+    let lines = answer.note.take().into_iter().chain(notes);
+    answer.note = lines.reduce(|text, line| format!("{text}\nnote: {line}"));
+    answer
 }
 
 /// Lists all pages, or at most `limit` tasks, and prints each page as it arrives.
@@ -184,8 +262,7 @@ pub async fn list_all(
     extra: &ExtraFilter,
     limit: Option<i32>,
 ) -> Result<CommandOutput, CommandError> {
-    let queue = filter_queue(&request);
-    let mut is_empty = true;
+    let (mut is_empty, mut notes) = (true, Vec::new());
     loop {
         let response = fetch_matching(client, request.clone(), extra).await?;
         let text = match client.format {
@@ -193,6 +270,7 @@ pub async fn list_all(
             OutputFormat::Json => format_json_lines(&response.tasks)?,
         };
         is_empty &= response.tasks.is_empty();
+        add_notes(&mut notes, response.notes);
         let mut stdout = std::io::stdout().lock();
         let written = stdout.write_all(text.as_bytes());
         match written.and_then(|()| stdout.flush()) {
@@ -214,10 +292,11 @@ pub async fn list_all(
         }
     }
     let answer = CommandOutput::from_text(String::new());
-    Ok(match is_empty {
-        true => with_no_match_note(client, &queue, answer).await,
+    let answer = match is_empty {
+        true => with_no_match_note(client, &request, answer).await,
         false => answer,
-    })
+    };
+    Ok(with_search_notes(answer, &notes))
 }
 
 fn filter_queue(request: &ListTasksRequest) -> String {
@@ -231,11 +310,19 @@ fn filter_queue(request: &ListTasksRequest) -> String {
 /// task yet.
 async fn with_no_match_note(
     client: &ClientFlags,
-    queue: &str,
+    request: &ListTasksRequest,
     answer: CommandOutput,
 ) -> CommandOutput {
-    let unknown = unknown_queue::unknown_queue_message(client, queue).await;
-    answer.with_note(&unknown.unwrap_or_else(|| "no task matches".to_owned()))
+    let filter = request.filter.clone().unwrap_or_default();
+    let unknown = unknown_queue::unknown_queue_message(client, &filter.queue).await;
+    let has_scope = filter.or_archived
+        || filter.is_archived()
+        || !filter.current_state.is_empty()
+        || state_names::needs_statuses(&filter);
+    answer.with_note(unknown.as_deref().unwrap_or(match has_scope {
+        true => "no task matches",
+        false => "no task matches among live tasks; --or-archived includes finished ones",
+    }))
 }
 
 /// Fails if the server doesn't support causes. Such a server would ignore the cause in a list request, and list all
@@ -259,43 +346,30 @@ pub async fn check_cause_support(
         .map(drop)
 }
 
-/// Expands a prefix of at least eight digits to the uuid of the only task that has it. Returns other texts unchanged.
-pub async fn expand_uuid(client: &ClientFlags, text: String) -> Result<String, CommandError> {
-    let digits = text.replace('-', "").to_lowercase();
-    if !(8..32).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Ok(text);
-    }
-    let request = ListTasksRequest {
-        filter: Some(TaskFilter {
-            or_archived: true,
-            ..TaskFilter::default()
-        }),
-        uuid_prefix: digits.clone(),
-        page_size: 2,
-        ..ListTasksRequest::default()
-    };
-    let found = fetch_task_page(client, request).await?.tasks.into_iter();
-    let mut found = found
-        .filter_map(|listed| Some(listed.task?.uuid))
-        .filter(|uuid| uuid.replace('-', "").starts_with(&digits));
-    match (found.next(), found.next()) {
-        (Some(uuid), None) => Ok(uuid),
-        (Some(one), Some(other)) => Err(CommandError::Failed(format!(
-            "several tasks have this uuid prefix, such as {one} and {other}\nhint: give more digits"
-        ))),
-        _ => Err(CommandError::Failed("task not found".to_owned())),
-    }
-}
-
 /// Fetches one page of tasks.
 pub async fn fetch_task_page(
     client: &ClientFlags,
-    request: ListTasksRequest,
+    mut request: ListTasksRequest,
 ) -> Result<ListTasksResponse, CommandError> {
-    client.read(request, TaskService::list_tasks).await
+    let filter = request.filter.clone().unwrap_or_default();
+    let state = &filter.current_state;
+    if filter.statuses.is_empty() && state != DEAD && state_names::parse_status(state).is_some() {
+        // Without statuses, the server takes an unused state for a status, unlike in the bulk change that may follow.
+        let scope = match filter.is_archived {
+            Some(true) => "finished",
+            None if filter.or_archived || !filter.unique_key.is_empty() => "all",
+            _ => "live",
+        };
+        request.filter.get_or_insert_default().statuses = vec![scope.to_owned()];
+    }
+    let page = client.read(request, TaskService::list_tasks).await?;
+    if state_names::needs_statuses(&filter) && !state_names::is_applied(&filter, &page) {
+        return Err(state_names::unsupported_error());
+    }
+    Ok(page)
 }
 
-/// Fetches one page of the tasks that also match `extra`. Skips the pages on which `extra` leaves none.
+/// Fetches one page of the tasks that also match `extra`. Skips empty pages.
 pub async fn fetch_matching(
     client: &ClientFlags,
     mut request: ListTasksRequest,
@@ -303,7 +377,6 @@ pub async fn fetch_matching(
 ) -> Result<ListTasksResponse, CommandError> {
     request.error_part.clone_from(&extra.error_part);
     request.payload_part.clone_from(&extra.payload_part);
-    extra.status.clone_into(&mut request.status);
     request.cause = request.cause.take().or_else(|| extra.cause.clone());
     if request.page_token.is_empty() {
         check_cause_support(client, &filter_queue(&request), extra.cause.as_deref()).await?;
@@ -312,8 +385,10 @@ pub async fn fetch_matching(
     if hides_payload {
         (request.with_payload, request.max_payload_bytes) = (true, SEARCHED_PAYLOAD_BYTES);
     }
+    let mut notes = Vec::new();
     loop {
         let mut page = fetch_task_page(client, request.clone()).await?;
+        add_notes(&mut notes, std::mem::take(&mut page.notes));
         page.tasks.retain(|listed| extra.matches(listed));
         if hides_payload {
             page.tasks
@@ -321,8 +396,8 @@ pub async fn fetch_matching(
                 .flat_map(|listed| &mut listed.task)
                 .for_each(|task| task.payload.clear());
         }
-        if extra.is_empty() || !page.tasks.is_empty() || page.next_page_token.is_empty() {
-            return Ok(page);
+        if !page.tasks.is_empty() || page.next_page_token.is_empty() {
+            return Ok(ListTasksResponse { notes, ..page });
         }
         request.page_token = page.next_page_token;
     }

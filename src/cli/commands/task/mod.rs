@@ -5,10 +5,12 @@ pub mod bulk;
 pub mod bulk_operation;
 pub mod claimed_task;
 pub mod list_and_history;
+mod lookup;
 mod messages;
 pub mod no_op_reasons;
 pub mod parts;
 mod requeue;
+mod rerun;
 mod signals;
 mod state_names;
 mod step_flags;
@@ -27,6 +29,8 @@ verbs! {
         List(Box<list_and_history::ListTasks>),
         Get(submit_get_claim::GetTask),
         Requeue(requeue::RequeueTask),
+        RunNow(requeue::RunTaskNow),
+        Rerun(rerun::RerunTask),
         Cancel(claimed_task::CancelTask),
         History(list_and_history::GetTaskHistory),
         Parts(parts::GetParts),

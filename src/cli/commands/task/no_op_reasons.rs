@@ -1,15 +1,18 @@
 //! Explains why a call had no effect, and where the tasks are. This takes additional calls to the server.
 
+use std::collections::BTreeMap;
+
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name, shell_quote};
 use corndogs_console::timestamp::format_relative;
 
-use super::list_and_history::fetch_task_page;
+use super::list_and_history::{fetch_matching, fetch_task_page};
+use super::state_names::{RETRYING, SCHEDULED};
 use super::wait_reasons::format_pause_details;
 use crate::cli::commands::limit;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
-use crate::cli::flags::filter::DEAD;
+use crate::cli::flags::filter::{DEAD, ExtraFilter};
 use crate::cli::flags::request_fields::claim_queues;
 use crate::cli::flags::task_ref::TaskRef;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
@@ -122,9 +125,7 @@ async fn explain_unclaimable_queue(
         )
     } else if is_reached(settings.max_in_flight, figures.in_flight) {
         let most = settings.max_in_flight;
-        format!(
-            "{shown} has reached its concurrency limit of {most} tasks in flight (max_in_flight)"
-        )
+        format!("{shown} has reached its concurrency limit of {most} running tasks")
     } else if is_reached(settings.max_claims_per_s, figures.claims_used) {
         let most = settings.max_claims_per_s;
         format!("{shown} has reached its rate limit of {most} claims per second (max_claims_per_s)")
@@ -214,16 +215,18 @@ async fn describe_nonempty_queues(client: &ClientFlags) -> Result<Option<String>
 /// holds.
 pub async fn explain_bulk_no_op(
     client: &ClientFlags,
-    filter: TaskFilter,
+    request: ListTasksRequest,
+    extra: &ExtraFilter,
     spares_waiting: bool,
 ) -> String {
-    let why = diagnose_bulk_no_op(client, filter, spares_waiting).await;
+    let why = diagnose_bulk_no_op(client, request, extra, spares_waiting).await;
     why.unwrap_or_else(|_| "nothing was changed".to_owned())
 }
 
 async fn diagnose_bulk_no_op(
     client: &ClientFlags,
-    filter: TaskFilter,
+    request: ListTasksRequest,
+    extra: &ExtraFilter,
     spares_waiting: bool,
 ) -> Result<String, CommandError> {
     let list = |filter: TaskFilter| ListTasksRequest {
@@ -231,13 +234,19 @@ async fn diagnose_bulk_no_op(
         page_size: 1000,
         ..ListTasksRequest::default()
     };
-    let found = fetch_task_page(client, list(filter.clone())).await?.tasks;
-    if found.is_empty() {
+    let filter = request.filter.clone().unwrap_or_default();
+    let found = fetch_matching(client, request, extra).await?;
+    if found.tasks.is_empty() {
+        let none = unknown_queue::unknown_queue_message(client, &filter.queue).await;
+        if !filter.statuses.is_empty() {
+            return Ok(
+                none.unwrap_or_else(|| format!("no {} task matches", filter.statuses.join(" or ")))
+            );
+        }
         let archived = TaskFilter {
             is_archived: Some(true),
             ..filter.clone()
         };
-        let none = unknown_queue::unknown_queue_message(client, &filter.queue).await;
         return Ok(
             match fetch_task_page(client, list(archived))
                 .await?
@@ -256,29 +265,29 @@ async fn diagnose_bulk_no_op(
             },
         );
     }
-    let held = found.iter().filter(|listed| listed.is_in_flight).count();
-    let mut reasons = Vec::new();
-    if held > 0 {
-        reasons.push(format!(
-            "{held} in flight (use --include-in-flight to include them)"
-        ));
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for listed in &found.tasks {
+        let reason = match listed.status.as_str() {
+            _ if listed.is_in_flight => "running (use --include-in-flight to include them)",
+            _ if !spares_waiting => continue,
+            DEAD => "dead that cannot be requeued (see their last_error or auto_target_state)",
+            RETRYING => "retrying (use --status retrying to include them)",
+            SCHEDULED => "scheduled (use `corndogs task run-now --all` to run them early)",
+            "waiting" => "already waiting (use --new-state to include them)",
+            "" => continue,
+            status => status,
+        };
+        *counts.entry(reason).or_default() += 1;
     }
-    let is_dead = |listed: &&ListedTask| {
-        let task = listed.task.as_ref();
-        !listed.is_in_flight && task.is_some_and(|task| task.current_state == DEAD)
+    let bound = if found.next_page_token.is_empty() {
+        ""
+    } else {
+        "at least "
     };
-    let dead = found.iter().filter(is_dead).count();
-    if spares_waiting && held + dead < found.len() {
-        let waiting = found.len() - held - dead;
-        reasons.push(format!(
-            "{waiting} already waiting (use --new-state to include them)"
-        ));
-    }
-    if spares_waiting && dead > 0 {
-        reasons.push(format!(
-            "{dead} dead that cannot be requeued (see their last_error or auto_target_state)"
-        ));
-    }
+    let reasons = counts
+        .iter()
+        .map(|(reason, count)| format!("{bound}{count} {}", escape_control(reason)));
+    let reasons: Vec<String> = reasons.collect();
     Ok(match reasons.is_empty() {
         true => "nothing was changed".to_owned(),
         false => format!("nothing was changed: {}", reasons.join(", ")),

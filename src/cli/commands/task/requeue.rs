@@ -1,6 +1,4 @@
-//! `corndogs task requeue`: retries one task, or runs delayed tasks now.
-
-use std::collections::BTreeMap;
+//! `corndogs task requeue` and `task run-now`, for one task.
 
 use clap::Args;
 use corndogs_console::CommandError;
@@ -8,25 +6,47 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use super::list_and_history::fetch_task_page;
+use super::lookup::TaskLookup;
+use super::state_names::SCHEDULED;
 use super::steps::{format_dropped, preview_rewind};
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::flags::filter::DEAD;
-use crate::cli::flags::task_ref::TaskId;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::text_format::format_task;
 use crate::proto::v1alpha1::{
     BulkTarget, GetTaskStateByIdRequest, ListTasksRequest, ListedTask, RequeueTasksRequest,
-    RequeueTasksResponse, TaskFilter,
+    TaskFilter,
 };
 
-/// Retry a dead or delayed task now
+/// Run a scheduled task now, ahead of its time
+///
+/// To run many scheduled tasks, pass --all and the filters of `task requeue-many` instead of a UUID.
+#[derive(Debug, Args)]
+// This command was released as a synonym of `task requeue`, with its flags.
+#[command(mut_args = |arg| match arg.get_id().as_str() {
+    "include_in_flight" | "from_step" | "dry_run" => arg.hide(true),
+    _ => arg,
+})]
+pub struct RunTaskNow {
+    #[command(flatten)]
+    requeue: RequeueTask,
+}
+
+impl RunTaskNow {
+    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+        self.requeue.run().await
+    }
+}
+
+/// Retry a dead or retrying task now
 ///
 /// The task becomes claimable immediately, and its count of failed attempts is reset. To retry many tasks, pass --all
-/// and the filters of `task requeue-many` instead of a UUID.
+/// and the filters of `task requeue-many` instead of a UUID. `task retry` rejects a scheduled task, which `task run-now`
+/// starts early.
 #[derive(Debug, Args)]
 pub struct RequeueTask {
     #[command(flatten)]
-    task: TaskId,
+    task: TaskLookup,
     /// Requeue the task even if a worker is processing it. That worker loses its lease.
     #[arg(long)]
     include_in_flight: bool,
@@ -39,13 +59,17 @@ pub struct RequeueTask {
     /// Set if the command was spelled `dead requeue UUID`.
     #[arg(long, hide = true)]
     only_dead: bool,
+    /// Set if the command was spelled `task retry`.
+    #[arg(long, hide = true)]
+    only_failed: bool,
     #[command(flatten)]
     client: MutationFlags,
 }
 
 impl RequeueTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let (uuid, client) = (self.task.into_uuid(), &self.client.client);
+        let client = &self.client.client;
+        let uuid = self.task.find_exactly(client).await?;
         let request = ListTasksRequest {
             filter: Some(TaskFilter {
                 uuids: vec![uuid.clone()],
@@ -70,6 +94,11 @@ impl RequeueTask {
                     "the task is not dead; nothing was done".to_owned(),
                 ));
             }
+        }
+        if self.only_failed && is_scheduled(&listed) && self.from_step.is_none() {
+            return Err(CommandError::Failed(
+                "the task is scheduled and has not failed; nothing was done\nhint: to run it early, use `corndogs task run-now`".to_owned(),
+            ));
         }
         let request = build_request(listed, self.include_in_flight || self.dry_run);
         let mut request = request.map_err(CommandError::Failed)?;
@@ -103,6 +132,14 @@ impl RequeueTask {
     }
 }
 
+fn is_scheduled(listed: &ListedTask) -> bool {
+    match (listed.status.as_str(), &listed.task) {
+        // An older server reports no status.
+        ("", Some(task)) => listed.is_delayed && task.attempt == 0 && task.not_before != 0,
+        (status, _) => status == SCHEDULED,
+    }
+}
+
 /// Builds the request for the task as it was listed, or explains why it cannot be requeued.
 fn build_request(
     listed: ListedTask,
@@ -111,7 +148,7 @@ fn build_request(
     let task = listed.task.ok_or("no task has that uuid")?;
     if listed.is_archived {
         return Err(format!(
-            "the task is {}, and a finished task cannot be requeued\nhint: submit a new task",
+            "the task is {}, and a finished task cannot be requeued\nhint: run it again with `corndogs task rerun`",
             escape_name(&task.current_state)
         ));
     }
@@ -135,58 +172,4 @@ fn build_request(
         ..BulkTarget::default()
     });
     Ok(request)
-}
-
-/// One step of a bulk operation that makes delayed tasks claimable. The server ends a delay only if the request names the
-/// task's state and auto target state, so this makes one call for each such pair.
-pub async fn requeue_delayed(
-    client: &MutationFlags,
-    mut target: BulkTarget,
-) -> Result<RequeueTasksResponse, CommandError> {
-    let filter = target.filter.take().unwrap_or_default();
-    let request = ListTasksRequest {
-        filter: Some(filter.clone()),
-        page_size: match std::mem::take(&mut target.max_tasks) {
-            0 => 1000,
-            most => i32::try_from(most).unwrap_or(i32::MAX),
-        },
-        page_token: std::mem::take(&mut target.page_token),
-        ..ListTasksRequest::default()
-    };
-    let page = fetch_task_page(&client.client, request).await?;
-    let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for task in page.tasks.into_iter().filter_map(|listed| listed.task) {
-        let states = (task.current_state, task.auto_target_state);
-        groups.entry(states).or_default().push(task.uuid);
-    }
-    if groups.is_empty() {
-        // This call changes nothing, but lets the audit trail see the end of the operation.
-        groups.insert(Default::default(), vec![uuid::Uuid::nil().to_string()]);
-    }
-    let may_continue = !page.next_page_token.is_empty() || !filter.uuids.is_empty();
-    let mut sum = RequeueTasksResponse {
-        next_page_token: page.next_page_token,
-        ..RequeueTasksResponse::default()
-    };
-    while let Some(((new_state, auto_target_state), uuids)) = groups.pop_first() {
-        let mut target = target.clone();
-        target.filter = Some(TaskFilter {
-            uuids,
-            current_state: new_state.clone(),
-            ..filter.clone()
-        });
-        if let Some(act) = &mut target.act {
-            act.continues = !groups.is_empty() || (act.continues && may_continue);
-        }
-        let request = RequeueTasksRequest {
-            target: Some(target),
-            new_state,
-            auto_target_state,
-            from_step: String::new(),
-        };
-        let done = client.mutate(request, TaskService::requeue_tasks).await?;
-        sum.matched += done.matched;
-        sum.changed += done.changed;
-    }
-    Ok(sum)
 }

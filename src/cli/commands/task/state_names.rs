@@ -1,25 +1,107 @@
-//! Handles a listed state that no task has. Users choose their own states, so names from other job queues, such as
-//! `failed` or `active`, are translated only if they are not in use.
+//! Distinguishes statuses from custom states, because `--state` and `--status` were both released for either.
 
 use std::collections::BTreeSet;
 
+use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::cli::flags::filter::{DEAD, ExtraFilter};
-use crate::proto::v1alpha1::{GetQueueAndStateCountsRequest, TaskFilter};
+use crate::cli::flags::filter::DEAD;
+use crate::proto::v1alpha1::{
+    GetQueueAndStateCountsRequest, ListTasksRequest, ListTasksResponse, TaskFilter,
+};
+use crate::store::rows::{Status, Statuses};
 
 /// The most states that a note lists.
 const MAX_LISTED_STATES: usize = 10;
 
-/// If no live task has the filter's state, translates a common name (if `may_translate`) or prints the states in use.
-pub async fn resolve_state(
-    client: &ClientFlags,
-    filter: &mut TaskFilter,
-    extra: &mut ExtraFilter,
-    may_translate: bool,
-) {
+pub const SCHEDULED: &str = "scheduled";
+pub const RETRYING: &str = "retrying";
+
+/// The statuses that the server understands by a name.
+pub fn parse_status(name: &str) -> Option<Vec<String>> {
+    let statuses = Statuses::parse(name)?.iter();
+    Some(statuses.map(Status::name).map(str::to_owned).collect())
+}
+
+/// Whether tasks with this status wait for a time.
+pub fn has_due_time(status: &str) -> bool {
+    Statuses::TIMED.iter().any(|one| one.name() == status)
+}
+
+pub fn is_finished(status: &str) -> bool {
+    Statuses::FINISHED.iter().any(|one| one.name() == status)
+}
+
+fn has_statuses(page: &ListTasksResponse) -> bool {
+    page.capabilities.iter().any(|name| name == "task_statuses")
+}
+
+/// Whether the server applies a filter's statuses and unique key. An older one ignores them, and selects more tasks.
+pub async fn supports_statuses(client: &ClientFlags, queue: &str) -> Result<bool, CommandError> {
+    let request = ListTasksRequest {
+        filter: Some(TaskFilter {
+            queue: queue.to_owned(),
+            uuids: vec![uuid::Uuid::nil().to_string()],
+            ..TaskFilter::default()
+        }),
+        ..ListTasksRequest::default()
+    };
+    Ok(has_statuses(
+        &client.read(request, TaskService::list_tasks).await?,
+    ))
+}
+
+/// Whether a page is correct for a filter that needs statuses. A node lists by status before its cluster is upgraded.
+pub fn is_applied(filter: &TaskFilter, page: &ListTasksResponse) -> bool {
+    has_statuses(page)
+        || match page.tasks.first() {
+            Some(listed) => !listed.status.is_empty(),
+            None => {
+                filter.unique_key.is_empty()
+                    && !filter.statuses.iter().any(|status| is_finished(status))
+            }
+        }
+}
+
+pub fn needs_statuses(filter: &TaskFilter) -> bool {
+    !filter.statuses.is_empty() || !filter.unique_key.is_empty()
+}
+
+pub fn unsupported_error() -> CommandError {
+    CommandError::Failed(
+        "the server cannot select tasks by status or unique key, or sort them; nothing was done\nhint: upgrade all nodes, or use --state dead, --in-flight, --delayed or --archived".to_owned(),
+    )
+}
+
+/// Puts each name into the field that it belongs to, and gives statuses their documented names.
+pub async fn resolve_names(client: &ClientFlags, filter: &mut TaskFilter, may_be_status: bool) {
+    if let [name] = filter.statuses.as_slice()
+        && filter.current_state.is_empty()
+        && parse_status(name).is_none()
+    {
+        print_note(&format!(
+            "{} is not a status, so it selects a state; --help lists the statuses",
+            escape_name(name)
+        ));
+        filter.current_state = filter.statuses.remove(0);
+    }
+    if filter.statuses.is_empty() {
+        resolve_state(client, filter, may_be_status).await;
+    }
+    let names = std::mem::take(&mut filter.statuses).into_iter();
+    filter.statuses = names
+        .flat_map(|name| parse_status(&name).unwrap_or(vec![name]))
+        .collect();
+    // Older servers support this form too.
+    if filter.statuses == [DEAD] && filter.current_state.is_empty() {
+        filter.current_state = filter.statuses.remove(0);
+    }
+}
+
+/// If no live task has the filter's state, takes it as a status or prints the states in use.
+async fn resolve_state(client: &ClientFlags, filter: &mut TaskFilter, may_be_status: bool) {
     if filter.current_state.is_empty() || filter.or_archived || filter.is_archived.is_some() {
         return;
     }
@@ -35,23 +117,15 @@ pub async fn resolve_state(
     if states.contains(&filter.current_state) || filter.current_state == DEAD {
         return;
     }
-    match translate(filter) {
-        Some((translated, flags)) if may_translate => {
-            (extra.status, extra.was_attempted) = match filter.current_state.to_lowercase().as_str()
-            {
-                "scheduled" => ("delayed", Some(false)),
-                "retry" | "retrying" => ("delayed", Some(true)),
-                "delayed" => ("delayed", None),
-                "blocked" => ("blocked", None),
-                "suspended" => ("suspended", None),
-                _ => ("", None),
-            };
-            if extra.status.is_empty() && translated.current_state != filter.current_state {
-                print_note(&format!("--state {state} stands for {flags}"));
-            }
-            *filter = translated;
+    match parse_status(&filter.current_state) {
+        Some(statuses) if may_be_status => {
+            filter.current_state.clear();
+            filter.statuses = statuses;
         }
-        Some((_, flags)) => print_note(&format!("no live task has the state {state}; try {flags}")),
+        Some(statuses) => print_note(&format!(
+            "no live task has the state {state}; try --status {}",
+            statuses.join(",")
+        )),
         None if states.is_empty() => {}
         None => {
             let states = states.iter().take(MAX_LISTED_STATES);
@@ -62,33 +136,4 @@ pub async fn resolve_state(
             ));
         }
     }
-}
-
-/// Returns the filter that a common name stands for, and the equivalent flags.
-fn translate(filter: &TaskFilter) -> Option<(TaskFilter, &'static str)> {
-    let mut translated = filter.clone();
-    let (state, flags) = match filter.current_state.to_lowercase().as_str() {
-        "failed" | "failure" | "discarded" => (DEAD, "--state dead"),
-        "waiting" | "wait" | "pending" | "queued" | "enqueued" | "available" => {
-            translated.is_delayed.get_or_insert(false);
-            ("submitted", "--state submitted --delayed=false")
-        }
-        "active" | "running" | "started" | "busy" | "in-flight" | "in_flight" => {
-            translated.is_in_flight = Some(true);
-            ("", "--in-flight")
-        }
-        "blocked" | "suspended" | "delayed" | "scheduled" | "retry" | "retrying" => {
-            translated.is_delayed = Some(true);
-            ("", "--delayed")
-        }
-        "completed" | "done" | "success" | "succeeded" => {
-            ("completed", "--archived --state completed")
-        }
-        "canceled" | "cancelled" | "revoked" => ("canceled", "--archived --state canceled"),
-        "expired" => ("expired", "--archived --state expired"),
-        _ => return None,
-    };
-    state.clone_into(&mut translated.current_state);
-    translated.is_archived = flags.starts_with("--archived").then_some(true);
-    Some((translated, flags))
 }

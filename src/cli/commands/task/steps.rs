@@ -5,9 +5,9 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
-use super::list_and_history::expand_uuid;
+use super::lookup::TaskLookup;
+use super::rerun::describe_retention;
 use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::cli::flags::task_ref::TaskId;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints::did_you_mean;
 use crate::cli::output::table::{format_table, header_row};
@@ -23,31 +23,42 @@ const MAX_DESCRIBED_WAITS: usize = 10;
 /// List a task's durable steps, waits and unread messages
 ///
 /// Steps are listed in the order in which they were written. JSON output has their full values, in base64. An archived
-/// task keeps the names and times of its steps, but not their values.
+/// task keeps the names and times of its steps, and their values for as long as its payload (`queue set --payload-retention`).
 #[derive(Debug, Args)]
 pub struct ListSteps {
     #[command(flatten)]
-    task: TaskId,
+    task: TaskLookup,
     #[command(flatten)]
     client: ClientFlags,
 }
 
 impl ListSteps {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let uuid = expand_uuid(&self.client, self.task.into_uuid()).await?;
+        let uuid = self.task.find(&self.client).await?;
         let response = fetch_steps(&self.client, &uuid).await?;
-        if response != GetStepsResponse::default() {
-            return self.client.render(&response, format_steps);
-        }
         let request = GetTaskRequest {
             uuid,
             ..GetTaskRequest::default()
         };
-        let output = self.client.render(&response, |_| String::new())?;
-        Ok(
-            match self.client.read(request, TaskService::get_task).await?.task {
+        let found = self.client.read(request, TaskService::get_task).await?;
+        if response == GetStepsResponse::default() {
+            let output = self.client.render(&response, |_| String::new())?;
+            return Ok(match found.task {
                 Some(_) => output.with_note("the task has no steps"),
                 None => output.with_failure("task not found"),
+            });
+        }
+        let output = self.client.render(&response, format_steps)?;
+        Ok(
+            match found
+                .task
+                .filter(|_| found.is_archived && !found.is_payload_kept)
+            {
+                Some(task) => {
+                    let retention = describe_retention(&self.client, &task.queue).await;
+                    output.with_note(&format!("the values were not kept; {retention}"))
+                }
+                None => output,
             },
         )
     }

@@ -8,15 +8,15 @@ use corndogs_console::escape::escape_control;
 use corndogs_console::escape::shell_quote;
 use corndogs_console::notice::print_note;
 
-use super::list_and_history::expand_uuid;
+use super::lookup::TaskLookup;
+use super::rerun::describe_retention;
 use super::wait_for_result::{self, RESULT_NOT_KEPT, WaitFlags};
 use super::{no_op_reasons, wait_reasons};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService, parse_deadline};
 use crate::cli::flags::filter::DEAD;
 use crate::cli::flags::request_fields::{ClaimFlags, SubmitFlags, parse_future_time};
-use crate::cli::flags::task_ref::TaskId;
 use crate::cli::flags::{stdin, trace_context};
-use crate::cli::output::command_result::CommandOutput;
+use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
 use crate::cli::output::text_format;
 use crate::clock;
@@ -118,40 +118,47 @@ impl SubmitTask {
 
 /// Show a live or archived task, or wait for its result
 ///
-/// A unique prefix of the UUID, of at least eight digits, is sufficient.
+/// A unique prefix of the UUID, of at least eight digits, is sufficient. To find a task by your application's own
+/// id, submit it with --unique-key, and pass that key here.
 #[derive(Debug, Args)]
 pub struct GetTask {
     #[command(flatten)]
-    task: TaskId,
+    task: TaskLookup,
     #[command(flatten)]
     wait: WaitFlags,
     /// Wait up to this long for the result, as --wait DURATION does.
     #[arg(long, value_name = "DURATION", value_parser = parse_deadline)]
     timeout: Option<Duration>,
-    /// Ignored, because the UUID identifies the task.
-    #[arg(short, long, default_value_t, hide_default_value = true)]
-    #[allow(dead_code)]
-    queue: String,
     #[command(flatten)]
     client: ClientFlags,
 }
 
 impl GetTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let uuid = expand_uuid(&self.client, self.task.into_uuid()).await?;
+        let uuid = self.task.find(&self.client).await?;
         if let Some(limit) = self.wait.wait.into_iter().chain(self.timeout).min() {
             return wait_for_result::wait_for_task(&self.client, &uuid, limit).await;
         }
         let request = GetTaskRequest {
             uuid,
             explain: true,
+            with_kept_payload: true,
             ..GetTaskRequest::default()
         };
         let response = self.client.read(request, TaskService::get_task).await?;
         let why = wait_reasons::explain_wait(&self.client, &response).await;
+        let mut fields = task_fields(&response);
+        if let Some(task) = &response.task
+            && response.is_archived
+            && !response.is_payload_kept
+            && self.client.format == OutputFormat::Human
+        {
+            let retention = describe_retention(&self.client, &task.queue).await;
+            fields.push(("payload_missing", format!("not kept; {retention}")));
+        }
         let answer = self
             .client
-            .render(&response, |r| format_task_details(r, why))?;
+            .render(&response, |r| format_task_details(r, fields, why))?;
         Ok(if response.task.is_some() {
             answer
         } else {
@@ -160,23 +167,32 @@ impl GetTask {
     }
 }
 
-/// Formats a task in human-readable form, including whether it is archived, delayed or in flight.
-fn format_task_details(response: &GetTaskResponse, why: Option<String>) -> String {
-    let is_blocked = response
-        .waiting
-        .as_ref()
-        .is_some_and(|it| it.parts_left > 0 || !it.behind_uuid.is_empty());
-    let stands = [
-        (response.is_archived, "is_archived"),
-        (
-            response.is_delayed && !response.is_suspended && !is_blocked,
-            "is_delayed",
-        ),
-        (response.is_suspended, "is_suspended"),
-        (response.is_in_flight, "is_in_flight"),
-    ];
-    let stands = stands.iter().filter(|(holds, _)| *holds);
-    let mut stands: Vec<_> = stands.map(|(_, word)| (*word, "true".to_owned())).collect();
+/// A task's fields with its status, which replaces the states unless they are custom.
+fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
+    let Some(task) = &response.task else {
+        return Vec::new();
+    };
+    let mut fields = text_format::task_fields(task);
+    // An older server reports no status.
+    if !response.status.is_empty() {
+        fields.insert(2, ("status", escape_control(&response.status)));
+        fields.retain(|(name, _)| response.has_custom_state || !name.ends_with("_state"));
+    }
+    let failures = match task.max_attempts {
+        ..=0 => format!("{} (no maximum)", task.failed_attempts),
+        most => format!("{} of {most}", task.failed_attempts),
+    };
+    fields.extend((task.attempt > 0).then_some(("failures", failures)));
+    let run_time = text_format::format_run_time(response.run_time_us);
+    fields.extend((!run_time.is_empty()).then_some(("run_time", run_time)));
+    fields
+}
+
+fn format_task_details(
+    response: &GetTaskResponse,
+    mut stands: Vec<(&str, String)>,
+    why: Option<String>,
+) -> String {
     for (name, uuid) in [
         ("previous", &response.previous_uuid),
         ("next", &response.next_uuid),
@@ -213,14 +229,18 @@ fn format_task_details(response: &GetTaskResponse, why: Option<String>) -> Strin
         .filter(|task| task.current_state == DEAD);
     stands.extend(match (dead, why) {
         (Some(task), Some(_)) => {
-            let requeue = format!("corndogs task requeue {}", escape_control(&task.uuid));
-            Some(("to_run_again", requeue))
+            let requeue = format!("corndogs task retry {}", escape_control(&task.uuid));
+            Some(("to_retry", requeue))
         }
         (None, Some(why)) => Some(("waits", why)),
         _ => None,
     });
-    format_optional_task(response.task.as_ref())
-        + &text_format::format_pairs(&stands)
+    text_format::format_pairs(&stands)
+        + &response
+            .task
+            .as_ref()
+            .map(text_format::format_metadata)
+            .unwrap_or_default()
         + &response
             .error_details
             .as_ref()

@@ -1,13 +1,11 @@
 //! Formats a list of tasks as a table.
 
-use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_relative;
 
-use crate::cli::flags::filter::status_of;
 use crate::cli::flags::request_fields::FUNCTION_KEY;
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
-use crate::cli::output::text_format::format_payload;
+use crate::cli::output::text_format::{format_payload, format_run_time};
 use crate::clock;
 use crate::proto::v1alpha1::{ListedTask, Task};
 
@@ -19,41 +17,52 @@ pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
     if tasks.is_empty() {
         return String::new();
     }
-    let optional = [
-        "running_for",
+    let columns = [
+        "uuid",
+        "queue",
+        "status",
+        "state",
         "function",
+        "unique_key",
+        "changed",
+        "attempt",
+        "run_time",
+        "worker",
         "labels",
         "next_run",
         "last_error",
     ];
-    let mut titles = header_row(&["uuid", "queue", "state", "changed", "attempt", "status"]);
-    titles.extend(header_row(&optional));
+    let mut titles = header_row(&columns);
     titles.extend(with_payload.then(|| "payload".to_owned()));
     let mut rows = vec![titles];
     rows.extend(tasks.iter().filter_map(|one| task_row(one, with_payload)));
-    remove_empty_columns(&mut rows, &optional);
+    remove_empty_columns(&mut rows, &columns[2..]);
     format_table(&rows)
 }
 
 fn task_row(listed: &ListedTask, with_payload: bool) -> Option<Vec<String>> {
     let task = listed.task.as_ref()?;
-    let status = match (listed.is_in_flight, task.worker.as_str()) {
-        (false, _) | (_, "") => status_of(listed).to_owned(),
-        (true, worker) => format!("in flight, {}", escape_name(worker)),
-    };
-    let is_blocked = status == "blocked";
+    // An older server reports no status.
+    let shows_state = listed.has_custom_state || listed.status.is_empty();
+    let is_blocked = listed.status == "blocked";
     let mut row = vec![
         escape_control(&task.uuid),
         escape_name(&task.queue),
-        escape_name(&task.current_state),
+        escape_control(&listed.status),
+        escape_name(if shows_state { &task.current_state } else { "" }),
+        escape_control(task.metadata.get(FUNCTION_KEY).map_or("", String::as_str)),
+        escape_name(&task.unique_key),
         format_relative(task.update_time),
         task.attempt.to_string(),
-        status,
-        match listed.claim_time {
-            0 => String::new(),
-            since => durations::approximate(clock::wall_ns().saturating_sub(since).max(0)),
-        },
-        escape_control(task.metadata.get(FUNCTION_KEY).map_or("", String::as_str)),
+        format_run_time(match listed.claim_time {
+            since @ 1.. if listed.is_in_flight => clock::wall_ns().saturating_sub(since) / 1000,
+            _ => listed.run_time_us,
+        }),
+        escape_name(if listed.is_in_flight {
+            &task.worker
+        } else {
+            ""
+        }),
         format_labels(task),
         match listed.is_delayed && task.not_before != 0 && !is_blocked {
             true => format_relative(task.not_before),

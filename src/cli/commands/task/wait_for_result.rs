@@ -165,7 +165,14 @@ fn render_result(
             answer.with_failure(&format!("dead: {}", escape_control(&task.last_error)))
         }
         state if response.is_archived => answer.with_failure(&escape_control(state)),
-        state => answer.with_failure(&format!("not finished yet: {}", escape_control(state))),
+        state => {
+            let status = if response.status.is_empty() {
+                state
+            } else {
+                &response.status
+            };
+            answer.with_failure(&format!("not finished yet: {}", escape_control(status)))
+        }
     })
 }
 

@@ -215,11 +215,9 @@ fn describe_task(one: &ListedTask) -> String {
         return String::new();
     };
     let stands = match (one.is_in_flight, task.worker.as_str()) {
-        (true, "") => "in flight".to_owned(),
-        (true, worker) => format!("claimed by {}", escape_name(worker)),
-        (false, _) if one.is_suspended => "suspended".to_owned(),
-        (false, _) if one.is_delayed => "waiting for a retry".to_owned(),
-        (false, _) => escape_name(&task.current_state),
+        (true, worker) if !worker.is_empty() => format!("claimed by {}", escape_name(worker)),
+        _ if one.status.is_empty() => escape_name(&task.current_state),
+        _ => escape_control(&one.status),
     };
     format!("{} ({stands})", escape_control(&task.uuid))
 }

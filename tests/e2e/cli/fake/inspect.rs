@@ -83,12 +83,11 @@ pub fn list(request: ListTasksRequest) -> ListTasksResponse {
     task.metadata = filter.metadata;
     task.priority = request.page_size.into();
     let listed = ListedTask {
-        claim_time: 0,
-        is_suspended: false,
         task: Some(task),
         is_archived: filter.is_archived.unwrap_or(filter.or_archived),
         is_delayed: filter.is_delayed.unwrap_or(false),
         is_in_flight: filter.is_in_flight.unwrap_or(false),
+        ..ListedTask::default()
     };
     let next_page_token = match request.page_token.as_str() {
         "" => "second",
@@ -97,6 +96,7 @@ pub fn list(request: ListTasksRequest) -> ListTasksResponse {
     ListTasksResponse {
         tasks: vec![listed],
         next_page_token: next_page_token.into(),
+        ..ListTasksResponse::default()
     }
 }
 

@@ -287,6 +287,7 @@ impl CorndogsService for FakeServer {
         Ok(Response::new(GetTaskResponse {
             task,
             is_archived: uuid == "archived",
+            status: if uuid == "archived" { "completed" } else { "" }.into(),
             ..GetTaskResponse::default()
         }))
     }
@@ -375,6 +376,17 @@ impl CorndogsService for FakeServer {
             task.attempt = request.attempt;
         }
         Ok(Response::new(ExtendTaskResponse { task }))
+    }
+
+    async fn rerun_task(&self, _: Request<RerunTaskRequest>) -> RpcResult<SubmitTaskResponse> {
+        Err(Status::unimplemented("as on a released server"))
+    }
+
+    async fn get_functions(
+        &self,
+        _: Request<GetFunctionsRequest>,
+    ) -> RpcResult<GetFunctionsResponse> {
+        Err(Status::unimplemented("as on a released server"))
     }
 
     async fn submit_each(&self, _: Request<SubmitEachRequest>) -> RpcResult<SubmitEachResponse> {
@@ -472,6 +484,7 @@ impl CorndogsService for FakeServer {
         let request = request.into_inner();
         let settings = QueueSettings {
             queue: request.queue,
+            payload_retention: 0,
             paused: request.paused.unwrap_or_default(),
             max_in_flight: request.max_in_flight.unwrap_or_default(),
             group_by: request.group_by.unwrap_or_default(),

@@ -98,6 +98,7 @@ pub fn causes(request: &ListCausesRequest) -> ListCausesResponse {
         cause_count: 2,
         read_at: minute(7),
         counted_percent: 100,
+        is_filtered: false,
     }
 }
 

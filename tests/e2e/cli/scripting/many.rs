@@ -38,8 +38,8 @@ fn lists_are_shown_page_by_page() {
     let uuids: Vec<&Value> = lines.iter().map(|line| &line["task"]["uuid"]).collect();
     assert_eq!(uuids, ["", "second"]);
     assert!(lines.iter().all(|line| line["is_archived"] == true));
-    let ran = run("list-tasks --in-flight");
-    assert!(ran.stdout.contains("in flight") && ran.stderr.contains("--page-token second"));
+    let ran = run("list-tasks --in-flight --worker ada");
+    assert!(ran.stdout.contains("ada") && ran.stderr.contains("--page-token second"));
     let ran = run("dead list --format json");
     assert_eq!(ran.stdout.matches("\"current_state\":\"dead\"").count(), 2);
 }
@@ -75,6 +75,29 @@ fn acts_on_many_tell_what_they_did() {
         assert!(ran.stderr.contains(&format!("7 {done}")), "{}", ran.stderr);
         let ran = run(&format!("{command} --max-tasks 2"));
         assert!(ran.stderr.contains("--page-token dead"), "{}", ran.stderr);
+    }
+}
+
+#[test]
+fn options_that_a_released_server_ignores_are_rejected() {
+    for line in [
+        "task cancel --all --unique-key k",
+        "task cancel-many --status scheduled",
+        "task run-now --all",
+        "queue purge q --status retrying --yes",
+        "dead purge --all --unique-key k",
+        "task cancel -q q --unique-key k",
+        "task list --status completed",
+        "task list --sort due-time",
+        "dead causes --function f",
+        "stats --function f",
+        "queue set q --payload-retention 1d",
+    ] {
+        let ran = run(line);
+        assert_eq!((ran.code, ran.stdout.as_str()), (1, ""), "{line}");
+    }
+    for line in ["task retry --all", "task cancel --all --status failed"] {
+        assert_eq!(run(line).stdout, "matched: 7\nchanged: 7\n", "{line}");
     }
 }
 

@@ -268,6 +268,7 @@ fn nothing_in_json_is_null() {
         "task": null, "is_archived": false, "is_delayed": false, "is_in_flight": false,
         "previous_uuid": "", "next_uuid": "", "waiting": null,
         "result": null, "result_missing": "", "is_suspended": false, "error_details": null,
+        "status": "", "has_custom_state": false, "run_time_us": 0, "is_payload_kept": false,
     });
     let shown: Value = serde_json::from_str(&ran.stdout).unwrap();
     assert_eq!((ran.code, shown), (1, none));
@@ -277,13 +278,13 @@ fn nothing_in_json_is_null() {
 fn where_a_task_stands_is_shown() {
     let ran = run("get-task --uuid archived");
     assert!(
-        ran.stdout.ends_with("\nis_archived: true\n"),
+        ran.stdout.contains(" completed\n") && !ran.stdout.contains("state"),
         "{}",
         ran.stdout
     );
     let ran = run("get-task-history --uuid u");
     let history = "\
-time                  kind       from  to         attempt  worker  operator
+time                  kind       from  to         attempt  worker
 1970-01-01T00:00:00Z  submitted        a          0        u
 1970-01-01T00:00:01Z  claimed    a     a-working  1        u
 ";

@@ -57,7 +57,7 @@ fn queues_are_set_and_shown() {
     for line in [
         "paused: true",
         "waiting:",
-        "in_flight:",
+        "running:",
         "paused_since: 2023-",
     ] {
         assert!(shown.stdout.contains(line), "{}", shown.stdout);
@@ -69,8 +69,8 @@ fn queues_are_set_and_shown() {
     }
     let listed = run("queue list --after a --limit 1");
     let table = "\
-queue   waiting  in flight  delayed  dead  settings
-a-next  0        0          0        0     max_in_flight 1
+queue   waiting  running  scheduled  retrying  dead  settings
+a-next  0        0        0          0         0     concurrency 1
 ";
     assert_eq!(listed.stdout, table);
     assert!(

@@ -1,0 +1,185 @@
+//! Finds a task by its unique key, or by a part of its uuid.
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use corndogs_console::CommandError;
+use corndogs_console::escape::{escape_name, shell_quote};
+use corndogs_console::notice::print_note;
+
+use super::state_names::{supports_statuses, unsupported_error};
+use crate::cli::connection::client::{ClientFlags, TaskService};
+use crate::cli::flags::task_ref::TaskId;
+use crate::proto::v1alpha1::{GetTaskRequest, ListTasksRequest, Task, TaskFilter};
+
+/// The alternative to a [`TaskId`].
+#[derive(Debug, Args)]
+pub struct KeyFlag {
+    /// Select the live task with this unique key, or else the one that finished last.
+    #[arg(long, value_name = "KEY", group = "TaskId", value_parser = NonEmptyStringValueParser::new())]
+    pub unique_key: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct TaskLookup {
+    #[command(flatten)]
+    id: TaskId,
+    #[command(flatten)]
+    key: KeyFlag,
+    /// Queue in which to look up --unique-key [default: all].
+    #[arg(short, long, default_value_t, hide_default_value = true)]
+    queue: String,
+}
+
+impl TaskLookup {
+    /// Returns the uuid of a task to read.
+    pub async fn find(self, client: &ClientFlags) -> Result<String, CommandError> {
+        match self.key.unique_key {
+            Some(key) => Ok(find_by_key(client, &self.queue, &key).await?.uuid),
+            None => expand_uuid(client, self.id.into_uuid()).await,
+        }
+    }
+
+    /// Returns the uuid of a task to change.
+    pub async fn find_exactly(self, client: &ClientFlags) -> Result<String, CommandError> {
+        match self.key.unique_key {
+            Some(key) => find_in_one_queue(client, &self.queue, &key).await,
+            None => Ok(self.id.into_uuid()),
+        }
+    }
+}
+
+async fn find_by_key(client: &ClientFlags, queue: &str, key: &str) -> Result<Task, CommandError> {
+    let request = GetTaskRequest {
+        unique_key: key.to_owned(),
+        queue: queue.to_owned(),
+        ..GetTaskRequest::default()
+    };
+    let found = client.read(request, TaskService::get_task).await;
+    let task = match found.map(|found| found.task.filter(|_| !found.status.is_empty())) {
+        Ok(Some(task)) => task,
+        _ if matches!(supports_statuses(client, queue).await, Ok(false)) => {
+            return Err(unsupported_error());
+        }
+        Err(error) => return Err(error),
+        Ok(None) => {
+            return Err(CommandError::Failed(format!(
+                "task not found: no task with the unique key {} is live or still in the archive",
+                escape_name(key)
+            )));
+        }
+    };
+    // A producer may get a task without being authorized to list any.
+    let others = list_some(
+        client,
+        key_request(queue, key),
+        |other| other.uuid != task.uuid,
+        1,
+    )
+    .await;
+    if others.is_ok_and(|others| !others.is_empty()) {
+        print_note(&format!(
+            "other tasks also have this key; list them with `corndogs task list --unique-key {}`",
+            shell_quote(key)
+        ));
+    }
+    Ok(task)
+}
+
+/// Returns the uuid for a key. Keys are unique only within a queue, so this fails if several queues have it.
+pub async fn find_in_one_queue(
+    client: &ClientFlags,
+    queue: &str,
+    key: &str,
+) -> Result<String, CommandError> {
+    let task = find_by_key(client, queue, key).await?;
+    if !queue.is_empty() {
+        return Ok(task.uuid);
+    }
+    let others = list_some(
+        client,
+        key_request("", key),
+        |other| other.queue != task.queue,
+        1,
+    )
+    .await;
+    let problem = match others.map(|mut others| others.pop()) {
+        Ok(None) => return Ok(task.uuid),
+        Ok(Some(other)) => format!(
+            "the queues {} and {} both have this key",
+            escape_name(&task.queue),
+            escape_name(&other.queue)
+        ),
+        Err(CommandError::Failed(why) | CommandError::Usage(why)) => why,
+    };
+    Err(CommandError::Failed(format!(
+        "{problem}; nothing was done\nhint: select a queue with -q"
+    )))
+}
+
+fn key_request(queue: &str, key: &str) -> ListTasksRequest {
+    ListTasksRequest {
+        filter: Some(TaskFilter {
+            queue: queue.to_owned(),
+            unique_key: key.to_owned(),
+            ..TaskFilter::default()
+        }),
+        ..ListTasksRequest::default()
+    }
+}
+
+/// Reads pages until at least `wanted` tasks match.
+async fn list_some(
+    client: &ClientFlags,
+    mut request: ListTasksRequest,
+    matches: impl Fn(&Task) -> bool,
+    wanted: usize,
+) -> Result<Vec<Task>, CommandError> {
+    let mut found = Vec::new();
+    loop {
+        let page = client
+            .read(request.clone(), TaskService::list_tasks)
+            .await?;
+        found.extend(
+            page.tasks
+                .into_iter()
+                .filter_map(|listed| listed.task)
+                .filter(&matches),
+        );
+        if found.len() >= wanted || page.next_page_token.is_empty() {
+            return Ok(found);
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+/// Expands a prefix of at least eight digits, or the dashboard's short form `01a2bfb8…cc57`, to the uuid of the only
+/// task that has it. Returns other texts unchanged.
+async fn expand_uuid(client: &ClientFlags, text: String) -> Result<String, CommandError> {
+    let short = text.replace("...", "…").to_lowercase();
+    let (prefix, suffix) = short.split_once('…').unwrap_or((&short, ""));
+    let digits = prefix.replace('-', "");
+    if !(8..32).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(text);
+    }
+    let request = ListTasksRequest {
+        filter: Some(TaskFilter {
+            or_archived: true,
+            ..TaskFilter::default()
+        }),
+        uuid_prefix: digits.clone(),
+        uuid_suffix: suffix.to_owned(),
+        ..ListTasksRequest::default()
+    };
+    let matches = |task: &Task| {
+        task.uuid.replace('-', "").starts_with(&digits) && task.uuid.ends_with(suffix)
+    };
+    let found = list_some(client, request, matches, 2).await?;
+    let mut found = found.into_iter().map(|task| task.uuid);
+    match (found.next(), found.next()) {
+        (Some(uuid), None) => Ok(uuid),
+        (Some(one), Some(other)) => Err(CommandError::Failed(format!(
+            "several tasks have this uuid prefix, such as {one} and {other}\nhint: give more digits"
+        ))),
+        _ => Err(CommandError::Failed("task not found".to_owned())),
+    }
+}

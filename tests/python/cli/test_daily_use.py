@@ -1,0 +1,148 @@
+"""Questions from support and on-call, answered from the command line."""
+
+import json
+import re
+import subprocess
+
+import pytest
+from servers import BINARY, PATIENCE, environment
+from test_cli import FAILED, USAGE
+from test_guesses import Shell
+
+
+@pytest.fixture
+def sh(server):
+    return Shell(server.port)
+
+
+def completed(sh, options):
+    uuid = sh.submit(f"--priority 9 {options}")
+    sh("task claim -q mail")
+    sh(f"task complete {uuid}")
+    return uuid
+
+
+def note(sh, line):
+    """The stderr of a command that succeeds without a result."""
+    ran = subprocess.run([BINARY, *line.split(), *sh.address], env=environment(), capture_output=True, text=True, timeout=PATIENCE)
+    assert (ran.returncode, ran.stdout) == (0, ""), ran.stderr
+    return ran.stderr
+
+
+def fields(text):
+    return dict(re.findall(r"^ *(\w+): +(.*)$", text, re.MULTILINE))
+
+
+def test_retry_affects_only_failed_tasks_and_run_now_only_scheduled_ones(sh):
+    late, soon, waiting = sh.submit("--delay 9h"), sh.submit("--delay 1h"), sh.submit()
+    dead, retrying, other = sh.failed("502", -1), sh.failed("502", "5h"), sh.failed("404", "6h")
+    assert sh.listed("--status scheduled,retrying") == [soon, retrying, other, late]
+    assert sh.listed("--status scheduled --newest-first") == [soon, late]
+    counts = {"waiting": "1", "running": "0", "scheduled": "2", "retrying": "2", "dead": "1"}
+    for command in ["queue get mail", "overview"]:
+        assert counts.items() <= fields(sh.text(command)).items()
+    assert sh.text("queue list").split() == ["queue", *counts, "settings", "mail", *counts.values()]
+
+    assert "changed: 1 retrying (use --status retrying to include them)\n" in sh.text("task requeue-many --error 404")
+    assert "task run-now" in sh.text(f"task retry {late}", code=FAILED)
+    assert sh("task retry --all --dry-run")["changed"] == 3
+    assert sh("task retry --all -q mail --error 502")["changed"] == 2
+    assert sh.listed("--status waiting") == [waiting, dead, retrying]
+    sh(f"task run-now {late}")
+    assert sh("task run-now --all")["changed"] == 1
+    assert sh.listed("--delayed") == [other]
+
+
+def test_finished_task_is_found_by_key_and_run_again(sh):
+    lost = completed(sh, "--unique-key order-1 --payload first")
+    shown = fields(sh.text("task get --unique-key order-1"))
+    assert (shown["uuid"], shown["status"], shown["failures"]) == (lost, "completed", "0 (no maximum)")
+    assert "queue set mail --payload-retention" in shown["payload_missing"] and "current_state" not in shown
+    assert re.search("note: .*payload", note(sh, "task list --payload-contains first --or-archived"))
+    assert "pass --payload" in sh.text(f"task rerun {lost}", code=FAILED)
+    assert fields(sh.text(f"task rerun {lost} --payload edited"))["payload"] == "edited"
+
+    sh("queue set mail --payload-retention 7d")
+    kept = completed(sh, "--unique-key order-2 --payload second")
+    assert fields(sh.text(f"task get {kept[:8]}…{kept[-8:]}"))["payload"] == "second"
+    assert sh.listed("--payload-contains second --or-archived") == [kept]
+    assert "run_time" in sh.text("task list --status completed")
+    assert "stores no logs" in sh.text("task logs --unique-key order-2")
+    assert "has no steps" in note(sh, "task steps --unique-key order-2")
+    again = fields(sh.text("task rerun --unique-key order-2"))
+    assert again["payload"] == "second" and sh.listed("--unique-key order-2") == [kept, again["uuid"]]
+    assert "archive" in sh.text("task get --unique-key order-3", code=FAILED)
+    for value, stored in [("off", -1), ("0", -1), ("default", 0)]:
+        assert sh(f"queue set mail --payload-retention {value}")["settings"]["payload_retention"] == stored
+
+
+def test_cancel_by_key_never_guesses(sh):
+    completed(sh, "--unique-key k")
+    mine, other = sh.submit("--unique-key k"), sh("task submit -q sms --unique-key k")["task"]["uuid"]
+    assert "-q" in sh.text("task cancel --unique-key k", code=FAILED)
+    for options in ["--unique-key=", "--all --unique-key=", "--all --status=", f"{mine} --unique-key k"]:
+        sh.text(f"task cancel -q mail {options}", code=USAGE)
+    assert sh("task cancel --all -q mail --unique-key k --dry-run")["changed"] == 1
+    assert sh("task cancel -q mail --unique-key k")["task"]["uuid"] == mine
+    assert sh.listed("") == [other]
+
+
+def test_states_appear_only_if_custom_and_are_never_taken_for_a_status(sh):
+    dead = sh.failed("502", -1)
+    assert "state" not in sh.text("task list") and "working" not in sh.text("stats") + sh.text(f"task history {dead}")
+    assert sh("task cancel-many --state failed --dry-run")["changed"] == 0
+    custom = sh.submit("--state failed")
+    assert fields(sh.text(f"task get {custom}"))["current_state"] == "failed"
+    assert "state" in sh.text("task list") and "state" in sh.text("stats")
+    assert "custom state" in sh.text("task cancel-many --status failed", code=USAGE)
+    waiting = sh.submit()
+    assert sh.listed("--status submitted") == [waiting]
+
+
+def test_list_follows_submit_time_for_any_uuid(sh):
+    first, second = sh.submit("--uuid ffffffff-0000-4000-8000-000000000000"), sh.submit()
+    assert (sh.listed(""), sh.listed("--newest-first")) == ([first, second], [second, first])
+    assert sh.listed("--sort uuid") == [second, first]
+
+
+def test_functions_have_statistics_and_a_history(sh):
+    for name in ["charge", "charge", "render"]:
+        completed(sh, f"--function {name}")
+    note(sh, "stats annotate v2")
+    assert re.search(r"charge +mail +2 .*\nrender +mail +1 ", sh.text("stats --functions"))
+    assert sum(step["events"]["completed"] for step in sh("stats --function charge")["steps"]) == 2
+    assert re.search("run_time_p99.*v2", sh.text("stats --function charge"), re.DOTALL)
+    assert "did you mean charge" in sh.text("stats --function chrage")
+
+
+def test_queue_limits_are_listed_and_deleted_with_the_queue(sh):
+    sh("queue set mail --rate-limit 10/s --concurrency 3 --group-by t --fair --weight a=2 --backoff 1s")
+    sh("queue set mial --order-by t --dead-stops-order --payload-retention 1d")
+    for command in ["limit list", "queue get mail"]:
+        shown = sh.text(command)
+        assert re.search("concurrency:? +3", shown) and "mail-rate-limit: 10" in shown and "max_claims" not in shown
+    sh.submit()
+    sh("task claim -q mail")
+    sh("queue pause mail --reason repair")
+    sh.text("queue delete mail", code=USAGE)
+    for options in ["--dry-run", "--yes", "--yes --status running --include-in-flight"]:
+        assert "deleted" not in sh.text(f"queue delete mail {options}")
+        assert sh("queue get mail")["settings"]["paused"]
+    for queue in ["mail", "mial"]:
+        assert "deleted" in sh.text(f"queue delete {queue} --yes")
+    assert sh.text("queue list").split()[7:] == ["mail", *"00000"]
+    assert "no limits" in note(sh, "limit list")
+
+
+def test_causes_take_filters_and_mention_retrying_tasks(sh):
+    for error, retry_after in [("Timeout", -1), ("Refused", -1), ("Timeout", "1h")]:
+        sh.failed(error, retry_after)
+    assert "1 retrying; add --retried" in sh.text("dead causes")
+    found = sh("dead causes --error timeout --retried --since 1h")
+    assert [(one["dead"], one["retried"]) for one in found["over_all_queues"]] == [(1, 1)]
+    assert "Refused" not in json.dumps(found)
+
+
+def test_cancel_of_a_run_without_live_tasks_says_so(sh):
+    completed(sh, "--run night")
+    assert "no live tasks" in note(sh, "runs cancel night")
