@@ -66,6 +66,7 @@ nav:
       - guides/schedules.md
       - guides/unique-tasks.md
       - guides/results.md
+      - guides/finished-tasks.md
       - guides/workflows.md
       - guides/durable-steps.md
       - guides/step-failures.md

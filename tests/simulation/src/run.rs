@@ -75,6 +75,12 @@ fn run_workload(seed: u64, home: &Path) {
     let joins = Joins::new(seed);
     add_clients(&mut sim, &mut chance);
     add_chat_and_saga_clients(&mut sim, seed);
+    sim.client("reruns", async move {
+        Caller::new("f", !seed >> 3).rerun_tasks().await
+    });
+    sim.client("records", async move {
+        Caller::new("r", !seed >> 2).work_on_record().await
+    });
     let seed = chance.random();
     let writer = lasting.clone();
     sim.client("operator", async move {

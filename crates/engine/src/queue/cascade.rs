@@ -9,7 +9,8 @@ use uuid::Uuid;
 use super::base::document;
 use super::base::payloads::PayloadBudget;
 use super::limits::{consumption, group_review, ordering, paid_costs};
-use super::rules::{cancellation, unique_keys};
+use super::rules::{cancellation, kept_payloads, unique_keys};
+use super::schedule_outcomes;
 use super::steps::{children, discard, recovery};
 use super::workflows::{cancel_run, joins, links, retained_parts, runs};
 use crate::proto::durable::{Canceling, EndedSteps, ReleasedParts};
@@ -147,7 +148,10 @@ struct Cascade {
 }
 
 impl Cascade {
-    fn record(&mut self, store: &mut impl ViewMut, change: Change) -> Result<(), StoreError> {
+    fn record(&mut self, store: &mut impl ViewMut, mut change: Change) -> Result<(), StoreError> {
+        if let Some(kept) = kept_payloads::keep(&*store, &mut change)? {
+            store.record(kept)?;
+        }
         self.ended.extend(unique_keys::ended_holder(&change));
         match (joins::changed_part(&*store, &change)?, &change) {
             (Some(_), Change::Link { key, .. }) if retained_parts::is_enabled(&*store) => {
@@ -175,6 +179,9 @@ impl Cascade {
         let spent = consumption::charge_attempt_end(&*store, &change)?;
         for review in group_review::start_reviews(&*store, &change)? {
             store.record(review)?;
+        }
+        if let Some(outcomes) = schedule_outcomes::updated_by(&*store, &change)? {
+            store.record(outcomes)?;
         }
         store.record(change)?;
         spent

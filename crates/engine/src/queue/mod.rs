@@ -14,11 +14,13 @@ pub mod read;
 pub mod records;
 pub mod rules;
 pub mod schedule;
+pub mod schedule_outcomes;
 pub mod steps;
 mod tasks;
 pub mod workflows;
 
 pub use base::outcome::{BulkProgress, Completion, Outcome, Rejection, TaskRow};
+pub use tasks::take_over::fence_of;
 
 #[cfg(test)]
 mod tests;
@@ -177,7 +179,8 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::SetQueue(set)) => limits::set_queue::step(view, now, set),
         Some(Kind::Regroup(regroup)) => limits::regroup::step(view, regroup),
         Some(Kind::RaiseVersion(raise)) => admin::raise_version::step(view, raise),
-        Some(Kind::TakeOver(take_over)) => Ok(tasks::take_over::step(take_over)),
+        Some(Kind::TakeOver(take_over)) => tasks::take_over::step(view, now, take_over),
+        Some(Kind::Fenced(fenced)) => return tasks::take_over::apply_fenced(store, now, fenced),
         Some(Kind::Audit(audit)) => Ok(admin::audit::step(view, now, audit)),
         Some(Kind::CancelRun(run)) => workflows::cancel_run::step(view, run),
         Some(Kind::SetRemovals(set)) => admin::lineage::set_removals(view, set),
@@ -215,6 +218,12 @@ fn plan_gated(
             tasks::suspend::step(view, &suspend, operations)
         }
         Some(Kind::Release(release)) if has_releases => tasks::release::step(view, now, release),
+        Some(Kind::SetPayloadRetention(default)) if view.has(version::KEPT_PAYLOADS) => {
+            Ok(rules::kept_payloads::set_default(view, default))
+        }
+        Some(Kind::PurgePayloads(purge)) if view.has(version::KEPT_PAYLOADS) => {
+            rules::kept_payloads::purge(view, &purge)
+        }
         Some(Kind::BeginStep(begin)) if has_recovery => steps::save::begin(view, &begin),
         Some(Kind::SendMessage(send)) if has_recovery => tasks::send_message::step(view, now, send),
         _ => Ok(base::step::reject(Rejection::Malformed {

@@ -64,4 +64,6 @@ pub use options::{CheckpointHook, StoreMetrics, StoreOptions};
 pub use progress::{ProgressReporter, ProgressTracker};
 pub use snapshot::export::{ExportChunks, SnapshotExport};
 pub use snapshot::file::{SnapshotFile, SnapshotReader, parse_position, read_snapshot};
-pub use view::{AdmissibleCount, OversizedHeads, TaskPage, TimerRange, UuidPage, View, ViewMut};
+pub use view::{
+    AdmissibleCount, LabelPage, OversizedHeads, TaskPage, TimerRange, UuidPage, View, ViewMut,
+};

@@ -51,6 +51,10 @@ documents! {
     RELEASED_PARTS = 30;
     /// How far the links of parts have been rebuilt, without a name: `queue::workflows::retained_parts`.
     RELINK_CURSOR = 31;
+    /// The outcomes of schedules' tasks, by schedule: `queue::schedule_outcomes`.
+    SCHEDULE_OUTCOMES = 40;
+    /// The default payload retention, without a name: `queue::rules::kept_payloads`.
+    PAYLOAD_RETENTION = 42;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and

@@ -14,7 +14,7 @@ use crate::store::ledger::documents::Documents;
 use crate::store::ledger::keyed_limits::Limit;
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, Header,
-    IndexEntry, Link, LinkKey, Name, Position, Task, TaskList, Timer,
+    IndexEntry, Label, Link, LinkKey, Name, Position, SubmitOrder, Task, TaskList, Timer,
 };
 use crate::store::stats::Stats;
 use crate::version;
@@ -38,6 +38,15 @@ pub struct UuidPage {
     pub uuids: Vec<Uuid>,
     /// The last uuid scanned, after which the next page starts; `None` if no tasks remain.
     pub resume: Option<Uuid>,
+}
+
+/// Tasks in submit order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LabelPage {
+    /// The tasks.
+    pub tasks: Vec<SubmitOrder>,
+    /// The position after which the next page starts; `None` if no tasks remain.
+    pub resume: Option<SubmitOrder>,
 }
 
 /// Selects timers of one kind, in the order in which they are due.
@@ -132,6 +141,16 @@ pub trait View {
         direction: Direction,
         limit: usize,
     ) -> Result<UuidPage>;
+
+    /// About `limit` candidates for a label. Some may have been purged or have another label, which differs between
+    /// nodes, so commands must not use this. A page may be empty although more tasks follow.
+    fn labeled(
+        &self,
+        label: Label<'_>,
+        after: Option<SubmitOrder>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<LabelPage>;
 
     /// The next live task after a uuid in uuid order, or the first one.
     fn next_live(&self, mut after: Option<Uuid>) -> Result<Option<Arc<Task>>> {

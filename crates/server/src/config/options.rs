@@ -64,6 +64,7 @@ options! {
     "http-listen", "ADDR", "127.0.0.1:8080", "Address for the dashboard, Prometheus metrics (/metrics) and health checks (/livez, /readyz)", |d, t| parse_socket_addr(t).map(|v| d.config.http_listen = v);
     "logs-url", "URL", "", "URL template for the dashboard's link from a task to its logs, with placeholders such as `{uuid}`, `{from}` and `{to}`", |d, t| parse_url_template(t).map(|v| d.config.logs_url = Some(v));
     "traces-url", "URL", "", "URL template for the dashboard's link from a task to its trace, with placeholders such as `{trace_id}`", |d, t| parse_url_template(t).map(|v| d.config.traces_url = Some(v));
+    "mask-fields", "NAME,...", "", "JSON fields that the dashboard masks in payloads, results and step values, such as `password,token`. The API still returns them", |d, t| { d.config.mask_fields = t.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect(); Ok(()) };
     "node-id", "N|auto", "", "Id of this node in a cluster. auto: the member whose host matches this machine's host name", |d, t| NodeId::parse(t).map(|v| d.node_id = Some(v));
     "peer-listen", "ADDR", "", "Address for connections from the other nodes of a cluster", |d, t| parse_socket_addr(t).map(|v| d.peer_listen = Some(v));
     "members", "ID=HOST:PORT,…", "", "Ids and peer addresses of all nodes of a cluster, including this one", |d, t| parse_members(t).map(|v| d.members = Some(v));
@@ -87,6 +88,7 @@ options! {
     "hold-version", "N", "", "Keep the cluster version at N or below, so that nodes can be rolled back to an earlier release", |d, t| parse_positive(t).map(|v| d.config.hold_version = u32::try_from(v).ok());
     "timeout-sweep", "DURATION|off", "1s", "Interval at which the server automatically times out overdue tasks", |d, t| parse_duration_or_keyword(t, "off").map(|v| d.config.timeout_sweep = v);
     "archive-retention", "DURATION|forever", "7d", "Retention period of finished tasks in the archive. If this option is set, it takes precedence over --max-archive", |d, t| parse_duration_or_keyword(t, "forever").map(|v| d.config.archive_retention = v);
+    "payload-retention", "DURATION|off", "off", "Retention period of the payloads and step values of finished tasks, unless their queue has its own. They count towards --max-archive", |d, t| parse_duration_or_keyword(t, "off").map(|v| d.config.payload_retention = v);
     "max-archive", "BYTES|auto|off", "auto", "Size limit of the archive; the oldest tasks are deleted first. auto: a tenth of the smallest node's volume, or less if other data shares it", |d, t| parse_size_limit(t).map(|v| d.config.max_archive = v);
     "scrub-every", "DURATION|off", "1d", "Interval between scrubs, which read all rows on disk to detect corruption", |d, t| parse_duration_or_keyword(t, "off").map(|v| d.config.scrub_every = v);
     "idempotency-window", "DURATION", "10m", "Retention period of idempotency keys. Unless this option is set, the oldest keys are deleted early when keys occupy a twentieth of the volume", |d, t| parse_nonzero_duration(t).map(|v| d.config.idempotency_window = v);

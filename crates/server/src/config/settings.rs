@@ -31,6 +31,8 @@ pub struct Config {
     pub logs_url: Option<String>,
     /// The URL template for the dashboard's link from a task to its trace.
     pub traces_url: Option<String>,
+    /// The dashboard masks JSON fields whose names contain one of these texts.
+    pub mask_fields: Vec<String>,
     /// Unset on a single node.
     pub cluster: Option<ClusterConfig>,
     /// Whether a node that is not a member asks the running cluster to add it.
@@ -56,6 +58,8 @@ pub struct Config {
     pub timeout_sweep: Option<Duration>,
     /// How long archived tasks are retained; `None` means indefinitely.
     pub archive_retention: Option<Duration>,
+    /// How long archived tasks keep their payloads; `None` means that they keep none.
+    pub payload_retention: Option<Duration>,
     /// The size limit of the archive.
     pub max_archive: SizeLimit,
     /// How often all rows on disk are read and verified; `None` means never.
@@ -132,6 +136,7 @@ impl Default for Config {
             http_listen: SocketAddr::from(([127, 0, 0, 1], 8080)),
             logs_url: None,
             traces_url: None,
+            mask_fields: Vec::new(),
             cluster: None,
             auto_join: false,
             auto_replace: false,
@@ -143,6 +148,7 @@ impl Default for Config {
             access: None,
             snapshot_every: 100_000,
             timeout_sweep: Some(Duration::from_secs(1)),
+            payload_retention: None,
             archive_retention: Some(Duration::from_secs(7 * 24 * 3600)),
             max_archive: SizeLimit::Auto,
             scrub_every: Some(Duration::from_secs(24 * 3600)),

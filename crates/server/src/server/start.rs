@@ -363,6 +363,7 @@ fn node_options(config: &Config) -> NodeOptions {
         agreed_version: config.agreed_version(),
         history: HistoryOptions {
             archive_retention: config.archive_retention,
+            payload_retention: config.payload_retention,
             is_retention_explicit: config.is_explicit("archive-retention"),
             max_archive: config.max_archive,
             idempotency_window: config.idempotency_window,

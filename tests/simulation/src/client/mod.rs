@@ -22,6 +22,8 @@ mod history;
 mod joins;
 mod keyed_limits;
 mod messages;
+mod records;
+mod reruns;
 mod sagas;
 mod steps;
 mod stream_worker;

@@ -37,6 +37,8 @@ pub struct ArchiveStats {
     pub tasks: u64,
     /// Their approximate size.
     pub bytes: u64,
+    /// The additional size of their kept payloads and step values.
+    pub kept_bytes: u64,
 }
 
 /// A warning that explicit retentions will make the archive exceed its size limit.
@@ -71,7 +73,8 @@ impl Node {
         let sum = |of: fn(&ArchiveSize) -> u64| queues.iter().map(|(_, size)| of(size)).sum();
         let (tasks, bytes) = (sum(|size| size.tasks), sum(|size| size.bytes));
         let options = &self.history.options;
-        let affordable_bytes = self.update_archive_capacity(bytes);
+        let kept_bytes = self.read_local(|view| Ok(view.ledger().history().kept_bytes()))?;
+        let affordable_bytes = self.update_archive_capacity(bytes + kept_bytes);
         Ok(ArchiveStats {
             queues,
             retentions_ns,
@@ -87,6 +90,7 @@ impl Node {
             },
             tasks,
             bytes,
+            kept_bytes,
         })
     }
 }
@@ -128,8 +132,22 @@ impl ArchiveStats {
         Some(
             max_bytes
                 .saturating_sub(self.exempt_bytes())
+                .saturating_sub(self.kept_bytes.min(max_bytes / 2))
                 .max(max_bytes / MIN_TRIMMABLE_DIVISOR),
         )
+    }
+
+    /// The size that counts against the limit.
+    pub fn total_bytes(&self) -> u64 {
+        self.bytes + self.kept_bytes
+    }
+
+    /// Payloads may use the space that the tasks leave, and at least half of the limit.
+    pub(super) fn excess_kept_bytes(&self) -> u64 {
+        let allowed = self
+            .max_bytes
+            .map(|max| max - self.bytes.min(max.div_ceil(2)));
+        allowed.map_or(0, |allowed| self.kept_bytes.saturating_sub(allowed))
     }
 
     /// A queue counts as small if its archive is below this size. A flood of tasks in another queue doesn't end a small
@@ -232,6 +250,7 @@ mod tests {
             max_bytes: Some(1000),
             tasks: 0,
             bytes: 0,
+            kept_bytes: 0,
         };
         for (queue, bytes, age_s, retention_s) in queues {
             *survey.queues.get_or_default(&(*queue).into()) = ArchiveSize {

@@ -7,6 +7,7 @@
 mod archive;
 mod archive_stats;
 mod eviction;
+mod payloads;
 mod retention;
 mod size_limits;
 
@@ -32,6 +33,8 @@ pub(super) fn start(node: &Node) {
     background::spawn(enforce_retention(node.clone()));
     background::spawn(archive::enforce_size(node.clone()));
     background::spawn(eviction::enforce_size(node.clone()));
+    background::spawn(payloads::replicate_default(node.clone()));
+    background::spawn(payloads::enforce_limits(node.clone()));
 }
 
 /// Waits for the next check, and returns whether this node enforces size limits now.

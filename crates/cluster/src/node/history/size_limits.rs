@@ -41,6 +41,8 @@ pub struct HistoryOptions {
     pub archive_retention: Option<Duration>,
     /// Whether the operator has set that retention, which then takes precedence over `max_archive`.
     pub is_retention_explicit: bool,
+    /// How long archived tasks keep their payloads, unless their queue specifies it.
+    pub payload_retention: Option<Duration>,
     /// The size limit of the archive.
     pub max_archive: SizeLimit,
     /// How long idempotency keys are kept.

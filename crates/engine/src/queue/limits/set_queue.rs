@@ -168,6 +168,9 @@ fn document_change(
 
 /// Removes the fields that other nodes may not support yet.
 fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
+    if !view.has(version::KEPT_PAYLOADS) {
+        set.payload_retention_s = None;
+    }
     if !view.has(version::LIMIT_OPTIONS) {
         set.max_waiting_per_group = None;
     }
@@ -249,6 +252,9 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
     for (number, given) in signed {
         *number = given.map_or(*number, |given| given.max(0));
     }
+    settings.payload_retention_s = set
+        .payload_retention_s
+        .unwrap_or(settings.payload_retention_s);
     if let Some(backoff) = set.default_backoff {
         settings.default_backoff = Some(backoff).filter(|backoff| backoff.initial_s > 0);
     }

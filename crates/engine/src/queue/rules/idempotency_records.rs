@@ -44,6 +44,21 @@ pub fn find(
     }
 }
 
+/// Returns the stored outcome of a submit that can no longer be built. It lacks a large payload.
+///
+/// # Errors
+/// If the store can't read it.
+pub fn find_submitted(
+    view: &(impl View + ?Sized),
+    now: Now,
+    key: &RequestKey,
+) -> Result<Option<Outcome>, StoreError> {
+    find(view, now, key)?
+        .filter(|row| row.request_digest.to_be_bytes() == *key.request_digest)
+        .map(|row| stored_outcome::decode(&row, &[Bytes::new()]))
+        .transpose()
+}
+
 fn is_unexpired(now: Now, answer: &ExpiringRow) -> bool {
     answer.expires_ns > now.steady_ns
 }

@@ -5,6 +5,7 @@ pub(super) mod backoff;
 pub(super) mod cancellation;
 pub(super) mod declined;
 pub mod idempotency_records;
+pub mod kept_payloads;
 pub mod release;
 pub(super) mod requeue;
 pub(super) mod stored_outcome;

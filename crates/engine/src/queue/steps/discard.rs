@@ -1,4 +1,4 @@
-//! Deletes the steps and messages of an archived task.
+//! Deletes the steps and messages of an archived task, or moves its values next to its kept payload.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use crate::proto::durable::{EndedSteps, Publisher, Retention};
 use crate::queue::base::document;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::rules::cancellation::{self, CancelOptions};
+use crate::queue::rules::kept_payloads;
 use crate::store::reserved::ENDED_STEPS;
 use crate::store::rows::StepRow;
 use crate::store::{Change, StoreError, View};
@@ -26,6 +27,7 @@ pub(crate) fn ended_by(change: &Change) -> Option<EndedSteps> {
         is_forced: after.extras.cancellation.is_forced,
         inbox: state.map_or(0, |state| state.inbox.id),
         messages: state.map_or(0, |state| state.inbox.count()),
+        kept_key: kept_payloads::row_key(after).map_or_else(String::new, |key| key.to_string()),
         publisher: state
             .and_then(|state| state.retention)
             .map(|(kept_ns, most_bytes)| Publisher {
@@ -60,6 +62,12 @@ pub(crate) fn delete_all(
         }
         ended.names -= 1;
         changes.push(rows::remove(&rows::row_key(ended.seq, row.name()), &row)?);
+        if !ended.kept_key.is_empty() && matches!(row, StepRow::Written(_)) {
+            changes.push(rows::insert(
+                rows::kept_row_key(&ended.kept_key, row.name()),
+                &row,
+            )?);
+        }
         let child = row
             .child()
             .filter(|child| child.is_owned && ended.is_canceled);

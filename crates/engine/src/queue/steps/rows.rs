@@ -2,12 +2,18 @@
 
 use serde::Serialize;
 
+use crate::now::Now;
+use crate::queue::rules::kept_payloads;
 use crate::store::rows::encoding::{decode, encode};
 use crate::store::rows::{ExpiringKey, ExpiringRow, Name, OpenWait, StepRow, StepValue, Task};
 use crate::store::{Change, StoreError, View};
 
 pub(super) fn row_key(seq: u64, name: &str) -> Name {
     ExpiringKey::Step(seq, name).name()
+}
+
+pub(super) fn kept_row_key(payload_key: &str, name: &str) -> Name {
+    format!("{payload_key}/{name}").into()
 }
 
 /// Returns the row of one of a live task's names.
@@ -84,6 +90,37 @@ pub fn list(
     values.sort_unstable_by_key(|value| value.number);
     waits.sort_by_key(|wait| wait.since_ns);
     Ok((values, waits))
+}
+
+/// Returns an archived task's values in the order of writing if they are kept, and otherwise its timeline.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn list_archived(
+    view: &(impl View + ?Sized),
+    now: Now,
+    task: &Task,
+) -> Result<Vec<StepValue>, StoreError> {
+    let Some(steps) = &task.extras.steps else {
+        return Ok(Vec::new());
+    };
+    let is_kept = kept_payloads::is_kept(view, now, task)?;
+    let Some(key) = kept_payloads::row_key(task).filter(|_| is_kept) else {
+        return Ok(steps.timeline.clone());
+    };
+    let mut rows = with_prefix(view, &kept_row_key(&key, ""), steps.values)?;
+    if rows.len() < steps.values as usize {
+        // Moving the others was deferred.
+        rows.extend(with_prefix(view, &row_key(task.seq, ""), steps.names)?);
+    }
+    let mut values = Vec::new();
+    for row in rows {
+        if let StepRow::Written(value) = decode("a step", &row.value)? {
+            values.push(value);
+        }
+    }
+    values.sort_unstable_by_key(|value| value.number);
+    Ok(values)
 }
 
 /// Returns the waits on which a task is suspended.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::submit_planner::SubmitPlanner;
 use crate::proto::durable::{Submit, Wait};
 use crate::queue::base::{interned_names, lookup};
+use crate::queue::rules::kept_payloads::RERUN_OF_KEY;
 use crate::queue::steps::editor::{EditError, StepEditor};
 use crate::queue::steps::{children, handover, waits};
 use crate::queue::{Rejection, TaskRow};
@@ -14,6 +15,7 @@ use crate::store::rows::{
     ChildTask, Name, ParentLink, StepRow, StepSource, Task, ValueDetails, group_key,
 };
 use crate::store::{Change, View};
+use crate::version;
 
 /// The metadata keys that describe a single task, which its children therefore don't inherit.
 const OWN_METADATA: [&str; 5] = [
@@ -98,7 +100,7 @@ fn submit_child(
     name: &str,
     mut submit: Submit,
 ) -> Result<ChildTask, EditError> {
-    inherit(parent, &mut submit).map_err(|reason| invalid_child(name, reason))?;
+    inherit(&*planner, parent, &mut submit).map_err(|reason| invalid_child(name, reason))?;
     let mut ancestors = ancestors.iter().filter(|ancestor| !ancestor.is_dead());
     if ancestors
         .clone()
@@ -240,7 +242,7 @@ fn shares_ordering_key(view: &impl View, parent: &Task, child: &Task) -> bool {
 }
 
 /// Gives a child its parent's run and labels, so that the same limits apply to it.
-fn inherit(parent: &Task, child: &mut Submit) -> Result<(), &'static str> {
+fn inherit(view: &impl View, parent: &Task, child: &mut Submit) -> Result<(), &'static str> {
     if !child.after.is_empty() || !child.before.is_empty() {
         return Err("cannot have after or before");
     }
@@ -251,7 +253,8 @@ fn inherit(parent: &Task, child: &mut Submit) -> Result<(), &'static str> {
         child.run = parent.extras.run.to_string();
     }
     for (key, value) in &parent.extras.metadata {
-        if !OWN_METADATA.contains(&key.as_str()) {
+        let marks_rerun = key == RERUN_OF_KEY && view.has(version::KEPT_PAYLOADS);
+        if !OWN_METADATA.contains(&key.as_str()) && !marks_rerun {
             child
                 .metadata
                 .entry(key.clone())

@@ -14,11 +14,11 @@ use crate::queue::{Rejection, TaskRow};
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, Header,
-    IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer,
+    IndexEntry, Label, Link, LinkKey, Name, SubmitOrder, Task, TaskList, Timer,
 };
 use crate::store::{
-    AdmissibleCount, Change, Ledger, OversizedHeads, StoreError, TaskPage, TimerRange, UuidPage,
-    View,
+    AdmissibleCount, Change, LabelPage, Ledger, OversizedHeads, StoreError, TaskPage, TimerRange,
+    UuidPage, View,
 };
 
 type Result<T> = std::result::Result<T, StoreError>;
@@ -243,6 +243,16 @@ impl<V: View> View for SubmitPlanner<'_, V> {
 
     fn admissible(&self, queue: &str, state: &str) -> (AdmissibleCount, Option<i64>) {
         self.view.admissible(queue, state)
+    }
+
+    fn labeled(
+        &self,
+        label: Label<'_>,
+        after: Option<SubmitOrder>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<LabelPage> {
+        self.view.labeled(label, after, direction, limit)
     }
 
     fn first_ready(&self, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {

@@ -254,10 +254,13 @@ impl Model {
             Kind::RunTimers(_) | Kind::TrimArchive(_) | Kind::ForgetEarly(_) => {
                 unreachable!("the model has no bursts")
             }
+            Kind::Fenced(_) => unreachable!("the model has no fences"),
             Kind::TakeOver(_)
             | Kind::Audit(_)
             | Kind::NoteBackup(_)
             | Kind::SetRemovals(_)
+            | Kind::SetPayloadRetention(_)
+            | Kind::PurgePayloads(_)
             | Kind::CancelRun(_) => ModelResponse::Task(None),
         }
     }

@@ -305,3 +305,23 @@ fn part_keeps_a_payload_that_is_newer_than_the_checkpoint() {
     let part = stores.store().lock().live(uuid_of("0")).unwrap().unwrap();
     assert!(*part.payload == task(9).payload && part.extras.joins == 2);
 }
+
+#[test]
+fn kept_payload_needs_no_second_copy_and_is_freed_by_a_purge() {
+    let mut stores = with_tasks(6, 3);
+    let written = segments(stores.store());
+    stores.apply(Kind::SetPayloadRetention(durable::PayloadRetention {
+        kept_ns: 9,
+    }));
+    cancel(&mut stores, 0..3);
+    assert_eq!(
+        (copies(stores.store()), segments(stores.store())),
+        (3, written)
+    );
+    stores.apply(Kind::PurgePayloads(durable::PurgePayloads {
+        queue: "default".into(),
+        before_ns: 2,
+        limit: 0,
+    }));
+    assert_eq!(copies(stores.store()), 0);
+}

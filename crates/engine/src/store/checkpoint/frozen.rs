@@ -79,8 +79,11 @@ impl FrozenMemtable {
             give_way,
             blobs: BlobWriter::new(&disk.blobs, disk),
         };
-        for table in &self.tables {
-            table.write(&mut sink, disk)?;
+        // An earlier attempt may have written everything, and the changes of labels must not count twice.
+        if disk.header()? != self.header {
+            for table in &self.tables {
+                table.write(&mut sink, disk)?;
+            }
         }
         let mut blobs = sink.blobs;
         blobs.flush()?;

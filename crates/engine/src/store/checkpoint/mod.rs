@@ -11,6 +11,7 @@ pub mod bundles;
 pub mod chunk;
 pub mod database;
 pub mod frozen;
+pub mod label_trie;
 pub mod legacy_rows;
 pub mod packed_index;
 pub mod raw_rows;

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::files::stats_row;
 use super::tasks;
 use crate::store::checkpoint::chunk;
+use crate::store::checkpoint::label_trie;
 use crate::store::ledger::controls::Controls;
 use crate::store::ledger::documents::Documents;
 use crate::store::reserved::{PACES, SETTINGS};
@@ -44,6 +45,7 @@ fn run(bytes: &[u8]) {
         Some(Table::Ready) => check_chunk::<ClaimOrder>(key, value),
         Some(Table::Deadlines) => check_chunk::<Deadline>(key, value),
         Some(Table::Listed) => check_chunk::<Uuid>(key, value),
+        Some(Table::Labels) => drop(label_trie::node_checksum(key, value)),
         Some(Table::Buckets) => drop(check_row::<Buckets>(key, value)),
         Some(Table::Counts) => drop(check_row::<Counts>(key, value)),
         Some(Table::Header) => drop(check_row::<Header>(key, value)),

@@ -4,7 +4,7 @@
 //! to delete; no command depends on them.
 
 use super::cow_map::CowMap;
-use crate::store::rows::{Bucket, ExpiringKind, Footprint, Name, Record};
+use crate::store::rows::{Bucket, ExpiringKey, ExpiringKind, Footprint, Name, Record};
 
 /// The archived tasks of one queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,6 +22,7 @@ pub struct ArchiveSize {
 pub struct HistorySize {
     archive: CowMap<ArchiveSize>,
     archive_bytes: u64,
+    kept_bytes: u64,
     response_bytes: u64,
     run_bytes: u64,
     record_bytes: u64,
@@ -36,6 +37,11 @@ impl HistorySize {
     /// The approximate size of all archived tasks.
     pub fn archive_bytes(&self) -> u64 {
         self.archive_bytes
+    }
+
+    /// The approximate size of their kept payloads and steps.
+    pub fn kept_bytes(&self) -> u64 {
+        self.kept_bytes
     }
 
     /// The approximate size of all rows of one kind.
@@ -92,6 +98,9 @@ impl HistorySize {
     }
 
     fn bytes_mut(&mut self, key: &str) -> Option<&mut u64> {
+        if ExpiringKey::is_kept(key) {
+            return Some(&mut self.kept_bytes);
+        }
         Some(match ExpiringKind::of(key)? {
             ExpiringKind::Response => &mut self.response_bytes,
             ExpiringKind::Run => &mut self.run_bytes,

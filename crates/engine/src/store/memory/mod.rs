@@ -14,11 +14,11 @@ use crate::store::ledger::Ledger;
 use crate::store::ledger::keyed_limits::Limit;
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, IndexEntry,
-    Link, LinkKey, Name, Position, Task, TaskList, Timer,
+    Label, Link, LinkKey, Name, Position, SubmitOrder, Task, TaskList, Timer,
 };
 use crate::store::{
-    AdmissibleCount, Change, OversizedHeads, StoreError, TaskPage, TimerRange, UuidPage, View,
-    ViewMut,
+    AdmissibleCount, Change, LabelPage, OversizedHeads, StoreError, TaskPage, TimerRange, UuidPage,
+    View, ViewMut,
 };
 
 type Ready = BTreeMap<ClaimOrder, Arc<Task>>;
@@ -294,6 +294,32 @@ impl View for MemoryStore {
             uuids,
             resume: last,
         })
+    }
+
+    fn labeled(
+        &self,
+        label: Label<'_>,
+        after: Option<SubmitOrder>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<LabelPage> {
+        let live = self
+            .live
+            .values()
+            .filter(|task| label.contains(task, false));
+        let archived = self
+            .archive
+            .values()
+            .filter(|task| label.contains(task, true));
+        let mut tasks: Vec<_> = live
+            .chain(archived)
+            .map(|task| task.submit_order())
+            .collect();
+        tasks.retain(|order| after.is_none_or(|after| direction.is_after(order, &after)));
+        direction.sort(&mut tasks, |order| order);
+        tasks.truncate(limit);
+        let resume = tasks.last().copied().filter(|_| tasks.len() == limit);
+        Ok(LabelPage { tasks, resume })
     }
 
     fn first_ready(&self, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {

@@ -54,7 +54,10 @@ impl ViewMut for StoreState {
                 self.archive(before, after)?;
             }
             Change::PurgeArchive { key, bucket } => self.purge_bucket(key, bucket)?,
-            Change::Rearchive(task) => self.insert_archived(task)?,
+            Change::Rearchive(task) => {
+                self.tables.labels.insert(task, true);
+                self.insert_archived(task)?;
+            }
             Change::Remember {
                 key,
                 row,
@@ -153,6 +156,7 @@ impl StoreState {
         self.loose_bytes += task.memory_bytes();
         self.sizes.insert(RowSizes::of_task(task));
         self.tables.live.insert(task.uuid, task.clone());
+        self.tables.labels.insert(task, false);
         self.update_indexes(None, Some(task));
         Ok(())
     }
@@ -191,6 +195,7 @@ impl StoreState {
         self.release_row_memory(recent);
         self.release_disk_space(RowSizes::of_task(before));
         self.update_indexes(Some(before), None);
+        self.tables.labels.archive(after);
         self.insert_archived(after)
     }
 
@@ -229,6 +234,9 @@ impl StoreState {
                 ));
             }
             let recent = self.tables.archive.remove(uuid);
+            self.tables
+                .labels
+                .purge(&key.queue, *uuid, recent.as_deref());
             if recent.is_none() {
                 self.outdated.add_archived(&key.queue, *uuid);
             }

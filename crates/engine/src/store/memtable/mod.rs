@@ -15,6 +15,7 @@ pub mod frozen_counts;
 pub mod group_heads;
 pub mod hash_history;
 mod index;
+mod labels;
 pub mod lease_events;
 mod limit_row_cache;
 pub mod offers;

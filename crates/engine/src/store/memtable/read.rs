@@ -17,10 +17,10 @@ use crate::store::limit_capacity;
 use crate::store::rows::schema::{Live, TableSchema};
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, DEAD, Deadline, Direction, ExpiringRow, Expiry, Footprint,
-    IndexEntry, Link, LinkKey, Name, Task, TaskList, Timer, lane_name,
+    IndexEntry, Label, Link, LinkKey, Name, SubmitOrder, Task, TaskList, Timer, lane_name,
 };
 use crate::store::view::{
-    AdmissibleCount, OversizedHeads, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View,
+    AdmissibleCount, LabelPage, OversizedHeads, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View,
 };
 
 /// Above this number of groups in a lane, a quick scan considers only the first task of each group.
@@ -179,6 +179,18 @@ impl View for StoreState {
     ) -> Result<UuidPage> {
         let reach = (after, direction, limit);
         task_lists::page(&self.tables, self.counts(), self.disk()?, list, reach)
+    }
+
+    fn labeled(
+        &self,
+        label: Label<'_>,
+        after: Option<SubmitOrder>,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<LabelPage> {
+        self.tables
+            .labels
+            .page(self.disk()?, label, (after, direction, limit))
     }
 
     fn first_ready(&self, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {

@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use super::labels::LabelIndex;
 use super::ready_index::ReadyIndex;
 use super::row_table::RowTable;
 use super::timers::Timers;
@@ -62,6 +63,8 @@ tables! {
     expiries: RowTable<Expiries>;
     /// Links between joins and their parts.
     links: RowTable<Links>;
+    /// Tasks by label and submit time.
+    labels: LabelIndex;
 }
 
 impl Tables {

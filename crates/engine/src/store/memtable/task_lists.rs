@@ -20,7 +20,7 @@ use crate::store::layers::overlay::Overlay;
 use crate::store::layers::{Base, KeyRange, RowPage};
 use crate::store::ledger::counts::Counts;
 use crate::store::reserved;
-use crate::store::rows::{DEAD, Direction, Name, Table, Task, TaskList};
+use crate::store::rows::{DEAD, Direction, Name, Table, Task, TaskLabels, TaskList};
 use crate::store::view::UuidPage;
 
 /// The lane of dead tasks, of all queues.
@@ -145,15 +145,15 @@ impl FrozenTable for FrozenLists {
             changes.set_live((queue, state, run), *uuid, false);
         }
         for (queue, uuid) in &self.outdated.archived {
-            changes.set_archived(queue, *uuid, false);
+            changes.set(queue, &ARCHIVED_LANE, *uuid, None);
         }
         for (uuid, task) in self.live.puts(None, Direction::Forward) {
             sink.throttle()?;
             changes.set_live(list_keys(task), *uuid, true);
         }
-        for (uuid, task) in self.archive.puts(None, Direction::Forward) {
+        for (_, task) in self.archive.puts(None, Direction::Forward) {
             sink.throttle()?;
-            changes.set_archived(&task.queue, *uuid, true);
+            changes.add_archived(task);
         }
         changes.write(sink, disk)
     }
@@ -198,19 +198,22 @@ pub struct ListChanges {
 struct LaneChanges {
     queue: Name,
     lane: Name,
-    /// Tasks that are added to or removed from the list. Removals come first.
-    tasks: Vec<(Uuid, bool)>,
+    /// Tasks that are added to the list with a value, or removed from it. Removals come first.
+    tasks: Vec<(Uuid, Option<Uuid>)>,
 }
 
 impl ListChanges {
     /// Adds a live task to the lists of its queue, state and run, or removes it.
     pub fn set_live(&mut self, lists: (&Name, &Name, &Name), uuid: Uuid, is_there: bool) {
-        for_each_live_lane(lists, |queue, lane| self.set(queue, lane, uuid, is_there));
+        for_each_live_lane(lists, |queue, lane| {
+            self.set(queue, lane, uuid, is_there.then_some(uuid))
+        });
     }
 
-    /// Adds an archived task to its list, or removes it.
-    pub fn set_archived(&mut self, queue: &Name, uuid: Uuid, is_there: bool) {
-        self.set(queue, &ARCHIVED_LANE, uuid, is_there);
+    /// Adds an archived task to its list.
+    pub fn add_archived(&mut self, task: &Task) {
+        let value = TaskLabels::list_value(task);
+        self.set(&task.queue, &ARCHIVED_LANE, task.uuid, Some(value));
     }
 
     /// How many changes there are.
@@ -218,7 +221,7 @@ impl ListChanges {
         self.len
     }
 
-    fn set(&mut self, queue: &Name, lane: &Name, uuid: Uuid, is_there: bool) {
+    fn set(&mut self, queue: &Name, lane: &Name, uuid: Uuid, value: Option<Uuid>) {
         self.len += 1;
         let is_same = |last: &LaneChanges| last.queue == *queue && last.lane == *lane;
         if !self.lanes.get(self.last).is_some_and(is_same) {
@@ -234,7 +237,7 @@ impl ListChanges {
             }
         }
         if let Some(lane) = self.lanes.get_mut(self.last) {
-            lane.tasks.push((uuid, is_there));
+            lane.tasks.push((uuid, value));
         }
     }
 
@@ -249,9 +252,9 @@ impl ListChanges {
             };
             lane.tasks.sort_by_key(|(uuid, _)| *uuid);
             let changes = lane.tasks.chunk_by(|a, b| a.0 == b.0);
-            // A task that is removed from a list and added again needs no change.
-            let changes = changes.filter(|of_one| of_one.len() == 1).flatten();
-            let changes = changes.map(|(uuid, is_there)| (*uuid, is_there.then_some(*uuid)));
+            // A task that is removed from a list and added again needs no change, unless its value can differ.
+            let changes = changes.filter(|of_one| of_one.len() == 1 || lane.lane == *ARCHIVED_LANE);
+            let changes = changes.filter_map(|of_one| of_one.last().copied());
             let prefix = lane_prefix(&lane.queue, &lane.lane);
             PackedLane::<Uuid>::lane(disk, prefix)
                 .repack(changes, |rows| sink.push_batch(Table::Listed, rows))?;

@@ -12,8 +12,8 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::simulation;
-use crate::store::checkpoint::chunk;
 use crate::store::checkpoint::database::{Checkpoint, decode_row};
+use crate::store::checkpoint::{chunk, label_trie};
 use crate::store::error::{Result, StoreError};
 use crate::store::ledger::counts::Counts;
 use crate::store::memtable::state::StateSizes;
@@ -23,12 +23,13 @@ use crate::store::row_block;
 use crate::store::rows::key::RowKey;
 use crate::store::rows::schema::{self, Expiries, Leases, Unique};
 use crate::store::rows::{
-    ClaimOrder, Deadline, IndexEntry, IndexKey, Name, Record, Table, Task, lane_name,
+    ClaimOrder, Deadline, IndexEntry, IndexKey, Name, Record, Table, Task, TaskLabels, lane_name,
 };
 use crate::store::snapshot::check::RowChecksum;
 
 /// The tables derived from the rows, other than the counts.
-const INDEX_TABLES: [Table; 6] = [
+const INDEX_TABLES: [Table; 7] = [
+    Table::Labels,
     Table::Ready,
     Table::Deadlines,
     Table::Listed,
@@ -137,6 +138,9 @@ impl Checker {
             Table::Ready => return self.found.add_chunk::<ClaimOrder>(key, value),
             Table::Deadlines => return self.found.add_chunk::<Deadline>(key, value),
             Table::Listed => return self.found.add_chunk::<Uuid>(key, value),
+            Table::Labels => self
+                .found
+                .add_hash(table, label_trie::node_checksum(key, value)?),
             Table::Unique => self.found.add(table, &decode_row::<Unique>(key, value)?),
             Table::Leases => self.found.add(table, &decode_row::<Leases>(key, value)?),
             Table::Expiries => {
@@ -155,7 +159,9 @@ impl Checker {
             Record::Live(task) => self.add_live(task),
             Record::Archived(task) => {
                 let (queue, lane) = archived_lane(&task.queue);
-                self.implied.add_entry((queue, lane), task.uuid, task.uuid);
+                self.implied
+                    .add_entry((queue, lane), task.uuid, TaskLabels::list_value(task));
+                self.implied.add_labels(task, true);
             }
             Record::Expiring(key, row) => {
                 let entry = (row.expiry(key), row.footprint(key).hash);
@@ -168,6 +174,7 @@ impl Checker {
     fn add_live(&mut self, task: &Task) {
         let (sums, uuid) = (&mut self.implied, task.uuid);
         self.counts.add_task(task);
+        sums.add_labels(task, false);
         for_each_live_lane(
             (&task.queue, &task.current_state, &task.extras.run),
             |queue, lane| {
@@ -212,9 +219,21 @@ impl IndexSums {
 
     fn add(&mut self, table: Table, entry: &impl RowKey) {
         entry.write(&mut self.buffer);
-        let sum = &mut self.sums[usize::from(table.number())];
-        *sum = sum.wrapping_add(xxh3_64(&self.buffer));
+        self.add_hash(table, xxh3_64(&self.buffer));
         self.buffer.clear();
+    }
+
+    fn add_hash(&mut self, table: Table, hash: u64) {
+        let sum = &mut self.sums[usize::from(table.number())];
+        *sum = sum.wrapping_add(hash);
+    }
+
+    fn add_labels(&mut self, task: &Task, is_archived: bool) {
+        if let Some(labels) = TaskLabels::of(task) {
+            labels.for_each_entry(&task.queue, is_archived, |entry| {
+                self.add_hash(Table::Labels, label_trie::entry_checksum(entry));
+            });
+        }
     }
 
     fn add_entry<K: IndexKey>(&mut self, (queue, lane): (&Name, &Name), key: K, uuid: Uuid) {

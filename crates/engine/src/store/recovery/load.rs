@@ -116,6 +116,7 @@ impl<'a> Loader<'a> {
         match record {
             Record::Live(task) => {
                 self.counts.add_task(task);
+                self.indexes.gathered.labels.insert(task, false);
                 for entry in task.index_entries().into_iter().flatten() {
                     self.indexes.gathered.set(entry, Some(task.uuid));
                 }
@@ -123,8 +124,8 @@ impl<'a> Loader<'a> {
                 lists.set_live(list_keys(task), task.uuid, true);
             }
             Record::Archived(task) => {
-                let lists = &mut self.indexes.lists;
-                lists.set_archived(&task.queue, task.uuid, true);
+                self.indexes.gathered.labels.insert(task, true);
+                self.indexes.lists.add_archived(task);
             }
             Record::Expiring(key, kept) => {
                 let footprint = kept.footprint(key);

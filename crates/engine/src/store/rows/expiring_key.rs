@@ -13,6 +13,9 @@ const VIRTUAL_TIME: &str = "\u{1f}\u{1c}";
 const STEP: &str = "\u{1f}\u{18}";
 const MESSAGE: &str = "\u{1f}\u{16}";
 const DECLINES: &str = "\u{1f}\u{17}";
+const FENCE: &str = "\u{1f}\u{06}";
+/// Sorts late, because scans read the first rows of the table ahead, with their payloads.
+const KEPT: &str = "\u{7f}\u{7f}";
 const RECORD: &str = "\u{1f}\u{10}";
 /// Distinguishes a digest of queue weights from a queue name.
 const WEIGHTS_MARK: char = '\u{1e}';
@@ -44,6 +47,10 @@ pub enum ExpiringKey<'a> {
     Message(u64, &'a str),
     /// The classes of tasks that a worker has declined, by worker and queue.
     Declines(u64, &'a str),
+    /// The fence of a worker's session.
+    Fence(&'a str),
+    /// An archived task's payload or step, by queue and position.
+    Kept(&'a str, &'a str),
     /// A keyed record, by namespace, key and entry. The entry is empty for the record itself.
     Record(&'a str, &'a str, &'a str),
 }
@@ -68,6 +75,7 @@ impl<'a> ExpiringKey<'a> {
     pub fn parse(name: &'a str) -> Option<Self> {
         Some(match name.split_at_checked(2) {
             Some((RESULT, uuid)) => Self::Result(uuid),
+            Some((FENCE, session)) => Self::Fence(session),
             Some((RUN, rest)) => match rest.split_once(SEPARATOR) {
                 Some((run, queue)) => Self::RunQueue(run, queue),
                 None => Self::Run(rest),
@@ -80,6 +88,10 @@ impl<'a> ExpiringKey<'a> {
             Some((STEP, rest)) => {
                 let (seq, step) = rest.split_once(':')?;
                 Self::Step(u64::from_str_radix(seq, 16).ok()?, step)
+            }
+            Some((KEPT, rest)) => {
+                let (queue, position) = rest.split_once(SEPARATOR)?;
+                Self::Kept(queue, position)
             }
             Some((RECORD, rest)) => {
                 let (namespace, rest) = rest.split_once(SEPARATOR)?;
@@ -104,6 +116,11 @@ impl<'a> ExpiringKey<'a> {
     /// Whether a stored key belongs to a limit or to fair scheduling. Every lookup asks this, so it parses nothing.
     pub fn is_limit_state(name: &str) -> bool {
         name.starts_with(LIMIT) || name.starts_with(VIRTUAL_TIME)
+    }
+
+    /// Whether a stored key is that of a kept payload or step.
+    pub fn is_kept(name: &str) -> bool {
+        name.starts_with(KEPT)
     }
 
     /// The stored key.
@@ -137,6 +154,7 @@ impl fmt::Display for ExpiringKey<'_> {
             Self::Response(caller, key) => write!(f, "{caller}{SEPARATOR}{key}"),
             Self::GlobalResponse(key) => f.write_str(key),
             Self::Result(uuid) => write!(f, "{RESULT}{uuid}"),
+            Self::Fence(session) => write!(f, "{FENCE}{session}"),
             Self::Run(run) => write!(f, "{RUN}{run}"),
             Self::RunQueue(run, queue) => write!(f, "{RUN}{run}{SEPARATOR}{queue}"),
             Self::LimitKey(number, key) => write!(f, "{LIMIT}{number}{SEPARATOR}{key}"),
@@ -150,6 +168,7 @@ impl fmt::Display for ExpiringKey<'_> {
                     write!(f, "{VIRTUAL_TIME}{LIMIT_MARK}{number}{SEPARATOR}{queue}")
                 }
             },
+            Self::Kept(queue, position) => write!(f, "{KEPT}{queue}{SEPARATOR}{position}"),
             Self::Step(seq, step) => write!(f, "{STEP}{seq:016x}:{step}"),
             Self::Record(namespace, key, entry) => {
                 write!(f, "{RECORD}{namespace}{SEPARATOR}{key}{SEPARATOR}{entry}")
@@ -185,6 +204,7 @@ mod tests {
             (VirtualTime(Share(26, "q")), "\x1f\x1c\x1d26\x1fq"),
             (VirtualTime(Weights(26)), "\x1f\x1c\x1e26"),
             (Record("n", "k", ""), "\x1f\x10n\x1fk\x1f"),
+            (Kept("q", "1a:s"), "\x7f\x7fq\x1f1a:s"),
             (Declines(26, "q:1"), "\x1f\x1726:q:1"),
             (Message(26, "t:1"), "\x1f\x16000000000000001a:t:1"),
             (Step(26, "s:1"), "\x1f\x18000000000000001a:s:1"),

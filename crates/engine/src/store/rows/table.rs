@@ -60,6 +60,8 @@ tables! {
     StartDeadlines "lapses"
     /// Links between joins and their parts.
     Links "links"
+    /// Tasks by label and submit time: the nodes of a trie.
+    Labels "labels"
 }
 
 impl Table {
@@ -86,7 +88,10 @@ impl Table {
 
     /// Whether its rows are chunks. Reads that span several chunks must see a single point in time.
     pub fn is_packed(self) -> bool {
-        matches!(self, Table::Ready | Table::Deadlines | Table::Listed)
+        matches!(
+            self,
+            Table::Ready | Table::Deadlines | Table::Listed | Table::Labels
+        )
     }
 
     /// The number in files.

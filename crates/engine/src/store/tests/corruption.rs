@@ -123,6 +123,7 @@ fn missing_row_of_any_table_is_noticed_at_the_start() {
         Table::Ready,
         Table::Deadlines,
         Table::Listed,
+        Table::Labels,
         Table::Counts,
         Table::Expiries,
     ] {

@@ -17,8 +17,8 @@ use crate::store::reserved::SETTINGS;
 use crate::store::rows::DocumentKey;
 use crate::store::rows::MIN_BLOB_BYTES;
 use crate::store::rows::{
-    BucketKey, Costs, Direction, ExpiringRow, Extras, HashedBytes, Link, LinkDirection, LinkKey,
-    Name, Position, SharedExtras, Task, TaskList, Timer, Transition, TransitionKind,
+    BucketKey, Costs, Direction, ExpiringRow, Extras, HashedBytes, Label, Link, LinkDirection,
+    LinkKey, Name, Position, SharedExtras, Task, TaskList, Timer, Transition, TransitionKind,
 };
 use crate::store::{Change, MemoryStore, Store, StoreOptions, TimerRange, View, ViewMut};
 
@@ -35,9 +35,9 @@ const UNIQUE_KEYS: [&str; 3] = ["k", "k k", "l"];
 /// A log entry.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    now_ns: i64,
-    changes: Vec<Change>,
-    position: Position,
+    pub now_ns: i64,
+    pub changes: Vec<Change>,
+    pub position: Position,
 }
 
 impl Entry {
@@ -286,6 +286,12 @@ impl Log {
         compare_links(found, wanted);
         compare_scans(found, wanted);
         compare_lists(found, wanted);
+        for key in UNIQUE_KEYS {
+            compare_label(found, wanted, Label::Key(key), 3);
+        }
+        for (queue, is_archived) in [("", false), ("", true), ("a", false), ("b", true)] {
+            compare_label(found, wanted, Label::Unordered { queue, is_archived }, 40);
+        }
         compare_timers(found, wanted);
         assert_eq!(found.ledger().history(), wanted.ledger().history());
         for queue in QUEUES {
@@ -342,6 +348,28 @@ impl Log {
         let state = store.lock();
         self.compare(&*state, &self.model);
         state.check().unwrap();
+    }
+}
+
+pub fn compare_label(found: &dyn View, wanted: &dyn View, label: Label<'_>, limit: usize) {
+    for direction in [Direction::Forward, Direction::Backward] {
+        let mut all = found.labeled(label, None, direction, limit).unwrap();
+        while all.resume.is_some() {
+            let page = found.labeled(label, all.resume, direction, limit).unwrap();
+            all.tasks.extend(page.tasks);
+            all.resume = page.resume;
+        }
+        let row = |uuid| {
+            wanted
+                .live(uuid)
+                .unwrap()
+                .or(wanted.archived(uuid).unwrap())
+        };
+        all.tasks.retain(|(_, uuid)| row(*uuid).is_some());
+        assert_eq!(
+            all,
+            wanted.labeled(label, None, direction, usize::MAX).unwrap()
+        );
     }
 }
 

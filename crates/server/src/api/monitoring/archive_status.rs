@@ -10,7 +10,7 @@ use crate::proto::v1alpha1::{ArchiveStatus, Incident};
 pub fn to_proto(survey: &ArchiveStats) -> ArchiveStatus {
     ArchiveStatus {
         tasks: saturating_i64(survey.tasks),
-        bytes: saturating_i64(survey.bytes),
+        bytes: saturating_i64(survey.total_bytes()),
         max_bytes: saturating_i64(survey.max_bytes.unwrap_or(0)),
         reach_s: saturating_i64(survey.effective_retention().as_secs()),
         is_trimmed: survey.is_trimmed(),

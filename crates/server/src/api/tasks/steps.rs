@@ -14,6 +14,7 @@ use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::now::Now;
 use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::*;
 use crate::queue::base::lookup;
@@ -141,7 +142,7 @@ pub async fn get(
     validate::name("from_step", &request.from_step)?;
     let read = |view: &dyn View| match lookup::find_by_uuid(view, uuid)? {
         Some(row) if caller.has_role(ANY_ROLE, RoleScope::Queue(&row.queue)) => {
-            read_steps(view, &row, &request.from_step)
+            read_steps(view, backend.node.clock().now(), &row, &request.from_step)
         }
         _ => Ok(Default::default()),
     };
@@ -165,6 +166,7 @@ pub async fn get(
 /// Returns a task's values, and the other fields of the last page.
 fn read_steps(
     view: &dyn View,
+    now: Now,
     row: &TaskRow,
     from_step: &str,
 ) -> Result<(Vec<StepValue>, GetStepsResponse), StoreError> {
@@ -180,12 +182,7 @@ fn read_steps(
         ..GetStepsResponse::default()
     };
     if is_archived {
-        let timeline = row
-            .extras
-            .steps
-            .as_ref()
-            .map(|steps| steps.timeline.clone());
-        return Ok((timeline.unwrap_or_default(), page));
+        return Ok((rows::list_archived(view, now, row)?, page));
     }
 
     let (values, waits) = rows::list(view, row)?;

@@ -81,7 +81,7 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
             TimeFieldKind::Time
         }
         "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retention" | "retryafter"
-        | "steplengths" | "ttl" => TimeFieldKind::Seconds,
+        | "steplengths" | "ttl" | "payloadretention" => TimeFieldKind::Seconds,
         "waitms" | "agems" => TimeFieldKind::Milliseconds,
         name if name.ends_with("timeout") => TimeFieldKind::Seconds,
         _ => return None,

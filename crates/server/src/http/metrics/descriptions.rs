@@ -32,7 +32,7 @@ fn describe_safeguards() {
     );
     describe_counter!(
         "corndogs_history_evicted_total",
-        "Archived tasks, idempotency keys, runs and records that this node, as leader, deleted early because of their size limit"
+        "Archived tasks, their payloads, idempotency keys, runs and records that this node, as leader, deleted early because of their size limit"
     );
 }
 

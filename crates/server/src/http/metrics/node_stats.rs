@@ -135,7 +135,7 @@ fn write_history(text: &mut MetricsText, node: &Node) {
     );
     let sizes = sizes.map(|(kind, bytes)| (kind.name(), bytes, node.max_bytes_of(kind)));
     let all = || {
-        [("archive", archive.bytes, archive.max_bytes)]
+        [("archive", archive.total_bytes(), archive.max_bytes)]
             .into_iter()
             .chain(sizes)
     };

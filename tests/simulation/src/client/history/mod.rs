@@ -177,7 +177,7 @@ impl ClientHistory {
         self.limited.check();
         self.messages.check();
         self.sagas.check(tasks);
-        let mut named: BTreeMap<&str, &str> = BTreeMap::new();
+        let mut named: BTreeMap<(&str, bool), &str> = BTreeMap::new();
         let mut found: BTreeMap<&str, bool> = BTreeMap::new();
         for listed in tasks {
             let Some(task) = &listed.task else { continue };
@@ -189,7 +189,8 @@ impl ClientHistory {
                 report_violation(format!("{} exists, but was never submitted", task.uuid));
             }
             let name = task.metadata.get(NAME_KEY).map_or("", String::as_str);
-            if let Some(other) = named.insert(name, &task.uuid) {
+            let is_rerun = task.metadata.contains_key("corndogs.rerun_of");
+            if let Some(other) = named.insert((name, is_rerun), &task.uuid) {
                 report_violation(format!(
                     "{name} was submitted once, but exists as both {other} and {}",
                     task.uuid

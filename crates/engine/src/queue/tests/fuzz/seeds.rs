@@ -209,6 +209,9 @@ fn settings_and_schedules() -> Vec<Kind> {
             }],
         }),
         Kind::TakeOver(TakeOver::default()),
+        Kind::Fenced(Default::default()),
+        Kind::SetPayloadRetention(crate::proto::durable::PayloadRetention { kept_ns: 1000 }),
+        Kind::PurgePayloads(Default::default()),
         Kind::SetRemovals(SetRemovals {
             removed: [(3, true)].into(),
             readmitted: vec![2],

@@ -30,6 +30,7 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         session: args.take_key("session").unwrap_or_default().into(),
         queues,
         queue_weights: take_pairs(args, "weights")?,
+        reports_lost_attempts: false,
         worker_id: read_number(args, "worker_id")?.try_into()?,
     })
 }
@@ -69,6 +70,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         }),
         dead_stops_order: yes_or_no(args.take_key("dead_stops")),
         rate_limit: args.take_key("rate").map(read_rate).transpose()?,
+        payload_retention_s: args.take_key("payloads").map(str::parse).transpose()?,
         pause_s: read_number(args, "for")?,
         pause_reason: args.take_key("reason").map(Into::into),
         queue,

@@ -39,8 +39,7 @@ use args::{
 };
 use limits::{read_names, take_pairs};
 use output::{
-    name_of, print_counts, print_header, print_outcome, print_schedule, print_settings, print_task,
-    print_time,
+    name_of, print_counts, print_header, print_outcome, print_schedule, print_settings, print_time,
 };
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -101,6 +100,7 @@ scripts!(
     joins_failed_parts,
     joins_growing,
     joins_results,
+    kept_payloads,
     key_expiry,
     key_next_task,
     key_refusals,
@@ -143,6 +143,7 @@ scripts!(
     retries,
     retry_fallback,
     schedule,
+    schedule_outcomes,
     schedule_ticks,
     set_clock,
     steps_cancel,
@@ -278,15 +279,7 @@ impl Script {
     fn ask(&self, name: &str, args: &mut ArgumentConsumer) -> Result<Option<String>> {
         let mut output = String::new();
         match name {
-            "get" => {
-                let uuid = uuid_of(args.next_pos().ok_or("no name")?);
-                let live = self.store.live(uuid)?.is_some();
-                let place = if live { "live" } else { "archived" };
-                match lookup::find_by_uuid(&self.store, uuid)? {
-                    Some(task) => write!(output, "{place} {}", print_task(&task)?)?,
-                    None => output.push_str("unknown"),
-                }
-            }
+            "get" => output.push_str(&queries::print_found(&self.store, args)?),
             "order" => {
                 let queue = args.take_key("queue").unwrap_or("default");
                 let state = args.take_key("state").unwrap_or("submitted");
@@ -337,6 +330,7 @@ impl Script {
                     writeln!(output, "{name} {shown}")?;
                 }
             }
+            "outcomes" => output = output::print_schedule_outcomes(&self.store)?,
             "counts" => output = print_counts(self.store.counts())?,
             "header" => {
                 output = print_header(self.store.header())?;
@@ -527,6 +521,14 @@ impl Script {
             "expire" => Kind::PurgeArchive(durable::PurgeArchive {
                 before_ns: read_time(args.take_key("before").ok_or("no time")?)?,
                 queue: args.take_key("queue").unwrap_or("default").into(),
+                limit: read_number(args, "limit")?.try_into()?,
+            }),
+            "keep_payloads" => Kind::SetPayloadRetention(durable::PayloadRetention {
+                kept_ns: read_time(args.next_pos().ok_or("no time")?)?,
+            }),
+            "purge_payloads" => Kind::PurgePayloads(durable::PurgePayloads {
+                before_ns: read_time(args.take_key("before").ok_or("no time")?)?,
+                queue: "default".into(),
                 limit: read_number(args, "limit")?.try_into()?,
             }),
             "set" => Kind::SetQueue(read_settings(args)?),

@@ -177,7 +177,7 @@ pub fn print_steps(store: &MemoryStore, name: &str) -> Result<String> {
     let (values, waits) = match &row {
         TaskRow::Live(task) => rows::list(store, task)?,
         TaskRow::Archived(task) => (
-            task.extras.steps.clone().unwrap_or_default().timeline,
+            rows::list_archived(store, store.header().now, task)?,
             Vec::new(),
         ),
     };
