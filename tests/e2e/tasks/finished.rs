@@ -229,14 +229,8 @@ async fn rerun_copies_the_options_once_and_is_audited() {
     };
     let task = finish(api, request.clone()).await;
     let keyed = || with_idempotency_key("once", rerun_of(&task));
-    let copy = api
-        .client
-        .rerun_task(keyed())
-        .await
-        .unwrap()
-        .into_inner()
-        .task
-        .unwrap();
+    let copy = api.client.rerun_task(keyed()).await.unwrap();
+    let copy = copy.into_inner().task.unwrap();
     let metadata = [
         ("function".into(), "x".into()),
         ("corndogs.rerun_of".into(), task.uuid.clone()),
