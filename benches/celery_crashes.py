@@ -121,6 +121,7 @@ def main() -> None:
     parser.add_argument("--tasks", type=int, default=20_000)
     parser.add_argument("--kills", type=int, default=10)
     parser.add_argument("--wait", type=float, default=60, help="seconds without progress that end a trial")
+    parser.add_argument("--only", metavar="BROKER", help="the name of one row")
     options = parser.parse_args()
     print("| Broker | Worker kills | Unfinished | Repeated | Seconds | Lost |\n|---|--:|--:|--:|--:|--:|")
     for name, run in [
@@ -128,6 +129,8 @@ def main() -> None:
         ("Redis", partial(on_redis, acks_late=False)),
         ("Redis, `acks_late`", partial(on_redis, acks_late=True)),
     ]:
+        if options.only not in (None, name):
+            continue
         with tempfile.TemporaryDirectory() as home, ExitStack() as stack:
             print(f"| {name} | {run(Path(home), options, stack)} |", flush=True)
 

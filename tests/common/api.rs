@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use corndogs::proto::v1alpha1::corndogs_service_client::CorndogsServiceClient;
+use corndogs::proto::v1alpha1::record_service_client::RecordServiceClient;
 use corndogs::proto::v1alpha1::schedule_service_client::ScheduleServiceClient;
 use corndogs::proto::v1alpha1::*;
 use tonic::transport::{Channel, Endpoint};
@@ -23,6 +24,7 @@ const MAX_RESPONSE_BYTES: usize = 32 << 20;
 pub struct Api {
     pub client: Client,
     pub schedules: ScheduleServiceClient<Channel>,
+    pub records: RecordServiceClient<Channel>,
 }
 
 /// The gRPC code of a result.
@@ -51,6 +53,7 @@ impl Api {
     pub fn from_channel(channel: Channel) -> Self {
         Self {
             schedules: ScheduleServiceClient::new(channel.clone()),
+            records: RecordServiceClient::new(channel.clone()),
             client: Client::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES),
         }
     }

@@ -181,3 +181,52 @@ async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
         "€".repeat(42)
     );
 }
+
+#[tokio::test]
+async fn records_use_the_drain_reserve_and_survive_a_full_disk() {
+    let Some(disk) = SmallDisk::mount() else {
+        return;
+    };
+    let server = ServerSetup::new(&disk.data_dir()).start().await;
+    let records = server.api().await.records;
+    let write = async |number: i64| {
+        let request = WriteRecordsRequest {
+            namespace: "n".into(),
+            writes: vec![RecordWrite {
+                key: "k".into(),
+                entry: number.to_string(),
+                value: vec![7; 100_000].into(),
+                ttl: 3600,
+                amount: 1,
+                ..Default::default()
+            }],
+        };
+        let response = records.clone().write_records(request).await;
+        response.map(|response| response.into_inner().results[0].total)
+    };
+    fill_to_drain_reserve(&disk, &server).await;
+    let mut accepted = 0;
+    let rejection = loop {
+        match write(accepted).await {
+            Ok(_) => accepted += 1,
+            Err(status) => break status,
+        }
+    };
+    assert_eq!(rejection.code(), Code::Unavailable, "{rejection}");
+    assert!(accepted > 0, "{rejection}");
+
+    let request = ReadRecordsRequest {
+        namespace: "n".into(),
+        queries: vec![RecordQuery {
+            key: "k".into(),
+            entries: true,
+            ..Default::default()
+        }],
+        wait_ms: 0,
+    };
+    let page = records.clone().read_records(request).await.unwrap();
+    assert_eq!(page.into_inner().records[0].value, vec![7; 100_000]);
+    disk.remove_filler();
+    let total = wait_until("writes to resume", async || write(0).await.ok()).await;
+    assert_eq!(total, accepted);
+}

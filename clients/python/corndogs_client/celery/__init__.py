@@ -5,8 +5,9 @@
 import functools
 from typing import Any
 
-from celery import _state, group, signals
+from celery import Task, _state, group, signals
 from celery.app import backends, defaults
+from kombu import Producer
 from kombu.transport import TRANSPORT_ALIASES
 
 from ._endpoint import SCHEMES
@@ -37,6 +38,27 @@ def _register() -> None:
             return apply_async(self, *args, **kwargs)
 
     group.apply_async = apply_in_batches
+    add_to_chord = Task.add_to_chord
+
+    @functools.wraps(add_to_chord)
+    def submit_to_chord(self: Any, sig: Any, lazy: bool = False) -> Any:
+        if lazy or not self.request.chord or not hasattr(type(self.backend), "submit_to_chord"):
+            return add_to_chord(self, sig, lazy)
+        return self.backend.submit_to_chord(self.request, sig)
+
+    Task.add_to_chord = submit_to_chord
+    maybe_declare = Producer.maybe_declare
+
+    @functools.wraps(maybe_declare)
+    def declare_once(self: Any, entity: Any, *args: Any, **kwargs: Any) -> Any:
+        # kombu copies the queue before it consults this cache, which takes a seventh of a submit's CPU time.
+        connection = self.connection
+        is_ours = entity and connection and connection.transport_cls in SCHEMES
+        if is_ours and entity.can_cache_declaration and hash(entity) in connection.declared_entities:
+            return False
+        return maybe_declare(self, entity, *args, **kwargs)
+
+    Producer.maybe_declare = declare_once
 
 
 def _on_worker_init(sender: Any, **_: Any) -> None:

@@ -27,6 +27,8 @@ _RETRY_FOR_S = 60
 _MIN_CHORD_TTL_S = 7 * 86_400
 # Each read of a group's results costs time for every pending one, so large groups are read less often.
 _PAUSE_PER_KEY_S = 0.0001
+# An option in a part's copy of the callback, which follows it through retries and chains: the id of an added part.
+_ADDED = "corndogs_added_part"
 Meta = dict[str, Any]
 
 
@@ -160,13 +162,25 @@ class Backend(KeyValueStoreBackend):
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         self._chord(chord_id).expect(result.id)
 
+    def submit_to_chord(self, request: Any, part: Any) -> Any:
+        """Replaces `Task.add_to_chord`, in the order that `_chords` describes."""
+        options = dict(request.chord["options"])
+        callback = {**request.chord, "options": options}
+        part.set(group_id=request.group, group_index=request.group_index, chord=callback, root_id=request.root_id)
+        frozen = part.freeze()
+        options[_ADDED] = frozen.id
+        result = part.delay()
+        self.add_to_chord(request.group, frozen)
+        return result
+
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not request.group or not request.id:
             return
         chord = self._chord(request.group)
 
         def add(value: Any) -> bool:
-            return chord.add(request.id, ensure_bytes(self.encode([request.group_index, request.id, state, value])))
+            outcome = ensure_bytes(self.encode([request.group_index, request.id, state, value]))
+            return chord.add(request.id, outcome, request.chord.get("options", {}).get(_ADDED) == request.id)
 
         if not self._within_size_limit(add, self.encode_result(result, state), state):
             return

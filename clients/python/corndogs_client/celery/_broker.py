@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
+from uuid import uuid4
 
 from kombu.transport import virtual
 from kombu.utils.json import loads
@@ -56,6 +57,10 @@ class Channel(virtual.Channel):
         """Keeps text readable in the dashboard."""
         return (body, "utf-8") if isinstance(body, str) else super().encode_body(body, encoding)
 
+    def _next_delivery_tag(self) -> str:
+        """A task gets its tag when it is delivered, and a broadcast needs none."""
+        return ""
+
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
         self._inplace_augment_message(message, exchange, routing_key)
         kind = exchange and self._kind(exchange)
@@ -85,7 +90,7 @@ class Channel(virtual.Channel):
 
     def queue_declare(self, queue: str | None = None, passive: bool = False, **_: Any) -> Any:
         """Queues need no declaration. A passive one is the usual way to read a queue's length."""
-        queue = queue or f"amq.gen-{self._next_delivery_tag()}"
+        queue = queue or f"amq.gen-{uuid4()}"
         return virtual.base.queue_declare_ok_t(queue, self._size(queue) if passive else 0, 0)
 
     def _size(self, queue: str) -> int:
@@ -166,7 +171,7 @@ class Channel(virtual.Channel):
         self._is_outdated = False
         if self._receivers:
             transport, capacity = self._transport, self.capacity()
-            claim = _deliveries.claim(self._endpoint.prefix, list(self._receivers), capacity.name, self._options)
+            claim = _deliveries.claim(self._endpoint.prefix, list(self._receivers), capacity, self._options)
             self._sessions = [session for session in self._sessions if not session.has_ended()]
             self._sessions.append(Deliveries(transport.background, transport.inbox, claim, capacity, self._deliver))
 
@@ -204,7 +209,7 @@ class Channel(virtual.Channel):
 
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> TaskMessage | None:
         """Claims one message. Its lease is not extended."""
-        claim = _deliveries.claim(self._endpoint.prefix, [queue], self.capacity().name, self._options)
+        claim = _deliveries.claim(self._endpoint.prefix, [queue], self.capacity(), self._options)
         claim.wait_ms = 0
         answer = self._endpoint.call("GetNextTask", claim, pb.GetNextTaskResponse)
         return self._to_message(Delivery(answer.task, self._send), no_ack) if answer.HasField("task") else None

@@ -35,9 +35,11 @@ class Capacity:
     slots: int
     prefetch: int = 0
     name: str = field(default_factory=lambda: f"{socket.gethostname()}-{os.getpid()}")
+    reports_lost_attempts: bool = False
+    """Whether it fails a delivery that `is_exhausted`."""
 
 
-def claim(prefix: str, queues: Sequence[str], worker: str, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
+def claim(prefix: str, queues: Sequence[str], worker: Capacity, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
     """Queues have equal weights by default, because Celery serves them in turn."""
     weights = {prefix + queue: options.get("queue_weights", {}).get(queue, 1) for queue in queues}
     first, *others = weights
@@ -47,7 +49,8 @@ def claim(prefix: str, queues: Sequence[str], worker: str, options: Mapping[str,
         queue_weights=weights if others else {},
         current_state="submitted",
         override_timeout=max(int(options.get("lease", 30)), 1),
-        worker=worker,
+        worker=worker.name,
+        reports_lost_attempts=worker.reports_lost_attempts,
         wait_ms=20_000,
     )
 
@@ -65,6 +68,13 @@ class Delivery:
     @property
     def is_last_attempt(self) -> bool:
         return 0 < self.task.max_attempts <= self.task.failed_attempts + 1
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether the last attempt has lost its worker, and this delivery only serves to report that."""
+        task = self.task
+        # A task that an operator has moved out of `dead` also has no attempts left.
+        return 0 < task.max_attempts <= task.failed_attempts and task.last_error.startswith("lease expired")
 
     def record(self, error: BaseException, traceback: str | None = None) -> None:
         """Turns the acknowledgment or rejection into a failure. `traceback` may come from another process."""

@@ -3,16 +3,20 @@
 import functools
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any
 
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
 from celery import bootsteps
+from celery.concurrency import prefork
 from celery.exceptions import Ignore, NotRegistered, Reject, Retry, Terminated, TimeLimitExceeded, WorkerLostError
 from celery.utils.imports import symbol_by_name
 from celery.worker import consumer, request, state
 
 from ._broadcasts import EventSender
 from ._deliveries import MAX_PREFETCH, Capacity, Delivery
+
+_is_last_attempt = ContextVar("corndogs_is_last_attempt", default=False)
 
 
 def install(app: Any) -> None:
@@ -39,6 +43,9 @@ class Corndogs(bootsteps.StartStopStep):
         c.on_decode_error = _recording(c.on_decode_error, lambda error: error)
         c.on_invalid_task = _recording(c.on_invalid_task, lambda error: error)
         c.on_unknown_task = _recording(c.on_unknown_task, lambda error: NotRegistered(*error.args))
+        if not isinstance(c.pool, prefork.TaskPool):
+            apply = c.pool.on_apply
+            c.pool.on_apply = lambda trace, *args, **options: apply(functools.partial(_catch, trace), *args, **options)
         # Pool processes are forked before the first update.
         _adapt_tasks(c.app)
 
@@ -49,13 +56,22 @@ class Corndogs(bootsteps.StartStopStep):
             transport.events = EventSender(transport.background, transport.endpoint.namespace("events"))
 
 
+def _catch(trace: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    """Threads and greenlets drop the errors of a result backend, so the task would keep its lease and its slot."""
+    try:
+        return trace(*args, **kwargs)
+    except Exception:
+        return ExceptionInfo()
+
+
 def _capacity(c: Any) -> Capacity:
     slots = getattr(c.controller, "max_concurrency", None) or c.pool.num_processes or 1
     if c.pool.is_green:
         # Such a pool reports its running greenlets as its processes.
         slots = c.pool.limit
     multiplier = 1 if c.app.conf.get("worker_disable_prefetch") else c.prefetch_multiplier
-    return Capacity(slots, min(slots * (multiplier - 1), MAX_PREFETCH) if multiplier else MAX_PREFETCH, c.hostname)
+    prefetch = min(slots * (multiplier - 1), MAX_PREFETCH) if multiplier else MAX_PREFETCH
+    return Capacity(slots, prefetch, c.hostname, reports_lost_attempts=True)
 
 
 def _is_in_pool(message: Any) -> bool:
@@ -74,12 +90,19 @@ def _recording(handle: Callable[..., Any], convert: Callable[[Exception], Except
     return record_and_handle
 
 
+class _UnlessLastAttempt:
+    """A value of `reject_on_worker_lost`, which threads share. Celery stores a failure only if it doesn't requeue."""
+
+    def __bool__(self) -> bool:
+        return not _is_last_attempt.get()
+
+
 def _adapt_tasks(app: Any) -> None:
     for task in app.tasks.values():
         if task.acks_late is None:
             task.acks_late = True
-        if task.reject_on_worker_lost is None:
-            task.reject_on_worker_lost = True
+        if task.reject_on_worker_lost is None or task.reject_on_worker_lost:
+            task.reject_on_worker_lost = _UnlessLastAttempt()
         task.Request = _request_class(symbol_by_name(task.Request))
 
 
@@ -113,6 +136,20 @@ class Request(request.Request):
         if self._delivery is not None:
             self._on_ack, self._on_reject = message.ack_log_error, message.reject_log_error
 
+    def revoked(self) -> bool:
+        """Celery asks this before it runs a task, and skips the task if it is true."""
+        if super().revoked():
+            return True
+        if self._delivery is None or not self._delivery.is_exhausted:
+            return False
+        try:
+            raise WorkerLostError(self._delivery.task.last_error)
+        except WorkerLostError:
+            self.on_failure(ExceptionInfo())
+        # Without `acks_late`, Celery assumes that it has acknowledged the task.
+        self.acknowledge()
+        return True
+
     def cancel(self, pool: Any, *args: Any, **kwargs: Any) -> None:
         self._is_interrupted = pool.is_green
         super().cancel(pool, *args, **kwargs)
@@ -135,14 +172,9 @@ class Request(request.Request):
     @contextmanager
     def _failing(self, error: BaseException, traceback: str | None) -> Iterator[None]:
         """Celery acknowledges before it stores a failure. A crash between the two would leave a chord waiting."""
-        requeues = self.task.reject_on_worker_lost
         if self._delivery is not None:
             self._delivery.record(error, traceback)
-        is_crash = isinstance(error, WorkerLostError | SystemExit | KeyboardInterrupt)
-        # The task is about to be dead, and Celery stores the failure only if it doesn't requeue.
-        is_final = requeues and self._delivery and self._delivery.is_last_attempt and is_crash
-        if is_final:
-            self.task.reject_on_worker_lost = False
+        token = _is_last_attempt.set(self._delivery is not None and self._delivery.is_last_attempt)
         self._is_deferring = True
         try:
             yield
@@ -150,8 +182,7 @@ class Request(request.Request):
             self._outcome = functools.partial(self.reject, requeue=True)
             raise
         finally:
-            if is_final:
-                self.task.reject_on_worker_lost = requeues
+            _is_last_attempt.reset(token)
             outcome, self._outcome, self._is_deferring = self._outcome, None, False
             if outcome is not None:
                 outcome()

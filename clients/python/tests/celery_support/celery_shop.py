@@ -4,12 +4,12 @@ import os
 import time
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, chord, signals
 from celery.exceptions import Reject
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
-import corndogs_client.celery  # noqa: F401
+import corndogs_client.celery
 
 URL = os.environ["CORNDOGS_TEST_CELERY_URL"]
 app = Celery("shop", broker=URL, backend=URL)
@@ -74,8 +74,14 @@ def crash():
 
 
 @app.task(name="exit")
-def call_exit():
+def call_exit(gate=None):
     raise SystemExit(3)
+
+
+@signals.task_failure.connect
+def block_failure(sender, args, **_):
+    while sender is app.tasks["exit"] and args and not Path(args[0]).exists():
+        time.sleep(0.02)
 
 
 @app.task(name="crash_in_chord", bind=True)
@@ -84,3 +90,26 @@ def crash_in_chord(self, method):
     if not self.request.delivery_info["redelivered"]:
         setattr(self.backend, method, lambda *_: os._exit(1))
     return method
+
+
+@app.task(name="backend_outage", bind=True)
+def backend_outage(self):
+    """Its first delivery can count neither its success nor the resulting failures."""
+
+    def unavailable(request, *args):
+        if request.delivery_info["redelivered"]:
+            return type(self.backend).on_chord_part_return(self.backend, request, *args)
+        raise corndogs_client.Unavailable("no response")
+
+    self.backend.on_chord_part_return = unavailable
+
+
+@app.task(name="extend", bind=True)
+def extend(self, crash_at):
+    """Adds a task, a chain, a chord and a lazy task. Its first delivery dies at this signal."""
+    if crash_at and not self.request.delivery_info["redelivered"]:
+        getattr(signals, crash_at).connect(lambda **_: os._exit(1), weak=False)
+    for part in (echo.s(1), echo.s(2) | echo.s(), chord([echo.s(0)], echo.si(3))):
+        self.add_to_chord(part)
+    self.add_to_chord(echo.s(4), lazy=True).delay()
+    return 0

@@ -16,6 +16,7 @@ import trustme
 from celery import Celery, chord, group
 from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
 from kombu.exceptions import EncodeError
+from proxies import haproxy, run_nginx
 from servers import PATIENCE, environment
 
 import corndogs_client.celery  # noqa: F401
@@ -141,6 +142,14 @@ def test_system_exit_in_a_task_counts_as_a_crash(shared_server, pool):
         assert isinstance(result.result, WorkerLostError)
 
 
+@pytest.mark.slow
+def test_last_attempt_of_one_task_does_not_end_the_attempts_of_another(shared_server):
+    shop = Shop(shared_server)
+    with shop.worker("threads"):
+        until(shop.send("exit", "/missing", headers={"corndogs": {"max_attempts": 1}}).ready)
+        assert shop.task(shop.send("exit", headers={"corndogs": {"max_attempts": 2}}), "dead").attempt == 2
+
+
 def test_exception_in_throws_is_stored_and_completes_the_task(shop):
     result = shop.send("expected")
     shop.task(result, "completed")
@@ -179,6 +188,57 @@ def test_chord_passes_results_in_order_and_fails_with_a_part(shop):
 def test_chord_finishes_after_a_crash_before_or_after_its_part_is_counted(shop, method):
     result = chord([shop.signature("crash_in_chord", method)], shop.signature("echo"), app=shop.app).delay()
     assert result.get(PATIENCE) == [method]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["threads", "solo", "gevent"])
+def test_chord_finishes_after_an_outage_of_the_backend(shared_server, pool):
+    shop = Shop(shared_server)
+    with shop.worker(pool):
+        assert chord([shop.signature("backend_outage")], shop.signature("echo"), app=shop.app).delay().get(PATIENCE)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("crash_at", [None, "before_task_publish", "after_task_publish"])
+def test_add_to_chord_survives_a_crash(shop, crash_at):
+    result = chord([shop.signature("extend", crash_at)], shop.signature("echo"), app=shop.app).delay()
+    repeated = [1] if crash_at == "after_task_publish" else []
+    assert sorted(result.get(PATIENCE)) in ([0, 1, 2, 3, 4], [0, 1, *repeated, 2, 3, 4])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["prefork", "solo"])
+def test_chord_fails_if_the_last_attempt_of_a_part_loses_its_worker(shared_server, pool):
+    shop = Shop(shared_server)
+    with shop.worker(pool):
+        part = shop.signature("block", "/missing").set(headers={"corndogs": {"max_attempts": 1}})
+        result = chord([part], shop.signature("echo"), app=shop.app).delay()
+        [lost] = result.parent.results
+        until(lambda: lost.info)
+    with shop.worker(pool):
+        shop.task(lost, "dead")
+        assert isinstance(lost.result, WorkerLostError)
+        assert isinstance(result.result, ChordError)
+
+
+def test_duplicates_do_not_complete_a_chord_during_or_after_its_deletion(shared_server, monkeypatch):
+    counter = Shop(shared_server).app.backend._chord("group")
+    counter.set_size(2)
+    assert [counter.add(part, b"") for part in "ab"] == [False, True]
+    writes = []
+    with monkeypatch.context() as patch:
+        patch.setattr(counter._records, "write", lambda *batch: writes.extend(batch))
+        counter.delete(counter.entries())
+    for write in writes:
+        counter._records.write(write)
+        assert not any(counter.add(part, b"") for part in "ab")
+
+
+def test_deleted_record_loses_its_entries(shared_server):
+    records = Shop(shared_server).app.backend._records
+    first, second = (RecordWrite(key="k", entry=entry, amount=1, ttl=3600) for entry in "ab")
+    assert records.write(first, second, RecordWrite(key="k"), first) == 1
+    assert [each.entry for each in records.entries("k")] == ["a"]
 
 
 def test_remote_control_and_events_create_no_queues(shop):
@@ -225,8 +285,28 @@ def test_cold_shutdown_releases_the_running_task(shared_server, pool):
         assert shop.task(result, "submitted").failed_attempts == 0
 
 
+def http1_proxy(ports):
+    """It has no streams, so workers poll."""
+    return run_nginx(f"server {{ listen 127.0.0.1:PORT; location / {{ proxy_pass http://127.0.0.1:{ports[0]}; }} }}")
+
+
 @pytest.mark.slow
-def test_tls_token_and_an_unreachable_node(start, tmp_path):
+@pytest.mark.parametrize("run_proxy", [haproxy, http1_proxy])
+def test_chords_failures_and_remote_control_through_a_proxy(shared_server, run_proxy):
+    with run_proxy([shared_server.port]) as proxy:
+        shop = Shop(shared_server, f"corndogs://127.0.0.1:{proxy.port}/{uuid4().hex}")
+        with shop.worker("prefork") as process:
+            parts = [shop.signature("echo", 1), shop.signature("again")]
+            assert chord(parts, shop.signature("echo"), app=shop.app).delay().get(PATIENCE) == [1, "third run"]
+            assert isinstance(shop.send("large", False).get(PATIENCE, propagate=False), EncodeError)
+            shop.task(shop.send("fail"), "dead")
+            assert shop.app.control.ping(limit=1, timeout=PATIENCE)
+            process.terminate()
+            assert process.wait(PATIENCE) == 0
+
+
+@pytest.mark.slow
+def test_mutual_tls_token_and_an_unreachable_node(start, tmp_path):
     authority, pem = trustme.CA(), str(tmp_path / "server.pem")
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
@@ -235,11 +315,13 @@ def test_tls_token_and_an_unreachable_node(start, tmp_path):
         f'[[caller]]\nname = "shop"\ntokens = ["sha256:{hashlib.sha256(b"secret").hexdigest()}"]\n'
         'may = [{ roles = ["submit", "work"], queues = ["shop.*"] }]'
     )
-    server = start("--tls-cert", pem, "--tls-key", pem, "--access", str(tmp_path / "access.toml"))
+    authority.issue_cert("shop.example").private_key_and_cert_chain_pem.write_to_path(tmp_path / "me.pem")
+    tls = ["--tls-cert", pem, "--tls-key", pem, "--tls-client-ca", str(tmp_path / "ca.pem")]
+    server = start(*tls, "--access", str(tmp_path / "access.toml"))
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         nodes = ";".join(f"corndogss://127.0.0.1:{port}" for port in (closed.getsockname()[1], server.port))
-        files = f"ca_certs={tmp_path}/ca.pem&token_file={tmp_path}/token"
+        files = f"ca_certs={tmp_path}/ca.pem&certfile={tmp_path}/me.pem&token_file={tmp_path}/token"
         shop, other = (Shop(server, f"{nodes}/{prefix}?{files}") for prefix in ("shop", "other"))
         with shop.worker("threads"):
             assert shop.app.control.ping(limit=1, timeout=PATIENCE)

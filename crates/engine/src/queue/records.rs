@@ -2,6 +2,9 @@
 //!
 //! Each record and each entry is an expiring row, and is visible until the leader's clean-up deletes it. Writing an
 //! entry also rewrites its record, so a reader waits for only one row.
+//!
+//! Entries can outlast their record, because deleting all of them would be unbounded work. Their row keys therefore
+//! contain the record's generation.
 
 use bytes::Bytes;
 use prost::Message;
@@ -18,9 +21,22 @@ const EXPIRY_OFFSET_NS: i64 = 1 << 61;
 /// The longest time to live, in seconds.
 pub const MAX_TTL_S: u32 = 365 * 86_400;
 
-/// The row key of a record, or of its entry if `entry` isn't empty.
-pub fn row_key(namespace: &str, key: &str, entry: &str) -> Name {
-    ExpiringKey::Record(namespace, key, entry).name()
+/// The row key of a record.
+pub fn row_key(namespace: &str, key: &str) -> Name {
+    ExpiringKey::Record(namespace, key, "").name()
+}
+
+/// The row key of an entry. The newest generation sorts first.
+fn entry_key(row_key: &str, generation: u64, entry: &str) -> String {
+    format!("{row_key}{:016x}{entry}", !generation)
+}
+
+/// A generation that no remaining entry has.
+fn unused_generation(view: &impl View, row_key: &str) -> Result<u64, StoreError> {
+    let newest = view
+        .next_expiring_row(row_key)?
+        .and_then(|(name, _)| u64::from_str_radix(name.strip_prefix(row_key)?.get(..16)?, 16).ok());
+    Ok(newest.map_or(1, |inverted| (!inverted).saturating_add(1)))
 }
 
 /// Reads the record with this row key.
@@ -31,17 +47,19 @@ pub fn get(view: &dyn View, row_key: &str) -> Result<Option<StoredRecord>, Store
     view.expiring_row(row_key)?.as_ref().map(decode).transpose()
 }
 
-/// The first entry whose name sorts after `after`, in the record with this row key.
+/// The first entry whose name sorts after `after`, in the record with this row key and generation.
 ///
 /// # Errors
 /// If the store can't read it.
 pub fn next_entry(
     view: &dyn View,
     row_key: &str,
+    generation: u64,
     after: &str,
 ) -> Result<Option<(String, StoredRecord)>, StoreError> {
-    if let Some((name, row)) = view.next_expiring_row(&format!("{row_key}{after}"))?
-        && let Some(entry) = name.strip_prefix(row_key)
+    let prefix = entry_key(row_key, generation, "");
+    if let Some((name, row)) = view.next_expiring_row(&format!("{prefix}{after}"))?
+        && let Some(entry) = name.strip_prefix(prefix.as_str())
     {
         return Ok(Some((entry.to_owned(), decode(&row)?)));
     }
@@ -91,7 +109,10 @@ pub(crate) fn apply(
     let WriteRecords { namespace, writes } = command;
     let totals = writes.into_iter().map(|write| match write.ttl_s {
         0 => {
-            let row = Row::read(store, row_key(&namespace, &write.key, &write.entry))?;
+            let mut row = Row::read(store, row_key(&namespace, &write.key))?;
+            if !write.entry.is_empty() {
+                row = row.entry(store, &write.entry)?;
+            }
             Ok(row.delete(store)?.then_some(0))
         }
         _ => put(store, now, &namespace, write),
@@ -106,7 +127,7 @@ fn put(
     namespace: &str,
     write: RecordWrite,
 ) -> Result<Option<i64>, StoreError> {
-    let mut record = Row::read(store, row_key(namespace, &write.key, ""))?;
+    let mut record = Row::read(store, row_key(namespace, &write.key))?;
     if record.content.is_final {
         return Ok(None);
     }
@@ -115,31 +136,36 @@ fn put(
     // The time keeps revisions increasing after the record has expired, and after a restore.
     let revision = record.content.revision.saturating_add(1).max(now.wall_ns);
     let mut total = record.content.amount;
-    let content = |amount| StoredRecord {
+    let content = |amount, generation| StoredRecord {
         value: write.value,
         revision,
         amount,
         is_final: write.is_final,
+        generation,
     };
     let name = match write.append {
         true => format!("{revision:019}"),
         false => write.entry,
     };
     if name.is_empty() {
-        record.content = content(total);
+        record.content = content(total, record.content.generation);
     } else {
-        let mut entry = Row::read(store, row_key(namespace, &write.key, &name))?;
+        if record.content.generation == 0 {
+            record.content.generation = unused_generation(store, &record.key)?;
+        }
+        let mut entry = record.entry(store, &name)?;
         if entry.content.is_final {
             return Ok(None);
         }
         total = total.wrapping_add(write.amount.wrapping_sub(entry.content.amount));
-        entry.content = content(write.amount);
+        entry.content = content(write.amount, 0);
         entry.save(store, expires_ns)?;
         record.content = StoredRecord {
             value: Bytes::new(),
             revision,
             amount: total,
             is_final: false,
+            generation: record.content.generation,
         };
         expires_ns = expires_ns.max(record.stored.as_ref().map_or(0, |row| row.expires_ns));
     }
@@ -163,6 +189,11 @@ impl Row {
             stored,
             content,
         })
+    }
+
+    fn entry(&self, view: &impl View, name: &str) -> Result<Self, StoreError> {
+        let key = entry_key(&self.key, self.content.generation, name);
+        Self::read(view, key.as_str().into())
     }
 
     /// Returns whether the row existed.

@@ -95,7 +95,7 @@ pub async fn read(
     for query in request.queries {
         require_name("key", &query.key)?;
         validate::name("after_entry", &query.after_entry)?;
-        queries.push((records::row_key(&request.namespace, &query.key, ""), query));
+        queries.push((records::row_key(&request.namespace, &query.key), query));
     }
     if queries.is_empty() {
         validate::invalid::<()>("queries", "is required")?;
@@ -126,13 +126,15 @@ fn read_page(
     let (mut page, mut bytes) = (ReadRecordsResponse::default(), 0);
     for (row_key, query) in queries {
         let record = records::get(view, row_key)?;
+        let generation = record.as_ref().map_or(0, |record| record.generation);
+        let next_entry = |after: &str| records::next_entry(view, row_key, generation, after);
         let mut next = match record.filter(|record| record.revision > query.after_revision) {
-            Some(_) if query.entries => records::next_entry(view, row_key, &query.after_entry)?,
+            Some(_) if query.entries => next_entry(&query.after_entry)?,
             record => record.map(|record| (String::new(), record)),
         };
         while let Some((entry, stored)) = next.take() {
             if query.entries {
-                next = records::next_entry(view, row_key, &entry)?;
+                next = next_entry(&entry)?;
             }
             let record = Record {
                 key: query.key.clone(),

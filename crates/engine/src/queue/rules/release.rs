@@ -95,7 +95,9 @@ pub(crate) fn to_released_by(
     let is_failure = before.is_in_flight() && back != interned_names::dead();
     let counts = is_failure && !matches!(retry, Retry::Untried(_) | Retry::Immediately);
     let failures = before.extras.failures.saturating_add(counts.into());
-    let is_used_up = counts && policy.max_attempts > 0 && failures >= policy.max_attempts;
+    let awaits_report = before.extras.reports_loss && matches!(kind, TransitionKind::TimedOut);
+    let is_used_up =
+        counts && !awaits_report && policy.max_attempts > 0 && failures >= policy.max_attempts;
     let is_last = is_failure && (is_used_up || matches!(retry, Retry::Never));
     let (current_state, auto_target_state) = match is_last {
         true => (interned_names::dead(), back),

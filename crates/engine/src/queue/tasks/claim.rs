@@ -126,17 +126,27 @@ pub(crate) fn to_claimed(view: &impl View, now: Now, claim: &Claim, before: &Tas
         timed_from: now,
         claimed_ns: now.wall_ns.max(1),
         queue: before.queue.clone(),
-        extras: claimed_extras(claim, before),
+        extras: claimed_extras(view, claim, before),
         payload: before.payload.clone(),
         known_hash: CachedHash::default(),
         ..*before
     }
 }
 
-fn claimed_extras(claim: &Claim, before: &Task) -> SharedExtras {
+/// Bounds the deliveries after the last attempt, because merely receiving a task may crash a worker.
+const MAX_LOSS_REPORTS: i64 = 3;
+
+fn claimed_extras(view: &impl View, claim: &Claim, before: &Task) -> SharedExtras {
     // The previous attempt's actual cost doesn't apply to this attempt.
     let extras = consumption::with_used_costs(&before.extras, BTreeMap::new());
-    let extras = declined::with_claimer(extras, before.attempt, claim.worker_id);
+    let mut extras = declined::with_claimer(extras, before.attempt, claim.worker_id);
+    let reports_loss = claim.reports_lost_attempts
+        && view.has(crate::version::LOST_ATTEMPT_REPORTS)
+        && before.max_attempts > 0
+        && (0..MAX_LOSS_REPORTS).contains(&(extras.failures - (before.max_attempts - 1)));
+    if extras.reports_loss != reports_loss {
+        extras = extras.with(|extras| extras.reports_loss = reports_loss);
+    }
     if *extras.session == *claim.session {
         return extras;
     }

@@ -81,6 +81,7 @@ impl Translator {
             wait_ms,
             queues,
             queue_weights,
+            reports_lost_attempts,
         } = request;
         validate::name("queue", &queue)?;
         validate::name("current_state", &current_state)?;
@@ -110,6 +111,7 @@ impl Translator {
             queue_weights,
             session: String::new(),
             worker_id: 0,
+            reports_lost_attempts,
         })
     }
 

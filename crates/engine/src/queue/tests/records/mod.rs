@@ -1,4 +1,6 @@
-//! Keyed records.
+//! Keyed records, and the other support for task frameworks.
+
+mod lost_attempts;
 
 use super::two_stores::TwoStores;
 use crate::now::Now;
@@ -26,9 +28,10 @@ fn write(stores: &mut TwoStores, writes: &[RecordWrite]) -> Outcome {
 }
 
 fn entries(stores: &TwoStores) -> Vec<String> {
-    let key = records::row_key("n", "k", "");
+    let key = records::row_key("n", "k");
+    let record = records::get(&stores.memory, &key).unwrap().unwrap();
     let next = |after: &String| {
-        let entry = records::next_entry(&*stores.store().lock(), &key, after);
+        let entry = records::next_entry(&*stores.store().lock(), &key, record.generation, after);
         Some(entry.unwrap()?.0)
     };
     std::iter::successors(next(&String::new()), next).collect()
@@ -45,6 +48,31 @@ fn repeated_entry_counts_once_across_a_restart() {
     let totals = vec![Some(1), Some(6), Some(3)];
     assert_eq!(write(&mut stores, &writes), Outcome::Records(totals));
     assert_eq!(entries(&stores), ["a", "b"]);
+}
+
+#[test]
+fn deleted_record_starts_again_without_its_entries() {
+    let mut stores = TwoStores::new(Now::from_ns(S));
+    let mut last = entry("a", 5, 9);
+    last.is_final = true;
+    write(&mut stores, &[last, entry("b", 1, 9)]);
+    // The clock stands still, so revisions repeat.
+    for name in ["a", "b", "a"] {
+        let outcome = write(&mut stores, &[entry("", 0, 0), entry(name, 2, 9)]);
+        assert_eq!(outcome, Outcome::Records(vec![Some(0), Some(2)]));
+        assert_eq!(entries(&stores), [name]);
+        stores.restart();
+    }
+}
+
+#[test]
+fn expired_record_starts_again_without_its_entries() {
+    let mut stores = TwoStores::new(Now::from_ns(S));
+    write(&mut stores, &[entry("a", 1, 9), entry("", 0, 1)]);
+    stores.now = Now::from_ns(2 * S);
+    stores.apply(Kind::Forget(Forget { limit: 9 }));
+    write(&mut stores, &[entry("b", 1, 9)]);
+    assert_eq!(entries(&stores), ["b"]);
 }
 
 #[test]
