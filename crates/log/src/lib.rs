@@ -30,7 +30,7 @@ pub use log::{Log, LogOptions, SegmentStats};
 pub use reader::{LogCorruption, LogScan, RecordReader, SegmentSummary, list_segments, read_log};
 pub use record::{LogRecord, RecordDecodeError};
 pub use segment_writer::{
-    DiskJob, JobSender, OnSynced, SegmentWriter, WriteStats, spawn_writer_thread,
+    DiskJob, JobSender, OnSynced, QueuedWrite, SegmentWriter, WriteStats, spawn_writer_thread,
 };
 pub use state::{EntryId, LogState, Vote};
 

@@ -6,13 +6,15 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use crate::entry_index::{EntryIndex, EntrySlot, FoundEntry, PayloadSource, RecordLocation};
 use crate::reader::{LogCorruption, LogScan, SegmentSummary, read_log, segment_name};
 use crate::record::LogRecord;
-use crate::segment_writer::{DiskJob, JobSender, OnSynced, SegmentWriter, WriteStats, sync_dir};
+use crate::segment_writer::{
+    DiskJob, JobSender, OnSynced, QueuedWrite, SegmentWriter, WriteStats, sync_dir,
+};
 use crate::state::{EntryId, LogState};
 
 /// Locked while the log is open.
@@ -20,6 +22,8 @@ const LOCK: &str = "LOCK";
 /// The limits of the jobs that wait for the disk.
 const MAX_QUEUED_JOBS: u64 = 1024;
 const MAX_QUEUED_BYTES: u64 = 128 << 20;
+/// A queued write of this size takes no further entries.
+const MAX_MERGED_BYTES: usize = 1 << 20;
 
 /// The size settings of a log.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +66,10 @@ pub struct Log {
     end: u64,
     /// Records for the next write.
     pending: Vec<u8>,
+    /// The callbacks of a write that was taken back into `pending`.
+    callbacks: Vec<OnSynced>,
+    /// The last job, if it is a small write.
+    last_write: Weak<QueuedWrite>,
     done: Arc<WriteStats>,
     hand: JobSender,
     _lock: File,
@@ -104,6 +112,8 @@ impl Log {
             files,
             end,
             pending: Vec::new(),
+            callbacks: Vec::new(),
+            last_write: Weak::new(),
             done,
             hand: start(disk).map_err(failed)?,
             _lock: lock,
@@ -216,6 +226,13 @@ impl Log {
         {
             return Err(io::Error::other(format!("entry {id} is too large")));
         }
+        // Entries that arrive during a sync share the next one (group commit).
+        if matches!(record, LogRecord::Entry(..))
+            && self.pending.is_empty()
+            && let Some(queued) = self.last_write.upgrade().and_then(|write| write.take())
+        {
+            (self.pending, self.callbacks) = queued;
+        }
         if self.pending.is_empty() {
             // This state record can't reach the disk until all earlier writes have been synced.
             self.buffer_record(&LogRecord::State(self.state.clone()));
@@ -250,8 +267,8 @@ impl Log {
     /// # Errors
     /// If the log has stopped.
     pub fn flush(&mut self, waiting: Option<OnSynced>) -> io::Result<()> {
-        let records = std::mem::take(&mut self.pending);
-        self.submit(DiskJob::Write(records, waiting))?;
+        self.callbacks.extend(waiting);
+        self.submit_pending()?;
         let is_purged = |next: &Segment| next.last_before <= self.state.purged;
         let purged = self.files.iter().skip(1).take_while(|next| is_purged(next));
         let purged = purged.count();
@@ -263,11 +280,24 @@ impl Log {
         self.submit(job)
     }
 
+    fn submit_pending(&mut self) -> io::Result<()> {
+        let may_grow = self.pending.len() < MAX_MERGED_BYTES;
+        let write = QueuedWrite::new((
+            std::mem::take(&mut self.pending),
+            std::mem::take(&mut self.callbacks),
+        ));
+        let queued = Arc::downgrade(&write);
+        self.submit(DiskJob::Write(write))?;
+        if may_grow {
+            self.last_write = queued;
+        }
+        Ok(())
+    }
+
     /// Starts a new segment file.
     fn rotate_segment(&mut self) -> io::Result<()> {
         if !self.pending.is_empty() {
-            let records = std::mem::take(&mut self.pending);
-            self.submit(DiskJob::Write(records, None))?;
+            self.submit_pending()?;
         }
         let (start, path) = (self.end, self.dir.join(segment_name(self.end)));
         let mut options = File::options();
@@ -284,7 +314,8 @@ impl Log {
         self.submit(DiskJob::Next(file, begin))
     }
 
-    fn submit(&self, job: DiskJob) -> io::Result<()> {
+    fn submit(&mut self, job: DiskJob) -> io::Result<()> {
+        self.last_write = Weak::new();
         self.done.submitted_jobs.fetch_add(1, Ordering::Relaxed);
         (self.hand)(job)
     }

@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 /// Zeros double the bytes written, which pays only while writes are smaller than this on average.
@@ -18,10 +18,26 @@ const AVERAGED_WRITES: usize = 16;
 /// stopped.
 pub type OnSynced = Box<dyn FnOnce(io::Result<()>) + Send>;
 
+/// The bytes of a write, and the callbacks for its sync.
+pub(crate) type WriteContents = (Vec<u8>, Vec<OnSynced>);
+
+/// A write that the log can take back until the writer starts it.
+pub struct QueuedWrite(Mutex<Option<WriteContents>>);
+
+impl QueuedWrite {
+    pub(crate) fn new(contents: WriteContents) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Some(contents))))
+    }
+
+    pub(crate) fn take(&self) -> Option<WriteContents> {
+        self.0.lock().ok()?.take()
+    }
+}
+
 /// A disk operation. Jobs are executed in order.
 pub enum DiskJob {
     /// Append these bytes, and sync them.
-    Write(Vec<u8>, Option<OnSynced>),
+    Write(Arc<QueuedWrite>),
     /// Continue in this new file, which starts with these bytes.
     Next(Arc<File>, Vec<u8>),
     /// Remove files that are no longer needed.
@@ -102,11 +118,13 @@ impl SegmentWriter {
     /// If the disk is full or fails. Nothing may be written after that.
     pub fn start_job(&mut self, job: DiskJob) -> io::Result<Option<OnSynced>> {
         match job {
-            DiskJob::Write(bytes, waiting) => {
-                let waiting = waiting.unwrap_or_else(|| Box::new(|_| {}));
-                match self.write(&bytes) {
-                    Ok(()) => return Ok(Some(waiting)),
-                    Err(error) => return Err(report_error(waiting, error)),
+            DiskJob::Write(write) => {
+                if let Some((bytes, callbacks)) = write.take() {
+                    let waiting = call_all(callbacks);
+                    return match self.write(&bytes) {
+                        Ok(()) => Ok(Some(waiting)),
+                        Err(error) => Err(report_error(waiting, error)),
+                    };
                 }
             }
             DiskJob::Next(file, begin) => {
@@ -196,6 +214,17 @@ impl Drop for SegmentWriter {
     fn drop(&mut self) {
         self.done.has_stopped.store(true, Ordering::Relaxed);
     }
+}
+
+fn call_all(callbacks: Vec<OnSynced>) -> OnSynced {
+    Box::new(|result| match result {
+        Ok(()) => callbacks.into_iter().for_each(|waiting| waiting(Ok(()))),
+        Err(mut error) => {
+            for waiting in callbacks {
+                error = report_error(waiting, error);
+            }
+        }
+    })
 }
 
 /// Reports an error to the waiting callback, and returns it.

@@ -362,3 +362,33 @@ fn zeros_are_written_only_while_most_writes_are_small() {
     }
     assert!(zeros(&log) > 0);
 }
+
+#[test]
+fn entries_that_wait_for_the_disk_share_one_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open_with(dir.path(), 0, LARGE).unwrap();
+    let ((report, synced), (resume, blocked)) = (mpsc::channel(), mpsc::channel::<()>());
+    let mut blocked = Some(blocked);
+    for index in 0..4 {
+        log.add(entry(index)).unwrap();
+        let (report, blocked) = (report.clone(), blocked.take());
+        log.flush(Some(Box::new(move |result| {
+            report.send(result.map(|()| index).unwrap()).unwrap();
+            // The first callback keeps the writer busy.
+            blocked.map(|blocked| blocked.recv());
+        })))
+        .unwrap();
+        if index == 0 {
+            synced.recv().unwrap();
+        }
+    }
+    let syncs = log.syncs();
+    drop(resume);
+    assert_eq!(Vec::from_iter(synced.iter().take(3)), [1, 2, 3]);
+    assert_eq!(log.syncs(), syncs + 1);
+
+    // A state record between them would make a torn write look like corruption.
+    let records = RecordReader::open(&newest_segment(&dir)).unwrap();
+    let records = Vec::from_iter(records.map_while(Result::ok));
+    assert!(records.ends_with(&[1, 2, 3].map(entry)));
+}
