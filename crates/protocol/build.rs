@@ -19,7 +19,7 @@ const BASE64_ATTRIBUTE: &str = "#[serde(with = \"crate::proto::base64_json\")]";
 const TIME_ATTRIBUTE: &str =
     "#[serde(flatten, serialize_with = \"crate::proto::times_json::time\")]";
 /// Timestamps in responses, which JSON also shows as text.
-const TIMESTAMP_FIELDS: [&str; 39] = [
+const TIMESTAMP_FIELDS: [&str; 41] = [
     "Task.submit_time",
     "Task.update_time",
     "Task.expires_at",
@@ -39,6 +39,8 @@ const TIMESTAMP_FIELDS: [&str; 39] = [
     "Schedule.next_tick",
     "Schedule.last_tick",
     "Schedule.last_skipped",
+    "Schedule.last_success",
+    "ScheduleOutcome.time",
     "GetOverviewResponse.last_failure",
     "Incident.since",
     "Incident.until",
@@ -75,6 +77,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         .extern_path(".corndogs.durable.v1", "crate::proto::durable")
         .extern_path(".corndogs.cluster.v1alpha1", "crate::proto::cluster")
+        .boxed(".corndogs.peer.v1.WaitEnter.delegated")
         .out_dir(peer_out)
         .compile_fds(protox::compile(
             ["corndogs/peer/v1/peer.proto"],

@@ -14,8 +14,9 @@ const LEASE_S: i64 = 2;
 /// How many tasks a worker asks for beyond those that it holds.
 const SLOTS: usize = 3;
 const THINK_TIME_MS: u64 = 30;
-/// A task that a worker gets this soon after it has asked can't have come with a second lease.
-const MIN_LEASE: Duration = Duration::from_millis(1_500);
+/// A task that a worker gets this soon after it has asked can't have come with a second lease: undelivered tasks are released
+/// after a second.
+const MIN_LEASE: Duration = Duration::from_millis(900);
 /// A node that was paused for so long may still claim for a stream that is gone.
 const PENDING_CLAIM_TTL: Duration = Duration::from_secs(20);
 

@@ -4,6 +4,7 @@ pub mod any_node;
 pub mod batches;
 pub mod clocks;
 pub mod delayed;
+pub mod deliveries;
 pub mod inspection;
 pub mod keyed_limits;
 pub mod leases;

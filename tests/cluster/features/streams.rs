@@ -43,6 +43,7 @@ async fn a_newer_stream_replaces_the_older_on_another_node() {
 /// What the workers have done together.
 #[derive(Default)]
 struct Work {
+    delivered: std::sync::Mutex<BTreeSet<String>>,
     completed: AtomicUsize,
     is_over: AtomicBool,
 }
@@ -84,7 +85,12 @@ async fn work(apis: Vec<Api>, session: String, mut random: Random, work: Arc<Wor
             }
             for task in response.tasks {
                 assert_eq!(held, None, "{session} got more than it asked for");
-                assert_eq!(task.attempt, 1, "a lease ended while its worker lived");
+                // The attempt number also counts claims that were released before their delivery.
+                let is_first = work.delivered.lock().unwrap().insert(task.uuid.clone());
+                assert!(
+                    is_first && task.failed_attempts == 0,
+                    "a lease ended while its worker lived"
+                );
                 acts.push(end(&task));
                 held = Some(task);
             }

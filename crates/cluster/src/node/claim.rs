@@ -6,9 +6,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::{BoxFuture, FutureExt, OptionFuture};
 
-use super::wait::{Ticket, WaitTime};
+use super::wait::{Delegations, Ticket, Turn, WaitTime, release_delay};
 use super::{Node, NodeError};
 use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
@@ -16,6 +16,7 @@ use crate::queue::read::claims;
 use crate::queue::rules::idempotency_records;
 use crate::raft::network::wait_stream::FollowerClaims;
 use crate::store::View;
+use crate::store::rows::Task;
 use crate::store::waiters::Waiter;
 
 /// The delay before a rejected attempt is retried.
@@ -143,13 +144,13 @@ impl Node {
             }
         }
         loop {
-            let turn = ticket.enter()?;
+            let turn = ticket.enter(None)?;
             let waits = waited.begin();
             tokio::select! {
                 biased;
                 () = &mut over => break,
                 turn = turn => turn.unwrap_or_else(|_| Err(shutdown_error()))?,
-            }
+            };
             drop(waits);
             self.waits.turns.increment(1);
             match attempt(ClaimAttempt::Turn).await {
@@ -169,8 +170,8 @@ impl Node {
     }
 
     /// Claims up to the number of tasks in `batch` for a worker stream, or waits until one is available. The stream
-    /// receives the tasks through its session's lease feed. Returns early if `stop` completes while the claim is
-    /// waiting; no task is being delivered in that case.
+    /// receives the tasks through its session's lease feed, and must not deliver them before this call returns. Returns
+    /// early if `stop` completes while the claim is waiting.
     ///
     /// Each call queues behind all earlier claims, so a stream that has received a task moves to the end of the wait
     /// list.
@@ -180,37 +181,68 @@ impl Node {
     pub async fn claim_for_stream(
         &self,
         batch: durable::ClaimTasks,
+        stream: u64,
         stop: impl Future<Output = ()>,
     ) -> Result<(), NodeError> {
+        let mut stop = pin!(stop);
+        if stop.as_mut().now_or_never().is_some() {
+            return Ok(());
+        }
         let empty = durable::Claim::default();
         let ticket = self
             .waits
             .tickets
             .issue(batch.next.as_ref().unwrap_or(&empty));
-        if self.tries_first(&ticket)? {
-            let claimed = self.claim_now(Kind::ClaimTasks(batch.clone()), None);
-            if !claimed.await?.is_empty() {
-                return Ok(());
-            }
+        // The local state may be stale, but the leader then wakes the claim at once.
+        let now = self.clock.now();
+        if self.tries_first(&ticket)?
+            && !self.read_local(|view| claims::would_find_nothing(view, ticket.claim(), now))?
+            && !self
+                .execute(Kind::ClaimTasks(batch.clone()), None)
+                .await?
+                .is_empty()
+        {
+            return Ok(());
         }
-        // A wakeup is for one task. The next task goes to the next claim in the wait list.
-        let one = Kind::ClaimTasks(durable::ClaimTasks {
-            max_tasks: 1,
-            ..batch
-        });
-        let mut stop = pin!(stop);
-        loop {
-            let turn = ticket.enter()?;
-            tokio::select! {
-                biased;
-                () = &mut stop => return Ok(()),
-                turn = turn => turn.unwrap_or_else(|_| Err(shutdown_error()))?,
-            }
+        let delegations = self.delegations();
+        while let Some(turn) =
+            Box::pin(delegations.wait(&ticket, (&batch, stream), stop.as_mut())).await?
+        {
             self.waits.turns.increment(1);
-            if !self.execute(one.clone(), None).await?.is_empty() {
-                return Ok(());
+            let is_empty = match turn {
+                Turn::Granted(tasks) => tasks == 0,
+                Turn::Woken(tasks) => {
+                    let share = durable::ClaimTasks {
+                        max_tasks: batch.max_tasks.min(tasks),
+                        ..batch.clone()
+                    };
+                    self.execute(Kind::ClaimTasks(share), None)
+                        .await?
+                        .is_empty()
+                }
+            };
+            if !is_empty {
+                break;
             }
             self.waits.empty_turns.increment(1);
+        }
+        Ok(())
+    }
+
+    /// Releases the tasks that a stream claimed just as it ended, unless its worker reconnects soon.
+    pub async fn release_undelivered(&self, session: &str, stream: u64, tasks: Vec<&Task>) {
+        tokio::time::sleep(release_delay(&tasks)).await;
+        let delegations = self.delegations();
+        if let Some(fence) = delegations.fence(session, stream) {
+            delegations.release(session, fence, tasks).await;
+        }
+    }
+
+    fn delegations(&self) -> Delegations {
+        Delegations {
+            proposer: self.proposer.clone(),
+            store: self.store.clone(),
+            health: self.health.clone(),
         }
     }
 
@@ -225,7 +257,7 @@ impl Node {
 
     /// Keeps a follower's claims in this node's wait lists.
     pub(super) fn serve_waiting_claims(&self, follower: FollowerClaims) -> Result<(), String> {
-        self.waits.leader.serve(&self.raft, follower)
+        self.delegations().serve(&self.waits.leader, follower)
     }
 
     /// Claims one or several tasks. A claim that finds no task costs no log entry, since a linearizable read can show

@@ -48,7 +48,7 @@ mod timers;
 mod version_gate;
 mod wait;
 
-use crate::clock::{self, Clock};
+use crate::clock::Clock;
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::Outcome;
 use crate::raft::network::peers::Peers;
@@ -187,11 +187,7 @@ impl Node {
             audit_record: audit,
         };
         match self.check_writes(std::slice::from_ref(&command)) {
-            Ok(()) => {
-                let outcome = self.proposer.propose(&command);
-                self.waits.leader.on_proposed(&command);
-                Either::Left(outcome)
-            }
+            Ok(()) => Either::Left(self.proposer.propose(&command)),
             Err(refusal) => {
                 let later = self.propose_when_accepted(vec![command], refusal);
                 Either::Right(async {
@@ -238,9 +234,9 @@ impl Node {
     pub fn take_over<'a>(
         &'a self,
         session: &'a Name,
+        stream: u64,
     ) -> BoxFuture<'a, Result<HeldTasks, NodeError>> {
         Box::pin(async move {
-            let stream = clock::random_u64();
             let mut news = self.store.lock().watch_session(session, stream);
             let take_over = durable::TakeOver {
                 session: session.to_string(),

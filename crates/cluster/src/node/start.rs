@@ -53,10 +53,19 @@ impl Node {
         health: Arc<HealthState>,
         options: &NodeOptions,
     ) -> Self {
+        let waits = WaitingClaims::start(&raft, &peers, &store, &clock, &health);
+        let dispatcher = waits.leader.clone();
+        let wake: propose::WakeClaims = Box::new(move |commands| dispatcher.wake_ahead(commands));
         let node = Self(Arc::new(NodeInner {
-            proposer: propose::start(raft.clone(), peers.clone(), clock.clone(), health.clone()),
+            proposer: propose::start(
+                raft.clone(),
+                peers.clone(),
+                clock.clone(),
+                health.clone(),
+                wake,
+            ),
             reader: ReadBarrier::start(raft.clone(), peers.clone()),
-            waits: WaitingClaims::start(&raft, &peers, &store, &clock, &health),
+            waits,
             disk: DiskMonitor::new(&raft, health.clone()),
             asks: Arc::default(),
             reports: ProgressReports::default(),

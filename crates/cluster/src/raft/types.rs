@@ -124,6 +124,14 @@ impl Commands {
         Some(count)
     }
 
+    /// Decodes commands that [`Commands::encode_one`] has encoded, up to the first malformed one.
+    pub fn decode_each(mut commands: Bytes) -> impl Iterator<Item = durable::Command> {
+        std::iter::from_fn(move || {
+            encoding::decode_key(Some(&mut commands).filter(|rest| !rest.is_empty())?).ok()?;
+            durable::Command::decode_length_delimited(&mut commands).ok()
+        })
+    }
+
     /// Wraps the bytes of a log record that begins with [`Commands::TAG`].
     pub fn from_tagged(bytes: Bytes) -> Self {
         Self(bytes)

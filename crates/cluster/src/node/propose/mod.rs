@@ -31,6 +31,7 @@ mod follower_wait;
 mod forwarder;
 mod group_commit;
 mod orderer;
+mod pacing;
 mod proposal;
 mod proposer;
 
@@ -41,12 +42,25 @@ use crate::clock::Clock;
 use crate::node::health::HealthState;
 use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
+pub use orderer::WakeClaims;
 pub use proposer::{Proposer, leader_timeout};
 
 /// Starts the orderer and the forwarder.
-pub fn start(raft: Raft, peers: Peers, clock: Arc<Clock>, health: Arc<HealthState>) -> Proposer {
+pub fn start(
+    raft: Raft,
+    peers: Peers,
+    clock: Arc<Clock>,
+    health: Arc<HealthState>,
+    wake: WakeClaims,
+) -> Proposer {
     let (proposer, to_order, to_forward) = Proposer::new(raft);
-    background::spawn(orderer::run(proposer.clone(), clock, health, to_order));
+    background::spawn(orderer::run(
+        proposer.clone(),
+        clock,
+        health,
+        wake,
+        to_order,
+    ));
     background::spawn(forwarder::run(proposer.clone(), peers, to_forward));
     proposer
 }

@@ -14,11 +14,13 @@ use tokio::time::sleep;
 
 use super::follower_wait::{EntryItem, FollowerWait};
 use super::group_commit::{ExpectedClients, drain_available, gather};
+use super::pacing::Pacing;
 use super::proposal::{OrdererInput, Proposal, reject_all};
 use super::proposer::{MAX_WAITING, Proposer, leader_timeout, timeout_error};
 use crate::clock::{self, Clock};
 use crate::node::error::NodeError;
 use crate::node::health::{Health, HealthState};
+use crate::proto::durable::Command;
 use crate::raft::network::host::ForwardedBatch;
 use crate::raft::pending_batches::BatchFailure;
 use crate::raft::types::{Commands, LeaderId};
@@ -27,10 +29,7 @@ use crate::raft::{Leadership, Raft};
 /// The maximum number of entries in flight on a single node. While one is synced, the next is written. Three were
 /// slower. With worker streams, two have no clear advantage over one.
 const SINGLE_NODE_WINDOW: usize = 2;
-/// The maximum number of entries in flight in a cluster. There an entry costs about as much as twenty commands, so
-/// fewer, larger entries are cheaper: with two in flight, the servers used a sixth more CPU time.
-const CLUSTER_WINDOW: usize = 1;
-/// While an entry is in flight, a second one starts only with at least this many commands. Fewer complete sooner if
+/// On a single node, a second entry starts only with at least this many commands. Fewer complete sooner if
 /// they share an entry with later ones.
 const MIN_PIPELINED_COMMANDS: u32 = 24;
 /// The maximum number of commands and batches in one entry.
@@ -43,6 +42,13 @@ const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const DISK_TIMEOUT: Duration = Duration::from_millis(7500);
 /// The route of this node's own batches, which are never forwarded.
 const LOCAL_ROUTE: u64 = 0;
+/// The maximum number of an entry's commands that are decoded in order to wake claims.
+const MAX_FORECAST_COMMANDS: usize = 128;
+/// How often an entry waits for woken claims, since further commands may arrive with them.
+const MAX_WAKE_ROUNDS: usize = 2;
+
+/// Wakes the claims that these commands will give a task. Returns whether there were any.
+pub type WakeClaims = Box<dyn Fn(&mut dyn Iterator<Item = Command>) -> bool + Send + Sync>;
 
 /// An entry that Raft has not finished processing.
 struct InFlightEntry {
@@ -51,7 +57,8 @@ struct InFlightEntry {
     /// The sessions of the followers that have commands in it.
     followers: BTreeSet<u64>,
     since: Duration,
-    done: oneshot::Receiver<()>,
+    /// Whether it was committed.
+    done: oneshot::Receiver<bool>,
 }
 
 /// Groups incoming commands until the node stops.
@@ -59,6 +66,7 @@ pub async fn run(
     proposer: Proposer,
     clock: Arc<Clock>,
     health: Arc<HealthState>,
+    wake: WakeClaims,
     mut items_in: mpsc::Receiver<OrdererInput>,
 ) {
     let entry_commands = metrics::histogram!("corndogs_entry_commands");
@@ -66,13 +74,15 @@ pub async fn run(
     let mut waiting = Vec::with_capacity(MAX_GROUP_ITEMS);
     let mut answered = ExpectedClients::default();
     let mut stragglers = FollowerWait::default();
+    let (raft, mut pacing) = (proposer.raft(), Pacing::default());
     loop {
-        let is_full = under_way.len() >= max_entries_in_flight(proposer.raft());
-        if !is_full && should_start_entry(&waiting, under_way.back()) {
+        let (is_full, delay) = next_start(raft, &pacing, &waiting, &under_way);
+        if delay == Some(Duration::ZERO) {
             let answered = std::mem::take(&mut answered);
             stragglers.wait(&mut items_in, &mut waiting).await;
             gather(&mut items_in, &mut waiting, MAX_GROUP_ITEMS, &answered).await;
             waiting.retain(OrdererInput::is_awaited);
+            add_waiting_claims(&wake, &mut items_in, &mut waiting).await;
             let rest = waiting.split_off(group_len(&waiting));
             let items = std::mem::replace(&mut waiting, rest);
             if let Some(gathered) = PendingEntry::from_items(&proposer, items) {
@@ -86,13 +96,17 @@ pub async fn run(
         let since = oldest.as_ref().map_or(Duration::ZERO, |entry| entry.since);
         tokio::select! {
             biased;
-            Some(_) = OptionFuture::from(oldest.map(|entry| &mut entry.done)) => {
+            Some(done) = OptionFuture::from(oldest.map(|entry| &mut entry.done)) => {
+                let sync = || Duration::from_micros(raft.log().sync_times().quantile_us(10));
+                if done == Ok(true) && !raft.is_single_node() {
+                    pacing.record(clock::monotonic().saturating_sub(since), sync);
+                }
                 let entry = under_way.pop_front().filter(|_| under_way.is_empty());
                 answered = ExpectedClients::default();
                 if let Some(entry) = entry {
                     let earlier = waiting.len() + items_in.len();
                     (answered.at, answered.all) = (clock::monotonic(), entry.items + earlier);
-                    stragglers.expect_followers(entry.followers, answered.at, earlier);
+                    stragglers.expect_followers(entry.followers, answered.at + pacing.patience(), earlier);
                 }
             }
             // While no entry can start, commands stay in the channel, because receiving each one would cost a wakeup.
@@ -101,6 +115,7 @@ pub async fn run(
                     return;
                 }
             }
+            Some(()) = OptionFuture::from(delay.map(sleep)) => {}
             // A leader without a quorum may wait a long time for its entry, but the commands queued behind it must not.
             () = sleep(OVERDUE_CHECK_INTERVAL), if !is_idle => {
                 reject_overdue(proposer.raft(), &health, &mut items_in, &mut waiting, since);
@@ -109,13 +124,55 @@ pub async fn run(
     }
 }
 
-/// Whether to start an entry now: if none is in flight, or if the new one is large and at least half as large as the
-/// last. Otherwise, the first commands after a large entry would get a small entry, which costs about as much, and all
-/// other commands would wait for both.
-fn should_start_entry(waiting: &[OrdererInput], under_way: Option<&InFlightEntry>) -> bool {
+/// Whether the window is full, and the time until the next entry starts; `None` if that takes an event.
+fn next_start(
+    raft: &Raft,
+    pacing: &Pacing,
+    waiting: &[OrdererInput],
+    under_way: &VecDeque<InFlightEntry>,
+) -> (bool, Option<Duration>) {
     let count: u32 = waiting.iter().map(OrdererInput::commands_count).sum();
-    count > 0
-        && under_way.is_none_or(|entry| count >= MIN_PIPELINED_COMMANDS.max(entry.commands / 2))
+    let Some(last) = under_way.back() else {
+        return (false, (count > 0).then_some(Duration::ZERO));
+    };
+    let (window, delay) = if raft.is_single_node() {
+        // A small entry after a large one costs about as much, and all other commands would wait for both.
+        let is_large = count >= MIN_PIPELINED_COMMANDS.max(last.commands / 2);
+        (SINGLE_NODE_WINDOW, is_large.then_some(Duration::ZERO))
+    } else {
+        let delay = (last.since + pacing.spacing()).saturating_sub(clock::monotonic());
+        (pacing.window() as usize, (count > 0).then_some(delay))
+    };
+    // Commands in a late entry can't be rejected cleanly, so a leader that may have lost its quorum adds none.
+    let is_late =
+        |first: &InFlightEntry| clock::monotonic().saturating_sub(first.since) > pacing.overdue();
+    let is_full = under_way.len() >= window
+        || !raft.is_single_node() && under_way.front().is_some_and(is_late);
+    (is_full, delay.filter(|_| !is_full))
+}
+
+/// Wakes the claims that the next entry can serve, and collects them behind its other commands.
+async fn add_waiting_claims(
+    wake: &WakeClaims,
+    items: &mut mpsc::Receiver<OrdererInput>,
+    waiting: &mut Vec<OrdererInput>,
+) {
+    let mut examined = 0;
+    for _ in 0..MAX_WAKE_ROUNDS {
+        let new = &waiting[examined..group_len(waiting)];
+        examined += new.len();
+        if !wake_for(wake, new) {
+            return;
+        }
+        gather(items, waiting, MAX_GROUP_ITEMS, &ExpectedClients::default()).await;
+    }
+}
+
+fn wake_for(wake: &WakeClaims, items: &[OrdererInput]) -> bool {
+    let commands = items
+        .iter()
+        .flat_map(|item| Commands::decode_each(item.commands()));
+    wake(&mut commands.take(MAX_FORECAST_COMMANDS))
 }
 
 /// Rejects this node's commands that have waited too long behind the entry proposed at `since`. Once that entry itself
@@ -159,13 +216,6 @@ fn reject_overdue(
     }
 }
 
-fn max_entries_in_flight(raft: &Raft) -> usize {
-    match raft.is_single_node() {
-        true => SINGLE_NODE_WINDOW,
-        false => CLUSTER_WINDOW,
-    }
-}
-
 /// How many of the items, in order, go into one entry.
 fn group_len(items: &[OrdererInput]) -> usize {
     let mut bytes = 0;
@@ -182,8 +232,8 @@ struct PendingEntry {
     term: u64,
     commands: Vec<Bytes>,
     origins: Vec<crate::proto::durable::Origin>,
-    /// This node's own batch, if it has commands in the entry.
-    own: Option<u64>,
+    /// This node's own batches.
+    own: Vec<u64>,
     followers: BTreeSet<u64>,
     refusals: Vec<(u64, crate::raft::network::host::RejectionSender)>,
 }
@@ -200,15 +250,19 @@ impl PendingEntry {
             term,
             commands: Vec::with_capacity(items.len()),
             origins: Vec::new(),
-            own: None,
+            own: Vec::new(),
             followers: BTreeSet::new(),
             refusals: Vec::new(),
         };
-        let (mut proposals, mut forwarded) = (Vec::new(), Vec::new());
+        let mut proposals = Vec::new();
         for item in items {
             match item {
                 OrdererInput::Own(proposal) => proposals.push(proposal),
-                OrdererInput::Forwarded(batch) if batch.term == term => forwarded.push(batch),
+                OrdererInput::Forwarded(batch) if batch.term == term => {
+                    // The order of arrival keeps a woken claim behind the command that woke it.
+                    gathered.add_local(proposer, std::mem::take(&mut proposals));
+                    gathered.add_forwarded(batch);
+                }
                 OrdererInput::Forwarded(batch) => {
                     batch
                         .refusals
@@ -216,11 +270,7 @@ impl PendingEntry {
                 }
             }
         }
-        // This node's commands come first: one of its submits may have woken a follower's claim in the same entry.
         gathered.add_local(proposer, proposals);
-        for batch in forwarded {
-            gathered.add_forwarded(batch);
-        }
         (!gathered.commands.is_empty()).then_some(gathered)
     }
 
@@ -247,7 +297,7 @@ impl PendingEntry {
             node_id: proposer.raft().me(),
         };
         if let Some(origin) = batches.register(leader, LOCAL_ROUTE, count, done) {
-            self.own = Some(origin.batch);
+            self.own.push(origin.batch);
             self.commands.extend(commands);
             self.origins.push(origin);
         }
@@ -269,12 +319,12 @@ impl PendingEntry {
                 for (batch, refusals) in self.refusals {
                     refusals.reject(batch, BatchFailure::NothingDone);
                 }
-                if let Some(batch) = self.own {
+                for batch in self.own {
                     batches.batches().fail(batch, BatchFailure::NothingDone);
                 }
             }
             // The orderer may have stopped.
-            let _ = finished.send(());
+            let _ = finished.send(is_done);
         };
         let proposed = raft.propose(commands, self.term, on_settled).await;
         proposed.ok().map(|()| InFlightEntry {

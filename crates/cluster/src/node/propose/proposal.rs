@@ -104,6 +104,14 @@ pub enum OrdererInput {
 }
 
 impl OrdererInput {
+    /// The encoded commands.
+    pub fn commands(&self) -> Bytes {
+        match self {
+            Self::Own(proposal) => proposal.commands.clone(),
+            Self::Forwarded(forwarded) => forwarded.commands.clone(),
+        }
+    }
+
     pub fn bytes(&self) -> usize {
         match self {
             Self::Own(proposal) => proposal.bytes(),

@@ -39,7 +39,7 @@ pub async fn wake_claims(tickets: Tickets, store: Store, clock: Arc<Clock>) {
             claims::finds_declined(&*store.lock(), claim, clock.now()).unwrap_or(false)
         });
         for (ticket, _) in served.take(MAX_WOKEN) {
-            tickets.wake(*ticket);
+            tickets.wake(*ticket, 1);
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }

@@ -7,14 +7,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::early_wakeup;
 use super::lane_capacity::LaneCapacity;
 use super::notice::WaitNotice;
 use super::wait_lists::{WaitLists, Wakeup};
 use crate::background;
 use crate::clock::{self, Clock};
 use crate::proto::durable::Command;
-use crate::raft::network::wait_stream::FollowerClaims;
+use crate::queue::read::forecast::Forecast;
 use crate::raft::{Leadership, Raft};
 use crate::store::Store;
 use crate::store::claim_wakeups::ClaimWakeups;
@@ -26,8 +25,8 @@ const WAKEUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often to check the wait lists while any node has a session.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Wakes a claim. The argument is the claim's ticket on its node.
-pub type Wake = Box<dyn Fn(u64) + Send>;
+/// Wakes a claim. The arguments are its ticket on its node, and its share of the tasks.
+pub type Wake = Box<dyn Fn(u64, u32) + Send>;
 
 /// This node's wait lists, which are used while it is the leader; clones share them.
 #[derive(Clone)]
@@ -95,47 +94,31 @@ impl Dispatcher {
         })
     }
 
-    /// Serves a follower's waiting claims until its stream or this leadership ends.
-    ///
-    /// # Errors
-    /// If this node is not the leader.
-    pub fn serve(&self, raft: &Raft, follower: FollowerClaims) -> Result<(), String> {
-        let no_leader = || "this node is not the leader".to_owned();
-        let Leadership::Mine { term } = raft.leadership() else {
-            return Err(no_leader());
-        };
-        let (wakes, mut steps) = (follower.wakes, follower.steps);
-        let wake = Box::new(move |ticket| wakes.wake(ticket));
-        let session = self.begin_session(term, follower.id.id(), wake);
-        let session = session.ok_or_else(no_leader)?;
-        background::spawn(async move {
-            while let Some(step) = steps.next().await.and_then(WaitNotice::from_message) {
-                session.handle_notice(step);
-            }
-        });
-        Ok(())
-    }
-
-    /// Wakes a claim for the task of a command that was just queued for the log, if the task will be claimable.
-    pub fn on_proposed(&self, command: &Command) {
-        let Some(submit) = early_wakeup::immediate_submit(command) else {
-            return;
-        };
+    /// Wakes claims for the tasks that the next entry's commands will make claimable. Returns whether there were any.
+    pub fn wake_ahead(&self, commands: &mut dyn Iterator<Item = Command>) -> bool {
         let mut current = self.inner.current.lock();
-        if current.lines.is_empty() {
-            return;
+        if !current.lines.has_claims() {
+            return false;
         }
-        let lane = (
-            Name::from(submit.queue.as_str()),
-            Name::from(submit.current_state.as_str()),
-        );
-        let now = self.inner.clock.now();
-        if current.lines.has_claims(&lane)
-            && early_wakeup::is_unrestricted(&*self.inner.store.lock(), &lane, now)
-            && let Some(turn) = current.lines.issue_early_wakeup(&lane, clock::monotonic())
-        {
-            current.wake(turn);
+        let lanes = {
+            let state = self.inner.store.lock();
+            let mut forecast = Forecast::new(&*state, self.inner.clock.now());
+            let mut kinds = commands.filter_map(|command| command.kind);
+            // The entry encounters a store error itself.
+            let _ = kinds.try_for_each(|kind| forecast.add(&kind));
+            forecast.lanes
+        };
+        let (now, mut has_woken) = (clock::monotonic(), false);
+        for (lane, tasks) in lanes {
+            let wakeups = (0..tasks).map_while(|_| current.lines.issue_early_wakeup(&lane, now));
+            let wakeups: Vec<Wakeup> = wakeups.collect();
+            for (earlier, wakeup) in (0u64..).zip(&wakeups) {
+                let share = (tasks - earlier).div_ceil(wakeups.len() as u64);
+                current.wake(*wakeup, share as u32);
+                has_woken = true;
+            }
         }
+        has_woken
     }
 
     /// Called when tasks were added to lanes, or queues allow more claims.
@@ -174,7 +157,7 @@ impl Dispatcher {
             turns
         };
         for turn in turns {
-            current.wake(turn);
+            current.wake(turn, 1);
         }
     }
 
@@ -213,9 +196,9 @@ impl Dispatcher {
 }
 
 impl TermState {
-    fn wake(&self, turn: Wakeup) {
+    fn wake(&self, turn: Wakeup, tasks: u32) {
         if let Some(wake) = self.wakes.get(&turn.node) {
-            wake(turn.ticket);
+            wake(turn.ticket, tasks);
         }
     }
 
@@ -256,10 +239,12 @@ impl NodeSession {
                 ticket,
                 since_ns,
                 lanes,
+                ..
             } => {
                 let (node, session) = (self.node, self.session);
                 current.lines.enter(node, session, ticket, since_ns, lanes);
             }
+            WaitNotice::Accept { .. } => return,
             WaitNotice::Leave { ticket } => current.lines.leave(self.node, self.session, ticket),
         }
         self.leader.dispatch(&mut current);

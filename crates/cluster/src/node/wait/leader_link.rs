@@ -45,7 +45,7 @@ async fn run_local_session(
     term: u64,
 ) {
     let called = tickets.clone();
-    let wake = Box::new(move |ticket| called.wake(ticket));
+    let wake = Box::new(move |ticket, tasks| called.wake(ticket, tasks));
     let Some(session) = leader.begin_session(term, peers.me().id(), wake) else {
         return;
     };
@@ -85,7 +85,7 @@ async fn run_remote_session(
     loop {
         tokio::select! {
             turn = link.turns.next() => match turn {
-                Some(ticket) => tickets.wake(ticket),
+                Some(wake) => tickets.receive(wake),
                 None => return,
             },
             room = link.steps.reserve(), if tickets.has_notices() => match room {

@@ -15,16 +15,16 @@
 //! its original position. When the wait expires, one last ordinary claim determines the response. No response therefore
 //! depends on the messages about wait lists and wakeups.
 //!
-//! One submit wakes one claim, and a waiting claim uses no CPU time. If the leader itself receives the submit, it
-//! usually wakes the claim before the submit is committed (`early_wakeup`).
+//! One submit wakes one claim, and a waiting claim uses no CPU time. The leader wakes claims while it builds the entry that
+//! makes their tasks claimable, so that they share it. For a follower's worker stream, it proposes the claim itself (`delegation`).
 
 use std::sync::Arc;
 
 use metrics::{Counter, Histogram, counter, histogram};
 
 mod declined;
+mod delegation;
 mod dispatcher;
-mod early_wakeup;
 mod lane_capacity;
 mod leader_link;
 mod notice;
@@ -40,9 +40,10 @@ use crate::clock::Clock;
 use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
 use crate::store::Store;
+pub use delegation::{Delegations, release_delay};
 use dispatcher::Dispatcher;
-pub use tickets::Ticket;
 use tickets::Tickets;
+pub use tickets::{Ticket, Turn};
 pub use wait_time::WaitTime;
 
 /// The claims that wait on this node and, while it is the leader, those of all nodes; clones share them.

@@ -16,6 +16,13 @@ pub enum WaitNotice {
         since_ns: i64,
         /// The lanes in which it looks for a task.
         lanes: Arc<[Lane]>,
+        /// The command that the leader may propose for it.
+        delegated: Option<Box<durable::Fenced>>,
+    },
+    /// The claim is still waiting for the tasks that the leader is claiming.
+    Accept {
+        /// The claim's number on its node.
+        ticket: u64,
     },
     /// The claim stops waiting.
     Leave {
@@ -33,6 +40,7 @@ impl WaitNotice {
                 ticket,
                 since_ns,
                 lanes,
+                delegated,
             } => {
                 let state = lanes.first().map(|(_, state)| state.to_string());
                 Message::Enter(peer::WaitEnter {
@@ -40,8 +48,10 @@ impl WaitNotice {
                     queues: lanes.iter().map(|(queue, _)| queue.to_string()).collect(),
                     current_state: state.unwrap_or_default(),
                     since_ns,
+                    delegated,
                 })
             }
+            Self::Accept { ticket } => Message::Accept(ticket),
             Self::Leave { ticket } => Message::Leave(peer::WaitLeave { ticket }),
         };
         peer::WaitRequest { step: Some(step) }
@@ -55,7 +65,9 @@ impl WaitNotice {
                 ticket: enter.ticket,
                 since_ns: enter.since_ns,
                 lanes: lanes(enter.queues, &enter.current_state).into(),
+                delegated: enter.delegated,
             },
+            Message::Accept(ticket) => Self::Accept { ticket },
             Message::Leave(leave) => Self::Leave {
                 ticket: leave.ticket,
             },

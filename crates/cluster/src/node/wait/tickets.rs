@@ -10,7 +10,8 @@ use super::notice::{WaitNotice, lanes_of};
 use crate::clock::Clock;
 use crate::node::error::NodeError;
 use crate::node::health::HealthState;
-use crate::proto::durable::Claim;
+use crate::proto::durable::{Claim, Fenced};
+use crate::proto::peer::{WaitWake, wait_wake::Stage};
 use crate::store::claim_wakeups::Lane;
 use crate::store::rows::Name;
 
@@ -20,7 +21,16 @@ const MAX_WAITING: usize = 100_000;
 const MAX_LIST_ENTRIES: usize = 1_000_000;
 
 /// Sends a claim its wakeup, or an error if it can't wait any longer.
-type WakeClaim = oneshot::Sender<Result<(), NodeError>>;
+type WakeClaim = oneshot::Sender<Result<Turn, NodeError>>;
+
+/// How a claim's wait ends.
+#[derive(Clone, Copy)]
+pub enum Turn {
+    /// This many tasks should be available, and the claim must be proposed.
+    Woken(u32),
+    /// The leader has claimed this many tasks for it.
+    Granted(u32),
+}
 
 /// The claims that wait here; clones share them.
 #[derive(Clone)]
@@ -46,12 +56,15 @@ struct TicketTable {
     places: usize,
     /// The claims that the leader must be notified of: they are new, are waiting again, or have left.
     news: BTreeSet<u64>,
+    /// The delegated claims whose acceptance is not sent yet.
+    accepted: BTreeSet<u64>,
 }
 
 struct WaitingClaim {
     since_ns: i64,
     lanes: Arc<[Lane]>,
     claim: Arc<Claim>,
+    delegated: Option<Box<Fenced>>,
     /// `None` while the claim holds a wakeup.
     call: Option<WakeClaim>,
 }
@@ -119,11 +132,32 @@ impl Tickets {
     }
 
     /// Wakes a claim. If the claim has left, the leader has been or will be notified of that.
-    pub fn wake(&self, ticket: u64) {
+    pub fn wake(&self, ticket: u64, tasks: u32) {
+        self.receive(WaitWake {
+            ticket,
+            tasks,
+            ..WaitWake::default()
+        });
+    }
+
+    /// Handles a message from the leader.
+    pub fn receive(&self, wake: WaitWake) {
         let mut table = self.inner.table.lock();
-        let waiting = table.waiting.get_mut(&ticket);
-        if let Some(call) = waiting.and_then(|waiting| waiting.call.take()) {
-            let _ = call.send(Ok(()));
+        let Some(waiting) = table.waiting.get_mut(&wake.ticket) else {
+            return;
+        };
+        let fence = waiting.delegated.as_ref().and_then(|claim| claim.fence);
+        let turn = match wake.stage() {
+            Stage::Woken => Turn::Woken(wake.tasks.max(1)),
+            _ if fence.is_none_or(|fence| fence.number != wake.number) => return,
+            Stage::Granted => Turn::Granted(wake.tasks),
+            Stage::Claiming => {
+                table.accepted.insert(wake.ticket);
+                return;
+            }
+        };
+        if let Some(call) = waiting.call.take() {
+            let _ = call.send(Ok(turn));
         }
     }
 
@@ -138,6 +172,9 @@ impl Tickets {
     /// The next message for the leader.
     pub fn next_notice(&self) -> Option<WaitNotice> {
         let mut table = self.inner.table.lock();
+        if let Some(ticket) = table.accepted.pop_first() {
+            return Some(WaitNotice::Accept { ticket });
+        }
         while let Some(ticket) = table.news.pop_first() {
             match table.waiting.get(&ticket) {
                 Some(waiting) if waiting.call.is_some() => {
@@ -145,6 +182,7 @@ impl Tickets {
                         ticket,
                         since_ns: waiting.since_ns,
                         lanes: waiting.lanes.clone(),
+                        delegated: waiting.delegated.clone(),
                     });
                 }
                 // The claim holds a wakeup, and will either enter again or leave.
@@ -157,7 +195,8 @@ impl Tickets {
 
     /// Whether there is a message for the leader.
     pub fn has_notices(&self) -> bool {
-        !self.inner.table.lock().news.is_empty()
+        let table = self.inner.table.lock();
+        !table.news.is_empty() || !table.accepted.is_empty()
     }
 
     /// Waits until there may be a message for the leader.
@@ -191,7 +230,10 @@ impl Ticket {
     ///
     /// # Errors
     /// If too many claims are waiting, or the node rejects writes.
-    pub fn enter(&self) -> Result<oneshot::Receiver<Result<(), NodeError>>, NodeError> {
+    pub fn enter(
+        &self,
+        delegated: Option<Box<Fenced>>,
+    ) -> Result<oneshot::Receiver<Result<Turn, NodeError>>, NodeError> {
         let inner = &self.tickets.inner;
         let mut guard = inner.table.lock();
         let table = &mut *guard;
@@ -203,7 +245,7 @@ impl Ticket {
         }
         let (call, called) = oneshot::channel();
         if let Some(waiting) = table.waiting.get_mut(&self.number) {
-            waiting.call = Some(call);
+            (waiting.call, waiting.delegated) = (Some(call), delegated);
         } else {
             let is_full = table.waiting.len() >= MAX_WAITING
                 || table.places + self.lanes.len() > MAX_LIST_ENTRIES;
@@ -219,6 +261,7 @@ impl Ticket {
                 since_ns: self.since_ns,
                 lanes: self.lanes.clone(),
                 claim: self.claim.clone(),
+                delegated,
                 call: Some(call),
             };
             table.waiting.insert(self.number, waiting);

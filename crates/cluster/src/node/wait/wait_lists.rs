@@ -198,10 +198,9 @@ impl WaitLists {
         self.lines.is_empty()
     }
 
-    /// Whether a claim without a wakeup is waiting in this lane.
-    pub fn has_claims(&self, lane: &Lane) -> bool {
-        let waiting = self.lines.get(lane);
-        waiting.is_some_and(|waiting| !waiting.places.is_empty())
+    /// Whether any claim without a wakeup is waiting.
+    pub fn has_claims(&self) -> bool {
+        self.nodes.values().any(|node| !node.standing.is_empty())
     }
 
     /// Whether a wakeup may be due.
@@ -234,7 +233,7 @@ impl WaitLists {
         turns
     }
 
-    /// Issues a wakeup for a task that is about to be added to a lane without limits. While the wakeup is pending, the
+    /// Issues a wakeup for a task that is about to become claimable. While the wakeup is pending, the
     /// rule issues no other one for that task.
     pub fn issue_early_wakeup(&mut self, lane: &Lane, now: Duration) -> Option<Wakeup> {
         let room = LaneCapacity {

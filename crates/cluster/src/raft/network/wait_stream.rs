@@ -32,14 +32,14 @@ impl WaitNotices {
 }
 
 /// Sends wakeups for waiting claims to a follower.
+#[derive(Clone)]
 pub struct WakeSender(mpsc::UnboundedSender<Result<peer::WaitWake, Status>>);
 
 impl WakeSender {
-    /// Wakes the claim with this ticket. The channel is unbounded, but never holds more wakeups than there are waiting
-    /// claims.
-    pub fn wake(&self, ticket: u64) {
+    /// Wakes a claim. The channel is unbounded, but holds at most two messages for each waiting claim.
+    pub fn wake(&self, wake: peer::WaitWake) {
         // If the stream is closed, the follower registers its claims again itself.
-        let _ = self.0.send(Ok(peer::WaitWake { ticket }));
+        let _ = self.0.send(Ok(wake));
     }
 }
 
@@ -74,9 +74,9 @@ pub struct WaitLink {
 pub struct WakeReceiver(Streaming<peer::WaitWake>);
 
 impl WakeReceiver {
-    /// The ticket of the next claim to wake; `None` once the stream has ended.
-    pub async fn next(&mut self) -> Option<u64> {
-        Some(self.0.message().await.ok()??.ticket)
+    /// The next wakeup; `None` once the stream has ended.
+    pub async fn next(&mut self) -> Option<peer::WaitWake> {
+        self.0.message().await.ok()?
     }
 }
 

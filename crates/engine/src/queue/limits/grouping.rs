@@ -95,7 +95,7 @@ pub(crate) fn reassign_group(view: &impl View, task: &Task) -> Option<Task> {
 }
 
 /// Returns the group of a task with these fields, and whether the queue's `order_by` applies to the task.
-fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (Name, bool) {
+pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (Name, bool) {
     let run = match view.has(version::GROUPS_BY_RUN) {
         true => &*extras.run,
         false => "",

@@ -58,7 +58,7 @@ pub(crate) fn join_links(
 
 /// The link from a part to its first join with a sequence number above `after`. A join's sequence number is never 0,
 /// because its parts were submitted before it.
-fn next_join_link(
+pub(crate) fn next_join_link(
     view: &(impl View + ?Sized),
     part: Uuid,
     after: u64,

@@ -97,7 +97,9 @@ async fn serve(
             return Ok(());
         };
         let mut stream = WorkerStream::open(backend, origin, first).await?;
-        stream.run(requests, &responses).await
+        let result = stream.run(requests, &responses).await;
+        background::spawn(stream.close());
+        result
     };
     let open = metrics::gauge!("corndogs_worker_streams");
     open.increment(1.0);

@@ -124,9 +124,7 @@ impl WorkerStream {
     /// Queues the responses for a batch of operations that has completed or failed.
     pub(super) fn finish_operations(&mut self, (begun, outcomes): FinishedBatch) {
         // The events for the leases that these operations ended were sent earlier, so handle them first.
-        while let Ok(news) = self.news.try_recv() {
-            self.handle_lease_event(news);
-        }
+        self.handle_queued_events();
         for act in &begun {
             if let Some(uuid) = act.ends {
                 self.leases.remove_pending_end(uuid);
@@ -176,7 +174,7 @@ impl WorkerStream {
             max_bytes: MAX_RESPONSE_BYTES,
         };
         let (stop, stopped) = oneshot::channel::<()>();
-        let node = self.backend.node.clone();
+        let (node, id) = (self.backend.node.clone(), self.id);
         self.stop = Some(stop);
         let ResolvedCaller {
             caller, account, ..
@@ -188,7 +186,7 @@ impl WorkerStream {
         }
         self.claiming = Some(Box::pin(async move {
             let stopped = async { drop(stopped.await) };
-            if let Err(why) = node.claim_for_stream(batch, stopped).await {
+            if let Err(why) = node.claim_for_stream(batch, id, stopped).await {
                 tracing::debug!("worker stream claim failed, retrying: {why}");
                 sleep(CLAIM_RETRY_DELAY).await;
             }

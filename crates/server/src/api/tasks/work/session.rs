@@ -39,7 +39,7 @@ pub fn scoped_name(backend: &Backend, caller: &Caller, session: String) -> Resul
 pub async fn resume(
     backend: &Backend,
     caller: &Caller,
-    session: String,
+    (session, stream): (String, u64),
     held: &[WorkLease],
 ) -> Result<(Leases, LeaseFeed), Status> {
     let named = held
@@ -48,7 +48,7 @@ pub async fn resume(
     let named: BTreeSet<(Uuid, i64)> = named.collect::<CheckResult<_>>()?;
     let (held, news) = backend
         .node
-        .take_over(&Name::from(session))
+        .take_over(&Name::from(session), stream)
         .await
         .map_err(to_status)?;
     let mut leases = Leases::default();

@@ -34,6 +34,7 @@ use crate::proto::v1alpha1::{WorkAnswer, WorkHello, WorkRequest, WorkResponse};
 use crate::queue::base::response_size::response_bytes;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::lease_events::{LeaseEvent, LeaseFeed};
+use crate::store::rows::Task;
 use crate::version;
 
 /// The maximum number of operations that a stream adds to one log entry.
@@ -65,6 +66,8 @@ pub(super) type StreamFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One worker stream.
 pub(super) struct WorkerStream {
+    /// Identifies the stream in its session's fence.
+    pub(super) id: u64,
     pub(super) backend: Arc<Backend>,
     pub(super) origin: CallOrigin,
     /// The stream's caller, according to the current access rules.
@@ -84,6 +87,8 @@ pub(super) struct WorkerStream {
     /// Whether the last response contained only tasks, because the first of them left no space for operation results.
     pub(super) is_tasks_turn: bool,
     pub(super) claiming: Option<StreamFuture<()>>,
+    /// The tasks that arrived during the current claim. Until that ends, the leader may release them.
+    withheld: Vec<Arc<Task>>,
     /// Cancels the current claim if it is waiting.
     pub(super) stop: Option<oneshot::Sender<()>>,
     /// The states of the `is_drained` and `is_leaving` notices to the worker.
@@ -143,13 +148,15 @@ impl WorkerStream {
             claim.session.clone_from(&session);
             claim.worker_id = worker_identity::claimer_id(&origin, claim);
         }
-        let (leases, news) = session::resume(&backend, &known.caller, session, &held).await?;
+        let id = clock::random_u64();
+        let (leases, news) = session::resume(&backend, &known.caller, (session, id), &held).await?;
         let mut stream = Self {
             registration: claim
                 .as_ref()
                 .map(|claim| worker_identity::register(&backend.node, &origin, claim)),
             prefetch: worker_identity::prefetch(&origin),
             instance_id: worker_identity::instance_id(&origin),
+            id,
             backend,
             origin,
             known,
@@ -162,6 +169,7 @@ impl WorkerStream {
             extending: None,
             is_tasks_turn: false,
             claiming: None,
+            withheld: Vec::new(),
             stop: None,
             drained: StopNotice::No,
             leaving: StopNotice::No,
@@ -206,7 +214,7 @@ impl WorkerStream {
                 Some(acted) = self.acting.next() => self.finish_operations(acted),
                 Some(answer) = self.rejections.next() => self.answers.push(answer),
                 Some(()) = OptionFuture::from(self.extending.as_mut()) => self.extending = None,
-                Some(()) = OptionFuture::from(self.claiming.as_mut()) => self.claiming = None,
+                Some(()) = OptionFuture::from(self.claiming.as_mut()) => self.finish_claim(),
                 room = responses.reserve(), if is_full => self.send_response(room.ok()),
                 request = requests.next(), if !self.is_closed && self.acting.len() < MAX_PENDING_BATCHES => {
                     match request.transpose()? {
@@ -309,7 +317,50 @@ impl WorkerStream {
         {
             return;
         }
+        match news {
+            LeaseEvent::Claimed(task) if self.claiming.is_some() => {
+                // The task may come from an earlier claim, while the current one waits.
+                self.stop = None;
+                return self.withheld.push(task);
+            }
+            LeaseEvent::Ended { uuid, .. } => self.withheld.retain(|task| task.uuid != uuid),
+            LeaseEvent::Claimed(_) => {}
+        }
         self.leases.apply_event(news);
+    }
+
+    pub(super) fn handle_queued_events(&mut self) {
+        while let Ok(news) = self.news.try_recv() {
+            self.handle_lease_event(news);
+        }
+    }
+
+    fn finish_claim(&mut self) {
+        self.handle_queued_events();
+        self.claiming = None;
+        for task in self.withheld.drain(..) {
+            self.leases.apply_event(LeaseEvent::Claimed(task));
+        }
+    }
+
+    /// Returns the tasks of the last claim, so that a worker that has disappeared costs them no attempt.
+    pub async fn close(mut self) {
+        (self.stop, self.registration) = (None, None);
+        self.acting.clear();
+        let Some(claiming) = &mut self.claiming else {
+            return;
+        };
+        // If the claim doesn't end, its tasks stay with the session.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, claiming).await;
+        self.handle_queued_events();
+        if let Some(claim) = &self.claim
+            && !self.withheld.is_empty()
+        {
+            let tasks = self.withheld.iter().map(Arc::as_ref).collect();
+            let node = &self.backend.node;
+            node.release_undelivered(&claim.session, self.id, tasks)
+                .await;
+        }
     }
 
     /// Stops claiming. Tasks from a claim in progress are still delivered.
