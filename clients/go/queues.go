@@ -166,6 +166,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 	}
 	err := c.query(ctx, "GetQueue", fields{"queue": queue}, &answer)
 	now, set := answer.Figures, answer.Settings
+	maps.DeleteFunc(now.Statuses, func(_ string, count wire.Int) bool { return count == 0 })
 	return QueueInfo{
 		Waiting: int64(now.Waiting), Delayed: int64(now.Delayed), InFlight: int64(now.InFlight),
 		Paused: set.Paused, PausedUntil: set.PausedUntil.Time(), PauseReason: set.PauseReason,

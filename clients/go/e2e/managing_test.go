@@ -40,7 +40,6 @@ func TestAPausedScheduleStaysPausedWhenItIsPutAgain(t *testing.T) {
 	equal(t, []any{string(task.Payload), task.MaxAttempts}, []any{`{"n":2}`, 3})
 	last := must(client.ScheduleOutcomes(ctx, "yearly"))(t)[0]
 	equal(t, []any{last.UUID, last.IsManual, last.Status}, []any{task.UUID, true, corndogs.StatusWaiting})
-	equal(t, must(client.GetQueue(ctx, task.Queue))(t).Statuses[corndogs.StatusWaiting], 1)
 
 	for n := range 101 {
 		must(client.PutSchedule(ctx, corndogs.Schedule{Name: fmt.Sprint(n), Cron: "@yearly"}, note.With(number{})))(t)
@@ -62,6 +61,7 @@ func TestQueueSettings(t *testing.T) {
 		Waiting: 1, Paused: true, PauseReason: "repairs", MaxInFlight: 5, MaxWaiting: 1, MaxClaimsPerSecond: 9, MaxInFlightPerGroup: 2,
 		GroupBy: "org", Fair: true, Weights: map[string]int64{"acme": 3}, OrderBy: []string{"org", "user"}, DeadStopsOrder: true,
 		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff, MaxWaitingPerGroup: 7,
+		Statuses: map[string]int64{corndogs.StatusWaiting: 1},
 	}
 	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
 

@@ -57,6 +57,8 @@ func TestARowMakesTheTaskThatASubmitMakes(t *testing.T) {
 		relay(row)
 		found := must(client.Get(ctx, row.UUID))(t)
 		found.UUID, found.Submitted, found.Updated = direct.UUID, direct.Submitted, direct.Updated
+		// A submit reports no status.
+		direct.Status = found.Status
 		equal(t, found, direct)
 	}
 }
