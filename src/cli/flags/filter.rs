@@ -18,7 +18,7 @@ pub const NO_ERROR: &str = "(no error)";
 #[derive(Debug, Default, Args)]
 pub struct StatusFlag {
     /// Tasks with one of these statuses, separated by commas: scheduled, blocked, waiting, running, retrying, suspended,
-    /// dead, completed, canceled or expired.
+    /// dead, completed, canceled or expired; or the groups live, finished and all.
     #[arg(long = "status", value_name = "STATUS", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     pub statuses: Vec<String>,
 }

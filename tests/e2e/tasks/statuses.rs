@@ -146,7 +146,7 @@ async fn a_search_reports_what_it_missed() {
     assert!(page.notes[0].contains("not kept"));
     assert_eq!(page.capabilities, ["task_statuses"]);
     let finished = list(&mut api, json!({"uuid_suffix": "abc0"})).await;
-    assert!(finished.notes[0].contains("finished tasks do"));
+    assert!(finished.notes[0].contains("Matching finished tasks"));
     assert!(
         list(&mut api, json!({"uuid_suffix": "f"}))
             .await

@@ -104,3 +104,14 @@ def test_only_force_and_purges_skip_the_cleanup(node):
         uuid = dead_saga(words[0])
         node.run(*words, words[0])
         assert node.call("GetTask", uuid=uuid, waitMs=10_000)["isArchived"], command
+
+
+def test_failed_step_is_named_until_the_next_attempt(node):
+    uuid = claimed(node)
+    save(node, uuid, "stain")
+    node.call("FailTask", uuid=uuid, attempt=1, message="unreadable", failedStep="grade", retryAfter=-1)
+    assert re.search("grade .* failed +unreadable", node.text("task", "steps", uuid))
+    assert "no value to discard" in error_of(node, "requeue", uuid, "--from-step", "grade")
+    node.run("task", "retry", uuid)
+    node.claim("orders")
+    assert "grade" not in node.text("task", "steps", uuid)

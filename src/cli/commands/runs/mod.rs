@@ -12,14 +12,16 @@ use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::{format_relative, format_timestamp};
 
 use super::task::bulk_operation::BulkSelection;
+use super::task::state_names::is_finished;
 use super::task::wait_for_result::{self, MAX_POLL_WAIT, WaitFlags};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::output::command_result::CommandOutput;
-use crate::cli::output::table::{format_table, header_row, optional_count, remove_empty_columns};
+use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
 use crate::cli::output::text_format::{format_pairs, format_section};
-use crate::proto::v1alpha1::{CancelRunRequest, GetRunRequest, GetRunResponse, RunTask};
+use crate::proto::v1alpha1::{CancelRunRequest, GetRunRequest, GetRunResponse, RunLine, RunTask};
+use crate::store::rows::{DEAD, is_custom_state};
 use run_list::unknown_run_message;
 
 verbs! {
@@ -127,39 +129,57 @@ fn format_run(response: &GetRunResponse) -> String {
         ("last_time", format_timestamp(response.last_time)),
     ]);
     if !response.lines.is_empty() {
-        let mut rows = vec![header_row(&[
-            "queue",
-            "state",
-            "live",
-            "running",
-            "delayed",
-            "suspended",
-        ])];
-        rows.extend(response.lines.iter().map(|line| {
-            let numbers = [line.live, line.in_flight, line.delayed].map(|count| count.to_string());
-            let names = [escape_name(&line.queue), escape_name(&line.state)];
-            names
-                .into_iter()
-                .chain(numbers)
-                .chain([optional_count(line.suspended)])
-                .collect()
-        }));
-        remove_empty_columns(&mut rows, &["suspended"]);
-        text.push_str(&format_section("live tasks", &format_table(&rows)));
+        let mut rows = vec![header_row(&["queue", "status", "state", "tasks"])];
+        rows.extend(response.lines.iter().flat_map(status_rows));
+        text.push_str(&format_section("live tasks", &format_rows(rows)));
     }
     if !response.waits_for.is_empty() {
-        let mut rows = vec![header_row(&["uuid", "queue", "state", "since", "worker"])];
+        let mut rows = vec![header_row(&[
+            "uuid", "queue", "status", "state", "since", "worker",
+        ])];
         rows.extend(response.waits_for.iter().map(pending_task_row));
-        text.push_str(&format_section("waiting for", &format_table(&rows)));
+        text.push_str(&format_section("waiting for", &format_rows(rows)));
     }
     if response.slowest_way.len() > 1 {
         let mut rows = vec![header_row(&[
-            "uuid", "queue", "state", "duration", "worker",
+            "uuid", "queue", "status", "state", "duration", "worker",
         ])];
         rows.extend(response.slowest_way.iter().map(critical_path_row));
-        text.push_str(&format_section("critical path", &format_table(&rows)));
+        text.push_str(&format_section("critical path", &format_rows(rows)));
     }
     text
+}
+
+fn format_rows(mut rows: Vec<Vec<String>>) -> String {
+    remove_empty_columns(&mut rows, &["state"]);
+    format_table(&rows)
+}
+
+fn custom_state(state: &str) -> String {
+    match is_custom_state(state) && !is_finished(state) {
+        true => escape_name(state),
+        false => String::new(),
+    }
+}
+
+fn status_rows(line: &RunLine) -> Vec<Vec<String>> {
+    let others = line.live - line.in_flight - line.delayed - line.suspended;
+    let counts = [
+        (if line.state == DEAD { DEAD } else { "waiting" }, others),
+        ("running", line.in_flight),
+        ("scheduled, blocked or retrying", line.delayed),
+        ("suspended", line.suspended),
+    ];
+    let used = counts.into_iter().filter(|(_, count)| *count > 0);
+    used.map(|(status, count)| {
+        vec![
+            escape_name(&line.queue),
+            status.to_owned(),
+            custom_state(&line.state),
+            count.to_string(),
+        ]
+    })
+    .collect()
 }
 
 /// Formats a task on the run's critical path, with its duration.
@@ -168,7 +188,14 @@ fn critical_path_row(task: &RunTask) -> Vec<String> {
     vec![
         escape_control(&task.uuid),
         escape_name(&task.queue),
-        escape_name(&task.state),
+        match task.state.as_str() {
+            _ if task.is_in_flight => "running",
+            state if state == DEAD || is_finished(state) => state,
+            _ if task.ended == 0 => "live",
+            _ => "completed",
+        }
+        .to_owned(),
+        custom_state(&task.state),
         match (task.ended, took_ms) {
             (0, _) => "unfinished".to_owned(),
             (_, ..10_000) => format!("{took_ms}ms"),
@@ -182,7 +209,13 @@ fn pending_task_row(task: &RunTask) -> Vec<String> {
     vec![
         escape_control(&task.uuid),
         escape_name(&task.queue),
-        escape_name(&task.state),
+        if task.is_in_flight {
+            "running"
+        } else {
+            "waiting"
+        }
+        .to_owned(),
+        custom_state(&task.state),
         format_relative(task.since),
         match task.is_in_flight {
             true => escape_name(&task.worker),

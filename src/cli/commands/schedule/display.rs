@@ -83,7 +83,7 @@ fn format_recent(recent: &[ScheduleOutcome]) -> String {
     rows.extend(recent.iter().map(|task| {
         let run_time = (task.run_time_us > 0).then(|| durations::latency(task.run_time_us));
         vec![
-            format_relative(task.time),
+            format_timestamp(task.time),
             if task.is_manual { "manual" } else { "tick" }.to_owned(),
             escape_control(&task.status),
             run_time.unwrap_or_default(),
@@ -133,7 +133,13 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         ),
         ("last_task_uuid", or(&schedule.last_task_uuid, "none")),
         ("submitted", schedule.submitted.to_string()),
-        ("skipped", schedule.skipped.to_string()),
+        (
+            "skipped",
+            match schedule.skipped {
+                0 => "0".to_owned(),
+                count => format!("{count} (ticks missed together count as one)"),
+            },
+        ),
     ];
     if schedule.last_skipped != 0 {
         let why = match schedule.skip_reason.as_str() {

@@ -95,7 +95,21 @@ impl ShowQueueStats {
             .client
             .read(request, TaskService::get_queue_figures)
             .await?;
-        let answer = self.client.render(&response, format_queue_stats)?;
+        let mut queues = Vec::new();
+        if response.lines.iter().any(|line| line.delayed > 0) {
+            let request = GetOverviewRequest {
+                queue: self.queue.clone(),
+                by_name: true,
+                after_queue: self.after_queue.clone(),
+                max_queues: 200,
+                ..GetOverviewRequest::default()
+            };
+            let overview = self.client.read(request, TaskService::get_overview).await;
+            queues = overview.unwrap_or_default().queues;
+        }
+        let answer = self
+            .client
+            .render(&response, |response| format_queue_stats(response, &queues))?;
         Ok(match response.lines.last() {
             None => unknown_queue::fail_if_unknown(&self.client, &self.queue, answer).await,
             Some(last) if response.has_more => answer.with_note(&format!(
@@ -430,12 +444,38 @@ fn merge_built_in_states(lines: &[LineFigures]) -> Vec<LineFigures> {
     }
 }
 
-fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
+/// A row's scheduled, retrying, blocked and delayed tasks. Statuses are counted by queue, not by state, so tasks whose
+/// status is unknown remain "delayed".
+fn delayed_cells(line: &LineFigures, queues: &[QueueOverview]) -> [String; 4] {
+    let queue = queues.iter().find(|one| {
+        one.queue == line.queue
+            && !one.statuses.is_empty()
+            && (line.state.is_empty() || one.delayed == line.delayed)
+    });
+    let count = |status: &str| {
+        queue
+            .and_then(|one| one.statuses.get(status).copied())
+            .unwrap_or(0)
+    };
+    let unknown = if queue.is_some() { 0 } else { line.delayed };
+    [
+        count("scheduled"),
+        count("retrying"),
+        count("blocked"),
+        unknown,
+    ]
+    .map(optional_count)
+}
+
+fn format_queue_stats(response: &GetQueueFiguresResponse, queues: &[QueueOverview]) -> String {
     let mut rows = vec![header_row(&[
         "queue",
         "state",
         "waiting",
         "running",
+        "scheduled",
+        "retrying",
+        "blocked",
         "delayed",
         "live",
         "oldest",
@@ -473,9 +513,9 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
             _ => durations::latency(line.oldest_age_ms.saturating_mul(1000)),
         };
         let mut row = vec![escape_name(&line.queue), escape_name(&line.state)];
-        let tasks = [line.waiting, line.in_flight, line.delayed, line.live];
-        row.extend(tasks.map(|count| count.to_string()));
-        row.push(oldest);
+        row.extend([line.waiting, line.in_flight].map(|count| count.to_string()));
+        row.extend(delayed_cells(&line, queues));
+        row.extend([line.live.to_string(), oldest]);
         row.extend(event_cells(&events));
         for lengths in [waited, worked] {
             row.extend(
@@ -489,6 +529,7 @@ fn format_queue_stats(response: &GetQueueFiguresResponse) -> String {
         rows.push(row);
     }
     remove_empty_columns(&mut rows, &["state", "suspended", "throttled"]);
+    remove_empty_columns(&mut rows, &["scheduled", "retrying", "blocked", "delayed"]);
     format_window(response.window_start, response.window_end) + &format_table(&rows)
 }
 
@@ -556,7 +597,14 @@ fn format_history(response: &GetHistoryResponse) -> String {
 }
 
 fn format_function_history(response: &GetHistoryResponse) -> String {
-    format_steps(response, &ATTEMPT_TITLES, |step| {
+    let is_idle = |step: &&HistoryStep| {
+        step.events.unwrap_or_default() == EventCounts::default() && step.worked_p50_us == 0
+    };
+    let response = GetHistoryResponse {
+        steps: response.steps.iter().skip_while(is_idle).cloned().collect(),
+        ..response.clone()
+    };
+    format_steps(&response, &ATTEMPT_TITLES, |step| {
         attempt_cells(
             &step.events.unwrap_or_default(),
             [step.worked_p50_us, step.worked_p99_us],
@@ -572,13 +620,11 @@ fn format_steps(
 ) -> String {
     let mut rows = vec![header_row(&[&["start"], titles].concat())];
     let mut marks = response.marks.iter().peekable();
-    let length_ns = response.step_length_s.saturating_mul(1_000_000_000);
     for step in &response.steps {
-        rows.push([vec![rfc3339(step.start)], cells(step)].concat());
-        let end = step.start.saturating_add(length_ns);
-        while let Some(mark) = marks.next_if(|mark| mark.time < end) {
+        while let Some(mark) = marks.next_if(|mark| mark.time < step.start) {
             rows.push(annotation_row(mark));
         }
+        rows.push([vec![rfc3339(step.start)], cells(step)].concat());
     }
     rows.extend(marks.map(annotation_row));
     format_table(&rows)

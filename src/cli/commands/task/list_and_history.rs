@@ -313,16 +313,8 @@ async fn with_no_match_note(
     request: &ListTasksRequest,
     answer: CommandOutput,
 ) -> CommandOutput {
-    let filter = request.filter.clone().unwrap_or_default();
-    let unknown = unknown_queue::unknown_queue_message(client, &filter.queue).await;
-    let has_scope = filter.or_archived
-        || filter.is_archived()
-        || !filter.current_state.is_empty()
-        || state_names::needs_statuses(&filter);
-    answer.with_note(unknown.as_deref().unwrap_or(match has_scope {
-        true => "no task matches",
-        false => "no task matches among live tasks; --or-archived includes finished ones",
-    }))
+    let unknown = unknown_queue::unknown_queue_message(client, &filter_queue(request)).await;
+    answer.with_note(unknown.as_deref().unwrap_or("no task matches"))
 }
 
 /// Fails if the server doesn't support causes. Such a server would ignore the cause in a list request, and list all

@@ -12,7 +12,7 @@ pub mod parts;
 mod requeue;
 mod rerun;
 mod signals;
-mod state_names;
+pub mod state_names;
 mod step_flags;
 mod steps;
 pub mod submit_get_claim;

@@ -104,6 +104,16 @@ pub async fn preview_rewind(
     if let Some(dropped) = response.dropped {
         return Ok(dropped);
     }
+    if response
+        .steps
+        .iter()
+        .any(|step| step.name == name && step.source == "pending")
+    {
+        return Err(CommandError::Failed(format!(
+            "nothing was done: {} has no value to discard\nhint: `corndogs task retry` runs it again",
+            escape_name(name)
+        )));
+    }
     let mut names: Vec<String> = response.steps.into_iter().map(|step| step.name).collect();
     // An older server has no dry run, and discards all later steps.
     if let Some(first) = names.iter().position(|known| known == name) {
@@ -182,12 +192,15 @@ pub fn describe_error(step: &Step) -> Option<String> {
 
 pub fn describe_source(step: &Step) -> String {
     let failures = match step.failure.as_ref().map_or(0, |failure| failure.count) {
+        0 => "failed".to_owned(),
         1 => "failed once".to_owned(),
         count => format!("failed {count} times"),
     };
     let mut text = match step.source.as_str() {
         "message" => format!("message on {}", step.topic),
         "child" => format!("child {}, {}", step.child_uuid, step.child_outcome),
+        // An ended sleep is stored like a wait's timeout.
+        "timeout" if step.child_uuid.is_empty() => "timer ended".to_owned(),
         "failure" => failures,
         "pending" if step.failure.is_some() => format!("pending, {failures}"),
         source => source.to_owned(),

@@ -36,7 +36,7 @@ const NOTE_BYTES: usize = 512;
 const SELECTIVE_PREFIX_BYTES: usize = 8;
 /// A custom state that tasks have had this recently is not taken for a status.
 const STATE_MEMORY_NS: i64 = 7 * 86_400_000_000_000;
-/// How much of the archive is searched for the note on an empty list of live tasks.
+/// How much of the archive is searched for the note that finished tasks match.
 const PROBE_CHUNKS: usize = 16;
 const PROBE_CHUNK_TASKS: usize = 64;
 /// A call ends its page once it has read this much of kept payloads.
@@ -85,7 +85,8 @@ pub async fn list(
         .await
         .map_err(to_status)?;
     let mut notes = page.payload_notes();
-    if page.tasks.is_empty() && token.is_none() && resume.is_none() && could_be_finished(search) {
+    let is_lookup = page.tasks.is_empty() || !given.metadata.is_empty();
+    if is_lookup && token.is_none() && resume.is_none() && could_be_finished(search) {
         notes.extend(page.probe_archive(search, start).await.map_err(to_status)?);
     }
     if request.order == "submit_time" {
@@ -334,7 +335,7 @@ impl<'a> Page<'a> {
                 }
                 if self.select(row)?.is_some() {
                     return Ok(Some(
-                        "No live task matches, but finished tasks do. Select the status \"finished\" to list them.",
+                        "Matching finished tasks are not listed. Select the status \"all\" to include them.",
                     ));
                 }
             }
@@ -344,7 +345,7 @@ impl<'a> Page<'a> {
             }
         }
         Ok(Some(
-            "Only live tasks were searched. Select the status \"finished\" to search the others.",
+            "Only live tasks were searched. Select the status \"all\" to include finished ones.",
         ))
     }
 }

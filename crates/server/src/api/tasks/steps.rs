@@ -20,7 +20,7 @@ use crate::proto::v1alpha1::*;
 use crate::queue::base::lookup;
 use crate::queue::steps::{MAX_NAMES, inbox, recovery, rows};
 use crate::queue::{Outcome, TaskRow};
-use crate::store::rows::StepValue;
+use crate::store::rows::{StepFailure, StepSource, StepValue, ValueDetails};
 use crate::store::waiters::Waiters;
 use crate::store::{StoreError, StoreState, View};
 
@@ -185,7 +185,8 @@ fn read_steps(
         return Ok((rows::list_archived(view, now, row)?, page));
     }
 
-    let (values, waits) = rows::list(view, row)?;
+    let (mut values, waits) = rows::list(view, row)?;
+    values.extend(unsaved_failed_step(row, &values));
     page.waits = waits.iter().map(|wait| wait_to_proto(row, wait)).collect();
     if !from_step.is_empty() {
         page.dropped = recovery::dropped_from(view, row, from_step)?.map(|dropped| DroppedSteps {
@@ -194,6 +195,34 @@ fn read_steps(
         });
     }
     Ok((values, page))
+}
+
+/// The step whose error ended the last attempt, unless it has a row. A claim begins a new attempt, so workers never
+/// replay it. Its failures are not counted.
+fn unsaved_failed_step(row: &TaskRow, values: &[StepValue]) -> Option<StepValue> {
+    let (attempt, name) = row.extras.step_state.as_ref()?.failed_step.clone()?;
+    if attempt != row.attempt || values.iter().any(|step| step.name == name) {
+        return None;
+    }
+    let failure = StepFailure {
+        message: (&*row.extras.last_error).into(),
+        ..StepFailure::default()
+    };
+    Some(StepValue {
+        name,
+        number: values
+            .last()
+            .map_or(0, |step| step.number.saturating_add(1)),
+        value: bytes::Bytes::new(),
+        source: StepSource::Pending {
+            failure: Some(Box::new(failure)),
+            is_backing_off: false,
+        },
+        at_ns: row.update_time_ns,
+        attempt,
+        child: None,
+        details: ValueDetails::default(),
+    })
 }
 
 /// Reads one value and, if requested, waits until it exists or its task has ended.

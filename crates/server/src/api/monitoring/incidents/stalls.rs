@@ -102,12 +102,15 @@ pub fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Incident {
     let reason = &schedule.skip_reason;
     let sum = match schedule.skipped {
         1 => String::new(),
-        skipped => format!("; {} so far", format_count(skipped, "skipped tick")),
+        skipped => format!(
+            "; at least {} so far",
+            format_count(skipped, "skipped tick")
+        ),
     };
     Incident {
         kind: "skipped".to_owned(),
         text: match is_over {
-            true => format!("schedule {name} skipped a tick: {reason}{sum}"),
+            true => format!("schedule {name} skipped one or more ticks: {reason}{sum}"),
             false => format!("schedule {name} is skipping ticks: {reason}{sum}"),
         },
         // The schedule last submitted a task at this time.
