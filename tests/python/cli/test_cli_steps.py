@@ -103,7 +103,8 @@ def test_only_force_and_purges_skip_the_cleanup(node):
         words = command.split()
         uuid = dead_saga(words[0])
         node.run(*words, words[0])
-        assert node.call("GetTask", uuid=uuid, waitMs=10_000)["isArchived"], command
+        # A run is canceled in the background, and GetTask does not wait for a dead task.
+        until(lambda uuid=uuid: node.call("GetTask", uuid=uuid).get("isArchived"))
 
 
 def test_failed_step_is_named_until_the_next_attempt(node):
