@@ -69,7 +69,7 @@ SHARED = [
 FUNCTIONS = {"mail": "send_mail", "webhooks": "call_webhook", "reports": "build_report", "invoices": "render_invoice"}
 SCHEDULES = [
     ("nightly-report", "0 3 * * *", "reports"),
-    ("clean-up", "*/5 * * * *", "cleanup"),
+    ("clean-up", "* * * * *", "cleanup"),
     ("invoices-of-the-month", "0 6 1 * *", "invoices"),
     ("sync-the-crm", "0 8-18 * * 1-5", "crm-sync"),
 ]
@@ -119,8 +119,9 @@ class MailBacklog(Scenario):
     def screenshots(self) -> dict[str, str]:
         dead = {"filter": {"queue": "webhooks", "currentState": "dead"}}
         uuid = self.call("ListTasks", dead)["tasks"][0]["task"]["uuid"]
-        names = ["limits", "workers", "schedules", "cluster", "audit"]
+        names = ["functions", "limits", "workers", "schedules", "cluster", "audit"]
         pages = {"overview": "", "queue": "queue/mail", "tasks": "tasks?queue=webhooks&key=tenant&value=acme"}
+        pages["function"] = "functions/send_mail?queue=mail"
         pages["steps"] = f"task/{self.refund}"
         return {**pages, "task": f"task/{uuid}", **dict(zip(names, names, strict=True)), "no-quorum": ""}
 
@@ -185,6 +186,8 @@ class MailBacklog(Scenario):
     def be_late(self) -> None:
         """The incident, and what people did meanwhile."""
         self.is_late = True
+        self.call("Mark", {"text": "Deployed shop 2.4.1"}, "deploy", "cluster.v1alpha1.ClusterService")
+        self.call("RunSchedule", {"name": "sync-the-crm"}, "ann", "v1alpha1.ScheduleService")
         self.call("SetQueue", {"queue": "newsletter", "paused": True}, "ann")
         self.call("PauseLimit", {"name": "sms-provider", "pauseFor": 1800, "reason": "answers with 503"}, "ben")
         with contextlib.suppress(urllib.error.HTTPError):

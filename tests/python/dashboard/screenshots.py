@@ -39,9 +39,9 @@ def take(browser: Browser, address: str, screenshot: Path, files: Path | None, w
     # Pages without a table get a screenshot, too.
     with contextlib.suppress(TimeoutError):
         page.locator("main tbody tr, main :text('unreachable')").first.wait_for(timeout=10_000)
-    if "#/queue/" in address:
+    if "#/queue/" in address or "#/functions/" in address:
         page.get_by_label("Time range").select_option("15 minutes")
-        page.locator(".sums").wait_for()
+        page.locator(".sums" if "#/queue/" in address else ".chart").wait_for()
     # A page makes several requests; wait for the slowest.
     page.wait_for_timeout(3000)
     page.screenshot(path=screenshot)

@@ -29,12 +29,13 @@ def test_every_page_is_accessible(start, open_page):
 
 def test_page_weight_is_within_budget(start, open_page):
     server = start()
-    sizes = []
+    # Keyed by request, because the number of polls depends on timing.
+    sizes = {}
     page = open_page(server)
-    page.on("response", lambda answer: sizes.append(len(answer.body())))
+    page.on("response", lambda answer: sizes.update({(answer.url, answer.request.post_data): len(answer.body())}))
     page.reload()
     expect(page.get_by_text("No queues yet")).to_be_visible()
-    assert 50_000 < sum(sizes) < MOST_BYTES, sizes
+    assert 50_000 < sum(sizes.values()) < MOST_BYTES, sizes
 
 
 def test_resume_requeue_and_cancel(start, open_page):
@@ -100,7 +101,7 @@ def test_payloads_and_limits_keep_their_numbers(start, open_page):
     call(server, "SetQueue", {"queue": "50%", "maxInFlight": "7"})
     page.goto(f"http://127.0.0.1:{server.http_port}/#/queue/50%")
     limits = page.get_by_role("region", name="Limits")
-    label = "Concurrency limit (tasks in flight)"
+    label = "Concurrency limit (running tasks)"
     typed, limit = limits.get_by_label(f"New value: {label}"), limits.locator("tr", has_text=label)
     typed.press_sequentially("1e")
     expect(limit.get_by_role("button")).to_be_disabled()
@@ -117,12 +118,13 @@ def test_search_and_pause_refresh(start, open_page):
     expect(page.get_by_role("link", name="mail", exact=True)).to_be_visible()
     celery_id = "5a46e8ac-de40-484f-8dc1-000000000001"
     labeled = call(server, "SubmitTask", {"queue": "mail", "metadata": {"celery_id": celery_id}})["task"]["uuid"]
-    for typed, heading in [(dead, dead), (celery_id, labeled), ("mai", "mail")]:
+    for typed, title in [(dead, dead), (celery_id, labeled), ("mai", "mail")]:
         page.locator("h1").focus()
         page.keyboard.press("/")
         page.keyboard.type(typed)
         page.keyboard.press("Enter")
-        expect(page.get_by_role("heading", name=heading, exact=True)).to_be_visible()
+        expect(page).to_have_title(f"{title} · Corndogs")
+    expect(page.get_by_role("region", name="Activity")).to_be_visible()
 
     page.get_by_role("button", name="Pause refresh").click()
     call(server, "SubmitTask", {"queue": "mail", "currentState": "later"})
@@ -180,7 +182,7 @@ def test_schedules_are_made_and_deleted(start, open_page):
     page.get_by_label("New schedule").fill("nightly")
     page.get_by_label("Cron expression", exact=True).fill("0 3 * * *")
     page.get_by_label("Payload").fill("grüße")
-    page.get_by_label("Function").fill("send_report")
+    page.get_by_label("Function", exact=True).fill("send_report")
     page.get_by_role("button", name="Create").click()
     row = page.locator("tbody tr", has_text="nightly")
     expect(row).to_contain_text("send_report")
@@ -213,6 +215,10 @@ def test_it_shows_where_tasks_went(start, open_page):
     task = call(server, "GetNextTask", {"queue": "mail"})["task"]
     call(server, "CompleteTask", {"uuid": task["uuid"], "attempt": task["attempt"], "nextTask": {"queue": "archive"}})
     page = open_page(server, "queue/mail")
+    expect(page.get_by_text("Next tasks: 1 in archive")).to_be_visible()
+    # States appear only once the queue has a custom one.
+    expect(page.get_by_role("main")).not_to_contain_text("submitted-working")
+    call(server, "SubmitTask", {"queue": "mail", "currentState": "review"})
     flow = page.get_by_label("State transitions")
     for went in ["→ submitted-working 3", "→ completed 1", "→ dead 1", "→ archive submitted 1"]:
         expect(flow.get_by_text(went)).to_be_visible()

@@ -65,7 +65,7 @@ def test_function_label_and_payload_filters_combine_in_bulk_operations(server, o
     tasks = [{"metadata": {"function": name, "org": org}, "payload": encode(text)} for name, org, text in rows]
     call(server, "SubmitTasks", {"tasks": tasks})
     page = open_page(server, "tasks?key=org&value=a")
-    page.get_by_label("Function").fill("bill")
+    page.get_by_label("Function", exact=True).fill("bill")
     page.get_by_label("Payload").fill("der 7")
     page.get_by_role("button", name="Apply filters").click()
     expect(page.locator("tbody tr")).to_have_text([re.compile(r"bill.*org: a.*order 7")])

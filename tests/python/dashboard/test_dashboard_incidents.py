@@ -51,6 +51,7 @@ def incidents():
         {"kind": "stuck", "text": "The run weekly waits for a dead task", "subject": "weekly"},
         {"kind": "hung", "text": "gpu-8 has held 4 tasks for 9 min", "subject": "gpu-8", "queues": ["video"]},
         {"kind": "poison", "text": "Task 01a2 may be crashing its workers", "subject": "01a2", "queues": ["video"]},
+        {"kind": "slower", "text": "render has become slower", "subject": "render", "queues": ["video"]},
         {"kind": "haunted", "text": "Something else goes wrong"},
         *late,
     ]
@@ -90,9 +91,10 @@ def test_each_incident_suggests_an_action(start, open_page, screen):
         ("7,540 no route to", "#/dead?cause=no+route+to+*+%3Cb%3Ebad%3C%2Fb%3E"),
         ("Show queue for orders", "#/queue/orders"),
         ("Show schedule for nightly", "#/schedules/nightly"),
-        ("Show tasks for gpu-7", "#/tasks?worker=gpu-7&stands=in+flight"),
+        ("Show tasks for gpu-7", "#/tasks?worker=gpu-7&stands=running"),
         ("Show worker for gpu-8", "#/workers?find=gpu-8"),
         ("Show suspects for 01a2", "#/tasks?queue=video&error=lease+expired&order=oldest+first"),
+        ("Show function for render", "#/functions/render?queue=video"),
         ("Show run for weekly", "#/run/weekly"),
     ]:
         expect(wrong.get_by_role("link", name=name).first).to_have_attribute("href", place)
@@ -235,7 +237,7 @@ def test_tasks_that_wait_for_their_retry_are_tried_now(start, open_page):
     page.get_by_role("link", name="Dead-letter queue", exact=True).click()
     page.get_by_role("row").filter(has_text="no route").get_by_role("button", name="Retry now").click()
     expect(page.get_by_role("dialog")).to_contain_text("2 tasks")
-    page.get_by_role("dialog").get_by_role("button", name="Retry 2 tasks now").click()
+    page.get_by_role("dialog").get_by_role("button", name="Retry 2 tasks").click()
     expect(page.get_by_text("2 requeued").first).to_be_visible()
     for queue in ["charges", "refunds"]:
         assert call(server, "GetNextTask", {"queue": queue})["task"]["lastError"] == "no route to host"

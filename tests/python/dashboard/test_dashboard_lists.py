@@ -153,7 +153,7 @@ def test_hidden_page_stops_polling(start, open_page):
 def test_filters_suggest_what_there_is(start, open_page):
     server = start()
     fill(server)
-    call(server, "SubmitTask", {"queue": ODD, "metadata": {"tenant": "acme"}, "run": "weekly"})
+    call(server, "SubmitTask", {"queue": ODD, "currentState": "review", "metadata": {"tenant": "acme"}, "run": "weekly"})
     page = open_page(server, "tasks")
     expect(page.locator("tbody tr")).to_have_count(5)
     asked = []
@@ -168,7 +168,7 @@ def test_filters_suggest_what_there_is(start, open_page):
     page.wait_for_timeout(500)
     assert not {"GetWorkers", "GetLimits", "GetOverview", "GetQueueFigures"} & set(asked)
     suggests("Queue", "mail", "video")
-    suggests("State", "dead", "submitted")
+    suggests("State", "review")
     suggests("Worker", "one", "two")
     page.get_by_text("More filters", exact=True).click()
     suggests("Run", "weekly")
@@ -192,8 +192,8 @@ def test_tasks_are_found_by_a_part_of_their_error(start, open_page):
     page.get_by_label("Error", exact=True).fill("ROUTE to")
     page.get_by_role("button", name="Apply filters").click()
     expect(page.locator("tbody tr")).to_have_count(1)
-    page.get_by_role("button", name="Requeue").click()
-    expect(page.get_by_role("dialog")).to_contain_text("1 task (error containing ROUTE to)?")
+    page.get_by_role("button", name="Retry").click()
+    expect(page.get_by_role("dialog")).to_contain_text("1 task (error containing ROUTE to, dead or retrying)?")
 
 
 def test_what_changed_is_in_the_chart(start, open_page):

@@ -103,5 +103,5 @@ def test_failures_messages_and_cancellation_are_shown_and_operated(server, open_
         page.get_by_role("button", name=button).click()
         confirm.click()
         expect(page.get_by_role("button", name=button)).to_have_count(0)
-    expect(page.get_by_text("canceled, archived")).to_be_visible()
+    expect(page.locator(".badge").first).to_have_text("canceled")
     expect(steps).to_contain_text("chat 1 unread message")

@@ -6,6 +6,7 @@ import { clock, isUtc, sentence, showUtc, zone } from "./core/format.js";
 import { escapeControls, html } from "./core/html.js";
 import { navigate } from "./core/navigation.js";
 import { Search } from "./core/search.js";
+import { loadSettings } from "./core/settings.js";
 import { onTokenShared, setAccepted, signIn, signOut, token, tokenReady } from "./core/token.js";
 import { TimeRange } from "./charts/time-range.js";
 import { Audit } from "./cluster/audit.js";
@@ -13,6 +14,7 @@ import { Cluster } from "./cluster/cluster.js";
 import { Workers } from "./cluster/workers.js";
 import { Limits } from "./limits/limits.js";
 import { Overview } from "./overview/overview.js";
+import { Functions } from "./queues/functions.js";
 import { Queue } from "./queues/queue.js";
 import { DeadLetterQueue } from "./tasks/dead-letter.js";
 import { Task } from "./tasks/task.js";
@@ -24,6 +26,7 @@ import { Schedules } from "./workflows/schedules.js";
 const PAGES = {
   "": ["Overview", Overview],
   tasks: ["Tasks", Tasks],
+  functions: ["Functions", Functions],
   runs: ["Runs", Runs],
   dead: ["Dead-letter queue", DeadLetterQueue],
   limits: ["Limits", Limits],
@@ -88,7 +91,7 @@ function App() {
   const [at, setAt] = useState(navigate);
   const [first] = useState(location.hash);
   const [, turn] = useState(0);
-  const me = usePolled(async () => { await tokenReady; return call("WhoAmI"); }, [], SLOW_POLL_MS);
+  const me = usePolled(async () => { await Promise.all([tokenReady, loadSettings()]); return call("WhoAmI"); }, [], SLOW_POLL_MS);
   const isUnauthenticated = me.error?.code === "unauthenticated";
   useEffect(() => {
     const listeners = [["hashchange", () => setAt(navigate())], ["popstate", () => setAt(navigate())], ["storage", () => turn(turns => turns + 1)]];

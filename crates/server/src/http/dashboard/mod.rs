@@ -42,12 +42,14 @@ files! {
     SCRIPT "core/html.js";
     SCRIPT "core/navigation.js";
     SCRIPT "core/search.js";
+    SCRIPT "core/settings.js";
     SCRIPT "core/suggest.js";
     SCRIPT "core/token.js";
     SCRIPT "limits/limits.js";
     SCRIPT "limits/throttling.js";
     SCRIPT "overview/incidents.js";
     SCRIPT "overview/overview.js";
+    SCRIPT "queues/functions.js";
     SCRIPT "queues/groups.js";
     SCRIPT "queues/queue.js";
     SCRIPT "tasks/bulk-progress.js";
@@ -56,6 +58,7 @@ files! {
     SCRIPT "tasks/dead-letter.js";
     SCRIPT "tasks/external-links.js";
     SCRIPT "tasks/filter.js";
+    SCRIPT "tasks/forms.js";
     SCRIPT "tasks/status.js";
     SCRIPT "tasks/steps.js";
     SCRIPT "tasks/task.js";
@@ -70,7 +73,11 @@ files! {
 
 /// Serves the files, and the options that the pages use.
 pub fn router<S: Clone + Send + Sync + 'static>(config: &Config) -> Router<S> {
-    let settings = json!({ "logsUrl": config.logs_url, "tracesUrl": config.traces_url });
+    let settings = json!({
+        "logsUrl": config.logs_url,
+        "tracesUrl": config.traces_url,
+        "maskFields": config.mask_fields,
+    });
     let settings = settings.to_string();
     let settings = get(|| async { file_response(JSON, settings) });
     let router = Router::new().route("/settings.json", settings);

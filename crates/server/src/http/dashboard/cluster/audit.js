@@ -63,6 +63,7 @@ function describeOperation(name, subject, changed) {
     const run = subject.replace(/, undone$/, "");
     return run === subject ? [verb, "the run ", ["run", run]] : ["undo", "the cancellation of the run ", ["run", run]];
   }
+  if (name === "RerunTask" && subject) return [verb, "the task ", ["task", subject.split(",")[0]], subject.replace(/^[^,]*/, "")];
   if (!request) return ["call", `“${words(name)}” ${subject}`.trim()];
   if (thing === "limit") return describeLimitChange(name, request);
   const { queue, paused, pause_for: pause, pause_reason: reason, ...more } = request;
@@ -111,7 +112,7 @@ function describeRecord({ caller, address, call: name, subject = "", changed = 0
   const [verb, ...rest] = describeOperation(name, subject, Number(changed));
   const hadNoEffect = outcome === "OK" && !changed && !name.endsWith("Backup");
   const isPartlyDone = ["ABORTED", "UNKNOWN"].includes(outcome) && number(changed) > 0;
-  const did = hadNoEffect || (outcome !== "OK" && !isPartlyDone) ? `tried to ${verb}` : { run: "ran", set: "set", undo: "undid" }[verb] ?? verb.replace(/e?$/, "ed");
+  const did = hadNoEffect || (outcome !== "OK" && !isPartlyDone) ? `tried to ${verb}` : { run: "ran", rerun: "reran", submit: "submitted", set: "set", undo: "undid" }[verb] ?? verb.replace(/e?$/, "ed");
   return [`${caller || address} ${did} `, ...rest, often, requeuedStatus({ ...record, changed }), hadNoEffect ? ", but nothing changed" : ""];
 }
 

@@ -1,7 +1,7 @@
 // Connected workers with their running tasks, and the activity of the last hour.
 import { call, usePolled } from "../core/api.js";
 import { Badge, ErrorBanner, QueueLinks, Table, Totals, link } from "../core/components.js";
-import { ago, count, countOrDash, duration, micros, ms, number } from "../core/format.js";
+import { ago, count, countOrDash, duration, micros, ms, number, sumOf } from "../core/format.js";
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
 import { AutocompleteField } from "../core/suggest.js";
@@ -30,7 +30,7 @@ function Worker({ worker, readAt }) {
     <td><${Badge} status=${workerStatus(worker)} /></td><td class="name"><${QueueLinks} queues=${queues} most=${MAX_QUEUES} /></td>
     <td class="n">${count(running)}${number(slots) > 0 && ` of ${count(slots)}`}</td>
     <td class="text">${tasks.length ? html`<ul class="plain">${tasks.slice(0, MAX_TASKS).map(task => html`<${RunningTask} key=${task.uuid} ...${{ task, readAt }} />`)}
-      ${more > 0 && html`<li><a href=${link("tasks", "", { worker: name, stands: "in flight" })}>${count(more)} more</a></li>`}</ul>` : "–"}</td>
+      ${more > 0 && html`<li><a href=${link("tasks", "", { worker: name, stands: "running" })}>${count(more)} more</a></li>`}</ul>` : "–"}</td>
     <td>${status === "disconnected" ? `until ${ago(lastSeen)}` : ago(since)}</td></tr>`;
 }
 
@@ -57,10 +57,12 @@ export function QueueWorkers({ queue }) {
 
 function Activity({ queue, search }) {
   const found = usePolled(() => call("GetWorkers", { queue, maxWorkers: 1000 }), [queue], REFRESH_MS);
-  const rows = (found.data?.workers ?? []).filter(row => row.worker.includes(search)).sort((a, b) => a.worker.localeCompare(b.worker));
+  // The server has one row for each state.
+  const merge = states => ({ ...states.sort((a, b) => number(b.lastSeen) - number(a.lastSeen))[0], ...Object.fromEntries(["claimed", "completed", "failed", "timedOut"].map(name => [name, sumOf(states, name)])) });
+  const rows = [...Map.groupBy(found.data?.workers ?? [], row => JSON.stringify([row.worker, row.queue])).values()].map(merge).filter(row => row.worker.includes(search)).sort((a, b) => a.worker.localeCompare(b.worker));
   return html`<h3>Activity in the last hour</h3><${ErrorBanner} error=${found.error} />
-    <${Table} label="Activity" of=${found.of} titles=${["Worker", "Queue", "State", "Last seen", "#Claimed", "#Completed", "#Failed", "#Timed out"]}>${rows.map(row => html`<tr key=${JSON.stringify([row.worker, row.queue, row.state])}>
-      <td><a href=${link("tasks", "", { worker: row.worker })}>${row.worker}</a></td><td><a href=${link("queue", row.queue)}>${row.queue}</a></td><td>${row.state}</td><td>${ago(row.lastSeen)}</td>
+    <${Table} label="Activity" of=${found.of} titles=${["Worker", "Queue", "Last seen", "#Claimed", "#Completed", "#Failed", "#Timed out"]}>${rows.map(row => html`<tr key=${JSON.stringify([row.worker, row.queue])}>
+      <td><a href=${link("tasks", "", { worker: row.worker })}>${row.worker}</a></td><td><a href=${link("queue", row.queue)}>${row.queue}</a></td><td>${ago(row.lastSeen)}</td>
       <td class="n">${countOrDash(row.claimed)}</td><td class="n">${countOrDash(row.completed)}</td><td class=${`n ${number(row.failed) ? "hot" : ""}`}>${countOrDash(row.failed)}</td><td class=${`n ${number(row.timedOut) ? "hot" : ""}`}>${countOrDash(row.timedOut)}</td></tr>`)}</${Table}>
     <p class="soft">Activity is recorded only for workers that send a name with their claims.</p>`;
 }

@@ -1,6 +1,8 @@
 // Formatting of numbers, durations and timestamps.
+import { mask } from "./settings.js";
 
 export const number = value => Number(value ?? 0);
+export const sumOf = (rows, field) => rows.reduce((sum, row) => sum + number(row?.[field]), 0);
 export const count = value => number(value).toLocaleString("en");
 /** A count, or a dash for zero. */
 export const countOrDash = value => (number(value) ? count(value) : "–");
@@ -16,6 +18,14 @@ export function duration(ms) {
   const [unit, length] = UNITS.find(([, length]) => ms >= length);
   const value = ms / length;
   return `${value < 10 && unit !== "min" ? value.toFixed(1) : Math.floor(value)} ${unit}`;
+}
+
+/** Formats a duration with two units, as in `1 min 58 s`. */
+export function exactDuration(ms) {
+  if (!(ms >= 60000)) return duration(ms);
+  const [[unit, length], [next, nextLength]] = UNITS.filter(([, length]) => ms >= length);
+  const rest = Math.floor((ms % length) / nextLength);
+  return `${Math.floor(ms / length)} ${unit}${rest ? ` ${rest} ${next}` : ""}`;
 }
 
 export const micros = us => duration(number(us) / 1000);
@@ -62,12 +72,15 @@ export const sentence = text => `${text[0].toUpperCase()}${text.slice(1).replace
 /** The number of failed and timed-out attempts in these event counts. */
 export const failed = events => number(events?.failed) + number(events?.timedOut);
 
+/** Claims are not the denominator, because a durable function is claimed again after each wait. */
+export const failureRate = events => percent(failed(events), failed(events) + number(events?.completed));
+
 export const bytesOf = base64 => Uint8Array.from(atob(base64 ?? ""), letter => letter.charCodeAt(0));
 export const base64Of = text => btoa(Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join(""));
 
-/** Decodes base64 as text, truncated to `most` characters. */
+/** Decodes base64 as masked text, truncated to `most` characters. */
 export function excerpt(base64 = "", most) {
-  const text = new TextDecoder().decode(bytesOf(base64), { stream: true });
+  const text = mask(new TextDecoder().decode(bytesOf(base64), { stream: true }));
   return text.length > most ? `${text.slice(0, most)}…` : text;
 }
 

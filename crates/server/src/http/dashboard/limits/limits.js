@@ -4,8 +4,9 @@ import { call, usePolled } from "../core/api.js";
 import { ActionButton, ErrorBanner, QueueLinks, Table, TaskLink, link, onEnter } from "../core/components.js";
 import { count, countOrDash, counted, formatSeconds, number } from "../core/format.js";
 import { html } from "../core/html.js";
+import { usePages } from "../core/navigation.js";
 import { SimilarNames } from "../core/suggest.js";
-import { Pause, confirmResume, describeLimit, nextRefill, pausedUntil, usage } from "./throttling.js";
+import { Pause, confirmResume, describeLimit, describeQueueLimits, nextRefill, pausedUntil, usage } from "./throttling.js";
 
 /** The number of keys fetched for each limit in the list, and on the page of one limit. */
 const [LIST_KEYS, PAGE_KEYS] = [3, 50];
@@ -85,7 +86,7 @@ function Key({ limit, use, isAllPaused, may, again }) {
   const pause = () => call("PauseLimit", { name: limit.name, key: use.key, pauseFor: 3600 });
   const resume = () => call("PauseLimit", { name: limit.name, key: use.key });
   return html`<tr><td><a href=${tasksOf(limit, use.key)}>${use.key}</a>${isPaused && html`<span class="chip hot">paused</span>`}</td><td><${Usage} use=${use} /></td>
-    <td class="n">${number(use.reserved) ? html`<a class="soft" href=${tasksOf(limit, use.key, "in flight")}>${count(use.reserved)}</a>` : "–"}</td><td class="n">${countOrDash(use.spent)}</td><td class=${`n ${isBlocked(use) && number(use.waiting) ? "hot" : ""}`}>${countOrDash(use.waiting)}</td>
+    <td class="n">${number(use.reserved) ? html`<a class="soft" href=${tasksOf(limit, use.key, "running")}>${count(use.reserved)}</a>` : "–"}</td><td class="n">${countOrDash(use.spent)}</td><td class=${`n ${isBlocked(use) && number(use.waiting) ? "hot" : ""}`}>${countOrDash(use.waiting)}</td>
     <td class="text">${nextRefill(use)}${isPaused && use.pauseReason && `: ${use.pauseReason}`}</td><td>${use.firstUuid && html`<a class="soft" href=${link("task", use.firstUuid)}>needs ${count(use.firstNeeds)}</a>`}</td>
     <td>${isPaused ? html`<${ActionButton} run=${resume} ask=${confirmResume(`${limit.name} for ${use.key}`, () => waiting(limit.name, use.key))} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>` : html`<${ActionButton} run=${pause} ask=${async () => `Pause the limit ${limit.name} for ${use.key}? Workers cannot claim its tasks for 1 hour.`} confirm="Pause for 1 hour" done=${again} disabled=${!may("operate")}>Pause</${ActionButton}>`}</td></tr>`;
 }
@@ -95,7 +96,7 @@ function Keys({ one, of, wanted, may, again }) {
   const { limit, uses } = one;
   const isAllPaused = Boolean(pauseOfAll(one));
   const keys = uses.filter(use => use.key);
-  return html`<${Table} label="Keys" of=${of} titles=${[limit.by.join(" / "), "Usage", "#In flight", "#Used in period", "#Waiting", "Next refill", "First task", ""]}>${keys.map(use => html`<${Key} key=${use.key} ...${{ limit, use, isAllPaused, may, again }} />`)}</${Table}>
+  return html`<${Table} label="Keys" of=${of} titles=${[limit.by.join(" / "), "Usage", "#Running", "#Used in period", "#Waiting", "Next refill", "First task", ""]}>${keys.map(use => html`<${Key} key=${use.key} ...${{ limit, use, isAllPaused, may, again }} />`)}</${Table}>
     <p class="soft">${keys.length ? (keys.length >= PAGE_KEYS && "Only the keys with the highest usage are shown. Search by name to find others.") : wanted ? `No key containing “${wanted}” has usage or waiting tasks.` : "No key has usage or waiting tasks."}</p>`;
 }
 
@@ -121,7 +122,7 @@ function LimitPage({ name, query, may }) {
       <h3>Per-key overrides</h3>${limit.amounts && html`<p>${describeAmounts(limit.amounts)}</p>`}
       <div class="row"><label>Key<input ref=${key} autocapitalize="none" defaultValue=${wanted} disabled=${isReadOnly} /></label><${Amount} limit=${limit} label="Override amount (-1 to remove)" field=${amount => ({ amounts: { [key.current.value.trim()]: amount } })} done=${found.again} disabled=${isReadOnly} /></div>` : html`
       ${sum && html`<p><${Usage} use=${sum} /> used, ${count(sum.waiting)} waiting.${!pause && nextRefill(sum) && ` Next refill ${number(sum.nextBack) ? "at " : ""}${nextRefill(sum)}.`}</p>`}
-      <${Table} label="Queues" of=${found.of} titles=${["Queue", "#In flight", "#Waiting"]}>${queues.map(use => html`<tr key=${use.queue}><td><a href=${link("queue", use.queue)}>${use.queue}</a></td><td class="n">${countOrDash(use.reserved)}</td><td class="n">${countOrDash(use.waiting)}</td></tr>`)}</${Table}>`}`;
+      <${Table} label="Queues" of=${found.of} titles=${["Queue", "#Running", "#Waiting"]}>${queues.map(use => html`<tr key=${use.queue}><td><a href=${link("queue", use.queue)}>${use.queue}</a></td><td class="n">${countOrDash(use.reserved)}</td><td class="n">${countOrDash(use.waiting)}</td></tr>`)}</${Table}>`}`;
 }
 
 export function Limits({ name, query, may }) {
@@ -150,7 +151,12 @@ function NewLimit({ may, again }) {
 
 function LimitList({ may }) {
   const found = usePolled(() => call("GetLimits", { maxKeys: LIST_KEYS }), []);
+  const [afterQueue, pages] = usePages();
+  const settings = usePolled(() => call("ListQueueSettings", { afterQueue }), [afterQueue], 10000);
+  const queues = (settings.data?.queues ?? []).map(one => [one.queue, describeQueueLimits(one).join(", ")]).filter(([, limits]) => limits);
   return html`<h2>Rate and concurrency limits</h2><${ErrorBanner} error=${found.error} /><${LimitTable} found=${found.data} of=${found.of} may=${may} again=${found.again} />
-    ${found.data && !found.data.limits?.length && html`<p class="soft">No limits yet.</p>`}
+    ${found.data && !found.data.limits?.length && !queues.length && html`<p class="soft">No limits yet.</p>`}
+    <${ErrorBanner} error=${settings.error} />${queues.length > 0 && html`<h3>Limits in queue settings</h3><${Table} label="Queue settings" of=${settings.of} titles=${["Queue", "Limits"]}>${queues.map(([queue, limits]) => html`<tr key=${queue}>
+      <td><a href=${link("queue", queue)}>${queue}</a></td><td class="text">${limits}</td></tr>`)}</${Table}>`}${pages(settings.data?.more && settings.data.queues.at(-1).queue)}
     <${NewLimit} may=${may} again=${found.again} />`;
 }

@@ -15,6 +15,16 @@ export function describeLimit({ unit = "", amount, per, by = [], amounts = {}, t
   return [most, smooth && "spread evenly", countFromEnd && "counted from the end of each attempt", exceptions && `with ${exceptions}`].filter(Boolean).join(", ");
 }
 
+/** Describes the limits among a queue's settings. */
+export const describeQueueLimits = settings => [
+  [settings.maxInFlight, value => `concurrency ${count(value)}`],
+  [settings.maxInFlightPerGroup, value => `concurrency ${count(value)} per ${settings.groupBy || "group"}`],
+  [settings.rateLimit?.amount, value => `rate limit ${count(value)} per ${formatSeconds(number(settings.rateLimit.per)).replace(/^1 /, "")}`],
+  [!settings.rateLimit && settings.maxClaimsPerS, value => `rate limit ${count(value)}/s`],
+  [settings.maxWaiting, value => `≤ ${count(value)} waiting`],
+  [settings.maxWaitingPerGroup, value => `≤ ${count(value)} waiting per ${settings.groupBy}`],
+].filter(([value]) => number(value)).map(([value, say]) => say(value));
+
 /** The end of a limit's indefinite pause. */
 const NEVER = "9223372036854775807";
 const timeLeft = ns => duration(Math.max(1, ms(ns) - Date.now()));
@@ -40,7 +50,7 @@ export function Blocked({ use, limit, uuid }) {
   const [unit, free] = [limit?.unit ? ` ${limit.unit}` : "", Math.max(0, number(use.amount) - usage(use))];
   if (use.oversizedUuid === uuid) return html`the limit ${name} allows ${count(use.amount)}${unit}, and this task needs ${count(use.oversizedNeeds)}; that exceeds the limit, so raise the limit or cancel the task`;
   const left = `${count(free)} of ${count(use.amount)}${unit} left`;
-  const back = number(use.nextBack) ? `the next refill is at ${futureTime(use.nextBack)}` : "capacity is released when a task in flight finishes";
+  const back = number(use.nextBack) ? `the next refill is at ${futureTime(use.nextBack)}` : "capacity is released when a running task finishes";
   // The server omits the first task if the user may not read its queue.
   if (!use.firstUuid) return html`the limit ${name} has ${left}, and another task is ahead of this one; ${back}`;
   const first = use.firstUuid === uuid ? "this task" : html`<a href=${link("task", use.firstUuid)}>the first task</a>${use.key && ` for ${use.key}`}`;

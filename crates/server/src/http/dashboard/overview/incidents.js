@@ -1,7 +1,7 @@
 // Current and resolved incidents, each as a sentence with links and a suggested action.
 import { call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, link, splitByNames, useStableRows } from "../core/components.js";
-import { count, failed, number, percent, shortTime } from "../core/format.js";
+import { count, failureRate, number, shortTime } from "../core/format.js";
 import { html } from "../core/html.js";
 import { confirmResume, fetchOverview, pausedUntil } from "../limits/throttling.js";
 import { CountingNotice, LastError, causeLink } from "../tasks/dead-letter.js";
@@ -18,7 +18,7 @@ function deriveIncidents({ queues = [], held }) {
     late: one => one.late,
     paused: one => `${one.queue} is paused${pausedUntil(one.settings ?? {})}; ${count(one.waiting)} waiting`,
     dead: one => `${one.queue}: ${count(one.dead)} dead`,
-    failing: one => `${one.queue}: ${percent(failed(one.events), one.events?.claimed)} of attempts failed in the last hour`,
+    failing: one => `${one.queue}: ${failureRate(one.events)} of attempts failed in the last hour`,
   };
   return queues.flatMap(one => {
     const isLate = one.late && !held.has(one.queue) && !one.settings?.paused;
@@ -35,11 +35,12 @@ async function fetchIncidents() {
 export const useIncidents = () => usePolled(fetchIncidents, [], INCIDENTS_MS);
 
 /** The page for an incident's subject, if that is not a queue. */
-function subjectPage({ kind, subject, text }) {
+function subjectPage({ kind, subject, text, queues = [] }) {
   // A run's name can also be a UUID.
   const stuck = UUID.test(subject) && !text.startsWith("the run ") ? "task" : "run";
   const pages = {
-    failing: ["tasks", link("tasks", "", { worker: subject })], vanished: ["tasks", link("tasks", "", { worker: subject, stands: "in flight" })],
+    failing: ["tasks", link("tasks", "", { worker: subject })], vanished: ["tasks", link("tasks", "", { worker: subject, stands: "running" })],
+    slower: ["function", link("functions", subject, { queue: queues[0] })],
     hung: ["worker", link("workers", "", { find: subject })], poison: ["task", link("task", subject)],
     paused: ["limit", link("limits", subject)], skipped: ["schedule", link("schedules", subject)], stuck: [stuck, link(stuck, subject)],
   };
@@ -98,7 +99,7 @@ function Line({ incident, ends, may, again }) {
 function Lines({ all, most, name, ...props }) {
   const lines = all.map(incident => {
     const about = nameOf(incident);
-    return html`<li key=${[incident.kind, about, number(incident.until) > 0 && incident.since].join()} class=${incident.kind} data-about=${about}><${Line} incident=${incident} ...${props} /></li>`;
+    return html`<li key=${[incident.kind, about, incident.queues?.[0], incident.causes?.[0]?.cause, number(incident.until) > 0 && incident.since].join()} class=${incident.kind} data-about=${about}><${Line} incident=${incident} ...${props} /></li>`;
   });
   const [rows, hold] = useStableRows(lines, (key, text) => html`<li key=${key} class="soft"><span /><p>${text}</p></li>`);
   const rest = rows.slice(most);

@@ -2,11 +2,12 @@
 import { useState } from "../vendor/preact-htm.js";
 import { call, usePolled } from "../core/api.js";
 import { ErrorBanner, Sparkline, Table, Totals, link } from "../core/components.js";
-import { count, countOrDash, duration, failed, micros, number, percent, shortTime, size } from "../core/format.js";
+import { count, countOrDash, duration, failed, failureRate, micros, number, shortTime, size } from "../core/format.js";
 import { html } from "../core/html.js";
 import { History } from "../charts/chart.js";
 import { Nodes, hasQuorum, isHealthy } from "../cluster/cluster.js";
-import { fetchOverview, nextRefill } from "../limits/throttling.js";
+import { describeQueueLimits, fetchOverview, nextRefill } from "../limits/throttling.js";
+import { shownStatuses, statusTitle, statusTotals } from "../tasks/status.js";
 import { Incidents, useIncidents } from "./incidents.js";
 
 /** The size of the archive, and the period that it covers. */
@@ -14,20 +15,11 @@ function Archive({ archive: { tasks, bytes, maxBytes, reachS, isTrimmed } = {} }
   return number(tasks) > 0 && html`<p class="soft" data-archive>The archive covers the last ${duration(Math.max(1, number(reachS)) * 1000)}${isTrimmed && ", limited by --max-archive"}: ${count(tasks)} finished ${number(tasks) === 1 ? "task" : "tasks"}, ${size(bytes)}${number(maxBytes) > 0 && ` of ${size(maxBytes)}`}.</p>`;
 }
 
-const chips = settings => [
-  [settings.maxInFlight, value => `≤ ${count(value)} in flight`],
-  [settings.maxInFlightPerGroup, value => `≤ ${count(value)} per ${settings.groupBy || "group"}`],
-  [settings.rateLimit?.amount, value => `≤ ${count(value)} per ${duration(number(settings.rateLimit.per) * 1000)}`],
-  [!settings.rateLimit && settings.maxClaimsPerS, value => `≤ ${count(value)}/s`],
-  [settings.maxWaiting, value => `≤ ${count(value)} waiting`],
-  [settings.maxWaitingPerGroup, value => `≤ ${count(value)} waiting per ${settings.groupBy}`],
-].filter(([value]) => number(value)).map(([value, say]) => say(value));
-
 /** The current failure rate, or the time of the last failure. */
 function failing({ lately, lastFailure, events }) {
-  if (!lately) return [percent(failed(events), events?.claimed), "Failure rate, last hour"];
+  if (!lately) return [failureRate(events), "Failure rate, last hour"];
   const fails = failed(lately);
-  if (fails) return [percent(fails, fails + number(lately.completed)), "Failure rate, last 5 min", true];
+  if (fails) return [failureRate(lately), "Failure rate, last 5 min", true];
   return ["0", number(lastFailure) ? `Failures since ${shortTime(lastFailure)}` : "Failures, last hour"];
 }
 
@@ -37,19 +29,18 @@ const Trend = ({ trend: { direction, text, doneAt } }) => html`<span class=${`tr
 /** The age of a queue's oldest waiting task. */
 export const oldestAge = ({ oldestAgeMs, mayBeOlder }) => `${mayBeOlder ? "≥ " : ""}${duration(number(oldestAgeMs))}`;
 
-function Row({ queue, held, hasSuspended }) {
+function Row({ queue, held, statuses }) {
   const [events, waited, worked] = [queue.events ?? {}, queue.waited ?? {}, queue.worked ?? {}];
   // The current minute is incomplete.
   const [submitted, finished] = [queue.submitted, queue.ended].map(line => (line ?? []).slice(0, -1).map(number));
   const isFailing = (queue.needs ?? []).includes("failing");
   const isStuck = number(queue.oldestAgeMs) > 60000 && !held;
   return html`<tr>
-    <td><a href=${link("queue", queue.queue)}>${queue.queue}</a>${queue.settings?.paused && html`<span class="chip hot">paused</span>`}${queue.settings && chips(queue.settings).map(chip => html`<span class="chip">${chip}</span>`)}${held && html`<div><a class="soft" href=${link("limits", held.limit)}>Throttled by the limit ${held.limit}${nextRefill(held) && ` (${number(held.pausedUntil) ? "" : "next refill: "}${nextRefill(held)})`}</a></div>`}${queue.trend && html`<div><${Trend} trend=${queue.trend} /></div>`}</td>
-    <td class="n">${countOrDash(queue.waiting)}</td><td class=${`n ${isStuck ? "hot" : ""}`}>${oldestAge(queue)}</td>
-    <td class="n">${countOrDash(queue.inFlight)}</td><td class="n">${countOrDash(number(queue.delayed) - number(queue.blocked))}${number(queue.blocked) > 0 && html`<div class="soft">${count(queue.blocked)} blocked</div>`}</td>${hasSuspended && html`<td class="n">${countOrDash(queue.suspended)}</td>`}<td class=${`n ${number(queue.dead) ? "hot" : ""}`}>${countOrDash(queue.dead)}</td>
+    <td><a href=${link("queue", queue.queue)}>${queue.queue}</a>${queue.settings?.paused && html`<span class="chip hot">paused</span>`}${queue.settings && describeQueueLimits(queue.settings).map(chip => html`<span class="chip">${chip}</span>`)}${held && html`<div><a class="soft" href=${link("limits", held.limit)}>Throttled by the limit ${held.limit}${nextRefill(held) && ` (${number(held.pausedUntil) ? "" : "next refill: "}${nextRefill(held)})`}</a></div>`}${queue.trend && html`<div><${Trend} trend=${queue.trend} /></div>`}</td>
+    ${statuses.map(status => html`<td class=${`n ${status === "dead" && number(queue.dead) ? "hot" : ""}`}>${countOrDash(queue.statuses?.[status])}</td>`)}<td class=${`n ${isStuck ? "hot" : ""}`}>${oldestAge(queue)}</td>
     <td class=${`n ${queue.workers === "0" && number(queue.waiting) ? "hot" : ""}`}>${queue.workers === undefined ? "–" : count(queue.workers)}</td>
     <td>${submitted.length > 1 && html`<${Sparkline} submitted=${submitted} finished=${finished} label=${`${count(submitted.reduce((a, b) => a + b, 0))} submitted, ${count(finished.reduce((a, b) => a + b, 0))} finished in the last 20 minutes`} />`}</td>
-    <td class=${`n ${isFailing ? "hot" : ""}`}>${percent(failed(events), events.claimed)}</td>
+    <td class=${`n ${isFailing ? "hot" : ""}`}>${failureRate(events)}</td>
     <td class="n">${micros(waited.p50Us)} / ${micros(waited.p99Us)}</td><td class="n">${micros(worked.p50Us)} / ${micros(worked.p99Us)}</td></tr>`;
 }
 
@@ -70,11 +61,9 @@ export function Overview({ may }) {
   // Cluster problems are the most severe, so they are shown first.
   const nodes = cluster.data && html`<${Nodes} status=${cluster.data} />`;
   const isClusterHealthy = cluster.data && isHealthy(cluster.data);
-  const hasSuspended = number(data.suspended) > 0;
+  const statuses = shownStatuses(data.statuses);
   const isUnavailable = cluster.data && !hasQuorum(cluster.data) && !incidents.data;
-  const sums = [["Waiting", count(data.waiting)], ["In flight", count(data.inFlight)], ["Delayed", count(number(data.delayed) - number(data.blocked))],
-    number(data.blocked) && ["Blocked", count(data.blocked)], hasSuspended && ["Suspended", count(data.suspended)], ["Completed, last hour", count(events.completed)],
-    [failText, failRate, isFailing], ["Dead", count(data.dead), number(data.dead)]];
+  const sums = [...statusTotals(data), ["Completed, last hour", count(events.completed)], [failText, failRate, isFailing]];
   return html`
     ${!isClusterHealthy && nodes}
     ${isUnavailable ? html`<p class="card">Queues and incidents are unavailable until a majority of the nodes is reachable and has elected a leader. This page then updates automatically. <a href=${link("cluster")}>Show nodes</a></p>` : html`<${ErrorBanner} error=${error ?? incidents.error} />
@@ -86,8 +75,8 @@ export function Overview({ may }) {
       <div class="row"><label>Name<input type="search" value=${search} onInput=${event => { setSearch(event.target.value); setAfter(null); }} placeholder="Contains…" /></label>
         <label>Sort by<select onChange=${event => setAfter(event.target.value === "name" ? "" : null)}><option value="need">Needs attention</option><option value="name" selected=${after !== null}>Name</option></select></label>
         <span class="soft">${count(data.queueCount)} ${number(data.queueCount) === 1 ? "queue" : "queues"}</span></div>
-      <${Table} label="Queues" of=${overview.of} titles=${["Queue", "#Waiting", "#Oldest", "#In flight", "#Delayed", ...(hasSuspended ? ["#Suspended"] : []), "#Dead", "#Workers", "In / out, 20 min", "#Failure rate", "#Wait p50 / p99", "#Run p50 / p99"]}>
-        ${queues.map(queue => html`<${Row} key=${queue.queue} queue=${queue} hasSuspended=${hasSuspended} held=${data.held.get(queue.queue)} />`)}</${Table}>
+      <${Table} label="Queues" of=${overview.of} titles=${["Queue", ...statuses.map(status => `#${statusTitle(status)}`), "#Oldest waiting", "#Workers", "In / out, 20 min", "#Failure rate", "#Wait p50 / p99", "#Run p50 / p99"]}>
+        ${queues.map(queue => html`<${Row} key=${queue.queue} queue=${queue} statuses=${statuses} held=${data.held.get(queue.queue)} />`)}</${Table}>
       ${queues.length === 0 && search && html`<p class="soft">No queue name contains “${search}”.</p>`}
       ${queues.length === 0 && !search && html`<p class="soft">No queues yet. Submit a task to create one: corndogs task submit -q mail --payload hello</p>`}
       ${data.hasMore && html`<div class="row"><button type="button" onClick=${() => setAfter(after === null ? "" : queues.at(-1).queue)}>${after === null ? "Show all by name" : "Next page"}</button></div>`}

@@ -24,15 +24,15 @@ export function Groups({ queue, settings, groups, hasMore, done, disabled }) {
   const { groupBy = "", fair, weights = {}, orderBy = [], deadStopsOrder } = settings;
   const change = changes => () => call("SetQueue", { queue, ...changes });
   const keys = text => text.split(",").map(key => key.trim());
-  const how = fair ? "Fair scheduling is enabled: the next task comes from the group with the fewest tasks in flight relative to its weight." : "Fair scheduling is disabled: tasks are claimed in submission order, regardless of their group.";
+  const how = fair ? "Fair scheduling is enabled: the next task comes from the group with the fewest running tasks relative to its weight." : "Fair scheduling is disabled: tasks are claimed in submission order, regardless of their group.";
   // Groups with a weight are shown even if they have no tasks.
   const idle = Object.keys(weights).filter(name => !groups.some(({ group }) => group === name)).map(group => ({ group }));
   return html`<h3>Groups and ordering</h3>
     <div class="row"><${Text} key=${groupBy} label="Group by metadata key" value=${groupBy} hint="None" set=${groupBy => change({ groupBy })()} ...${{ done, disabled }}>Set grouping</${Text}>
       ${groupBy && html`<${ActionButton} run=${change({ fair: !fair })} ...${{ done, disabled }}>${fair ? "Disable fair scheduling" : "Enable fair scheduling"}</${ActionButton}>`}</div>
     ${groupBy && html`<p class="soft">${how}</p>`}
-    ${groups.length + idle.length > 0 && html`<${Table} label="Groups" titles=${["Group", "#Waiting", "#In flight", "#Delayed", fair && "#Weight"].filter(Boolean)}>${[...groups, ...idle].map(({ group, ...tasks }) => html`<tr key=${group}>
-      <td><a href=${link("tasks", "", { queue, key: groupBy, value: group })}>${group}</a></td><td class="n">${countOrDash(tasks.waiting)}</td><td class="n">${countOrDash(tasks.inFlight)}</td><td class="n">${countOrDash(tasks.delayed)}</td>${fair && html`<td class="n">${count(weights[group] ?? 1)}</td>`}</tr>`)}</${Table}>
+    ${groups.length + idle.length > 0 && html`<${Table} label="Groups" titles=${["Group", "#Waiting", "#Running", "#Not yet due", fair && "#Weight"].filter(Boolean)}>${[...groups, ...idle].map(({ group, ...tasks }) => html`<tr key=${group}>
+      <td><a href=${link("tasks", "", { queue, key: groupBy, value: group })}>${group}</a></td><td class="n">${countOrDash(Math.max(0, number(tasks.waiting) - number(tasks.delayed)))}</td><td class="n">${countOrDash(tasks.inFlight)}</td><td class="n">${countOrDash(tasks.delayed)}</td>${fair && html`<td class="n">${count(weights[group] ?? 1)}</td>`}</tr>`)}</${Table}>
       ${hasMore && html`<p class="soft">Only the largest groups are shown. To see more, run: corndogs queue get ${queue} --max-groups 1000 --largest-first</p>`}`}
     ${fair && html`<${Weight} ...${{ queue, done, disabled }} />`}
     <div class="row"><${Text} key=${orderBy.join()} label="Process in order by metadata keys" value=${orderBy.join(", ")} hint="None" set=${text => change({ orderBy: keys(text) })()} ...${{ done, disabled }}>Set ordering</${Text}>

@@ -11,18 +11,22 @@ import { LimitTable } from "../limits/limits.js";
 import { Pause, confirmResume, fetchOverview, pausedUntil } from "../limits/throttling.js";
 import { QueueIncidents } from "../overview/incidents.js";
 import { oldestAge } from "../overview/overview.js";
+import { SubmitTask } from "../tasks/forms.js";
+import { statusTotals } from "../tasks/status.js";
+import { QueueFunctions } from "./functions.js";
 import { Groups } from "./groups.js";
 
 const LIMITS = [
   // The field, its label, the text shown when it is unset, and the statistic that it limits.
-  ["maxInFlight", "Concurrency limit (tasks in flight)", "unlimited", "inFlight"],
+  ["maxInFlight", "Concurrency limit (running tasks)", "unlimited", "inFlight"],
   ["rateLimit.amount", "Rate limit (tasks per period)", "unlimited"],
   ["rateLimit.per", "Rate limit period (seconds)", "1"],
-  ["maxClaimsPerS", "Average claims per second (allows bursts)", "unlimited", "claimsUsed"],
+  ["maxClaimsPerS", "Average claims per second (allows bursts)", "not set", "claimsUsed"],
   ["maxWaiting", "Maximum waiting tasks", "unlimited", "waiting"],
   ["maxInFlightPerGroup", "Concurrency limit per group", "unlimited"],
   ["maxWaitingPerGroup", "Maximum waiting per group", "unlimited"],
   ["retention", "Archive retention (seconds)", "server default"],
+  ["payloadRetention", "Payload retention (seconds; -1 for off)", "server default"],
   ["defaultTimeout", "Task timeout (seconds)", "server default"],
   ["defaultClaimTimeout", "Lease duration (seconds)", "server default"],
   ["defaultMaxAttempts", "Maximum attempts", "set per task"],
@@ -49,9 +53,9 @@ function Limit({ queue, name, label, none, settings, stats, used, done, disabled
   const type = ({ target }) => setTyped({ text: target.value, isNumber: target.value !== "" && target.validity.valid, why: target.validationMessage });
   const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== main && !settings[field];
   return html`<tr><td>${label}</td>
-    <td class="n">${limit ? count(limit) : none}${isIdle && ` (requires ${required})`}</td>
+    <td class="n">${limit < 0 ? "off" : limit ? count(limit) : none}${isIdle && ` (requires ${required})`}</td>
     <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${count(stats[used])}`}</td>
-    <td><input type="number" min="0" aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
+    <td><input type="number" min=${name === "payloadRetention" ? -1 : 0} aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
       ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
 }
 
@@ -69,19 +73,32 @@ function Flow({ queue, lines }) {
   const to = flow => (flow.queue === queue ? flow.state : flow.queue ? html`<a href=${link("queue", flow.queue)}>${flow.queue}</a> ${flow.state}` : "elsewhere");
   const deadLast = [...lines].sort((a, b) => (a.state === "dead") - (b.state === "dead"));
   return html`<ol class="flow" aria-label="State transitions">${deadLast.map(({ state, live, waiting, inFlight, delayed, suspended, flows = [] }) => html`<li key=${state} class=${state === "dead" ? "dead" : ""}>
-    <a href=${link("tasks", "", { queue, state })}>${state}</a> <span class="soft">${[[waiting, "waiting"], [dead(state, live, inFlight, delayed), dead(state, live, inFlight, delayed) === 1 ? "task" : "tasks"], [inFlight, "in flight"], [delayed, "delayed"], [suspended, "suspended"]].filter(([tasks]) => number(tasks)).map(([tasks, what]) => `${count(tasks)} ${what}`).join(", ") || "empty"}</span>
+    <a href=${link("tasks", "", { queue, state })}>${state}</a> <span class="soft">${[[waiting, "waiting"], [dead(state, live, inFlight, delayed), dead(state, live, inFlight, delayed) === 1 ? "task" : "tasks"], [inFlight, "running"], [delayed, "not yet due"], [suspended, "suspended"]].filter(([tasks]) => number(tasks)).map(([tasks, what]) => `${count(tasks)} ${what}`).join(", ") || "empty"}</span>
     ${flows.length > 0 && html`<ul>${flows.map(flow => html`<li class=${flow.state === "dead" ? "hot" : ""}>→ ${to(flow)} <b>${count(flow.count)}</b></li>`)}</ul>`}</li>`)}</ol>`;
+}
+
+const EVENT_TITLES = ["#Submitted", "#Claimed", "#Completed", "#Failed", "#Became dead", "#Expired", "#Wait p50 / p99", "#Run p50 / p99"];
+
+const EventCells = ({ events = {}, waited = {}, worked = {} }) => html`
+  ${[events.submitted, events.claimed, events.completed].map(tasks => html`<td class="n">${countOrDash(tasks)}</td>`)}
+  ${[failed(events), events.dead].map(tasks => html`<td class=${`n ${number(tasks) ? "hot" : ""}`}>${countOrDash(tasks)}</td>`)}<td class="n">${countOrDash(events.expired)}</td>
+  ${[waited, worked].map(({ p50Us, p99Us }) => html`<td class="n">${micros(p50Us)} / ${micros(p99Us)}</td>`)}`;
+
+/** The recent events of a queue without custom states. */
+function Activity({ summary, lines = [] }) {
+  const next = lines.flatMap(line => line.flows ?? []).filter(flow => flow.queue && flow.queue !== summary.queue);
+  return html`<h3>Activity in the last hour</h3><${Table} label="Activity" titles=${EVENT_TITLES}><tr key="all"><${EventCells} ...${summary} /></tr></${Table}>
+    ${next.length > 0 && html`<p>Next tasks: ${next.map((flow, at) => html`${at > 0 && ", "}${count(flow.count)} in <a href=${link("queue", flow.queue)}>${flow.queue}</a>`)}</p>`}`;
 }
 
 /** The current counts and recent events of each state. */
 function States({ queue, lines }) {
   return html`<h3>Tasks by state, and transitions in the last hour</h3>
     ${lines && html`<${Flow} ...${{ queue, lines }} />`}
-    <${Table} label="States" titles=${["State", "#Waiting", "#Oldest", "#In flight", "#Delayed", "#Suspended", "#Submitted", "#Claimed", "#Completed", "#Failed", "#Dead", "#Expired", "#Wait p50 / p99", "#Run p50 / p99"]}>
-      ${(lines ?? []).map(({ state, events = {}, waited = {}, worked = {}, ...line }) => html`<tr key=${state}>
+    <${Table} label="States" titles=${["State", "#Waiting", "#Oldest", "#Running", "#Not yet due", "#Suspended", ...EVENT_TITLES]}>
+      ${(lines ?? []).map(({ state, ...line }) => html`<tr key=${state}>
         <td><a href=${link("tasks", "", { queue, state })}>${state}</a></td><td class="n">${countOrDash(line.waiting)}</td><td class="n">${oldestAge({ ...line, mayBeOlder: number(line.oldestAgeMs) && !line.isOldestExact })}</td><td class="n">${countOrDash(line.inFlight)}</td><td class="n">${countOrDash(line.delayed)}</td><td class="n">${countOrDash(line.suspended)}</td>
-        <td class="n">${countOrDash(events.submitted)}</td><td class="n">${countOrDash(events.claimed)}</td><td class="n">${countOrDash(events.completed)}</td><td class=${`n ${failed(events) ? "hot" : ""}`}>${countOrDash(failed(events))}</td><td class=${`n ${number(events.dead) ? "hot" : ""}`}>${countOrDash(events.dead)}</td><td class="n">${countOrDash(events.expired)}</td>
-        <td class="n">${micros(waited.p50Us)} / ${micros(waited.p99Us)}</td><td class="n">${micros(worked.p50Us)} / ${micros(worked.p99Us)}</td></tr>`)}</${Table}>
+        <${EventCells} ...${line} /></tr>`)}</${Table}>
     <p class="soft">Event counts cover the last hour. Each event is counted under the task's previous state.</p>`;
 }
 
@@ -94,13 +111,8 @@ function Delay({ late, held, trend }) {
 
 /** A queue's counts, each linked to its tasks. */
 function QueueTotals({ summary }) {
-  const { queue, waiting, inFlight, delayed, blocked, suspended, dead, events = {} } = summary;
-  const total = (name, tasks, isAlarming) => [name, number(tasks) ? html`<a href=${link("tasks", "", { queue, stands: name.toLowerCase() })}>${count(tasks)}</a>` : "0", isAlarming];
-  return html`<${Totals} totals=${[
-    total("Waiting", waiting), ["Oldest", oldestAge(summary)], total("In flight", inFlight), total("Delayed", number(delayed) - number(blocked)),
-    number(blocked) && total("Blocked", blocked), number(suspended) && total("Suspended", suspended),
-    number(events.throttled) && ["Throttled, last hour", count(events.throttled)], total("Dead", dead, number(dead)),
-  ]} />`;
+  const throttled = number(summary.events?.throttled);
+  return html`<${Totals} totals=${[...statusTotals(summary), ["Oldest waiting", oldestAge(summary)], throttled && ["Throttled, last hour", count(throttled)]]} />`;
 }
 
 /** How long statistics are retained. */
@@ -128,11 +140,12 @@ export function Queue({ name, may }) {
     ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
-      <a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
+      <${SubmitTask} queue=${name} may=${may} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
     ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}
     <${QueueWorkers} queue=${name} />
-    ${!isUnknown && html`<${States} queue=${name} lines=${lines.data?.lines} />`}
-    ${hasLimits && html`<h3>Limits by key</h3><${LimitTable} found=${limits.data} of=${limits.of} may=${may} again=${limits.again} queue=${name} />`}
+    ${summary.data && html`<${summary.data.hasCustomStates ? States : Activity} queue=${name} summary=${summary.data} lines=${lines.data?.lines} />`}
+    <${QueueFunctions} queue=${name} />
+    ${hasLimits && html`<h3>Named limits</h3><${LimitTable} found=${limits.data} of=${limits.of} may=${may} again=${limits.again} queue=${name} />`}
     <h3>Limits and defaults</h3>
     <${Table} label="Limits" titles=${["Setting", "#Current value", "Usage", "New value (0 to unset)"]}>${LIMITS.map(([field, label, none, used]) => html`
       <${Limit} key=${field} queue=${name} name=${field} label=${label} none=${none} settings=${settings} stats=${stats} used=${used} done=${about.again} disabled=${isReadOnly} />`)}</${Table}>

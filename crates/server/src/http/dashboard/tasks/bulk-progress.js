@@ -30,12 +30,12 @@ export async function runBulkOperation({ method, how, about, tasks, includeInFli
   const act = { id: newId(), method, about, tasks, changed: 0, place: place() };
   show(act);
   try {
-    for await (const [{ how: own, ...filter }, isLast] of withLast(filters)) {
+    for await (const [filter, isLast] of withLast(filters)) {
       let pageToken = "";
       do {
         if (act.isStopped) return;
         const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
-        const answer = await call(method, { target, ...how, ...own });
+        const answer = await call(method, { target, ...how });
         act.changed += Number(answer.changed ?? 0);
         pageToken = answer.nextPageToken ?? "";
         changed();

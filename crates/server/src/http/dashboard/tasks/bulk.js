@@ -6,8 +6,6 @@ import { duplicateWarning } from "../cluster/audit.js";
 import { runBulkOperation } from "./bulk-progress.js";
 
 const MAX_COUNTED = 20000;
-/** The maximum number of UUIDs that one operation keeps in memory. */
-const MAX_DELAYED = 100000;
 /** The maximum page size of a task list. */
 const BATCH_SIZE = 1000;
 /** The maximum number of queues that the server lists for a cause. */
@@ -16,13 +14,16 @@ const MAX_QUEUES = 100;
 const LONGEST_ERROR = 150;
 
 /** Describes a list's filter. The audit log stores this text, and a repeated operation is detected by comparing it. */
-function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, isInFlight, isDelayed, metadata = {}, ...filter }, cause, metadataValue, status: wanted, errorPart, payloadPart }) {
-  const named = [["queue", queue], ["state", currentState !== wanted && currentState], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
-  const status = [[isInFlight === true, "in flight"], [wanted || isDelayed, wanted ?? "delayed"], [filter.updatedFrom || filter.updatedBefore, "in the selected time range"], [cause === "", "without a message"]];
+function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, cause, metadataValue, errorPart, payloadPart }) {
+  const named = [["queue", queue], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
+  const status = [[statuses.length, statuses.join(" or ")], [filter.updatedFrom || filter.updatedBefore, "in the selected time range"], [cause === "", "without a message"]];
   const words = [...named.filter(([, value]) => value).map(pair => pair.join(" ")), ...status.filter(([is]) => is).map(([, word]) => word)];
   if (uuids.length) words.unshift(uuids.length === 1 ? uuids[0] : "selected manually");
   return words.join(", ") || "all queues";
 }
+
+/** The `updatedBefore` that excludes tasks that have changed since they were listed. */
+const afterLastUpdate = listed => `${listed.map(({ task }) => BigInt(task.updateTime)).reduce((a, b) => (a > b ? a : b), 0n) + 1n}`;
 
 const taskCount = tasks => counted(tasks, "task");
 
@@ -58,49 +59,40 @@ async function* batches(lists) {
  * Returns a confirmation prompt with the number of tasks in a list, the operation on them, and the dialog's button labels. Tasks that arrive
  * while the dialog is open are not affected.
  */
-export const confirmBulk = (list, question, method, how = {}) => async () => {
-  let [uuids, held, pageToken] = [[], 0, ""];
+export const confirmBulk = (list, verb, effect, method, how = {}) => async () => {
+  let [listed, page, pageToken] = [[], {}, ""];
   do {
-    const page = await call("ListTasks", { ...list, pageSize: BATCH_SIZE, pageToken });
-    uuids.push(...(page.tasks ?? []).map(({ task }) => task.uuid));
-    held += (page.tasks ?? []).filter(listed => listed.isInFlight).length;
+    page = await call("ListTasks", { ...list, filter: { ...list.filter, isArchived: false }, pageSize: BATCH_SIZE, pageToken });
+    listed.push(...page.tasks ?? []);
     pageToken = page.nextPageToken ?? "";
-  } while (pageToken && uuids.length < MAX_COUNTED);
-  const lose = held ? `; ${count(held)} in flight, whose workers will lose their leases` : "";
+  } while (pageToken && listed.length < MAX_COUNTED);
+  const [uuids, held] = [listed.map(({ task }) => task.uuid), listed.filter(one => one.isInFlight).length];
+  // Until a cluster is upgraded, its bulk calls reject statuses. Only ending a delay requires them.
+  const usesStatuses = page.capabilities?.includes("task_statuses") || (method === "RequeueTasks" && listed.some(one => one.isDelayed));
+  const filter = usesStatuses ? list.filter : { queue: list.filter.queue, updatedBefore: afterLastUpdate(listed) };
+  const lose = held ? `; ${count(held)} running, whose workers will lose their leases` : "";
   const words = describeFilter(list);
+  if (!uuids.length) throw new Error(`No live task matches (${words}).`);
   const amount = `${pageToken ? "more than " : ""}${taskCount(uuids.length)}`;
   const tasks = `${amount} (${words}${lose})`;
   const chosen = function* () {
-    for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...list.filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
+    for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
   };
   const act = { method, how, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
-  const labels = method === "CancelTasks" ? destructiveLabels("Cancel", amount, uuids.length) : undefined;
-  return [await withDuplicateWarning(question(tasks), method, words, isNamed(list)), () => runBulkOperation(act, pageToken ? batches([list]) : chosen()), labels];
+  const labels = method === "CancelTasks" ? destructiveLabels(verb, amount, uuids.length) : { confirm: `${verb} ${amount}` };
+  return [await withDuplicateWarning(`${verb} ${tasks}? ${effect}`, method, words, isNamed(list)), () => runBulkOperation(act, pageToken ? batches([list]) : chosen()), labels];
 };
 
-/** Confirms making a list's delayed tasks available immediately. Each keeps its states, which a requeue must specify. */
-export const confirmRetryNow = ({ filter, ...criteria }) => async () => {
-  const list = { ...criteria, filter: { ...filter, isDelayed: true } };
-  const steps = [];
-  let [tasks, pageToken] = [0, ""];
-  do {
-    const page = await call("ListTasks", { ...list, pageSize: BATCH_SIZE, pageToken });
-    const byStates = new Map();
-    for (const { task: { uuid, currentState, autoTargetState }, isSuspended } of page.tasks ?? []) {
-      // A suspended task is also delayed, but it is not waiting for a retry.
-      if (isSuspended) continue;
-      const states = JSON.stringify([currentState, autoTargetState]);
-      if (!byStates.has(states)) byStates.set(states, { ...list.filter, currentState, uuids: [], how: { newState: currentState, autoTargetState } });
-      byStates.get(states).uuids.push(uuid);
-      tasks += 1;
-    }
-    steps.push(...byStates.values());
-    pageToken = page.nextPageToken ?? "";
-  } while (pageToken && tasks < MAX_DELAYED);
-  const [method, words] = ["RequeueTasks", describeFilter(list)];
-  const question = `Retry ${pageToken ? "the first " : ""}${taskCount(tasks)} (${words}) now? Each task gets its full number of attempts again.`;
-  return [await withDuplicateWarning(question, method, words, isNamed(list)), () => runBulkOperation({ method, about: words, tasks }, steps), { confirm: `Retry ${taskCount(tasks)} now` }];
-};
+/** The ways to make tasks available immediately. Each affects only its own statuses. */
+export const RETRY = { label: "Retry", verb: "Retry", statuses: ["dead", "retrying"], effect: "Each task gets its full number of attempts again." };
+const RUN_NOW = { label: "Run now", verb: "Run", statuses: ["scheduled"], effect: "Each task runs now, ahead of its scheduled time." };
+export const REQUEUES = [RETRY, RUN_NOW, { ...RETRY, label: "Requeue running", verb: "Requeue", statuses: ["running"] }];
+
+/** Confirms one of REQUEUES. Returns nothing if the list's filter excludes all of its statuses. */
+export function confirmRequeue({ filter, ...criteria }, { verb, effect, statuses: affected }) {
+  const statuses = affected.filter(status => filter.statuses?.includes(status) ?? true);
+  return statuses.length ? confirmBulk({ ...criteria, filter: { ...filter, statuses } }, verb, effect, "RequeueTasks") : undefined;
+}
 
 /** Confirms an operation on the dead tasks of a cause, in all its queues, as counted at `readAt`. */
 export const confirmCause = ({ cause = "", queues = [], dead }, readAt, verb, effect, method) => async () => {

@@ -4,7 +4,7 @@ import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, ErrorBanner, QueueLinks, Table, link } from "../core/components.js";
 import { ago, count, number, shortTime } from "../core/format.js";
 import { html } from "../core/html.js";
-import { confirmCause, confirmRetryNow } from "./bulk.js";
+import { RETRY, confirmCause, confirmRequeue } from "./bulk.js";
 import { StackTrace } from "./content.js";
 import { NO_ERROR } from "./filter.js";
 
@@ -94,7 +94,7 @@ function Cause({ one, queue, isAlone, readAt, may, again }) {
     <td>${timeRange(firstTime, lastTime)}<br /><span class="soft">${ago(lastTime)}</span></td>
     <td>${number(dead) > 0 && html`<${ActionButton} kind="primary" disabled=${!may("operate")} ask=${act("Requeue", "Each task gets its full number of attempts again.", "RequeueTasks")} done=${again}>Requeue</${ActionButton}>
       ${" "}<${ActionButton} kind="danger" disabled=${!may("operate")} ask=${act("Purge", "Purged tasks are canceled permanently.", "CancelTasks")} done=${again}>Purge</${ActionButton}>`}
-      ${number(retried) > 0 && html` <${ActionButton} disabled=${!may("operate")} ask=${confirmRetryNow({ filter: { queue: queues.length === 1 ? queues[0].queue : undefined }, cause })} done=${again}>Retry now</${ActionButton}>`}</td></tr>`;
+      ${number(retried) > 0 && html` <${ActionButton} disabled=${!may("operate")} ask=${confirmRequeue({ filter: { queue: queues.length === 1 ? queues[0].queue : undefined, statuses: ["retrying"] }, cause }, RETRY)} done=${again}>Retry now</${ActionButton}>`}</td></tr>`;
 }
 
 /** Shows the progress of a node that is recounting errors after a restart. */

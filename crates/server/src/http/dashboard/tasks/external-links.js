@@ -1,7 +1,7 @@
 // Links from a task to the operator's logs and traces (--logs-url and --traces-url).
-import { SLOW_POLL_MS, usePolled } from "../core/api.js";
 import { ms } from "../core/format.js";
 import { html } from "../core/html.js";
+import { settings } from "../core/settings.js";
 
 /** Widens the time range, to allow for clock skew between the server and the workers. */
 const MARGIN_MS = 60000;
@@ -25,8 +25,7 @@ function expand(template, values) {
 }
 
 export function ExternalLinks({ task, hasEnded }) {
-  const { data = {} } = usePolled(async () => (await fetch("settings.json")).json(), [], SLOW_POLL_MS);
   const values = placeholderValues(task, hasEnded);
-  const links = [["View logs", expand(data.logsUrl, values)], ["View trace", expand(data.tracesUrl, values)]];
+  const links = [["View logs", expand(settings.logsUrl, values)], ["View trace", expand(settings.tracesUrl, values)]];
   return links.map(([text, url]) => url && html`<a class="external" href=${url} target="_blank" rel="noreferrer">${text}</a>`);
 }

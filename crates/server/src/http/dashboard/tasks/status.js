@@ -1,17 +1,18 @@
-// The status and the labels of a task.
-import { number } from "../core/format.js";
+// The statuses that the server assigns to tasks, and their counts.
+import { link } from "../core/components.js";
+import { count, number } from "../core/format.js";
+import { html } from "../core/html.js";
 
-/** Metadata that is shown separately, or that only programs read. */
-const NOT_LABELS = new Set(["function", "traceparent", "tracestate", "corndogs.tick"]);
+export const LIVE = ["scheduled", "blocked", "waiting", "running", "retrying", "suspended", "dead"];
+export const FINISHED = ["completed", "canceled", "expired"];
 
-export const labelsOf = ({ metadata = {} }) => Object.entries(metadata).filter(([key]) => !NOT_LABELS.has(key)).sort();
+export const statusTitle = status => status[0].toUpperCase() + status.slice(1);
 
-/** The status of a task from a list or from GetTask. */
-export function statusOf({ task, isArchived, isInFlight, isSuspended, isDelayed }) {
-  if (isArchived) return ["completed", "canceled", "expired"].includes(task.currentState) ? task.currentState : "archived";
-  if (isInFlight) return "in flight";
-  if (task.currentState === "dead") return "dead";
-  if (isSuspended) return "suspended";
-  if (!isDelayed) return "waiting";
-  return task.join?.isHeldBack || !number(task.notBefore) ? "blocked" : "delayed";
-}
+/** Only workflows have blocked and suspended tasks, so those statuses are omitted while they have none. */
+export const shownStatuses = (counts = {}) => LIVE.filter(status => number(counts[status]) || !["blocked", "suspended"].includes(status));
+
+/** The entries of `Totals` for a queue or for all queues, each linked to its tasks. */
+export const statusTotals = ({ queue, statuses = {} }) => shownStatuses(statuses).map(status => {
+  const tasks = number(statuses[status]);
+  return [statusTitle(status), tasks ? html`<a href=${link("tasks", "", { queue, stands: status })}>${count(tasks)}</a>` : "0", status === "dead" && tasks];
+});

@@ -29,18 +29,19 @@ function describeSource({ source, attempt, caller, childUuid, childOutcome, topi
   if (source === "signal") return `signal${sender}`;
   if (source === "message") return `message on ${topic}${sender}`;
   if (source === "failure") return failures;
+  if (failure && !number(failure.count)) return `failed in attempt ${count(attempt)}`;
   if (source === "pending") return failure ? `pending, ${failures}` : `began in attempt ${count(attempt)}`;
   if (source === "canceled") return "the handler received the cancellation here";
   if (source === "child") return html`${child}: ${childOutcome}`;
-  if (source === "timeout") return child ? html`timed out waiting for ${child}` : "sleep ended or wait timed out";
+  if (source === "timeout") return child ? html`timed out waiting for ${child}` : "timer ended";
   return `saved in attempt ${count(attempt)}`;
 }
 
-/** A long value is decoded only when the user expands it. */
+/** A long or masked value is decoded only when the user expands it. */
 function Value({ base64 }) {
   const [isOpen, setOpen] = useState(false);
   const text = excerpt(base64.slice(0, 8 * MAX_EXCERPT), MAX_EXCERPT);
-  if (text.length <= MAX_EXCERPT) return html`<p><code>${text}</code></p>`;
+  if (text.length <= MAX_EXCERPT && base64Of(text) === base64) return html`<p><code>${text}</code></p>`;
   return html`<details onToggle=${event => setOpen(event.target.open)}><summary><code>${text}</code></summary>${isOpen && html`<${Content} title="Value" base64=${base64} />`}</details>`;
 }
 
@@ -60,7 +61,7 @@ function RetryFromStep({ task: { uuid, queue, attempt }, isInFlight, name, done,
 }
 
 function Step({ step, previousTime, children }) {
-  const hasFailed = step.source === "failure" || (step.childOutcome && step.childOutcome !== "completed");
+  const hasFailed = step.source === "failure" || (step.failure && !number(step.failure.count)) || (step.childOutcome && step.childOutcome !== "completed");
   const error = step.failure ? [step.failure.errorType, step.failure.message].filter(Boolean).join(": ") : step.childError;
   const elapsed = ms(step.time) - ms(previousTime);
   return html`<li class=${hasFailed ? "failed" : step.source} data-about=${step.name}>
@@ -132,10 +133,10 @@ function SendForms({ steps, waits, unread, ...form }) {
   return html`<${SendForm} kind=${SIGNAL} names=${signals} ...${form} />${topics.size > 0 && html`<${SendForm} kind=${MESSAGE} names=${[...topics]} ...${form} />`}`;
 }
 
-export function Steps({ task, status: { isArchived, isSuspended, isInFlight }, may, done: reloadTask }) {
+export function Steps({ task, status: { isArchived, isSuspended, isInFlight, isPayloadKept }, may, done: reloadTask }) {
   const { uuid, stepCount, attempt, currentState } = task;
   // Values can total 4 MiB, so they are reloaded when the task changes, and not on every refresh.
-  const found = usePolled(() => fetchSteps(uuid), [uuid, stepCount, attempt, currentState, isSuspended, isArchived], SLOW_POLL_MS);
+  const found = usePolled(() => fetchSteps(uuid), [uuid, stepCount, attempt, currentState, isSuspended, isInFlight, isArchived], SLOW_POLL_MS);
   const [showsAll, setShowsAll] = useState(false);
   const { steps = [], waits: open = [], unread = [] } = found.data ?? {};
   if (!steps.length && !open.length && !unread.length) return (isSuspended || number(stepCount) > 0) && html`<${ErrorBanner} error=${found.error} />`;
@@ -149,5 +150,5 @@ export function Steps({ task, status: { isArchived, isSuspended, isInFlight }, m
         ${!isArchived && step.source !== "pending" && html`<${RetryFromStep} name=${step.name} disabled=${!may("operate")} ...${{ task, isInFlight, done }} />`}</${Step}>`)}
       ${waits.map(wait => html`<${Wait} key=${wait.name} disabled=${!may("operate")} ...${{ uuid, wait, done }} />`)}
       ${unread.map(one => html`<li class="unread"><p><b>${one.name}</b> ${counted(number(one.count), `unread ${one.source}`)}</p></li>`)}</ol>
-    ${isArchived ? html`<p class="soft">Step values are not retained after a task finishes.</p>` : html`<${SendForms} disabled=${!may("submit")} ...${{ uuid, steps, waits, unread, done }} />`}</div>`;
+    ${isArchived ? !isPayloadKept && html`<p class="soft">Step values are deleted together with the payload.</p>` : html`<${SendForms} disabled=${!may("submit")} ...${{ uuid, steps, waits, unread, done }} />`}</div>`;
 }

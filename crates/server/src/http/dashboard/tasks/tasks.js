@@ -1,24 +1,28 @@
 // The task list, with its filters and bulk operations.
 import { useState } from "../vendor/preact-htm.js";
 import { call, usePolled } from "../core/api.js";
-import { ActionButton, Badge, ErrorBanner, Table, TaskLink, onEnter } from "../core/components.js";
-import { ago, count, duration, excerpt, ms, number } from "../core/format.js";
+import { ActionButton, Badge, ErrorBanner, Table, TaskLink, link, onEnter } from "../core/components.js";
+import { ago, count, exactDuration, excerpt, ms, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
-import { confirmBulk, confirmRetryNow } from "./bulk.js";
+import { REQUEUES, confirmBulk, confirmRequeue } from "./bulk.js";
 import { Filter, listOf } from "./filter.js";
-import { labelsOf, statusOf } from "./status.js";
+import { SubmitTask } from "./forms.js";
+import { FINISHED } from "./status.js";
 
 const [MAX_EXCERPT, MAX_LABELS] = [60, 3];
+/** Metadata that is shown separately, or that only programs read. */
+const NOT_LABELS = new Set(["function", "traceparent", "tracestate", "corndogs.tick"]);
 
 function Row({ listed, isChosen, choose }) {
-  const { task } = listed;
-  const [status, labels] = [statusOf(listed), labelsOf(task)];
+  const { task, status, claimTime, runTimeUs } = listed;
+  const labels = Object.entries(task.metadata ?? {}).filter(([key]) => !NOT_LABELS.has(key)).sort();
+  const dueInMs = ["scheduled", "retrying"].includes(status) && ms(task.notBefore) - Date.now();
   return html`<tr><td><input type="checkbox" aria-label=${`Select ${task.uuid}`} checked=${isChosen} onChange=${choose} /></td>
-    <td><${TaskLink} uuid=${task.uuid} /></td><td class="name">${task.queue}${task.currentState !== status && html`<div class="soft">${task.currentState}</div>`}</td>
+    <td><${TaskLink} uuid=${task.uuid} />${task.uniqueKey && html`<div class="soft label">${task.uniqueKey}</div>`}</td><td class="name">${task.queue}${listed.hasCustomState && html`<div class="soft">${task.currentState}</div>`}</td>
     <td class="name">${task.metadata?.function && html`<div>${task.metadata.function}</div>`}${labels.slice(0, MAX_LABELS).map(([key, value]) => html`<span class="chip label">${key}: ${value}</span>`)}${labels.length > MAX_LABELS && `+${labels.length - MAX_LABELS}`}</td>
-    <td><${Badge} status=${status} />${number(listed.claimTime) > 0 && ` for ${duration(Math.max(1, Date.now() - ms(listed.claimTime)))}`}${task.worker && html`<div class="soft">${task.worker}</div>`}</td>
-    <td class="n">${count(task.priority)}</td><td class="n">${count(task.attempt)}</td><td>${ago(task.submitTime)}</td>
+    <td><${Badge} status=${status} />${dueInMs > 0 && html`<div title=${timestamp(task.notBefore)}>due in ${exactDuration(dueInMs)}</div>`}${task.worker && html`<div class="soft">${task.worker}</div>`}</td>
+    <td class="n">${count(task.priority)}</td><td class="n">${count(task.attempt)}</td><td class="n">${exactDuration(claimTime ? Math.max(1, Date.now() - ms(claimTime)) : runTimeUs / 1000)}</td><td>${ago(task.submitTime)}</td>
     <td class="excerpt">${task.payload && html`<code>${excerpt(task.payload, MAX_EXCERPT)}</code>`}${task.lastError && html`<p class="error">${task.lastError}</p>`}</td></tr>`;
 }
 
@@ -29,27 +33,30 @@ export function Tasks({ query, may }) {
   // Applying the filters recreates the form, so that it matches the listed tasks again after the browser's Back button.
   const [{ isTyped, turn }, setTyped] = useState({ turn: 0 });
   const asked = listOf(query);
-  const newestFirst = query.order !== "oldest first";
-  const list = usePolled(() => call("ListTasks", { ...asked, newestFirst, withPayload: true, maxPayloadBytes: 4 * MAX_EXCERPT, pageToken: page }), [JSON.stringify(asked), newestFirst, page], 5000);
+  const order = { order: query.order === "due" ? "due_time" : "submit_time", newestFirst: !["oldest first", "due"].includes(query.order) };
+  const list = usePolled(() => call("ListTasks", { ...asked, ...order, withPayload: true, maxPayloadBytes: 4 * MAX_EXCERPT, pageToken: page }), [JSON.stringify(asked), query.order, page], 5000);
   const tasks = list.data?.tasks ?? [];
-  const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : asked;
+  // Sorting by due time also filters the list.
+  const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : { ...asked, filter: { ...(query.order === "due" && { statuses: ["scheduled", "retrying"] }), ...asked.filter } };
   const again = () => { setChosen(new Set()); list.again(); };
   const choose = uuid => setChosen(before => { const after = new Set(before); return after.delete(uuid) ? after : after.add(uuid); });
-  const ask = (what, method, how) => confirmBulk(target, tasks => `${what} ${tasks}?`, method, how);
+  const ask = (what, method, how) => confirmBulk(target, what, "", method, how);
   // Edited filters have no effect until they are applied, so a bulk operation would affect other tasks than the form suggests.
   const hasUnappliedFilters = isTyped && !chosen.size;
-  const isReadOnly = !may("operate") || (query.stands ?? "").includes("archived") || hasUnappliedFilters;
-  return html`<h2>Tasks</h2>
+  const hasFinished = query.stands?.includes("archived") || FINISHED.includes(query.stands);
+  const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters;
+  return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
     <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} />
     <${ErrorBanner} error=${list.error} />
     <div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : "All matching"}:</span>
       <${ActionButton} kind="danger" disabled=${isReadOnly} ask=${ask("Cancel", "CancelTasks")} done=${again}>Cancel tasks</${ActionButton}>
-      <${ActionButton} disabled=${isReadOnly} ask=${ask("Requeue the dead and in-flight tasks among", "RequeueTasks")} confirm="Requeue tasks" done=${again}>Requeue</${ActionButton}>
-      ${tasks.some(listed => statusOf(listed) === "delayed") && html`<${ActionButton} disabled=${isReadOnly} ask=${confirmRetryNow(target)} done=${again}>Retry now</${ActionButton}>`}
+      ${REQUEUES.map(how => [how.label, confirmRequeue(target, how)]).map(([label, confirm]) => html`<${ActionButton} disabled=${isReadOnly || !confirm} ask=${confirm} done=${again}>${label}</${ActionButton}>`)}
       <label class="inline">Priority<input type="number" value=${priority} onKeyDown=${onEnter} onInput=${event => setPriority(event.target.value)} /></label>
       <${ActionButton} disabled=${isReadOnly || priority === ""} ask=${ask(`Set the priority to ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${ActionButton}></div>
-    <${Table} label="Tasks" of=${list.of} titles=${["", "Task", "Queue and state", "Function and labels", "Status and worker", "#Priority", "#Attempts", "Submitted", "Payload and last error"]}>
+    ${list.data?.notes?.map(note => html`<p class="warning" role="note">${sentence(note)}</p>`)}
+    <${Table} label="Tasks" of=${list.of} titles=${["", "Task and key", "Queue", "Function and labels", "Status and worker", "#Priority", "#Attempts", "#Run time", "Submitted", "Payload and last error"]}>
       ${tasks.map(listed => html`<${Row} key=${listed.task.uuid} listed=${listed} isChosen=${chosen.has(listed.task.uuid)} choose=${() => choose(listed.task.uuid)} />`)}</${Table}>
-    ${list.data && !tasks.length && html`<p class="soft">${list.data.nextPageToken ? "No matches among the tasks searched so far." : "No matching tasks. Names must match exactly and are case-sensitive."}</p>`}
+    ${list.data && !tasks.length && html`<p class="soft">${list.data.nextPageToken ? "No matches among the tasks searched so far." : "No matching tasks. Names must match exactly and are case-sensitive."}
+      ${!query.stands && !query.uniqueKey && query.order !== "due" && html` <a href=${link("tasks", "", { ...query, stands: "live and archived" })}>Include finished tasks</a>`}</p>`}
     ${pages(list.data?.nextPageToken)}`;
 }

@@ -22,14 +22,15 @@ function reasons({ uuid, queue, metadata = {} }, waiting, settings = {}, limits 
   const before = order && metadata[order] ? html`<a href=${link("tasks", "", { queue, key: order, value: metadata[order], order: "oldest first" })}>an earlier task with ${order} ${metadata[order]}</a>` : "an earlier task";
   const fragments = {
     paused: `its queue is paused${pausedUntil(settings)}`, regrouping: "its queue's tasks are being regrouped",
+    max_in_flight: "its queue has reached its concurrency limit", max_in_flight_per_group: "its group has reached its concurrency limit",
     order_by: html`its queue is processed in order, and ${before} must finish first`,
   };
   const why = (waiting.limits ?? []).map(limit => fragments[limit] ?? `its queue has reached its ${limit} limit`);
   why.push(...(waiting.blockedBy ?? []).map(use => html`<${Blocked} use=${use} uuid=${uuid} limit=${limits.find(limit => limit.name === use.limit)} />`));
-  if (number(waiting.delayedUntil)) why.unshift(`it is delayed until ${timestamp(waiting.delayedUntil)}`);
+  if (number(waiting.delayedUntil)) why.unshift(`it is not due until ${timestamp(waiting.delayedUntil)}`);
   if (number(waiting.partsLeft)) why.push(`${count(waiting.partsLeft)} of its dependencies must finish first`);
   if (number(waiting.ahead)) why.push(ahead(waiting, crowd));
-  if (!number(waiting.claimsInLastHour)) why.push("no worker has claimed a task from this queue and state in the last hour");
+  if (!number(waiting.claimsInLastHour)) why.push("no worker has claimed a task like this from its queue in the last hour");
   return why.length ? why : ["it is next in line"];
 }
 

@@ -12,9 +12,9 @@ const STATE_LABELS = { stuck: "stuck", going_on: "running", dead: "has dead task
 const RUNS_MS = 10000;
 
 function sharesOf({ submitted, completed, inFlight, dead, canceled, expired }) {
-  const known = [["completed", completed], ["in flight", inFlight], ["dead", dead], ["canceled", canceled], ["expired", expired]].map(([name, tasks]) => [name, number(tasks)]);
+  const known = [["completed", completed], ["running", inFlight], ["dead", dead], ["canceled", canceled], ["expired", expired]].map(([name, tasks]) => [name, number(tasks)]);
   const rest = number(submitted) - known.reduce((sum, [, tasks]) => sum + tasks, 0);
-  return known.toSpliced(2, 0, ["waiting", Math.max(rest, 0)]);
+  return known.toSpliced(2, 0, ["pending", Math.max(rest, 0)]);
 }
 
 const Row = ({ one }) => html`<tr><td><a href=${link("run", one.run)}>${one.run}</a></td>
@@ -28,10 +28,11 @@ export function Runs({ query: { state = "", find = "" } }) {
   const show = event => { event.preventDefault(); location.hash = link("runs", "", { state, find: event.target.find.value.trim() }); };
   if (list.error?.code === "unimplemented") return html`<h2>Runs</h2><p>This server version cannot list runs. To open a run, enter its full name in the search field.</p>`;
   return html`<h2>Runs</h2>
+    <p class="soft">A run groups the tasks that share a run name. See also <a href=${link("tasks", "", { stands: "suspended" })}>suspended durable workflows</a> and <a href=${link("schedules")}>the outcomes of schedules</a>.</p>
     <form class="row" onSubmit=${show}><label>Name<input name="find" type="search" autocapitalize="none" defaultValue=${find} placeholder="Contains…" /></label><button class="primary">Search</button>
-      <span class="pick" role="group" aria-label="Filter by state">${Object.entries(STATES).map(([one, words]) => html`<a href=${link("runs", "", { state: one, find })} aria-current=${one === state ? "true" : null}>${words}</a>`)}</span></form>
+      <span class="pick" role="group" aria-label="Filter by status">${Object.entries(STATES).map(([one, words]) => html`<a href=${link("runs", "", { state: one, find })} aria-current=${one === state ? "true" : null}>${words}</a>`)}</span></form>
     <${ErrorBanner} error=${list.error} />
-    <${Table} label="Runs" of=${list.of} titles=${["Run", "State", "Progress", "Started", "Last updated"]}>${runs.map(one => html`<${Row} key=${one.run} one=${one} />`)}</${Table}>
+    <${Table} label="Runs" of=${list.of} titles=${["Run", "Status", "Progress", "Started", "Last updated"]}>${runs.map(one => html`<${Row} key=${one.run} one=${one} />`)}</${Table}>
     ${list.data && !runs.length && html`<p class="soft">${state || find ? "No matching runs." : "No runs yet. To start one, submit a task with a run name: corndogs task submit -q mail --run weekly"}</p>`}
     ${pages(nextPageToken)}`;
 }

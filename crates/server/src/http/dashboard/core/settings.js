@@ -1,0 +1,33 @@
+// The server's options for the dashboard, and the masking of payload fields (--mask-fields).
+import { ApiError } from "./api.js";
+
+export const settings = {};
+
+export const loadSettings = () => fetch("settings.json").then(response => response.json()).then(found => Object.assign(settings, found), () => {
+  throw new ApiError("offline", "this node is not responding");
+});
+
+/** A string may lack its closing quote, because lists truncate payloads. */
+export const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"?|[[\]{},:]|[^\s[\]{},:"]+/g;
+const MASK = '"•••"';
+
+function isMasked(key) {
+  try {
+    return settings.maskFields.some(field => JSON.parse(key).toLowerCase().includes(field.toLowerCase()));
+  } catch {
+    return false;
+  }
+}
+
+/** Replaces the values of masked fields, at any depth. Everything is masked until the settings have loaded. */
+export function mask(json) {
+  if (!settings.maskFields?.length) return settings.maskFields ? json : MASK;
+  let [key, previous, depth] = ["", "", 0];
+  return json.replace(new RegExp(`(\\s*)(${JSON_TOKEN.source})`, "g"), (text, space, token) => {
+    const starts = !depth && previous === ":" && isMasked(key);
+    [key, previous] = [previous, token];
+    if (!starts && !depth) return text;
+    depth += "[{".includes(token) - "]}".includes(token);
+    return starts ? space + MASK : "";
+  });
+}
