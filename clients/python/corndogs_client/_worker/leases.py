@@ -89,6 +89,9 @@ class Leases:
     def free(self) -> int:
         return 0 if self.is_blocked or self.is_stopping else self.slots.free()
 
+    def has_backlog(self) -> bool:
+        return self.slots.has_backlog()
+
     def take(self, message: pb.Task, is_late: bool = False) -> None:
         # The task may have arrived at any time since the last check.
         held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))

@@ -33,7 +33,7 @@ class Session:
 
     def notify_free(self) -> None:
         """Claims more tasks if the holder has free slots."""
-        self.stream.wake_writer.set()
+        self.stream.write_soon()
         self.freed.set()
 
     async def send(

@@ -46,6 +46,10 @@ class Slots:
         unconfirmed = len(self._reporting) - min(len(self._completing), self.concurrency + self.prefetch)
         return max(idle + self.prefetch - self._without_slot - unconfirmed, 0)
 
+    def has_backlog(self) -> bool:
+        """Whether more than half of the prefetch is waiting for a slot."""
+        return 0 < self.prefetch < 2 * len(self._queued)
+
     def add(self, held: HeldTask, max_linger_s: float) -> None:
         """Schedules a task. One that is loading only reserves its position, and must be added again afterwards."""
         policy = held.batch

@@ -38,6 +38,8 @@ _REMIND_S = 300.0
 _MAX_OPERATIONS = 1000
 _MAX_ABANDONED = 10_000
 _MAX_MESSAGE_BYTES = 3 << 20
+# The minimum interval between messages with only completions and credit, while the slots have a backlog.
+_COALESCE_S = 0.004
 _NO_RESPONSE = "timed out waiting for a response on the worker stream"
 
 Response = asyncio.Future["pb.WorkAnswer | None"]
@@ -63,6 +65,9 @@ class Holder(Protocol):
 
     def free(self) -> int:
         """Returns how many tasks it could start."""
+
+    def has_backlog(self) -> bool:
+        """Returns whether its slots stay busy for a while without new tasks."""
 
     def take(self, message: pb.Task, is_late: bool = False) -> None:
         """Accepts a task. `is_late` means that its lease may have started long ago."""
@@ -107,7 +112,9 @@ class Stream:
         self._unsent: list[pb.WorkAct] = []
         self._untranslated: list[_PendingOperation] | None = []
         """The operations that need the capabilities of the stream's first response. None once that has arrived."""
-        self.wake_writer = asyncio.Event()
+        self._wake_writer = asyncio.Event()
+        self._coalescing: asyncio.TimerHandle | None = None
+        self._written_at = 0.0
         self._credit = 0
         self._received = 0
         self._draining = False
@@ -206,12 +213,16 @@ class Stream:
 
     async def _write(self, connection: Connection) -> None:
         while not self._revoking:
-            await self.wake_writer.wait()
-            self.wake_writer.clear()
+            await self._wake_writer.wait()
+            self._wake_writer.clear()
+            if self._coalescing is not None:
+                self._coalescing.cancel()
+                self._coalescing = None
             request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining)
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
             if request.ByteSize():
+                self._written_at = event_loops.now()
                 await connection.write(request)
         await connection.close_writing()
 
@@ -223,7 +234,17 @@ class Stream:
             self._untranslated.append(pending)
         else:
             self._unsent.append(_legacy.translate(pending.act, pending.held.message, self._server.capabilities))
-        self.wake_writer.set()
+        if pending.act.HasField("complete"):
+            self.write_soon()
+        else:
+            self._wake_writer.set()
+
+    def write_soon(self) -> None:
+        """Sends completions and credit. A gRPC message costs more than a short task, so prefetched tasks share one."""
+        if not self._holder.has_backlog() or (left_s := self._written_at + _COALESCE_S - event_loops.now()) <= 0:
+            self._wake_writer.set()
+        elif self._coalescing is None:
+            self._coalescing = asyncio.get_running_loop().call_later(left_s, self._wake_writer.set)
 
     def _next_operations(self) -> list[pb.WorkAct]:
         """Removes as many unsent operations as fit in one message, and at least one."""
@@ -231,7 +252,7 @@ class Stream:
         count = max(sum(size <= _MAX_MESSAGE_BYTES for size in sizes), 1)
         acts, self._unsent = self._unsent[:count], self._unsent[count:]
         if self._unsent:
-            self.wake_writer.set()
+            self._wake_writer.set()
         return acts
 
     def _take(self, response: pb.WorkResponse) -> bool:
@@ -275,7 +296,7 @@ class Stream:
         """
         if self._connection is not None and self._credit > self._received + self._holder.free():
             self._revoking = True
-            self.wake_writer.set()
+            self._wake_writer.set()
 
     def check_timeouts(self, now: float) -> None:
         """Disconnects from an unresponsive node, and fails overdue operations. Must be called periodically."""
@@ -295,7 +316,7 @@ class Stream:
     def drain(self) -> None:
         """Asks the server to stop sending tasks."""
         self._draining = True
-        self.wake_writer.set()
+        self._wake_writer.set()
 
     def act(self, held: HeldTask, act: pb.WorkAct, timeout_s: float) -> Response:
         """Sends an operation."""

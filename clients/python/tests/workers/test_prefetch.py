@@ -10,7 +10,7 @@ from servers import PATIENCE
 
 from corndogs_client import Client, Submit, Worker
 from corndogs_client._runtime import event_loops
-from corndogs_client._worker import leases
+from corndogs_client._worker import leases, stream
 
 
 def test_invalid_prefetch_is_rejected():
@@ -20,6 +20,25 @@ def test_invalid_prefetch_is_rejected():
     for prefetch in [100.0, True, "100"]:
         with pytest.raises(TypeError, match="prefetch: must be an integer"):
             Worker(Client(), "q", print, prefetch=prefetch)
+
+
+def test_coalesced_completions_do_not_wait_for_the_next_handler(server, monkeypatch):
+    monkeypatch.setattr(stream, "_COALESCE_S", 0.2)
+    proceed = threading.Event()
+
+    def handler(job):
+        if job.payload == 4:
+            proceed.wait(2 * PATIENCE)
+
+    async def script(client):
+        tasks = await client.submit_many([Submit("q", number, priority=-number) for number in range(20)])
+        # A heartbeat would send the completions too.
+        async with running(Worker(client, "q", handler, concurrency=1, prefetch=20, lease=timedelta(hours=1))):
+            await until(lambda: archived(client, tasks[3]), "the completions before the slow task")
+            proceed.set()
+            await until(lambda: archived(client, tasks[-1]), "the last task")
+
+    drive(address(server), script)
 
 
 def test_prefetched_tasks_wait_for_a_thread_in_order(server):
