@@ -72,6 +72,12 @@ export class HandlerCall {
     await all(valid.map((task, index) => task.finish(registration, results[index] as Returned)));
   }
 
+  /** Drops its references to the attempts. */
+  dispose(): void {
+    this.#tasks = [];
+    this.outcomes = [];
+  }
+
   #batch(): Batch {
     const runner = this;
     return {

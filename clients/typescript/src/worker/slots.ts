@@ -154,5 +154,8 @@ export class Slots {
     for (const { id } of batch.tasks) this.#byTask.delete(id);
     this.#running.delete(batch);
     this.#schedule(batch.call);
+    // The discarded tables of V8's sets keep their entries until a full collection, so each attempt would be promoted.
+    batch.call.dispose();
+    batch.tasks = [];
   }
 }
