@@ -101,6 +101,9 @@ describe("a client", { concurrency: true }, () => {
       client.submitMany([...many.slice(0, 1), mail.with({ order: 1 }, { queue: "x".repeat(256) })]),
       InvalidArgument,
     );
+    assert.ok(tasks.every(({ input }, index) => (input as { order: number }).order === index));
+    // No batch follows a rejected one.
+    await assert.rejects(client.submitMany([mail.with({ order: 1 }, { queue: "x".repeat(256) }), ...many]), InvalidArgument);
     assert.equal((await client.queues.get("many")).waiting, 1001);
     assert.deepEqual(await client.submitMany([]), []);
   });
