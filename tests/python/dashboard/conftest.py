@@ -36,5 +36,8 @@ def open_page(browser):
 
     yield opened
     for window in windows:
+        # A route handler that is still running would fail the next test.
+        for page in window.pages:
+            page.unroute_all(behavior="ignoreErrors")
         window.close()
     assert errors == []

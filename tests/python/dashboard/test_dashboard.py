@@ -29,12 +29,15 @@ def test_every_page_is_accessible(start, open_page):
 
 def test_page_weight_is_within_budget(start, open_page):
     server = start()
-    # Keyed by request, because the number of polls depends on timing.
-    sizes = {}
+    responses = []
     page = open_page(server)
-    page.on("response", lambda answer: sizes.update({(answer.url, answer.request.post_data): len(answer.body())}))
-    page.reload()
+    url = page.url
+    page.goto("about:blank")
+    page.on("response", lambda response: responses.append(response))
+    page.goto(url)
     expect(page.get_by_text("No queues yet")).to_be_visible()
+    # Keyed by request, because the number of polls depends on timing.
+    sizes = {(one.url, one.request.post_data): len(one.body()) for one in responses.copy()}
     assert 50_000 < sum(sizes.values()) < MOST_BYTES, sizes
 
 
