@@ -70,7 +70,8 @@ ROWS = [
     ("Submit with a unique key", Trial.submit, 8, ""),
     ("The same under limits", Trial.submit, 8, "--concurrency 4 --rate-limit 10000/min"),
     ("Task to task at a concurrency limit of 1", Trial.backlog, 8, "--concurrency 1"),
-    ("Chain of next tasks, one slot", Trial.chain, 1, ""),
+    ("Chain of next tasks", Trial.chain, 8, ""),
+    ("The same without a free slot", Trial.chain, 1, ""),
     ("Saved step", Trial.steps, 1, ""),
     ("Signal", Trial.signal, 8, ""),
 ]

@@ -127,6 +127,7 @@ pub mod times_json {
         next_tick,
         last_tick,
         last_skipped,
+        last_success,
         since,
         until,
         done_at,

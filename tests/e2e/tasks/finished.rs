@@ -288,6 +288,7 @@ async fn rerun_copies_the_options_once_and_is_audited() {
 async fn lookup_and_rerun_need_roles_on_the_queue() {
     let rules = caller("ops", &role("operate", "mail"))
         + &caller("reader", &role("read", "mail"))
+        + &caller("sender", &role("submit", "mail"))
         + &caller("biller", &role("operate", "bills"));
     let guarded = Guarded::start(&rules).await;
     let client = &mut guarded.server.api().await.client;
@@ -315,5 +316,8 @@ async fn lookup_and_rerun_need_roles_on_the_queue() {
         client.get_task(by("biller", by_key("mail", "k"))).await,
         &["mail"],
     );
+    let guess = || by("sender", by_key("mail", "k"));
+    assert_denied(client.get_task(guess()).await, &["read"]);
     client.rerun_task(by("ops", rerun())).await.unwrap();
+    client.get_task(guess()).await.unwrap();
 }

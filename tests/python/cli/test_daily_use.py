@@ -99,6 +99,24 @@ def test_states_appear_only_if_custom_and_are_never_taken_for_a_status(sh):
     assert sh.listed("--status submitted") == [waiting]
 
 
+def test_purge_by_state_spares_custom_states(sh):
+    custom, _ = sh.submit("--state pending"), sh.submit()
+    assert sh.listed("--status pending") == [custom]
+    for state, changed in [("ready", 0), ("live", 0), ("waiting", 1)]:
+        assert sh(f"queue purge mail --state {state} --yes")["changed"] == changed
+    assert sh.listed("") == [custom]
+
+
+def test_released_bulk_commands_work_under_cluster_version_5(start):
+    sh = Shell(start("--hold-version", "5").port)
+    sh.submit("--delay 9h")
+    retrying = sh.failed("502", "5h")
+    assert sh("task retry --all --state retrying")["changed"] == 1
+    assert sh("queue purge mail --state scheduled --yes")["changed"] == 1
+    assert sh("task claim -q mail")["task"]["uuid"] == retrying
+    assert sh("task cancel --all --state active --include-in-flight")["changed"] == 1
+
+
 def test_list_follows_submit_time_for_any_uuid(sh):
     first, second = sh.submit("--uuid ffffffff-0000-4000-8000-000000000000"), sh.submit()
     assert (sh.listed(""), sh.listed("--newest-first")) == ([first, second], [second, first])

@@ -6,7 +6,8 @@ use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
-use super::state_names::{RETRYING, SCHEDULED, supports_statuses};
+use super::requeue::requeue_delayed;
+use super::state_names::{RETRYING, SCHEDULED, selects_only, supports_statuses};
 use super::steps::fetch_steps;
 use crate::cli::commands::audit::OperationKind;
 use crate::cli::connection::client::{MutationFlags, TaskService};
@@ -16,6 +17,13 @@ use crate::cli::output::command_result::CommandOutput;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     CancelTasksRequest, RequeueTasksRequest, TaskFilter, UpdateTasksRequest,
+};
+use crate::store::rows::Statuses;
+
+const REQUEUE: OperationKind = OperationKind {
+    call: "RequeueTasks",
+    done: "requeued",
+    spares_waiting: false,
 };
 
 /// The tasks that a bulk operation changes, and its options.
@@ -211,6 +219,16 @@ impl RequeueTasks {
             };
             filter.statuses = statuses.iter().map(|name| (*name).to_owned()).collect();
         }
+        if keeps_states
+            && selects_only(filter, Statuses::TIMED)
+            && !supports_statuses(&self.client.client, &filter.queue).await?
+        {
+            let call = async |target: Option<_>| {
+                let done = requeue_delayed(&self.client, target.unwrap_or_default());
+                done.await.map(BulkReport::from)
+            };
+            return tasks.execute(&self.client, REQUEUE, call).await;
+        }
         requeue(&self.client, tasks, request).await
     }
 }
@@ -223,8 +241,7 @@ pub async fn requeue(
 ) -> Result<CommandOutput, CommandError> {
     let deed = OperationKind {
         spares_waiting: request.new_state.is_empty(),
-        call: "RequeueTasks",
-        done: "requeued",
+        ..REQUEUE
     };
     let call = async |target| {
         let request = RequeueTasksRequest {

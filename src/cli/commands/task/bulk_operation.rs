@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::list_and_history::fetch_matching;
 use super::no_op_reasons::explain_bulk_no_op;
-use super::state_names::{self, has_due_time, is_finished};
+use super::state_names::{self, has_due_time, is_finished, selects_only};
 use crate::cli::commands::audit::{self, OperationKind};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue::has_had_state;
@@ -19,6 +19,7 @@ use crate::proto::v1alpha1::{
     Act, BulkTarget, CancelTasksResponse, ListCausesRequest, ListTasksRequest, ListedTask,
     RequeueTasksResponse, TaskFilter, UpdateTasksResponse,
 };
+use crate::store::rows::Statuses;
 
 /// The maximum number of tasks that one call changes. The user can interrupt the command between calls.
 const MAX_TASKS_PER_STEP: i64 = 1000;
@@ -147,10 +148,24 @@ impl BulkSelection {
                 "{name} is both a status and a custom state; nothing was done\nhint: select the state with --state {name}, or the status with --status {name} and its tasks' --state"
             )));
         }
+        // --state must select no more than in earlier releases, which took these names literally.
+        let is_literal = ["", "live", "ready", "retryable"].contains(&&*state.to_lowercase());
         let is_unused =
-            may_be_status && !state.is_empty() && !has_had_state(client, queue, state).await?;
+            may_be_status && !is_literal && !has_had_state(client, queue, state).await?;
+        let is_from_state = self.filter.statuses.is_empty();
         if is_unused || !self.filter.statuses.is_empty() {
             state_names::resolve_names(client, &mut self.filter, is_unused).await;
+        }
+        let filter = &mut self.filter;
+        if is_from_state && filter.statuses == ["waiting"] {
+            // Unlike the status, this spares the tasks that wait in custom states.
+            "submitted".clone_into(&mut filter.current_state);
+            filter.is_delayed.get_or_insert(false);
+            filter.statuses.clear();
+        } else if filter.statuses == ["running"] && filter.is_in_flight != Some(false) {
+            // Earlier cluster versions support this form too.
+            filter.is_in_flight = Some(true);
+            filter.statuses.clear();
         }
         match self.filter.statuses.iter().any(|status| is_finished(status)) {
             true => Err(CommandError::Usage(
@@ -168,15 +183,23 @@ impl BulkSelection {
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CommandError>,
     ) -> Result<CommandOutput, CommandError> {
         let is_paged = self.reach.max_tasks != 0 || !self.reach.page_token.is_empty();
-        if !self.extra.is_empty() && (is_paged || client.idempotency_key().is_some()) {
+        let may_list = !is_paged && client.idempotency_key().is_none();
+        if !self.extra.is_empty() && !may_list {
             return Err(CommandError::Usage(
                 "--max-tasks, --page-token and --idempotency-key cannot be combined with --error, --cause or --payload-contains".to_owned(),
             ));
         }
+        let mut checked = self.filter.clone();
         if state_names::needs_statuses(&self.filter)
             && !state_names::supports_statuses(&client.client, &self.filter.queue).await?
         {
-            return Err(state_names::unsupported_error());
+            // Before cluster version 6, a node can list by status, but not change by it.
+            let are_delayed = selects_only(&checked, Statuses::DELAYED);
+            if !may_list || !are_delayed || deed.spares_waiting || !checked.unique_key.is_empty() {
+                return Err(state_names::unsupported_error());
+            }
+            checked.statuses.clear();
+            checked.is_delayed = Some(true);
         }
         if self.reach.dry_run {
             let counts = self.count(&client.client, deed.spares_waiting).await?;
@@ -198,9 +221,13 @@ impl BulkSelection {
             act,
             stop: StopListener::listen()?,
         };
-        let is_over = match self.cause.is_empty() && self.extra.is_empty() {
+        let is_exact = self.cause.is_empty() && self.extra.is_empty() && checked == self.filter;
+        let is_over = match is_exact {
             true => self.apply_by_filter(client, &mut progress, call).await?,
-            false => self.apply_by_listing(client, &mut progress, call).await?,
+            false => {
+                self.apply_by_listing(client, &checked, &mut progress, call)
+                    .await?
+            }
         };
         self.summarize(client, &progress.sum, deed, is_over).await
     }
@@ -291,9 +318,11 @@ impl BulkSelection {
     }
 
     /// Like `apply_by_filter`, with a cause or an extra filter. It lists the tasks, and changes each page in one step.
+    /// The step skips the tasks that no longer match `checked`.
     async fn apply_by_listing(
         &self,
         client: &MutationFlags,
+        checked: &TaskFilter,
         progress: &mut OperationProgress,
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CommandError>,
     ) -> Result<bool, CommandError> {
@@ -319,7 +348,7 @@ impl BulkSelection {
                 target.act = Some(progress.to_operation(continues));
                 target.filter = Some(TaskFilter {
                     uuids,
-                    ..self.filter.clone()
+                    ..checked.clone()
                 });
                 progress.run_step(call(Some(target))).await?;
             }

@@ -7,6 +7,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use crate::cli::connection::client::{ClientFlags, TaskService};
+use crate::cli::connection::unknown_queue::has_had_state;
 use crate::cli::flags::filter::DEAD;
 use crate::proto::v1alpha1::{
     GetQueueAndStateCountsRequest, ListTasksRequest, ListTasksResponse, TaskFilter,
@@ -32,6 +33,12 @@ pub fn has_due_time(status: &str) -> bool {
 
 pub fn is_finished(status: &str) -> bool {
     Statuses::FINISHED.iter().any(|one| one.name() == status)
+}
+
+/// Whether the filter has statuses, and all of them are in the set.
+pub fn selects_only(filter: &TaskFilter, set: Statuses) -> bool {
+    let is_in_set = |name: &String| set.iter().any(|one| one.name() == name);
+    !filter.statuses.is_empty() && filter.statuses.iter().all(is_in_set)
 }
 
 fn has_statuses(page: &ListTasksResponse) -> bool {
@@ -87,7 +94,14 @@ pub async fn resolve_names(client: &ClientFlags, filter: &mut TaskFilter, may_be
         ));
         filter.current_state = filter.statuses.remove(0);
     }
-    if filter.statuses.is_empty() {
+    if let [name] = filter.statuses.as_slice()
+        && filter.current_state.is_empty()
+        && Status::ALL.iter().all(|status| status.name() != name)
+        && matches!(has_had_state(client, &filter.queue, name).await, Ok(true))
+    {
+        // A custom state takes precedence over a synonym.
+        filter.current_state = filter.statuses.remove(0);
+    } else if filter.statuses.is_empty() {
         resolve_state(client, filter, may_be_status).await;
     }
     let names = std::mem::take(&mut filter.statuses).into_iter();

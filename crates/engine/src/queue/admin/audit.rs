@@ -175,6 +175,14 @@ fn find_existing_record(view: &impl View, record: &AuditRecord) -> Option<(Name,
     Some((name.clone(), known))
 }
 
+/// Whether a call's command has already recorded this result, so that its end needs no log entry.
+pub fn is_recorded(view: &impl View, record: &AuditRecord) -> bool {
+    record.code == 0
+        && !record.call_id.is_empty()
+        && find_existing_record(view, record)
+            .is_some_and(|(_, known)| !known.is_counted_by_steps && known.changed == record.changed)
+}
+
 /// The change that adds the end of a call to its record, if there is one.
 fn merge_into_existing(view: &impl View, now: Now, record: &AuditRecord) -> Option<Change> {
     let (name, mut sum) = find_existing_record(view, record)?;

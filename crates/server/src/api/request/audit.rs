@@ -17,6 +17,7 @@ use crate::api::wire::status::{CODE_NAMES, ellipsize};
 use crate::node::Node;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1::Act;
+use crate::queue::admin::audit::is_recorded;
 use crate::{background, clock, version};
 
 /// Rejections are aggregated over this interval, so that a flood of them produces only a few records.
@@ -307,6 +308,12 @@ async fn write_records(node: &Node, records: Vec<durable::AuditRecord>) {
                 tracing::warn!(target: "audit", caller, address, call, times, "request denied: {}", record.message)
             }
         }
+    }
+    if records
+        .iter()
+        .all(|record| is_recorded(&*node.store().lock(), record))
+    {
+        return;
     }
     let command = Kind::Audit(durable::Audit { records });
     let written = tokio::time::timeout(REPLICATION_TIMEOUT, node.execute(command, None)).await;

@@ -3,8 +3,9 @@
 use tonic::Status;
 use uuid::Uuid;
 
+use crate::access::RoleScope;
 use crate::api::convert::validate;
-use crate::api::request::authorization::WaitingCaller;
+use crate::api::request::authorization::{READ, WaitingCaller};
 use crate::api::wire::status::to_status;
 use crate::node::Node;
 use crate::proto::v1alpha1::GetTaskRequest;
@@ -57,17 +58,28 @@ pub(super) async fn resolve(
         after = page.resume;
         match page.rows.iter().max_by_key(|row| (holds_key(row), row.seq)) {
             Some(newest) if queue.is_empty() && after.is_some() && !holds_key(newest) => {
-                return Ok(holder_in_any_queue(node, key, caller)
-                    .await?
-                    .or(Some(newest.uuid)));
+                return match holder_in_any_queue(node, key, caller).await? {
+                    None => authorize(newest, caller).map(Some),
+                    holder => Ok(holder),
+                };
             }
             None if after.is_some() => tokio::task::yield_now().await,
-            found => return Ok(found.map(|row| row.uuid)),
+            found => return found.map(|row| authorize(row, caller)).transpose(),
         }
     }
     Err(Status::failed_precondition(
         "the search for this unique key was too long; list the tasks with the key instead",
     ))
+}
+
+/// Keys can be guessed, unlike uuids. A submit reveals only a key's holder, so its earlier tasks need the role for lists.
+fn authorize(row: &TaskRow, caller: &WaitingCaller) -> Result<Uuid, Status> {
+    if !holds_key(row) {
+        caller
+            .caller()?
+            .require_role(READ, RoleScope::Queue(&row.queue))?;
+    }
+    Ok(row.uuid)
 }
 
 fn holds_key(row: &TaskRow) -> bool {

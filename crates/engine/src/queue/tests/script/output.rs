@@ -7,11 +7,12 @@ use uuid::Uuid;
 use super::Result;
 use super::queries;
 use crate::proto::durable;
-use crate::queue::{Outcome, Rejection, TaskRow, schedule};
+use crate::queue::{Outcome, Rejection, TaskRow, schedule, schedule_outcomes};
 use crate::store::counts::Counts;
 use crate::store::rows::{
     Backoff, Deadline, Extras, Header, StepSource, StepValue, Task, group_key,
 };
+use crate::store::{View, reserved};
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -171,6 +172,30 @@ pub fn print_schedule(schedule: &durable::Schedule) -> Result<String> {
     }
     let (submitted, skipped) = (schedule.submitted, schedule.skipped);
     write!(out, " submitted={submitted} skipped={skipped}")?;
+    Ok(out)
+}
+
+pub fn print_schedule_outcomes(view: &impl View) -> Result<String> {
+    let mut out = String::new();
+    for (name, _) in view.documents().of_kind(reserved::SCHEDULE_OUTCOMES) {
+        let all = schedule_outcomes::find(view, name)?;
+        let (success, listed) = (print_time(all.last_success_ns), all.recent.len());
+        let (failures, attempts) = (all.failures, all.failed_attempts);
+        writeln!(
+            out,
+            "{name} success={success} failures={failures} failed_attempts={attempts} listed={listed}"
+        )?;
+        for task in all.recent.iter().take(2) {
+            let summary = schedule_outcomes::summary(view, task)?;
+            let by = if task.is_manual { "manual" } else { "tick" };
+            let (at, ran) = (print_time(task.time_ns), print_time(summary.run_time_ns));
+            writeln!(
+                out,
+                "  {by}={at} {} ran={ran} {:?}",
+                summary.status, summary.error
+            )?;
+        }
+    }
     Ok(out)
 }
 
