@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::group_commit::CLIENT_TURNAROUND;
 use crate::clock;
 
 /// An entry with this many commands is not delayed: the nodes are then busy enough with two alternating groups of
@@ -43,9 +44,9 @@ pub struct FollowerWait {
 }
 
 impl FollowerWait {
-    /// Records that an entry with commands from `followers` has completed, with `waiting` items queued.
-    pub fn expect_followers(&mut self, followers: BTreeSet<u64>, until: Duration, waiting: usize) {
-        self.expected = (!followers.is_empty()).then_some((followers, until));
+    /// Records that an entry with commands from `followers` completed at time `at`, with `waiting` items queued.
+    pub fn expect_followers(&mut self, followers: BTreeSet<u64>, at: Duration, waiting: usize) {
+        self.expected = (!followers.is_empty()).then_some((followers, at + CLIENT_TURNAROUND));
         self.earlier = waiting;
     }
 

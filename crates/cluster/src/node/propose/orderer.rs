@@ -97,16 +97,20 @@ pub async fn run(
         tokio::select! {
             biased;
             Some(done) = OptionFuture::from(oldest.map(|entry| &mut entry.done)) => {
-                let sync = || Duration::from_micros(raft.log().sync_times().quantile_us(10));
+                let (Some(entry), now) = (under_way.pop_front(), clock::monotonic()) else { continue };
                 if done == Ok(true) && !raft.is_single_node() {
-                    pacing.record(clock::monotonic().saturating_sub(since), sync);
+                    let sync = || Duration::from_micros(raft.log().sync_times().quantile_us(10));
+                    pacing.record(now.saturating_sub(since), entry.commands, sync);
                 }
-                let entry = under_way.pop_front().filter(|_| under_way.is_empty());
                 answered = ExpectedClients::default();
-                if let Some(entry) = entry {
+                if under_way.is_empty() && pacing.is_fast() {
                     let earlier = waiting.len() + items_in.len();
-                    (answered.at, answered.all) = (clock::monotonic(), entry.items + earlier);
-                    stragglers.expect_followers(entry.followers, answered.at + pacing.patience(), earlier);
+                    (answered.at, answered.all) = (now, entry.items + earlier);
+                    stragglers.expect_followers(entry.followers, now, earlier);
+                } else if under_way.is_empty() {
+                    drain_available(&mut items_in, &mut waiting, MAX_GROUP_ITEMS);
+                    let queued = waiting.iter().map(OrdererInput::commands_count).sum();
+                    pacing.expect_clients(now, entry.commands, queued);
                 }
             }
             // While no entry can start, commands stay in the channel, because receiving each one would cost a wakeup.
@@ -133,7 +137,10 @@ fn next_start(
 ) -> (bool, Option<Duration>) {
     let count: u32 = waiting.iter().map(OrdererInput::commands_count).sum();
     let Some(last) = under_way.back() else {
-        return (false, (count > 0).then_some(Duration::ZERO));
+        return (
+            false,
+            (count > 0).then(|| pacing.linger(clock::monotonic(), count)),
+        );
     };
     let (window, delay) = if raft.is_single_node() {
         // A small entry after a large one costs about as much, and all other commands would wait for both.

@@ -12,6 +12,10 @@ const MAX_WINDOW: u32 = 8;
 const MIN_SPACING: Duration = Duration::from_millis(1);
 /// The number of commits after which the pace is chosen again.
 const SAMPLES: u32 = 16;
+/// The commit time of an entry with more commands may be mostly CPU time.
+const SMALL_ENTRY_COMMANDS: u32 = 4;
+/// From this commit time on, a timer is precise enough to delay an entry by a fraction of it.
+const SLOW_COMMIT: Duration = Duration::from_millis(4);
 
 /// The pace of a leader's entries.
 #[derive(Default)]
@@ -20,21 +24,28 @@ pub struct Pacing {
     commit: Duration,
     /// The part of it that is not a sync.
     network: Duration,
-    fastest: Option<Duration>,
+    /// The fastest of the current samples, and its number of commands.
+    fastest: Option<(Duration, u32)>,
+    /// Until when the next entry waits, and for how many commands.
+    linger: (Duration, u32),
     samples: u32,
 }
 
 impl Pacing {
     /// Records an entry's commit time. `sync` returns the duration of a fast sync.
-    pub fn record(&mut self, took: Duration, sync: impl FnOnce() -> Duration) {
-        let fastest = self.fastest.map_or(took, |fastest| fastest.min(took));
-        (self.fastest, self.samples) = (Some(fastest), self.samples + 1);
+    pub fn record(&mut self, took: Duration, commands: u32, sync: impl FnOnce() -> Duration) {
+        let (fastest, commands) = self
+            .fastest
+            .unwrap_or((took, commands))
+            .min((took, commands));
+        (self.fastest, self.samples) = (Some((fastest, commands)), self.samples + 1);
         if self.samples < SAMPLES {
             return;
         }
         // The estimate rises slowly, because a busy CPU also delays commits, and more entries would make that worse.
         self.commit = match self.commit.is_zero() {
             true => fastest,
+            false if commands > SMALL_ENTRY_COMMANDS => fastest.min(self.commit),
             false => fastest.min(self.commit + self.commit / 128),
         };
         self.network = self.commit.saturating_sub(sync());
@@ -59,11 +70,26 @@ impl Pacing {
         self.commit * 3
     }
 
-    /// How long an entry may wait for the next commands of the last one's clients. Pipelined entries wait for nothing.
-    pub fn patience(&self) -> Duration {
-        match self.window() {
-            1 => CLIENT_TURNAROUND.max(self.commit / 4),
-            _ => Duration::ZERO,
+    /// Whether commits are so fast that an entry waits for clients by yielding rather than by a timer.
+    pub fn is_fast(&self) -> bool {
+        self.commit < SLOW_COMMIT && self.window() == 1
+    }
+
+    /// Called when the only entry in flight ends. On slow disks, its clients' next commands would just miss the next sync
+    /// and wait for two, so a busy leader gives them a moment.
+    pub fn expect_clients(&mut self, now: Duration, answered: u32, queued: u32) {
+        let is_busy = queued > 0 || answered > SMALL_ENTRY_COMMANDS;
+        if is_busy && self.commit >= SLOW_COMMIT && self.window() == 1 {
+            let patience = (self.network + 2 * CLIENT_TURNAROUND).min(self.commit / 3);
+            self.linger = (now + patience, answered + queued);
+        }
+    }
+
+    /// How long an entry of `commands` still waits for those clients.
+    pub fn linger(&self, now: Duration, commands: u32) -> Duration {
+        match commands < self.linger.1 {
+            true => self.linger.0.saturating_sub(now),
+            false => Duration::ZERO,
         }
     }
 }
@@ -74,7 +100,7 @@ mod tests {
 
     fn window_after(pacing: &mut Pacing, commits: u32, took_us: u64, sync_us: u64) -> u32 {
         for _ in 0..commits {
-            pacing.record(Duration::from_micros(took_us), || {
+            pacing.record(Duration::from_micros(took_us), 1, || {
                 Duration::from_micros(sync_us)
             });
         }
@@ -94,6 +120,19 @@ mod tests {
                 window
             );
         }
+    }
+
+    #[test]
+    fn only_a_busy_leader_with_slow_disks_waits_for_clients() {
+        let (mut pacing, now) = (Pacing::default(), Duration::ZERO);
+        window_after(&mut pacing, SAMPLES, 44_000, 40_000);
+        pacing.expect_clients(now, 2, 0);
+        assert!(pacing.linger(now, 1).is_zero());
+        pacing.expect_clients(now, 2, 3);
+        assert_eq!(
+            [4, 5].map(|queued| pacing.linger(now, queued).as_millis()),
+            [6, 0]
+        );
     }
 
     #[test]
