@@ -180,7 +180,7 @@ groups:
             them with `corndogs dead purge`. Either resolves this alert.
       - alert: CorndogsScheduleFails
         expr: |-
-          max by (namespace, job, schedule) (corndogs_schedule_consecutive_failures) >= 1
+          max by (namespace, job, schedule) (corndogs_schedule_failed_tasks) >= 1
           or max by (namespace, job, schedule) (corndogs_schedule_failed_attempts) >= 5
         for: 10m
         labels:

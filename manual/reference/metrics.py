@@ -33,7 +33,7 @@ _GAUGE_LABELS = {
     "corndogs_queue_tasks": ["queue", "condition"],
     "corndogs_queue_waiting_seconds": ["queue"],
     "corndogs_relay_reaches": ["peer"],
-    "corndogs_schedule_consecutive_failures": ["schedule"],
+    "corndogs_schedule_failed_tasks": ["schedule"],
     "corndogs_schedule_failed_attempts": ["schedule"],
     "corndogs_schedule_last_success_timestamp_seconds": ["schedule"],
     "corndogs_state_differs": ["peer"],

@@ -192,7 +192,7 @@ groups:
             them with `corndogs dead purge`. Either resolves this alert.
       - alert: CorndogsScheduleFails
         expr: |-
-          max by (namespace, job, schedule) (corndogs_schedule_consecutive_failures) >= {{ int64 (.scheduleFailures | default 1) }}
+          max by (namespace, job, schedule) (corndogs_schedule_failed_tasks) >= {{ int64 (.scheduleFailures | default 1) }}
           or max by (namespace, job, schedule) (corndogs_schedule_failed_attempts) >= {{ int64 (.scheduleFailedAttempts | default 5) }}
         for: 10m
         labels:

@@ -212,11 +212,11 @@ tests:
   - name: "schedules: one dies until it is fixed, one retries indefinitely, and one recovers at its next tick"
     interval: 1m
     input_series:
-      - {series: 'corndogs_schedule_consecutive_failures{job="c",instance="1",schedule="dies"}', values: '1x20 0x20'}
-      - {series: 'corndogs_schedule_consecutive_failures{job="c",instance="2",schedule="dies"}', values: '1x20 0x20'}
-      - {series: 'corndogs_schedule_consecutive_failures{job="c",instance="1",schedule="retries"}', values: '0x40'}
+      - {series: 'corndogs_schedule_failed_tasks{job="c",instance="1",schedule="dies"}', values: '1x20 0x20'}
+      - {series: 'corndogs_schedule_failed_tasks{job="c",instance="2",schedule="dies"}', values: '1x20 0x20'}
+      - {series: 'corndogs_schedule_failed_tasks{job="c",instance="1",schedule="retries"}', values: '0x40'}
       - {series: 'corndogs_schedule_failed_attempts{job="c",instance="1",schedule="retries"}', values: '0+1x40'}
-      - {series: 'corndogs_schedule_consecutive_failures{job="c",instance="1",schedule="recovers"}', values: '0x8 1x5 0x30'}
+      - {series: 'corndogs_schedule_failed_tasks{job="c",instance="1",schedule="recovers"}', values: '0x8 1x5 0x30'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 12m

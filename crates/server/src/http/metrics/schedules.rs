@@ -50,7 +50,7 @@ pub fn write(text: &mut MetricsText, schedules: Vec<EncodedSchedule>) {
         selected.map(move |(name, outcomes)| ([("schedule", &**name)], value(outcomes)))
     };
     text.gauges(
-        "corndogs_schedule_consecutive_failures",
+        "corndogs_schedule_failed_tasks",
         "Times that a schedule's tasks have become dead or expired since its last success. Schedule metrics cover 250 schedules that are not paused: failing ones first, then by name",
         series(|outcomes| outcomes.failures),
     );
