@@ -91,7 +91,8 @@ def test_a_trace_goes_through_a_pipeline_and_a_killed_leader(tmp_path_factory, c
         assert {wait.trace, work.trace, handled.trace} == {producer.trace}
         assert (wait.parent, work.parent, handled.parent) == (producer.id, producer.id, work.id)
         assert (work.links, handled.links) == ([(producer.trace, producer.id)], [(work.trace, work.id)])
-        assert wait.start_ns < wait.end_ns == work.start_ns < work.end_ns
+        # A task that is claimed in the entry of its submit has not waited.
+        assert wait.start_ns <= wait.end_ns == work.start_ns < work.end_ns
         assert work.attributes["messaging.client.id"] == f"{queue}r"
         assert work.attributes["messaging.corndogs.ended_by"] == "completed"
         assert work.error is None

@@ -47,7 +47,7 @@ test("concurrent submits share messages of bounded size, and a lone one does not
     tasks.map(({ input }) => input),
     tasks.map((_, n) => ({ n })),
   );
-  assert.deepEqual({ ...(await direct.get(tasks[129] ?? "")), existing: false }, tasks[129]);
+  assert.deepEqual({ ...(await direct.get(tasks[129] ?? "")), existing: false }, { ...tasks[129], status: "waiting" });
   await submitAll(1);
   await submitAll(2, "x".repeat(60_000));
   assert.deepEqual(sizes.splice(0), [0, 0, 0]);
