@@ -46,7 +46,7 @@ def test_manual_success_ends_the_failures_and_outlives_the_archive_and_a_restart
     until(lambda: schedule(node)["recent"])
     node.fail("reports", "no \x1b[2J database")
     assert re.search(r"dead +none +1 task", node.text("schedule", "list"))
-    until(lambda: has_metric(server, "consecutive_failures", 1))
+    until(lambda: has_metric(server, "failed_tasks", 1))
 
     uuid = node.json("schedule", "trigger", "report")["task"]["uuid"]
     assert re.search(r"\(manual\) +waiting +none +1 task", node.text("schedule", "list"))
