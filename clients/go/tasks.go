@@ -174,12 +174,13 @@ func (c *Client) cancel(ctx context.Context, uuid string, request any) error {
 	return err
 }
 
-// Filter selects the tasks that match all of its fields. An empty filter selects all tasks.
+// Filter selects the tasks that match all of its fields. An empty string is no condition, and an empty filter
+// selects all tasks.
 type Filter struct {
 	Queue, Function, State, Run string
 	Labels                      map[string]string
 	UUID, UniqueKey             string
-	// Statuses selects the tasks that have one of them.
+	// Statuses selects the tasks that have one of them. If it is empty but not nil, bulk changes affect no task.
 	Statuses []string
 	// Order and NewestFirst apply only to lists.
 	Order       Order
@@ -324,6 +325,9 @@ func (c *Client) CancelAll(ctx context.Context, filter Filter) (int, error) {
 func (c *Client) changeAll(ctx context.Context, method string, given Filter, wanted wire.Filter, request fields) (count int, err error) {
 	if cmp.Or(given.Queue, given.Function, given.State, given.Run, given.UUID, given.UniqueKey) == "" && len(given.Labels)+len(given.Statuses) == 0 {
 		return 0, errorf(ErrInvalid, "the filter is empty; to select tasks in all queues, set its State or Statuses")
+	}
+	if given.Statuses != nil && len(given.Statuses) == 0 {
+		return 0, nil
 	}
 	target := fields{"filter": wanted, "maxTasks": maxBatch}
 	request["target"] = target

@@ -61,21 +61,28 @@ def _messages(pieces):
 class _Call:
     """A call that goes on by gRPC."""
 
-    def __init__(self, channel, path, headers, texts):
+    def __init__(self, front, path, headers, texts):
         method = _METHODS[path.rpartition("/")[2]]
         self._request, self._response = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
         self._wrong = None
+        self._unknown_fields = front.unknown_fields
         self._is_binary = headers.get("content-type") == _PROTO
         metadata = [(name.lower(), value) for name, value in headers.items() if name.lower().startswith(_METADATA)]
-        self.passed = channel.stream_stream(path)(self._requests(texts), metadata=metadata)
+        self.passed = front.channel.stream_stream(path)(self._requests(texts), metadata=metadata)
 
     def _requests(self, texts):
         for text in texts:
             try:
-                yield text if self._is_binary else json_format.Parse(text or "{}", self._request()).SerializeToString()
+                yield text if self._is_binary else self._parse(text or b"{}").SerializeToString()
             except json_format.ParseError as error:
                 self._wrong = str(error)
                 raise
+
+    def _parse(self, text):
+        for name in self._unknown_fields:
+            if f'"{name}":'.encode() in text:
+                raise json_format.ParseError(f"unrecognized field name '{name}'")
+        return json_format.Parse(text, self._request())
 
     def responses(self):
         for data in self.passed:
@@ -110,7 +117,7 @@ class _Http1(BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["content-length"]))
-        call = _Call(self.server.channel, self.path, self.headers, [body])
+        call = _Call(self.server, self.path, self.headers, [body])
         _thread(self._cancel_on_disconnect, call.passed)
         status, headers, answer = call.only_response()
         self.send_response(status)
@@ -136,8 +143,8 @@ class _Http1(BaseHTTPRequestHandler):
 class _Http2:
     """A connection by HTTP/2. One thread reads, and each call has another."""
 
-    def __init__(self, link, channel):
-        self._link, self._channel = link, channel
+    def __init__(self, link, front):
+        self._link, self._front = link, front
         self._h2 = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False, header_encoding="utf-8"))
         self._changed = threading.Condition()
         self._bodies = {}
@@ -181,7 +188,7 @@ class _Http2:
         is_stream = headers.get("content-type") == _STREAM
         # Both read only once gRPC asks for a message, in a thread of its own.
         texts = _messages(pieces) if is_stream else (b"".join(all_of) for all_of in [pieces])
-        call = self._calls[stream] = _Call(self._channel, headers[":path"], headers, texts)
+        call = self._calls[stream] = _Call(self._front, headers[":path"], headers, texts)
         _thread(self._answer, stream, call, is_stream)
 
     def _cancel(self, stream):
@@ -224,6 +231,7 @@ class ConnectFront:
     def __init__(self, channel, grpc_port):
         self._grpc_port = grpc_port
         self.channel = channel
+        self.unknown_fields = []
         self._listening = socket.create_server(("127.0.0.1", 0), backlog=512)
         self._links = []
         self.port = self._listening.getsockname()[1]
@@ -243,7 +251,7 @@ class ConnectFront:
             if link.recv(3, socket.MSG_PEEK | socket.MSG_WAITALL) != b"PRI":
                 _Http1(link, client, self)
             elif self._grpc_port is None:
-                _Http2(link, self.channel).serve()
+                _Http2(link, self).serve()
             else:
                 with socket.create_connection(("127.0.0.1", self._grpc_port)) as server:
                     server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -68,6 +68,8 @@ class Gate(grpc.GenericRpcHandler):
         """Serves only gRPC, whereas `address` also serves HTTP/1.1."""
         channel = grpc.insecure_channel(self.grpc_address, options=_OPTIONS)
         self._front = ConnectFront(channel, None if by_connect else grpc_port)
+        self.unknown_fields = self._front.unknown_fields
+        """The names that are rejected in JSON requests, with the error of an older server."""
         self.port = self._front.port
         self.address = f"127.0.0.1:{self.port}"
 

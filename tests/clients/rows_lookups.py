@@ -130,7 +130,9 @@ def row_80_an_older_node_never_widens_a_cancel(trial):
         client = trial.adapter()
         calls += [("get", filters[0]), ("run_now", {}), ("keep_payloads", {"value": 60})]
     elif trial.client in BY_CONNECT:
-        pytest.skip("only a released server rejects these fields")
+        gate = trial.gate()
+        client = trial.adapter(gate.address)
+        gate.unknown_fields += ["statuses", "uniqueKey", "order"]
     else:
         gate = trial.gate()
         client = trial.adapter(gate.address)
@@ -144,3 +146,19 @@ def row_80_an_older_node_never_widens_a_cancel(trial):
             client.do(do, queue=trial.queue, **wanted)
     assert trial.state(other) == "submitted"
     assert listed(trial, client, state="submitted") == [client.do("get", uuid=other)["uuid"]]
+
+
+@needs("library", "task_statuses")
+def row_81_a_bulk_change_spares_tasks_that_are_submitted_meanwhile(trial):
+    gate, later = trial.gate(), []
+    client = trial.adapter(gate.address)
+    trial.submit()
+    trial.call("SubmitTasks", tasks=[{"queue": trial.queue}] * 1000)
+
+    def submit_another(response):
+        later.append(trial.submit())
+        return response
+
+    gate.rewrite_response["CancelTasks"] = submit_another
+    assert client.do("cancel_all", queue=trial.queue, statuses=["waiting"]) == 1001
+    assert {trial.state(uuid) for uuid in later} == {"submitted"}

@@ -47,6 +47,13 @@ func TestAPausedScheduleStaysPausedWhenItIsPutAgain(t *testing.T) {
 	equal(t, len(must(client.Schedules(ctx))(t)), 102)
 }
 
+func TestAnEmptySelectionOfStatusesChangesNoTask(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	must(note.Submit(ctx, client, number{}, corndogs.Queue("q")))(t)
+	equal(t, must(client.CancelAll(ctx, corndogs.Filter{Queue: "q", Statuses: []string{}}))(t), 0)
+	equal(t, must(client.CancelAll(ctx, corndogs.Filter{Queue: "q"}))(t), 1)
+}
+
 func TestQueueSettings(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	backoff := corndogs.Backoff{Initial: time.Minute, Cap: time.Hour, Factor: 3}

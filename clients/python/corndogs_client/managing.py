@@ -391,10 +391,11 @@ class Tasks:
         if wanted.statuses or wanted.unique_key:
             # A call may fail over to an older node, which ignores these fields. The uuids bound what it changes.
             wanted.is_archived = which.archived
-            async for page in self._pages(wanted):
-                if page:
-                    target.filter.uuids[:] = [listed.task.uuid for listed in page]
-                    changed += (await self._nodes.call(method, kind[0](target=target, **changes), kind[1])).changed
+            # Listing the newest task first excludes those that are submitted in the meantime.
+            uuids = [listed.task.uuid async for page in self._pages(wanted, newest_first=True) for listed in page][::-1]
+            for start in range(0, len(uuids), _PAGE):
+                target.filter.uuids[:] = uuids[start : start + _PAGE]
+                changed += (await self._nodes.call(method, kind[0](target=target, **changes), kind[1])).changed
             return changed
         while True:
             answer = await self._nodes.call(method, kind[0](target=target, **changes), kind[1])

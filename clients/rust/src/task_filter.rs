@@ -205,10 +205,15 @@ impl Client {
             return Err(Error::Invalid("the filter is empty".into()));
         }
         filter.message.is_archived = Some(false);
-        let (mut list, mut changed) = (self.list(filter.clone()), 0);
+        // Listing the newest task first excludes those that are submitted in the meantime.
+        let mut list = self.list(filter.clone()).newest_first();
         list.request.with_payload = false;
+        let (mut uuids, mut changed) = (Vec::new(), 0);
         while let Some(page) = list.next_page().await? {
-            filter.message.uuids = page.iter().map(|task| task.uuid.to_string()).collect();
+            uuids.extend(page.iter().map(|task| task.uuid));
+        }
+        for page in uuids.rchunks(PAGE_TASKS as usize) {
+            filter.message.uuids = page.iter().rev().map(Uuid::to_string).collect();
             let target = Some(BulkTarget {
                 filter: Some(filter.message.clone()),
                 ..Default::default()
