@@ -85,6 +85,13 @@ def test_retry_and_run_now_affect_only_their_own_statuses(shop, open_page):
     assert statuses(shop) == {"waiting": 5}
 
 
+def test_bulk_operations_are_disabled_if_the_order_hides_the_selected_status(shop, open_page):
+    submit(shop)
+    page = open_page(shop, "tasks?stands=waiting&order=due")
+    expect(page.get_by_text("No matching tasks")).to_be_visible()
+    expect(page.get_by_role("button", name="Cancel tasks")).to_be_disabled()
+
+
 def test_dead_task_is_retried_without_the_statuses_capability(shop, open_page):
     die(shop, "mail", "bounced")
     page = open_page(shop, "tasks?stands=dead")
@@ -178,6 +185,12 @@ def test_masked_payload_of_a_dead_task_is_edited(shop, open_page):
     page.get_by_role("button", name="Retry", exact=True).click()
     confirm(page, "Retry 1 task")
     expect(page.locator(".badge")).to_have_text("waiting")
+
+
+def test_payload_with_much_trailing_whitespace_is_masked(shop, open_page):
+    uuid = submit(shop, payload=encode('{"card": "secret"}' + " " * 500_000))
+    page = open_page(shop, f"task/{uuid}")
+    expect(page.locator("pre")).to_contain_text('"card": "•••"')
 
 
 def test_submitted_markup_stays_text_in_pages_and_links(shop, open_page):

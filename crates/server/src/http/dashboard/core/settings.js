@@ -23,7 +23,8 @@ function isMasked(key) {
 export function mask(json) {
   if (!settings.maskFields?.length) return settings.maskFields ? json : MASK;
   let [key, previous, depth] = ["", "", 0];
-  return json.replace(new RegExp(`(\\s*)(${JSON_TOKEN.source})`, "g"), (text, space, token) => {
+  // Without the sticky flag, trailing whitespace would be searched again from each of its characters.
+  return json.replace(new RegExp(`(\\s*)(${JSON_TOKEN.source})`, "gy"), (text, space, token) => {
     const starts = !depth && previous === ":" && isMasked(key);
     [key, previous] = [previous, token];
     if (!starts && !depth) return text;

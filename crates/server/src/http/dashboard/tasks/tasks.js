@@ -37,14 +37,15 @@ export function Tasks({ query, may }) {
   const list = usePolled(() => call("ListTasks", { ...asked, ...order, withPayload: true, maxPayloadBytes: 4 * MAX_EXCERPT, pageToken: page }), [JSON.stringify(asked), query.order, page], 5000);
   const tasks = list.data?.tasks ?? [];
   // Sorting by due time also filters the list.
-  const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : { ...asked, filter: { ...(query.order === "due" && { statuses: ["scheduled", "retrying"] }), ...asked.filter } };
+  const due = query.order === "due" && { statuses: ["scheduled", "retrying"].filter(status => asked.filter.statuses?.includes(status) ?? true) };
+  const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : { ...asked, filter: { ...asked.filter, ...due } };
   const again = () => { setChosen(new Set()); list.again(); };
   const choose = uuid => setChosen(before => { const after = new Set(before); return after.delete(uuid) ? after : after.add(uuid); });
   const ask = (what, method, how) => confirmBulk(target, what, "", method, how);
   // Edited filters have no effect until they are applied, so a bulk operation would affect other tasks than the form suggests.
   const hasUnappliedFilters = isTyped && !chosen.size;
   const hasFinished = query.stands?.includes("archived") || FINISHED.includes(query.stands);
-  const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters;
+  const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters || target.filter.statuses?.length === 0;
   return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
     <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} />
     <${ErrorBanner} error=${list.error} />
