@@ -20,7 +20,7 @@ mod tasks;
 pub mod workflows;
 
 pub use base::outcome::{BulkProgress, Completion, Outcome, Rejection, TaskRow};
-pub use tasks::take_over::fence_of;
+pub use tasks::take_over::{fence_key, fence_of};
 
 #[cfg(test)]
 mod tests;

@@ -33,11 +33,11 @@ use crate::proto::durable::{
     ClaimTasks, Command, Fence, Fenced, Release, Target, command::Kind, fenced::Action,
 };
 use crate::proto::peer::{WaitWake, wait_wake::Stage};
-use crate::queue::{Outcome, fence_of};
+use crate::queue::{Outcome, fence_key, fence_of};
 use crate::raft::Leadership;
 use crate::raft::network::wait_stream::{FollowerClaims, WakeSender};
 use crate::store::Store;
-use crate::store::rows::{ExpiringKey, Task};
+use crate::store::rows::Task;
 
 /// How long a follower waits for the grant of a claim that it has applied.
 const GRANT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -75,10 +75,7 @@ impl Delegations {
             };
         };
 
-        let applied = self
-            .store
-            .lock()
-            .await_row(&ExpiringKey::Fence(session).name());
+        let applied = self.store.lock().await_row(&fence_key(session));
         let mut applied = pin!(applied.notified().fuse());
         let claim = fenced(session, fence, Action::Claim(batch.clone()));
         let mut turn = ticket.enter(Some(Box::new(claim)))?;
@@ -92,6 +89,8 @@ impl Delegations {
             if !applied.is_terminated() {
                 applied.await;
             }
+            // The fence is written before the tasks are claimed, but the node's thread holds this lock for the whole entry.
+            drop(self.store.lock());
             return turn.transpose();
         }
 

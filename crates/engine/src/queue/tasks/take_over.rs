@@ -7,8 +7,9 @@ use crate::now::Now;
 use crate::proto::durable::{Fence, Fenced, TakeOver, fenced::Action};
 use crate::queue::base::step::Step;
 use crate::queue::{Outcome, cascade};
+use crate::store::lease_events::canonical_name;
 use crate::store::limit_capacity::{load_row, replace_row};
-use crate::store::rows::ExpiringKey;
+use crate::store::rows::{ExpiringKey, Name};
 use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
 
@@ -28,12 +29,17 @@ pub(crate) fn step(view: &impl View, now: Now, take_over: TakeOver) -> Result<St
     Ok((Outcome::Task(None), changes))
 }
 
+/// The key of a session's fence. All aliases of a session share it, because a reconnecting worker may get another one.
+pub fn fence_key(session: &str) -> Name {
+    ExpiringKey::Fence(canonical_name(session)).name()
+}
+
 /// A session's fence, if `stream` is its latest stream.
 ///
 /// # Errors
 /// If the view can't be read.
 pub fn fence_of(view: &dyn View, session: &str, stream: u64) -> Result<Option<Fence>, StoreError> {
-    let fence: Fence = load_row(view, &ExpiringKey::Fence(session).name())?;
+    let fence: Fence = load_row(view, &fence_key(session))?;
     Ok((fence.number > 0 && fence.stream == stream).then_some(fence))
 }
 
@@ -44,7 +50,7 @@ fn write_fence(
     fence: Fence,
 ) -> Result<Vec<Change>, StoreError> {
     let expires_ns = now.steady_ns.saturating_add(FENCE_LIFETIME_NS);
-    replace_row(view, ExpiringKey::Fence(session).name(), expires_ns, &fence)
+    replace_row(view, fence_key(session), expires_ns, &fence)
 }
 
 /// Only a claim that passes the fence has the outcome [`Outcome::Tasks`].

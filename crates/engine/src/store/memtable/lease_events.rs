@@ -16,8 +16,8 @@ pub fn session_aliases(session: &str) -> [Name; 2] {
     [plain.into(), format!("{SEPARATOR}{plain}").into()]
 }
 
-/// The name under which a session's stream is registered.
-fn canonical_name(session: &str) -> &str {
+/// The name under which a session's stream and its fence are registered.
+pub(crate) fn canonical_name(session: &str) -> &str {
     session.strip_prefix(SEPARATOR).unwrap_or(session)
 }
 

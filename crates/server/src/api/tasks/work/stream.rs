@@ -309,19 +309,15 @@ impl WorkerStream {
     /// Handles a change to the session's leases. Before cluster version 2, several callers could share a session, so
     /// tasks from queues that this caller may not work on are ignored.
     pub(super) fn handle_lease_event(&mut self, news: LeaseEvent) {
-        if let LeaseEvent::Claimed(task) = &news
-            && !self
-                .known
-                .caller
-                .has_role(WORK, RoleScope::Queue(&task.queue))
-        {
-            return;
-        }
+        let caller = &self.known.caller;
         match news {
             LeaseEvent::Claimed(task) if self.claiming.is_some() => {
                 // The task may come from an earlier claim, while the current one waits.
                 self.stop = None;
                 return self.withheld.push(task);
+            }
+            LeaseEvent::Claimed(task) if !caller.has_role(WORK, RoleScope::Queue(&task.queue)) => {
+                return;
             }
             LeaseEvent::Ended { uuid, .. } => self.withheld.retain(|task| task.uuid != uuid),
             LeaseEvent::Claimed(_) => {}
@@ -338,8 +334,8 @@ impl WorkerStream {
     fn finish_claim(&mut self) {
         self.handle_queued_events();
         self.claiming = None;
-        for task in self.withheld.drain(..) {
-            self.leases.apply_event(LeaseEvent::Claimed(task));
+        for task in std::mem::take(&mut self.withheld) {
+            self.handle_lease_event(LeaseEvent::Claimed(task));
         }
     }
 
