@@ -8,9 +8,11 @@
 //! A task's uuid is its name in the script. A submit has the API's defaults, and times out while waiting only if it has `auto`.
 //! `update`, `complete`, `cancel` and `fail` default to the task's own queue and state, and no attempt. `key` stores the response
 //! for `window` seconds (600). `request` distinguishes requests with the same key, and defaults to the command's name.
+//! `forecast` applies the open entry, and prints how many tasks were predicted and how many claims then succeed in each lane.
 //! `UPDATE_GOLDENFILES=1` rewrites the outputs.
 
 pub(super) mod args;
+mod forecast;
 pub(super) mod limits;
 pub(super) mod output;
 pub(super) mod queries;
@@ -82,6 +84,7 @@ scripts!(
     expire,
     expiry,
     extend,
+    forecast,
     further_tasks,
     figures_events,
     figures_oldest,
@@ -201,6 +204,7 @@ impl Runner for Script {
                 self.open = Some(Vec::new());
                 String::new()
             }
+            "forecast" => self.check_forecast()?,
             "batch" => {
                 self.batch = Some(Vec::new());
                 String::new()
