@@ -116,7 +116,7 @@ func First(ctx context.Context, name string, alternatives ...Awaited) (winner st
 		return "", journal.Fail(name, "First requires alternatives, whose names differ from its own")
 	}
 	if journal.Find(name).Source == "" {
-		if err := journal.Wait(name, waits, false); err != nil {
+		if err := journal.Race(name, waits); err != nil {
 			return "", err
 		}
 	}

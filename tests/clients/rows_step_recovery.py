@@ -175,3 +175,15 @@ def row_74_a_patch_applies_only_ahead_of_a_task(trial):
     suspended_on(trial, uuid, "end")
     signal(trial, uuid, "end", 2)
     assert trial.result(uuid) == [False, 1, True, 1, 2]
+
+
+@recovery
+def row_82_a_signal_wins_a_race_after_earlier_messages_and_before_later_ones(trial):
+    races = [{"do": "race", "name": f"race-{n}", "of": [wait("done"), receive(f"message-{n}")]} for n in range(3)]
+    uuid, client = trial.submit(listed(*races)), trial.adapter()
+    for value in (1, 2):
+        client.do("send", uuid=uuid, topic="chat", value=value)
+    signal(trial, uuid, "done", 3)
+    client.do("send", uuid=uuid, topic="chat", value=4)
+    trial.worker()
+    assert [race[:2] for race in trial.result(uuid)] == [["message-0", 1], ["message-1", 2], ["done", 3]]

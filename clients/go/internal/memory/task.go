@@ -112,6 +112,9 @@ func (t *Task) Save(request wire.SaveStep) (wire.Step, error) {
 // Suspend implements steps.Store. The root's handler runs the other tasks meanwhile, so that it needs no replay.
 func (t *Task) Suspend(request wire.Suspend) (found []wire.Step, err error) {
 	defer t.lock()()
+	if topics := request.Waits[1:]; request.KeepsLease && len(topics) > 0 {
+		return t.receive(topics, t.steps[request.Waits[0].Name].Number), t.checkLimits()
+	}
 	t.catch(request.Caught)
 	t.handlesCancel = request.Waits[0].OnCancel != ""
 	t.isCompensating = t.isCompensating && !slices.ContainsFunc(request.Waits, func(wait wire.Wait) bool {

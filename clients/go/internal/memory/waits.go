@@ -49,7 +49,7 @@ func (t *Task) resolve(request *wire.Suspend) bool {
 		})
 		return len(open) == 0 || len(open) < len(request.Waits) && !request.WaitForAll
 	}
-	if holds() || t.passCancel(open) || t.receive(open) {
+	if holds() || t.passCancel(open) || t.receive(open, t.number+1) != nil {
 		return holds()
 	}
 	for _, wait := range open {
@@ -77,15 +77,17 @@ func (t *Task) passCancel(open []wire.Wait) bool {
 	return len(raising) > 0
 }
 
-func (t *Task) receive(open []wire.Wait) bool {
+// receive takes the oldest awaited message, if it arrived before the value with this number.
+func (t *Task) receive(open []wire.Wait, before wire.Int) []wire.Step {
 	for at, message := range t.inbox {
-		if receiver := slices.IndexFunc(open, func(wait wire.Wait) bool { return wait.Topic == message.Topic }); receiver >= 0 {
+		receiver := slices.IndexFunc(open, func(wait wire.Wait) bool { return wait.Topic == message.Topic })
+		if receiver >= 0 && message.Number < before {
 			message.Name, t.inbox = open[receiver].Name, slices.Delete(t.inbox, at, at+1)
 			t.write(message)
-			return true
+			return []wire.Step{t.steps[message.Name]}
 		}
 	}
-	return false
+	return nil
 }
 
 func (t *Task) open(wait wire.Wait) {

@@ -156,6 +156,7 @@ func (t *Task) accept(input wire.Step) {
 	case len(input.Value) > wire.MaxValueBytes, len(t.inbox) == maxInbox && input.Source == wire.FromMessage:
 		t.world.err = errors.New("a signal or message is too large, or the inbox is full")
 	case input.Source == wire.FromMessage:
+		input.Number = t.number
 		t.inbox = append(t.inbox, input)
 	case t.steps[input.Name].Source == "" && (wait == nil || wait.isSignal):
 		t.write(input)
@@ -218,7 +219,7 @@ func (t *Task) handOver(request *wire.Submit) {
 				next.inputs = append(next.inputs, wire.Input{Step: step})
 			}
 		}
-		next.inputs, next.inbox = append(next.inputs, t.inputs...), t.inbox
+		next.inputs, next.inbox, next.number = append(next.inputs, t.inputs...), t.inbox, t.number
 		next.handlesCancel, next.isCanceling = t.handlesCancel && t.hasFunctionOf(request), t.isCanceling
 	}
 	t.world.add(next)

@@ -176,11 +176,19 @@ func (j *Journal) Ask(name string, reserves bool) error {
 	return j.load(name)
 }
 
-// Find returns the value that was written first under any of these names. Its source is empty if there is none.
-func (j *Journal) Find(names ...string) (earliest wire.Step) {
+// Find returns the value that arrived first under any of these names. Its source is empty if there is none.
+func (j *Journal) Find(names ...string) wire.Step {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	return j.earliest(names)
+}
+
+// earliest prefers a message, which a race receives only if it was sent before the other values.
+func (j *Journal) earliest(names []string) (earliest wire.Step) {
 	for _, name := range names {
+		if j.steps[name].Source == wire.FromMessage {
+			return j.steps[name]
+		}
 		if step, ok := j.steps[name]; ok && (earliest.Source == "" || step.Number < earliest.Number) {
 			earliest = step
 		}

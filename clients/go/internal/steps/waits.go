@@ -25,6 +25,27 @@ func (j *Journal) Wait(name string, waits []wire.Wait, forAll bool) error {
 	return j.wait(name, waits, forAll)
 }
 
+// Race is like Wait for any of the waits. It then receives a message that is older than their values, if there is one.
+func (j *Journal) Race(name string, waits []wire.Wait) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if err := j.wait(name, waits, false); err != nil {
+		return err
+	}
+	var names []string
+	var topics []wire.Wait
+	for _, wait := range waits {
+		if names = append(names, wait.Name); wait.Topic != "" && !j.hasEnded(wait) {
+			topics = append(topics, wait)
+		}
+	}
+	if leader := j.earliest(names); len(topics) > 0 && leader.Source != wire.FromMessage {
+		j.sendWaits(name, wire.Suspend{Waits: append([]wire.Wait{{Name: leader.Name}}, topics...), KeepsLease: true})
+		j.activeAt = time.Now()
+	}
+	return j.Halted()
+}
+
 func (j *Journal) wait(name string, waits []wire.Wait, forAll bool) error {
 	own := condition{waits: waits, holds: func() bool {
 		open := len(slices.DeleteFunc(slices.Clone(waits), j.hasEnded))

@@ -152,6 +152,7 @@ class Timeline:
         size = sum(len(each.value) for each in (*store.inbox, message))
         if len(store.inbox) >= _MAX_INBOX or size > MAX_TOTAL_BYTES:
             raise ResourceExhausted("the task's inbox is full", Code.RESOURCE_EXHAUSTED, "inbox_full")
+        message.number = next(store.numbers)
         store.inbox.append(message)
         if store.suspension is not None:
             store.take_messages(store.suspension)
@@ -181,6 +182,7 @@ class Timeline:
 
     def _hand_over(self, store: MemoryStore, successor: MemoryStore, read: Collection[str]) -> None:
         successor.inbox, successor.is_canceling = store.inbox, store.is_canceling
+        successor.numbers = store.numbers
         for step in store.values.values():
             if step.source == "signal" and step.name not in read:
                 successor.write(step.name, "signal", value=step.value)

@@ -59,6 +59,8 @@ class MemoryStore:
         self.values: dict[str, Step] = {}
         self.waits: dict[str, OpenWait] = {}
         self.inbox: list[Step] = []
+        self.numbers = itertools.count(1)
+        """Orders the values and the messages."""
         self.replies: dict[str, Step] = {}
         self.published: set[str] = set()
         self.children: dict[str, MemoryStore] = {}
@@ -71,7 +73,6 @@ class MemoryStore:
         self._clock = clock
         self._submit_child = submit_child
         self._replays = replays
-        self._numbers = itertools.count(1)
         self._lock = threading.Lock()
 
     def send(self, act: pb.WorkAct) -> "Future[Sequence[Step]]":
@@ -90,7 +91,7 @@ class MemoryStore:
     def write(self, name: str, source: str, **fields: Any) -> Step:
         """Writes a value, and resumes the task if that ends its suspension."""
         time = self._clock.origin_ns + round(self._clock.now * 1e9)
-        step = Step(name=name, source=source, number=next(self._numbers), time=time, **fields)
+        step = Step(name=name, source=source, number=next(self.numbers), time=time, **fields)
         step.was_awaited = self.waits.pop(name, None) is not None
         step.child_uuid = self.children[name].task.uuid if name in self.children else ""
         self.values.pop(name, None)
@@ -153,6 +154,8 @@ class MemoryStore:
         return len(self._unmet(request)) < (1 if request.wait_for_all else len(request.waits))
 
     def _suspend(self, request: pb.SuspendTaskRequest) -> list[Step]:
+        if request.keeps_lease and request.waits[-1].topic:
+            return self._receive(request.waits[1:], before=self.values[request.waits[0].name].number)
         if len({*self.values, *self.waits, *(wait.name for wait in request.waits)}) > names.MAX_NAMES:
             raise names.too_many(request.waits[-1].name)
         self.handles_cancel = any(wait.on_cancel for wait in request.waits)
@@ -199,13 +202,18 @@ class MemoryStore:
 
     def take_messages(self, request: pb.SuspendTaskRequest) -> None:
         """Binds the oldest awaited message to its wait."""
-        topics = {wait.topic: wait.name for wait in reversed(self._unmet(request)) if wait.name in self.waits}
+        if not self._holds(request):
+            self._receive([wait for wait in self._unmet(request) if wait.name in self.waits])
+
+    def _receive(self, waits: Sequence[pb.Wait], before: float = math.inf) -> list[Step]:
+        topics = {wait.topic: wait.name for wait in reversed(waits)}
         message = next((each for each in self.inbox if each.topic in topics), None)
-        if message is not None and not self._holds(request):
-            if not self.has_capacity(message.value):
-                raise StepError(f"step {topics[message.topic]!r}: {_TOO_LARGE}")
-            self.inbox.remove(message)
-            self.write(topics[message.topic], "message", value=message.value, message_id=message.message_id)
+        if message is None or message.number >= before:
+            return []
+        if not self.has_capacity(message.value):
+            raise StepError(f"step {topics[message.topic]!r}: {_TOO_LARGE}")
+        self.inbox.remove(message)
+        return [self.write(topics[message.topic], "message", value=message.value, message_id=message.message_id)]
 
     def accepts_signal(self, name: str) -> bool:
         wait = self.waits.get(name)

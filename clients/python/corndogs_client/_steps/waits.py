@@ -103,9 +103,7 @@ class Waits:
             raise StepError(f"first {name!r}: needs at least one alternative, and a different name for each")
         if not journal.is_final(name):
             await journal.wait(list(requests.values()), False, self._blocks)
-            ended = (step for step in list(journal.values.values()) if step.name in requests)
-            earliest = min(ended, key=lambda step: (step.number, step.time))
-            await self._mark(name, step_values.encode(name, str, earliest.name))
+            await self._mark(name, step_values.encode(name, str, await self._decide(name, requests)))
 
         winner = step_values.decode_saved(self._uuid, journal.values[name], str)
         if winner not in requests:
@@ -120,6 +118,24 @@ class Waits:
             # It would win every later race of a loop immediately.
             journal.reserve(winner)
         return Winner(winner, await self._value(event))
+
+    async def _decide(self, name: str, requests: dict[str, pb.Wait]) -> str:
+        """Returns the winner of a race that has a value. Only the server knows whether the inbox has an older message."""
+        journal = self._journal
+
+        def earliest() -> Step:
+            ended = (step for step in list(journal.values.values()) if step.name in requests)
+            return min(ended, key=lambda step: (step.source != "message", step.number, step.time))
+
+        topics = [wait for wait in requests.values() if wait.topic and not journal.is_final(wait.name)]
+        if topics and earliest().source != "message":
+            request = pb.SuspendTaskRequest(waits=[pb.Wait(name=earliest().name), *topics], keeps_lease=True)
+            ended = await journal.enter(name, self._blocks)
+            try:
+                await journal.confirmed(journal.send(pb.WorkAct(suspend=request)), self._blocks)
+            finally:
+                journal.leave(ended)
+        return earliest().name
 
     async def start(self, child: Child) -> Child:
         journal, name = self._journal, child.name

@@ -184,10 +184,10 @@ impl Job {
         drop(journal.enter(name).await?);
         if journal.find(name).is_none() {
             journal.wait(name, &waits, false).await?;
+            journal.receive_older(name, &waits).await?;
         }
-        let winner = self
-            .mark(name, journal.earliest(&waits).unwrap_or_default())
-            .await?;
+        let earliest = journal.earliest(&waits).unwrap_or_default();
+        let winner = self.mark(name, earliest.name).await?;
         let Some(wait) = waits.iter().find(|wait| wait.name == winner) else {
             let why = format!("the winner {winner:?} is no longer an alternative");
             return Err(journal.unusable(name, why));

@@ -149,6 +149,10 @@ export class InlineTask {
 
   async #suspend(request: wire.Suspend): Promise<wire.Answer> {
     const { waits, keepsLease, caught } = request;
+    if (keepsLease && waits.some(({ topic }) => topic)) {
+      this.values.receive(waits, waits[0]?.name);
+      return { steps: waits.slice(1).flatMap(({ name }) => this.values.steps.get(name) ?? []) };
+    }
     this.#noteCaught(caught);
     this.handlesCancel = waits.some(({ onCancel }) => onCancel);
     const fresh = waits.filter(({ name }) => !this.#awaited.has(name) && !this.values.steps.has(name));

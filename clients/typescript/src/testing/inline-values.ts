@@ -18,9 +18,12 @@ function bytesOf(values: { value?: string }[]): number {
 
 export class InlineValues {
   readonly steps = new Map<string, wire.Step>();
-  readonly inbox: Message[] = [];
+  readonly inbox: (Message & { arrival: number })[] = [];
   /** Includes the names of open waits. */
   readonly #names = new Set<string>();
+  /** By name, the last message that had arrived when its value was written. */
+  readonly #arrivals = new Map<string, number>();
+  #lastArrival = 0;
 
   reserve(name: string): void {
     if (!this.#names.has(name) && this.#names.size >= wire.MAX_STEPS)
@@ -37,6 +40,7 @@ export class InlineValues {
     if (!this.fits(step.value)) throw errorOf("invalid_argument", "a value can have 256 KiB, and all values of a task 4 MiB");
     this.steps.delete(step.name);
     this.steps.set(step.name, step);
+    this.#arrivals.set(step.name, this.#lastArrival);
   }
 
   /** Whether a wait for the name has ended. */
@@ -52,12 +56,13 @@ export class InlineValues {
     if (bytesOf([message]) > wire.MAX_VALUE_BYTES) throw errorOf("invalid_argument", "a message can have at most 256 KiB");
     if (this.inbox.length >= MAX_MESSAGES || bytesOf([...this.inbox, message]) > MAX_TOTAL_BYTES)
       throw errorOf("resource_exhausted", "the task's inbox is full", { reason: "inbox_full" });
-    this.inbox.push(message);
+    this.inbox.push({ ...message, arrival: ++this.#lastArrival });
   }
 
-  /** Gives the oldest matching message to one of the waits. */
-  receive(waits: wire.Wait[]): void {
-    for (const [index, message] of this.inbox.entries()) {
+  /** Gives the oldest matching message to one of the waits, unless it arrived after the value of `before`. */
+  receive(waits: wire.Wait[], before = ""): void {
+    for (const [index, { arrival, ...message }] of this.inbox.entries()) {
+      if (arrival > (this.#arrivals.get(before) ?? Infinity)) return;
       const wait = waits.find(({ name, topic }) => topic === message.topic && !this.steps.has(name));
       if (!wait) continue;
       this.write({ ...message, name: wait.name, source: "message" });
@@ -69,6 +74,7 @@ export class InlineValues {
   /** Passes what the handler has not read to the task that continues it. */
   handOver(next: InlineValues, readSignals: string[]): void {
     next.inbox.push(...this.inbox.splice(0));
+    next.#lastArrival = this.#lastArrival;
     for (const step of this.steps.values())
       if (step.source === "signal" && !readSignals.includes(step.name)) next.write({ ...step, wasAwaited: false });
   }

@@ -228,6 +228,12 @@ export class Journal {
     this.#note(wait.name);
   }
 
+  /** Gives one of the waits the oldest message that was sent before the value of `name`. */
+  async receiveBefore(name: string, topics: wire.Wait[]): Promise<void> {
+    const waits = [{ name }, ...topics];
+    this.#merge(await this.#sendWithCaught({ kind: "suspend", waits, waitForAll: false, keepsLease: true }, name, false));
+  }
+
   /** Returns once any or all of the names have values. Throws `Suspended` if the task must wait for them. */
   async waitFor(waits: wire.Wait[], needsAll: boolean): Promise<void> {
     if (!this.halt && !this.#isMet({ waits, needsAll })) {

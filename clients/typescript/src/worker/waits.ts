@@ -91,8 +91,7 @@ export class Waits {
     this.#steps.reserve(name);
     if (!journal.values.has(name)) await journal.waitFor(waits, false);
 
-    const earliest = () => [...journal.values.keys()].find((each) => indexes.has(each) && journal.isFinal(each));
-    const winner = (await journal.hold(name, () => this.#steps.marker(name, earliest))) as string;
+    const winner = (await journal.hold(name, () => this.#decide(name, waits))) as string;
     const index = indexes.get(winner) ?? unusable(journal, name, `its winner ${winner} is not one of the alternatives`);
     const event = events[index] as Named;
     if ("topic" in event[1]) this.#steps.reserve(winner);
@@ -104,6 +103,20 @@ export class Waits {
     // A requeue may have dropped the winner's value.
     await journal.waitFor([waits[index] as wire.Wait], true);
     return { name: Object.keys(alternatives)[index], value: (await this.#valuesOf(name, [event]))[0] };
+  }
+
+  /** Returns the winner of a race that has a value. Only the server knows whether the inbox has an older message. */
+  async #decide(name: string, waits: wire.Wait[]): Promise<unknown> {
+    const journal = this.#journal;
+    const names = new Set(waits.map((wait) => wait.name));
+    const earliest = () => {
+      const ended = [...journal.values.values()].filter((step) => names.has(step.name) && journal.isFinal(step.name));
+      return ended.find(({ source }) => source === "message") ?? ended[0];
+    };
+    const topics = waits.filter((wait) => wait.topic && !journal.isFinal(wait.name));
+    const leader = journal.values.has(name) || topics.length === 0 ? undefined : earliest();
+    if (leader && leader.source !== "message") await journal.receiveBefore(leader.name, topics);
+    return this.#steps.marker(name, () => earliest()?.name);
   }
 
   async #one(name: string, event: Event, isExclusive = true): Promise<unknown> {

@@ -52,10 +52,34 @@ impl Journal {
         }
     }
 
-    /// The name of the wait that ended first.
-    pub fn earliest(&self, waits: &[Wait]) -> Option<String> {
+    /// The value that arrived first. A race receives a message only if that was sent before the other values.
+    pub fn earliest(&self, waits: &[Wait]) -> Option<Step> {
         let steps = waits.iter().filter_map(|wait| self.find(&wait.name));
-        steps.min_by_key(|step| step.number).map(|step| step.name)
+        steps.min_by_key(|step| (step.source != Source::MESSAGE, step.number))
+    }
+
+    /// Receives a message that is older than a race's values. Only the server knows whether the inbox has one.
+    pub async fn receive_older(&self, name: &str, waits: &[Wait]) -> Result<(), Error> {
+        let is_open = |wait: &&Wait| !wait.topic.is_empty() && self.find(&wait.name).is_none();
+        let topics: Vec<_> = waits.iter().filter(is_open).cloned().collect();
+        let leader = self.earliest(waits).unwrap_or_default();
+        if topics.is_empty() || leader.source == Source::MESSAGE {
+            return Ok(());
+        }
+        let leader = Wait {
+            name: leader.name,
+            ..Default::default()
+        };
+        let request = SuspendTaskRequest {
+            waits: [vec![leader], topics].concat(),
+            keeps_lease: true,
+            ..Default::default()
+        };
+        let _active = self.enter(name).await?;
+        if let Some(message) = self.send_waits(name, request).await?.pop() {
+            self.state().ledger.record(message);
+        }
+        Ok(())
     }
 
     /// Detects a value that would win every later race of a loop immediately.

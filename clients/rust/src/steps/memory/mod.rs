@@ -74,6 +74,14 @@ impl Store for MemoryStore {
     }
 
     fn suspend(&self, request: SuspendTaskRequest) -> Pending<'_, Vec<Step>> {
+        // This may change nothing, so a replay after it would repeat it indefinitely.
+        if let (true, [leader, topics @ ..]) = (request.keeps_lease, &request.waits[..])
+            && !topics.is_empty()
+        {
+            let task = &mut self.lock().tasks[self.id];
+            let message = task.receive(&Vec::from_iter(topics), Some(&leader.name));
+            return Box::pin(ready(task.check_limits().map(|()| Vec::from_iter(message))));
+        }
         self.change(|world| world.suspend(self.id, &request))
     }
 }

@@ -96,8 +96,12 @@ impl MemoryTask {
             .then_some(open)
     }
 
+    pub fn next_number(&self) -> i64 {
+        self.steps.last().map_or(0, |last| last.number + 1)
+    }
+
     pub fn write(&mut self, mut step: Step) -> Step {
-        step.number = self.steps.last().map_or(0, |last| last.number + 1);
+        step.number = self.next_number();
         if self.wait(&step.name).is_some() {
             // The journal needs to know only whether a child was submitted.
             (step.was_awaited, step.child_uuid) = (true, Uuid::nil().to_string());
@@ -126,13 +130,15 @@ impl MemoryTask {
         self.write(ended);
     }
 
-    /// Takes the oldest message that one of the waits accepts.
-    pub fn receive(&mut self, waits: &[&Wait]) -> Option<Step> {
+    /// Takes the oldest message that one of the waits accepts, unless it arrived after the value of `before`.
+    pub fn receive(&mut self, waits: &[&Wait], before: Option<&str>) -> Option<Step> {
+        let before = before.and_then(|name| self.find(name));
+        let last = before.map_or(i64::MAX, |step| step.number);
         let receiver = |message: &Step| waits.iter().find(|wait| wait.topic == message.topic);
         let at = self
             .inbox
             .iter()
-            .position(|each| receiver(each).is_some())?;
+            .position(|each| receiver(each).is_some() && each.number <= last)?;
         let mut message = self.inbox.remove(at);
         message.name = receiver(&message)?.name.clone();
         Some(self.write(message))

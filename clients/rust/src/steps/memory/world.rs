@@ -26,7 +26,10 @@ impl World {
             let (input, root) = (self.inputs.remove(at).1, &mut self.tasks[ROOT]);
             match input.source.as_str() {
                 Source::CANCELED => self.cancel(ROOT),
-                Source::MESSAGE => root.inbox.push(input),
+                Source::MESSAGE => {
+                    let number = root.next_number();
+                    root.inbox.push(Step { number, ..input });
+                }
                 _ if root.find(&input.name).is_none() => _ = root.write(input),
                 _ => {}
             }
@@ -130,7 +133,7 @@ impl World {
     fn resolve(&mut self, id: usize, request: &SuspendTaskRequest) -> bool {
         if let Some(open) = self.tasks[id].missing(request)
             && !self.pass_cancel(id, open.clone())
-            && self.tasks[id].receive(&open).is_none()
+            && self.tasks[id].receive(&open, None).is_none()
         {
             open.iter().for_each(|wait| self.open(id, wait));
         }

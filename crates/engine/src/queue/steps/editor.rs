@@ -273,10 +273,16 @@ impl<'a> StepEditor<'a> {
 
     /// Ends a wait or a step's backoff because of its deadline.
     pub fn time_out(&mut self, wait: OpenWait) -> Result<(), StoreError> {
-        match wait.details.pending {
-            Some(_) => self.end_wait(wait),
-            None => self.write(&wait.name, StepSource::Timeout, Bytes::new()),
+        if wait.details.pending.is_some() {
+            return self.end_wait(wait);
         }
+        let deadline_ns = wait.deadline.map(|deadline| deadline.wall_ns);
+        let details = ValueDetails {
+            overdue_since_ns: deadline_ns
+                .filter(|ns| *ns < self.now.wall_ns && self.has_recovery()),
+            ..ValueDetails::default()
+        };
+        self.write_with(&wait.name, StepSource::Timeout, Bytes::new(), details)
     }
 
     /// Times out the waits that are due, earliest first. Returns the other waits.

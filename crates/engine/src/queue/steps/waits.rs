@@ -27,6 +27,34 @@ pub(crate) fn deadline_of(editor: &StepEditor, wait: &Wait) -> Option<Now> {
         .then(|| editor.deadline_after(wait.timeout_s.max(0).saturating_mul(NS_PER_S)))
 }
 
+/// The next message of a wait's topic, if it arrived by the wait's deadline.
+fn next_message(
+    editor: &StepEditor,
+    (wait, open): &Unresolved,
+) -> Result<Option<inbox::Message>, StoreError> {
+    let (topic, deadline) = match open {
+        Some(open) => (&*open.details.topic, open.deadline),
+        None => (&*wait.topic, None),
+    };
+    Ok(inbox::peek(editor, topic)?.filter(|message| message.precedes(deadline)))
+}
+
+/// The oldest message that one of the waits accepts, if it arrived by all their deadlines.
+fn oldest_message<'a>(
+    editor: &StepEditor,
+    unresolved: &[Unresolved<'a>],
+) -> Result<Option<(&'a Wait, inbox::Message)>, StoreError> {
+    let mut messages = Vec::new();
+    for one in unresolved {
+        messages.extend(next_message(editor, one)?.map(|message| (one.0, message)));
+    }
+    let oldest = messages
+        .into_iter()
+        .min_by_key(|(_, message)| message.number);
+    let mut opened = unresolved.iter().filter_map(|(_, open)| open.as_ref());
+    Ok(oldest.filter(|(_, message)| opened.all(|open| message.precedes(open.deadline))))
+}
+
 impl<'a> Condition<'a> {
     pub fn unresolved(&self, editor: &mut StepEditor) -> Result<Vec<Unresolved<'a>>, StoreError> {
         let mut unresolved = Vec::new();
@@ -92,32 +120,42 @@ impl<'a> Condition<'a> {
             return Ok(());
         }
         let unresolved = self.unresolved(editor)?;
-        let deadline = |open: &Option<OpenWait>| open.as_ref().and_then(|open| open.deadline);
-        let mut oldest: Option<(&Wait, inbox::Message)> = None;
-        for (wait, open) in &unresolved {
-            let topic = open
-                .as_ref()
-                .map_or(&*wait.topic, |open| &*open.details.topic);
-            let Some(message) =
-                inbox::peek(editor, topic)?.filter(|message| message.precedes(deadline(open)))
-            else {
-                continue;
-            };
-            if self.needs_all {
-                inbox::take(editor, &wait.name, message)?;
-            } else if oldest
-                .as_ref()
-                .is_none_or(|(_, other)| message.number < other.number)
-            {
-                oldest = Some((wait, message));
+        if self.needs_all {
+            for one in &unresolved {
+                if let Some(message) = next_message(editor, one)? {
+                    inbox::take(editor, &one.0.name, message)?;
+                }
+            }
+            return Ok(());
+        }
+        match oldest_message(editor, &unresolved)? {
+            Some((wait, message)) => inbox::take(editor, &wait.name, message),
+            None => Ok(()),
+        }
+    }
+
+    /// When the first of a race's values arrived, if the race has a topic. Once a message has won, no other one can.
+    pub fn decided_at_ns(&self, editor: &mut StepEditor) -> Result<Option<i64>, StoreError> {
+        if self.waits.iter().all(|wait| wait.topic.is_empty()) {
+            return Ok(None);
+        }
+        let mut times = Vec::new();
+        for wait in self.waits {
+            if let Some(StepRow::Written(step)) = editor.get(&wait.name)? {
+                times.push(match step.source {
+                    StepSource::Message { .. } => i64::MIN,
+                    _ => step.details.overdue_since_ns.unwrap_or(step.at_ns),
+                });
             }
         }
-        match oldest {
-            Some((wait, message))
-                if unresolved
-                    .iter()
-                    .all(|(_, open)| message.precedes(deadline(open))) =>
-            {
+        Ok(times.into_iter().min())
+    }
+
+    /// Takes the oldest message if it was sent by this time. Otherwise, a signal or timer would overtake a backlog.
+    pub fn receive_sent_by(&self, editor: &mut StepEditor, at_ns: i64) -> Result<(), EditError> {
+        let unresolved = self.unresolved(editor)?;
+        match oldest_message(editor, &unresolved)? {
+            Some((wait, message)) if message.sent.wall_ns <= at_ns => {
                 inbox::take(editor, &wait.name, message)
             }
             _ => Ok(()),

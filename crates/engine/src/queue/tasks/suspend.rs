@@ -14,7 +14,7 @@ use crate::queue::steps::editor::{EditError, StepEditor};
 use crate::queue::steps::failures;
 use crate::queue::steps::waits::{Condition, deadline_of};
 use crate::queue::{Outcome, Rejection, TaskRow};
-use crate::store::rows::{OpenWait, StepRow, StepValue, Task, TransitionKind};
+use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 
 /// The size of the steps in an outcome, which must fit into a response of the worker stream.
@@ -54,6 +54,16 @@ fn plan(
         waits: &suspend.waits,
         needs_all: suspend.wait_for_all || suspend.keeps_lease,
     };
+    if suspend.keeps_lease
+        && let Some(at_ns) = condition.decided_at_ns(&mut editor)?
+    {
+        condition.receive_sent_by(&mut editor, at_ns)?;
+        // The worker has the other values, which could displace the message from the response.
+        let mut values = values_of(&mut editor, &suspend.waits)?;
+        values.retain(|value| matches!(value.source, StepSource::Message { .. }));
+        let (after, changes) = editor.finish();
+        return Ok((outcome(&after, values), changes));
+    }
     let canceled_children = resolve(&mut editor, suspend, &condition)?;
     let mut submits = Vec::new();
     if !canceled_children.is_empty() {

@@ -225,6 +225,8 @@ pub struct ValueDetails {
     pub is_marker: bool,
     /// Whether it outlives its task.
     pub is_published: bool,
+    /// A timeout's deadline in nanoseconds since 1970, if the value was written after it.
+    pub overdue_since_ns: Option<i64>,
 }
 
 /// The fields that waits have since cluster version 6.
