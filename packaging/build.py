@@ -5,10 +5,12 @@
     python packaging/build.py --binary PATH             package an existing binary
 
 Requires Node.js with npm; other tools are installed into a virtual environment under target/.
-The compiled binaries require glibc 2.17 or newer.
+The compiled binaries require glibc 2.17 or newer. If rustup's component llvm-tools is installed, the binary for this
+machine's architecture is compiled twice, for profile-guided optimization.
 """
 
 import argparse
+import functools
 import gzip
 import json
 import os
@@ -135,11 +137,32 @@ def install_tools(is_compiler_needed: bool) -> Path:
     return home / "bin"
 
 
+@functools.cache
 def build(architecture: str, tools: Path) -> Path:
+    """Compiles the binary, with profile-guided optimization if it can run here."""
+    # Imported here, because tests load this file without its directory in the module path.
+    import pgo
+
+    if architecture != platform.machine():
+        return compile_binary(architecture, tools)
+    if (profdata := pgo.find_profdata()) is None:
+        print("note: for profile-guided optimization, run `rustup component add llvm-tools`", file=sys.stderr)
+        return compile_binary(architecture, tools)
+    # zig can't link the profiler's runtime. Plain `cargo build` could, but gives the functions other names.
+    instrumented = compile_binary(architecture, tools, "-Cprofile-generate", "-Clinker=cc")
+    profile = instrumented.with_suffix(".profdata")
+    pgo.record(instrumented, profdata, profile)
+    return compile_binary(architecture, tools, f"-Cprofile-use={profile}")
+
+
+def compile_binary(architecture: str, tools: Path, *flags: str) -> Path:
     """Compiles the binary against the oldest supported glibc."""
     triple = f"{architecture}-unknown-linux-gnu"
     command = ["cargo", "zigbuild", "--locked", "--profile=dist", "--bin", "corndogs", "--target", f"{triple}.{GLIBC}"]
-    run(*command, cwd=ROOT, env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}"})
+    environment = {**os.environ, "PATH": f"{tools}:{os.environ['PATH']}"}
+    if flags:
+        environment["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join([*os.environ.get("RUSTFLAGS", "").split(), *flags])
+    run(*command, cwd=ROOT, env=environment)
     target = Path(
         json.loads(run("cargo", "metadata", "--no-deps", "--format-version", "1", cwd=ROOT))["target_directory"]
     )

@@ -11,6 +11,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup target add x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu
+      # For profile-guided optimization.
+      - run: rustup component add llvm-tools
       - run: python3 packaging/build.py --target x86_64 aarch64
       - uses: actions/upload-artifact@v4
         with:
