@@ -16,7 +16,6 @@ import trustme
 from celery import Celery, chord, group
 from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
 from kombu.exceptions import EncodeError
-from proxies import haproxy, run_nginx
 from servers import PATIENCE, environment
 
 import corndogs_client.celery  # noqa: F401
@@ -285,15 +284,20 @@ def test_cold_shutdown_releases_the_running_task(shared_server, pool):
         assert shop.task(result, "submitted").failed_attempts == 0
 
 
-def http1_proxy(ports):
-    """It has no streams, so workers poll."""
-    return run_nginx(f"server {{ listen 127.0.0.1:PORT; location / {{ proxy_pass http://127.0.0.1:{ports[0]}; }} }}")
+def run_proxy(protocol, port):
+    """HTTP/1 has no streams, so workers poll."""
+    # This module imports psycopg, which the quick tier doesn't install.
+    from proxies import haproxy, run_nginx
+
+    if protocol == "http2":
+        return haproxy([port])
+    return run_nginx(f"server {{ listen 127.0.0.1:PORT; location / {{ proxy_pass http://127.0.0.1:{port}; }} }}")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("run_proxy", [haproxy, http1_proxy])
-def test_chords_failures_and_remote_control_through_a_proxy(shared_server, run_proxy):
-    with run_proxy([shared_server.port]) as proxy:
+@pytest.mark.parametrize("protocol", ["http2", "http1"])
+def test_chords_failures_and_remote_control_through_a_proxy(shared_server, protocol):
+    with run_proxy(protocol, shared_server.port) as proxy:
         shop = Shop(shared_server, f"corndogs://127.0.0.1:{proxy.port}/{uuid4().hex}")
         with shop.worker("prefork") as process:
             parts = [shop.signature("echo", 1), shop.signature("again")]
