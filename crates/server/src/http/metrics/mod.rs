@@ -9,7 +9,6 @@ mod descriptions;
 mod functions;
 mod limit_usage;
 mod node_stats;
-#[cfg(target_os = "linux")]
 mod process;
 mod queues;
 mod schedules;
@@ -30,10 +29,6 @@ use crate::queue::read::overview::OverviewSnapshot;
 use crate::store::counts::Queues;
 use crate::store::rows::Totals;
 use crate::tls::ServerTls;
-#[cfg(not(target_os = "linux"))]
-use metrics_process::Collector as ProcessCollector;
-#[cfg(target_os = "linux")]
-use process::ProcessCollector;
 use queues::{METRICS_WORKER, QueueMetrics};
 
 /// How long a scrape waits for fresh counts from the replicated state.
@@ -52,7 +47,6 @@ const COMMAND_COUNT_BUCKETS: [f64; 11] = [
 /// The process's metrics.
 pub struct Metrics {
     recorder: PrometheusHandle,
-    process: ProcessCollector,
     certificates: Certificates,
 }
 
@@ -73,15 +67,9 @@ impl Metrics {
             )?
             .install_recorder()?;
         descriptions::describe_all();
-        #[allow(
-            clippy::default_constructed_unit_structs,
-            reason = "the struct has fields on other platforms"
-        )]
-        let process = ProcessCollector::default();
-        process.describe();
+        process::describe();
         Ok(Self {
             recorder,
-            process,
             certificates,
         })
     }
@@ -124,7 +112,7 @@ impl Metrics {
             node_stats::write(&mut text, node);
         }
         let write = move || {
-            self.process.collect();
+            process::collect();
             if let Some((totals, queues, busiest, units)) = counted {
                 tasks::write(&mut text, totals, &queues);
                 busiest.write(&mut text);

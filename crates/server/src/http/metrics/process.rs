@@ -1,12 +1,13 @@
 //! The standard process metrics: CPU time, memory, open files and threads.
 //!
-//! Linux only, where a few lines in `/proc` provide all of them. Other systems use the `metrics-process` library.
+//! Memory, threads and the start time come from `/proc`, so only Linux has them.
 
 use std::fs;
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use rustix::param::{clock_ticks_per_second, page_size};
 use rustix::process::{Resource, getrlimit};
+use rustix::time::{ClockId, clock_gettime};
 
 const GAUGES: [(&str, Unit, &str); 7] = [
     (
@@ -46,58 +47,51 @@ const GAUGES: [(&str, Unit, &str); 7] = [
     ),
 ];
 
-/// Reads the process statistics on demand.
-#[derive(Default)]
-pub struct ProcessCollector;
-
-impl ProcessCollector {
-    /// Registers the descriptions of the metrics with the recorder.
-    pub fn describe(&self) {
-        describe_counter!(
-            "process_cpu_seconds_total",
-            Unit::Seconds,
-            "Total user and system CPU time spent in seconds."
-        );
-        for (name, unit, help) in GAUGES {
-            describe_gauge!(name, unit, help);
-        }
+/// Registers the descriptions of the metrics with the recorder.
+pub fn describe() {
+    describe_counter!(
+        "process_cpu_seconds_total",
+        Unit::Seconds,
+        "Total user and system CPU time spent in seconds."
+    );
+    for (name, unit, help) in GAUGES {
+        describe_gauge!(name, unit, help);
     }
+}
 
-    /// Records the current values. Those that the system doesn't provide are omitted.
-    pub fn collect(&self) {
-        if let Some(stat) = fs::read_to_string("/proc/self/stat")
+/// Records the current values. Those that the system doesn't provide are omitted.
+pub fn collect() {
+    let cpu_time = clock_gettime(ClockId::ProcessCPUTime);
+    counter!("process_cpu_seconds_total").absolute(cpu_time.tv_sec.unsigned_abs());
+    if let Some(stat) = fs::read_to_string("/proc/self/stat")
+        .ok()
+        .and_then(|text| ProcStat::parse(&text))
+    {
+        gauge!("process_virtual_memory_bytes").set(stat.virtual_bytes as f64);
+        gauge!("process_resident_memory_bytes")
+            .set((stat.resident_pages * page_size() as u64) as f64);
+        gauge!("process_threads").set(stat.threads as f64);
+        if let Some(booted_s) = fs::read_to_string("/proc/stat")
             .ok()
-            .and_then(|text| ProcStat::parse(&text))
+            .and_then(|text| boot_time_s(&text))
         {
-            counter!("process_cpu_seconds_total")
-                .absolute(stat.cpu_ticks / clock_ticks_per_second());
-            gauge!("process_virtual_memory_bytes").set(stat.virtual_bytes as f64);
-            gauge!("process_resident_memory_bytes")
-                .set((stat.resident_pages * page_size() as u64) as f64);
-            gauge!("process_threads").set(stat.threads as f64);
-            if let Some(booted_s) = fs::read_to_string("/proc/stat")
-                .ok()
-                .and_then(|text| boot_time_s(&text))
-            {
-                let started_s = booted_s + stat.started_ticks / clock_ticks_per_second();
-                gauge!("process_start_time_seconds").set(started_s as f64);
-            }
+            let started_s = booted_s + stat.started_ticks / clock_ticks_per_second();
+            gauge!("process_start_time_seconds").set(started_s as f64);
         }
-        if let Ok(files) = fs::read_dir("/proc/self/fd") {
-            // Don't count the descriptor of the directory itself.
-            gauge!("process_open_fds").set(files.count().saturating_sub(1) as f64);
-        }
-        // 0 means that there is no limit.
-        let limit = |resource| getrlimit(resource).current.unwrap_or(0) as f64;
-        gauge!("process_max_fds").set(limit(Resource::Nofile));
-        gauge!("process_virtual_memory_max_bytes").set(limit(Resource::As));
     }
+    if let Ok(files) = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd")) {
+        // Don't count the descriptor of the directory itself.
+        gauge!("process_open_fds").set(files.count().saturating_sub(1) as f64);
+    }
+    // 0 means that there is no limit.
+    let limit = |resource| getrlimit(resource).current.unwrap_or(0) as f64;
+    gauge!("process_max_fds").set(limit(Resource::Nofile));
+    gauge!("process_virtual_memory_max_bytes").set(limit(Resource::As));
 }
 
 /// The fields of `/proc/self/stat` that are used.
 #[derive(Debug, PartialEq, Eq)]
 struct ProcStat {
-    cpu_ticks: u64,
     threads: u64,
     started_ticks: u64,
     virtual_bytes: u64,
@@ -111,7 +105,6 @@ impl ProcStat {
         let fields: Vec<&str> = rest.split_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
         Some(Self {
-            cpu_ticks: field(14)? + field(15)?,
             threads: field(20)?,
             started_ticks: field(22)?,
             virtual_bytes: field(23)?,
@@ -134,7 +127,6 @@ mod tests {
         let text = "42 (a) S 9 (b) R 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23";
         let stat = ProcStat::parse(text).unwrap();
         let expected = ProcStat {
-            cpu_ticks: 11 + 12,
             threads: 17,
             started_ticks: 19,
             virtual_bytes: 20,
@@ -145,6 +137,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn the_systems_own_text_is_understood() {
         let stat = ProcStat::parse(&fs::read_to_string("/proc/self/stat").unwrap()).unwrap();
         assert!(stat.threads > 0 && stat.resident_pages > 0, "{stat:?}");
