@@ -166,7 +166,7 @@ say_what_to_try() {
 Try, in another terminal:
   $bin task submit -q mail --payload hello -p ${client[1]}
   $bin task claim -q mail -p ${client[3]}
-  watch -n 0.5 $bin cluster status -p ${client[1]}
+  $bin cluster status -p ${client[1]}
   kill -9 ${pid[2]}      # node 2; the others keep serving
 See cluster/README.md for more. Press Ctrl-C to stop all nodes.
 TRY

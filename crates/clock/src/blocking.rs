@@ -109,5 +109,8 @@ const NICENESS: i32 = 10;
 /// Lowers this thread's priority, so that serving calls takes precedence. On Linux, this applies to the thread and to
 /// the threads that it starts. If the system call fails, the thread competes with calls at normal priority.
 pub fn lower_thread_priority() {
-    _ = rustix::process::nice(NICENESS);
+    // On other systems, each call would lower the priority of the whole process further.
+    if cfg!(target_os = "linux") {
+        _ = rustix::process::nice(NICENESS);
+    }
 }

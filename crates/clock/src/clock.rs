@@ -32,10 +32,15 @@ const NS_PER_S: i64 = 1_000_000_000;
 /// The wall time is corrected only if it differs from the wall clock by more than this. It therefore stays exactly in
 /// step with the steady time unless the wall clock jumps.
 const TOLERANCE_NS: u64 = 100_000_000;
+#[cfg(target_os = "linux")]
+const BOOT_CLOCK: ClockId = ClockId::Boottime;
+/// Unlike Linux's, the monotonic clock of macOS keeps running while the machine sleeps.
+#[cfg(not(target_os = "linux"))]
+const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
 /// The time since an arbitrary point. It never decreases, and includes time during which the machine is suspended.
 pub fn monotonic() -> Duration {
-    let now = clock_gettime(ClockId::Boottime);
+    let now = clock_gettime(BOOT_CLOCK);
     Duration::new(now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs() as u32)
 }
 

@@ -91,18 +91,28 @@ impl ResourceLimits {
 /// Raises the limit on open files to the hard limit and returns it; `None` if there is no limit.
 fn raise_file_limit() -> Option<usize> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = match cfg!(target_os = "macos") {
+        true => macos_file_limit(current, maximum),
+        false => maximum,
+    };
     let raised = Rlimit {
-        current: maximum,
+        current: wanted,
         maximum,
     };
     let limit = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => maximum,
+        Ok(()) => wanted,
         Err(error) => {
             tracing::debug!(%error, "cannot raise the open file limit");
             current
         }
     };
     limit.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX))
+}
+
+/// macOS reports no hard limit by default, but enforces `kern.maxfilesperproc`, whose default is at least `OPEN_MAX`.
+fn macos_file_limit(current: Option<u64>, maximum: Option<u64>) -> Option<u64> {
+    const OPEN_MAX: u64 = 10_240;
+    current.max(Some(maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX)))
 }
 
 /// How many files this process has open; `None` if the system doesn't report it.
@@ -136,6 +146,14 @@ impl ConnectionQuotas {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn macos_file_limit_is_finite_and_keeps_a_higher_setting() {
+        assert_eq!(macos_file_limit(Some(256), None), Some(10_240));
+        assert_eq!(macos_file_limit(None, None), Some(10_240));
+        assert_eq!(macos_file_limit(Some(256), Some(1024)), Some(1024));
+        assert_eq!(macos_file_limit(Some(50_000), None), Some(50_000));
+    }
 
     #[test]
     fn connections_leave_files_to_the_node() {

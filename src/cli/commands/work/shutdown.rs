@@ -78,15 +78,20 @@ pub fn log_tasks_in_flight(uuids: Vec<&str>) {
 /// Listens for SIGHUP, which is sent when the terminal closes. Returns `None` if the signal is ignored, as under
 /// `nohup`.
 fn hangup_signal() -> io::Result<Option<Signal>> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mut ignored = status
-        .lines()
-        .filter_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored
-        .next()
-        .and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    match ignored.is_some_and(|mask| mask & 1 == 1) {
+    match is_hangup_ignored() {
         true => Ok(None),
         false => signal(SignalKind::hangup()).map(Some),
     }
+}
+
+fn is_hangup_ignored() -> bool {
+    let Ok(status) = fs::read_to_string("/proc/self/status") else {
+        // macOS has no /proc. A child inherits ignored signals, so this one survives only if SIGHUP is among them.
+        let mut shell = std::process::Command::new("/bin/sh");
+        let exit = shell.args(["-c", "kill -HUP $$"]).status();
+        return exit.is_ok_and(|exit| exit.success());
+    };
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 == 1)
 }
