@@ -87,10 +87,8 @@ nav:
       - guides/records.md
   - Python:
       - python/README.md
-      - python/django.md
       - python/django-tasks.md
-      - python/flask.md
-      - python/fastapi.md
+      - python/flask-and-fastapi.md
       - python/limits.md
       - python/questions.md
       - python/production.md

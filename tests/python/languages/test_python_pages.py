@@ -32,9 +32,11 @@ class Project:
             PYTHONUNBUFFERED="1",
         )
 
-    def write(self, page):
-        """Writes the files whose names stand before their code. Returns the page's text, and its code without names."""
+    def write(self, page, section=None):
+        """Writes the files whose names stand before their code. Returns the page's or section's text, and its other code."""
         text = (PAGES / page).read_text(encoding="utf-8")
+        if section:
+            text = text.split(f"\n## {section}\n")[1].partition("\n## ")[0]
         nameless = []
         for before, code in re.findall(r"^([^\n]*)\n\n```python\n(.*?)```", text, re.DOTALL | re.MULTILINE):
             if named := re.match(r"`([\w/]+\.py)`", before):
@@ -183,7 +185,7 @@ def test_celery(project):
 
 
 def test_flask(project):
-    text, _ = project.write("flask.md")
+    text, _ = project.write("flask-and-fastapi.md", "Flask")
     project.work(text)
     project.script("""
         from shop.web import web
@@ -194,7 +196,7 @@ def test_flask(project):
 
 
 def test_fastapi(project):
-    text, _ = project.write("fastapi.md")
+    text, _ = project.write("flask-and-fastapi.md", "FastAPI")
     project.work(text)
     project.script("""
         from fastapi.testclient import TestClient
@@ -206,7 +208,7 @@ def test_fastapi(project):
 
 
 def test_django(project):
-    text, _ = project.write("django.md")
+    text, _ = project.write("django-tasks.md", "Native client")
     (project.home / "shop" / "settings.py").write_text(
         textwrap.dedent(f"""
             SECRET_KEY = "for this test"
@@ -236,7 +238,7 @@ def test_django(project):
 
 
 def test_django_tasks(project):
-    text, _ = project.write("django-tasks.md")
+    text, _ = project.write("django-tasks.md", "Tasks framework")
     project.variables["DJANGO_SETTINGS_MODULE"] = "shop.settings"
     [command] = re.findall(r"^    python manage.py (.*)$", text, re.MULTILINE)
     project.workers.append(subprocess.Popen([sys.executable, "-m", "django", command], env=project.variables))
