@@ -33,8 +33,8 @@ enum Command {
         #[arg(default_value = "results.jsonl")]
         files: Vec<PathBuf>,
     },
-    /// Serve the gRPC echo that the `echo` peers measure
-    EchoServer { addr: SocketAddr },
+    /// Serve the in-memory queue that `memory-stream` measures
+    MemoryServer { addr: SocketAddr },
 }
 
 #[derive(Args)]
@@ -94,7 +94,7 @@ async fn main() -> Result<()> {
         Command::Compare(compare) => run_compare(compare).await,
         Command::Run(run) => run_one(run).await,
         Command::Report { files } => print_report(&files),
-        Command::EchoServer { addr } => peers::echo::serve(addr).await,
+        Command::MemoryServer { addr } => peers::memory::serve(addr).await,
     }
 }
 
