@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The full tests of the guarantees in docs/design/guarantees.md; takes hours. tests/run.sh runs a short version.
-#   tests/reliability.sh [simulation|jepsen-lite|power|fuzz|planted|kubernetes|busy]…
+#   tests/reliability.sh [simulation|jepsen-lite|power|fuzz|planted|kubernetes|busy]… [compatibility [ARGUMENT]…]
 # Some nemeses need root, strace, faketime, xfsprogs or loop devices; jepsen-lite reports those that it skips.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -22,7 +22,7 @@ fuzz() {
 # All tests as a background job, beside as much other work as the machine has cores.
 busy() {
     local others=() core result=0
-    for ((core = 0; core < $(nproc); core++)); do
+    for ((core = 0; core < $(getconf _NPROCESSORS_ONLN); core++)); do
         (while :; do :; done) &
         others+=($!)
     done
@@ -47,10 +47,25 @@ kubernetes() {
     fi
     tests/kubernetes.sh
 }
+# tests/compatibility/README.md describes the arguments.
+compatibility() {
+    local venv=${CARGO_TARGET_DIR:-$PWD/target}/venv-tests path
+    tests/install.sh "$venv" --full
+    path=$(tests/languages.sh)
+    PATH=$path "$venv/bin/python" tests/compatibility/run.py "$@"
+}
 
-parts=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(simulation jepsen-lite power fuzz planted kubernetes busy)
-for part in "${parts[@]}"; do
-    printf '\n== %s\n' "$part"
-    "$part"
+[ $# -gt 0 ] || set -- simulation jepsen-lite power fuzz planted kubernetes busy compatibility
+while [ $# -gt 0 ]; do
+    printf '\n== %s\n' "$1"
+    case $1 in
+    simulation | jepsen-lite | power | fuzz | planted | kubernetes | busy) "$1" ;;
+    compatibility)
+        shift
+        compatibility "$@"
+        break
+        ;;
+    *) echo "error: unknown part: $1" >&2 && exit 2 ;;
+    esac
+    shift
 done

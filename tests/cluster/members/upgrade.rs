@@ -142,11 +142,11 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an earlier release: tests/reliability.sh compatibility"]
 async fn an_earlier_release_is_upgraded_without_an_error() {
-    let Some(old) = std::env::var_os("CORNDOGS_OLD_BIN").map(PathBuf::from) else {
-        println!("CORNDOGS_OLD_BIN names no earlier program: nothing is upgraded");
-        return;
-    };
+    let old = std::env::var_os("CORNDOGS_OLD_BIN")
+        .map(PathBuf::from)
+        .expect("CORNDOGS_OLD_BIN must name the binary of an earlier release");
     let mut random = Random::seeded("upgrade");
     let mut cluster = Cluster::start_with(3, |mut setup| {
         setup.program = Some(old);

@@ -1,0 +1,68 @@
+"""The outcomes of one part's tests, and the exclusions that apply to them."""
+
+import re
+from pathlib import Path
+
+OUTCOMES = ("passed", "failed", "excluded", "skipped")
+
+
+class PartError(Exception):
+    """A part could not run its tests, or its outcomes prove nothing."""
+
+
+def read_exclusions(path: Path) -> list[tuple[str, str]]:
+    """Returns the parts and patterns. Each paragraph has a reason, followed by indented lines of `PART PATTERN`."""
+    exclusions = []
+    text = path.read_text(encoding="utf-8").rstrip() if path.exists() else ""
+    for paragraph in filter(None, text.split("\n\n")):
+        if not re.fullmatch(r"(\S.*\n)+( +\S+ .+\n)+", paragraph + "\n"):
+            raise ValueError(f"{path}: expected a reason, then indented lines of PART PATTERN:\n{paragraph}")
+        exclusions += re.findall(r"^ +(\S+) (.+)$", paragraph, re.MULTILINE)
+    return exclusions
+
+
+def matches(pattern: str, test: str) -> bool:
+    # Not fnmatch, because pytest's names contain brackets.
+    return re.fullmatch(".*".join(map(re.escape, pattern.split("*"))), test) is not None
+
+
+class Results:
+    """A file named after its part, with a line for each outcome. Several processes may append to it."""
+
+    def __init__(self, path: Path, exclusions: Path) -> None:
+        self.path = path
+        self.exclusions = exclusions
+        self._patterns = [pattern for part, pattern in read_exclusions(exclusions) if part == path.stem]
+        path.touch()
+        self._passed = self.tests("passed")
+
+    def start(self, resume: bool) -> None:
+        self._passed = {test for test in self._passed if resume and not self._is_excluded(test)}
+        self.path.write_text("".join(f"passed {test}\n" for test in self._passed), encoding="utf-8")
+
+    def select(self, test: str) -> bool:
+        """Returns whether the test has to run, and records it if it is excluded."""
+        if self._is_excluded(test):
+            self.record(test, "excluded")
+            return False
+        return test not in self._passed
+
+    def record(self, test: str, outcome: str) -> None:
+        with self.path.open("a", encoding="utf-8") as file:
+            file.write(f"{'excluded' if self._is_excluded(test) else outcome} {test}\n")
+
+    def tests(self, outcome: str) -> set[str]:
+        lines = (line.split(" ", 1) for line in self.path.read_text(encoding="utf-8").splitlines())
+        tests = {test for recorded, test in lines if recorded == outcome}
+        # A test can pass and then fail in its teardown.
+        return tests if outcome == "failed" else tests - self.tests("failed")
+
+    def check(self) -> None:
+        if not self.tests("passed") and not self.tests("failed"):
+            raise PartError("no test ran")
+        excluded = self.tests("excluded")
+        if unused := [pattern for pattern in self._patterns if not any(matches(pattern, test) for test in excluded)]:
+            raise PartError(f"these exclusions match no test: {unused}")
+
+    def _is_excluded(self, test: str) -> bool:
+        return any(matches(pattern, test) for pattern in self._patterns)

@@ -1,0 +1,172 @@
+"""The three source trees that README.md describes, and their builds."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tarfile
+from dataclasses import dataclass
+from functools import cache, cached_property
+from io import BytesIO
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+TYPESCRIPT = "clients/typescript"
+# The mixed tree takes these from the release. Tests run the code in the examples and documents.
+PROGRAMS = re.compile(
+    r"pytest\.ini|README\.md|docs/|examples/|tests/(python|clients)/|clients/(python|rust)/(tests/|examples/|README)"
+    r"|clients/go/(e2e/|example_test\.go|internal/cmd/contract/)"
+)
+# It omits today's Go tests, and the server's test target that has the same name as the Rust client's.
+OMITTED = re.compile(r".*_test\.go|tests/e2e/")
+PROFILES = re.compile(r"^\[profile\..*\n(?:(?!\[).*\n)*", re.MULTILINE)
+
+Files = dict[str, tuple[bytes, int] | Path]
+"""By name, a file's content and mode, or the target of a symbolic link."""
+
+
+def output(*command: str | Path, cwd: Path = ROOT) -> str:
+    return subprocess.check_output(command, cwd=cwd, text=True).strip()
+
+
+def link(path: Path, target: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    path.symlink_to(target)
+
+
+def current_files() -> Files:
+    files: Files = {}
+    for name in output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"):
+        path = ROOT / name
+        if path.is_symlink():
+            files[name] = path.readlink()
+        elif path.is_file():
+            files[name] = path.read_bytes(), path.stat().st_mode
+    return files
+
+
+def released_files(commit: str) -> Files:
+    files: Files = {}
+    with tarfile.open(fileobj=BytesIO(subprocess.check_output(["git", "archive", commit], cwd=ROOT))) as archive:
+        for member in archive:
+            if member.issym():
+                files[member.name] = Path(member.linkname)
+            elif file := archive.extractfile(member):
+                files[member.name] = adapt(member.name, file.read()), member.mode
+    return files
+
+
+def adapt(name: str, content: bytes) -> bytes:
+    if name == "Cargo.toml":
+        # With today's profiles, today's compiled dependencies are reused.
+        profiles = PROFILES.findall((ROOT / name).read_text(encoding="utf-8"))
+        return "".join([PROFILES.sub("", content.decode()), *profiles]).encode()
+    if name.startswith("tests/e2e/cli/"):
+        # These tests would ignore CORNDOGS_BIN, and run the release's command line.
+        return content.replace(b'env!("CARGO_BIN_EXE_corndogs")', b"crate::common::binary()")
+    return content
+
+
+def write_tree(root: Path, files: Files) -> None:
+    """Leaves unchanged files alone, because Cargo compares modification times."""
+    index = root.with_suffix(".json")
+    for name in set(json.loads(index.read_bytes()) if index.exists() else []) - set(files):
+        (root / name).unlink(missing_ok=True)
+    index.write_text(json.dumps(list(files)), encoding="utf-8")
+    for name, file in files.items():
+        path = root / name
+        if isinstance(file, Path):
+            if not path.is_symlink() or path.readlink() != file:
+                link(path, file)
+        elif not path.exists() or path.read_bytes() != file[0]:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(file[0])
+            path.chmod(file[1])
+    link(root / TYPESCRIPT / "node_modules", ROOT / TYPESCRIPT / "node_modules")
+
+
+def copy_dependencies(target: Path) -> None:
+    """Omits our own crates: Cargo can't distinguish those of two trees if they have the same version."""
+    ours = shutil.ignore_patterns("*corndogs*", "*jepsen*", "*simulation*", "e2e-*", "cluster-*", "*.rcgu.o")
+    for name in (".fingerprint", "build", "deps"):
+        if (TARGET / "debug" / name).exists():
+            shutil.copytree(TARGET / "debug" / name, target / "debug" / name, ignore=ours)
+
+
+@dataclass(frozen=True)
+class Tree:
+    root: Path
+    target: Path
+
+    def cargo(self, *targets: str) -> dict[str, Path]:
+        """Builds Cargo targets, and returns the executables by their source files."""
+        if not self.target.exists():
+            copy_dependencies(self.target)
+        # Without --workspace and a test or example, the dependencies would be rebuilt with other features.
+        options = ["--workspace", "--target-dir", str(self.target), "--message-format", "json-render-diagnostics"]
+        messages = map(json.loads, output("cargo", "build", *options, *targets, cwd=self.root).splitlines())
+        built = {Path(one["target"]["src_path"]): one["executable"] for one in messages if one.get("executable")}
+        return {str(source.relative_to(self.root)): Path(executable) for source, executable in built.items()}
+
+    def build_binary(self) -> Path:
+        return self.cargo("--bin", "corndogs", "--example", "hello")["src/main.rs"]
+
+    def build_typescript(self) -> None:
+        output("node", "tools/build.js", cwd=self.root / TYPESCRIPT)
+
+    def build_adapters(self) -> None:
+        self.cargo("--example", "contract")
+        output(self.root / "clients/go/build.sh")
+        self.build_typescript()
+
+
+CURRENT = Tree(ROOT, TARGET)
+
+
+@cache
+def current_binary() -> Path:
+    return Path(os.environ.get("CORNDOGS_BIN") or CURRENT.build_binary()).resolve(strict=True)
+
+
+class Release:
+    """Everything is extracted and built on first use."""
+
+    def __init__(self, commit: str) -> None:
+        self.commit = commit
+        self.home = TARGET.resolve() / "compatibility" / commit[:8]
+        self.home.mkdir(parents=True, exist_ok=True)
+
+    @cached_property
+    def tree(self) -> Tree:
+        return self._write("release", released_files(self.commit))
+
+    @cached_property
+    def mixed(self) -> Tree:
+        programs = {name: file for name, file in released_files(self.commit).items() if PROGRAMS.match(name)}
+        rest = {name: file for name, file in current_files().items() if not (PROGRAMS.match(name) or OMITTED.match(name))}
+        return self._write("mixed", rest | programs)
+
+    @cached_property
+    def binary(self) -> Path:
+        if named := os.environ.get("CORNDOGS_OLD_BIN"):
+            return Path(named).resolve(strict=True)
+        cached = self.home / "corndogs"
+        if not cached.exists():
+            os.replace(shutil.copy(self.tree.build_binary(), cached.with_suffix(".partial")), cached)
+        return cached
+
+    def bundle_typescript(self, sources: str, directory: str) -> Path:
+        """Puts programs into today's package, where `corndogs-client` resolves to that package."""
+        self.mixed.build_typescript()
+        bundles = self.mixed.root / TYPESCRIPT / directory
+        options = ["--bundle", "--platform=node", "--target=node20", "--format=esm", "--tsconfig-raw={}"]
+        options += ["--external:corndogs-client", "--external:esbuild", "--log-level=warning", f"--outdir={bundles}"]
+        output("node_modules/.bin/esbuild", sources, *options, cwd=self.tree.root / TYPESCRIPT)
+        return bundles
+
+    def _write(self, name: str, files: Files) -> Tree:
+        write_tree(self.home / name, files)
+        return Tree(self.home / name, self.home / f"{name}-target")
