@@ -94,7 +94,7 @@ async fn main() -> Result<()> {
         Command::Compare(compare) => run_compare(compare).await,
         Command::Run(run) => run_one(run).await,
         Command::Report { files } => print_report(&files),
-        Command::MemoryServer { addr } => peers::memory::serve(addr).await,
+        Command::MemoryServer { addr } => peers::memory::listen(addr).await,
     }
 }
 
