@@ -1,18 +1,33 @@
 #!/usr/bin/env bash
-# Installs what the tests need, if it is missing. tests/run.sh calls this while Rust compiles.
-#   tests/install.sh VENV [--full|--kubernetes]
+# Installs what the tests need, if it is missing. Only system packages are installed outside the source tree.
+#   tests/install.sh VENV [--python|--kubernetes|--full]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 venv=$1
 
-# python_packages FILE: installs a file of requirements, unless the same content was installed before.
+# macOS's own python3 is too old, and Debian packages ensurepip separately.
+create_venv() {
+    local python
+    for python in python3 python3.{15,14,13,12,11,10}; do
+        if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
+            "$python" -m venv "$venv"
+            return
+        fi
+    done
+    echo "error: the tests need Python 3.10 or newer, with its modules venv and ensurepip" >&2
+    echo "hint: run 'apt-get install python3-venv' on Debian and Ubuntu, or 'brew install python' on macOS" >&2
+    exit 1
+}
+
+# python_packages FILE: installs a file of requirements, unless it and the files that it includes are unchanged.
 python_packages() {
-    local installed=$venv/installed-$1
-    cmp -s "tests/python/$1" "$installed" && return
-    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+    local installed=$venv/installed-$1 wanted
+    wanted=$(cat "tests/python/$1" tests/python/requirements.txt manual/requirements.txt)
+    [ "$(cat "$installed" 2>/dev/null)" = "$wanted" ] && return
+    [ -x "$venv/bin/pip" ] || create_venv
     "$venv/bin/pip" install --quiet --disable-pip-version-check -r "tests/python/$1"
-    cp "tests/python/$1" "$installed"
+    echo "$wanted" >"$installed"
 }
 
 # unavailable REASON: tests skip themselves if a program is missing, which must not go unnoticed in CI.
@@ -40,6 +55,12 @@ system_packages() {
     done
     [ -d /usr/share/gocode/src/github.com/jinzhu/gorm ] || missing+=(golang-github-jinzhu-gorm-dev)
     [ ${#missing[@]} = 0 ] && return
+    # Debian starts the services of several of these packages.
+    if [ "${CI:-}" != true ] && [ "${INSTALL_SYSTEM_PACKAGES:-}" != true ]; then
+        unavailable "system packages are missing"
+        echo "hint: pass --install-system-packages as root, or run: apt-get install --no-install-recommends ${missing[*]}"
+        return
+    fi
     if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
         unavailable "these packages are missing, and installing them requires root and apt-get: ${missing[*]}"
         return
@@ -73,5 +94,6 @@ case "${2:-}" in
     chart_tools
     other_clients
     ;;
+--python) python_packages requirements-full.txt ;;
 --kubernetes) chart_tools ;;
 esac

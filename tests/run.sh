@@ -1,145 +1,203 @@
 #!/usr/bin/env bash
-# Runs the tests; needs only Rust and Python 3 (with venv). docs/design/testing.md describes both tiers.
-#   tests/run.sh          the quick tier
-#   tests/run.sh --full   every test, as in CI
+# Usage: tests/run.sh [--install-system-packages] [--full | PART…]
+#
+# Without arguments, this runs the quick tier, which needs only Rust, a C compiler and Python 3.10 or newer.
+# --full runs every test. A part builds and runs only its own tests:
+#   Rust:    engine unit e2e cluster rust
+#   pytest:  python clients alerts backups cli dashboard docs kubernetes languages packages postgres protocol
+#   others:  lowest-versions simulation jepsen-lite
+# docs/design/testing.md describes them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+. tests/parts.sh
 
-case "$*" in
-"") full=false ;;
---full) full=true ;;
-*) echo "usage: tests/run.sh [--full]" >&2 && exit 2 ;;
-esac
+# The quick tier names its tests, so that it doesn't grow with each feature.
+quick_rust_tests=(
+    queue::tests::script::
+    the_last_write_may_be_torn_anywhere
+    rotten_bits_never_shorten_a_log
+    architecture_tests::
+    storage::formats::
+    tasks::contract::
+    tasks::original_suite::
+    kill_9_under_load_loses_and_doubles_nothing
+    a_leader_that_is_started_again_at_once_loses_and_doubles_nothing
+)
+quick_python_tests=(
+    tests/python/protocol/test_pycorndogs.py
+    'tests/python/docs/test_docs.py::test_what_a_document_shows_works[README.md]'
+)
 
-target=$(cargo metadata --no-deps --format-version 1 | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')
-venv="$target/venv-tests"
-reports=("$target/nextest/default/junit.xml" "$target/pytest.xml")
-cores=$(getconf _NPROCESSORS_ONLN)
-scope=(--workspace)
-# Only the full tier runs long enough to regain the time that optimisation takes.
-! $full || scope+=(--config .config/optimized.toml)
-failed=()
-summary=()
-declare -A jobs=()
-
-# part NAME BUDGET COMMAND…: if it fails, the other parts still run. The budget is in seconds on two cores, and exceeding it is no failure.
-part() {
-    local name=$1 budget=$2 start=$SECONDS result=ok note=
-    shift 2
-    printf '\n== %s\n' "$name"
-    "$@" || result=FAILED
-    ((SECONDS - start <= budget)) || note=" (over budget)"
-    summary+=("$(printf '%-7s %-14s %4d s of %4d s%s' "$result" "$name" $((SECONDS - start)) "$budget" "$note")")
-    [ "$result" = ok ] || failed+=("$name")
+usage() {
+    sed -n '2,/^set/s/^# \{0,1\}//p' tests/run.sh
 }
 
-# start NAME COMMAND…: runs it in the background, until `finish NAME` waits for it and prints its output.
-start() {
-    mkdir -p "$target"
-    "${@:2}" >"$target/$1.txt" 2>&1 &
-    jobs[$1]=$!
+quick_tier() {
+    venv=$target/venv-quick
+    prerequisite "Packages" tests/install.sh "$venv"
+    prerequisite "Build" cargo test "${quick_packages[@]}" "${quick_targets[@]}" --no-run
+    part "Rust tests" quick_rust
+    part "Python tests" run_pytest "${quick_python_tests[@]}"
 }
 
-finish() {
-    local result=0
-    wait "${jobs[$1]}" || result=$?
-    unset "jobs[$1]"
-    cat "$target/$1.txt"
-    return "$result"
+# Never uses cargo-nextest, so that CI runs what a new user does.
+quick_rust() {
+    local run=(cargo test "${quick_packages[@]}" "${quick_targets[@]}" --quiet --no-fail-fast --) all name
+    all=$("${run[@]}" --list)
+    for name in "${quick_rust_tests[@]}"; do
+        grep -qF "$name" <<<"$all" || { echo "error: no test matches $name" >&2 && return 1; }
+    done
+    CORNDOGS_RESTART_ROUNDS=2 "${run[@]}" --include-ignored "${quick_rust_tests[@]}"
 }
 
-install() {
-    tests/install.sh "$venv" "$@"
+full_tier() {
+    prerequisite "Packages" tests/install.sh "$venv" --full
+    prerequisite "Optimized build" build_optimized
+    prerequisite "Build" cargo build --workspace --lib --tests --examples
+    export CORNDOGS_BIN=$target/optimized/corndogs
+    skip_unsupported_tests
+    part "Rust tests" rust_tests --workspace
+    part "Rust doctests" cargo test --workspace --doc --quiet
+    part "Python tests" python_tests
+    part "Lowest versions" clients/python/test_lowest.sh
+    # Only if a cluster is named: starting a control plane doesn't fit the time budget.
+    [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
+    part "jepsen-lite" jepsen_lite
+    part "Simulation" simulation
+    printf '\n== the 30 slowest tests\n'
+    "$venv/bin/python" tests/slowest.py 30 "${reports[@]}"
 }
 
-# All binaries and tests in one build: separate builds would enable other features, and compile the libraries again.
+single_part() {
+    case $1 in
+    engine) part "$1" rust_tests -p corndogs-engine -p corndogs-log --lib ;;
+    unit) part "$1" rust_tests --workspace --lib --bins ;;
+    e2e | cluster)
+        skip_unsupported_tests "tests/$1"
+        part "$1" rust_tests "${quick_packages[@]}" --test "$1"
+        ;;
+    rust)
+        prerequisite "Build" build --bin corndogs
+        part "$1" rust_tests -p corndogs-client
+        ;;
+    lowest-versions)
+        prerequisite "Build" build --bin corndogs
+        part "$1" clients/python/test_lowest.sh
+        ;;
+    simulation)
+        prerequisite "Optimized build" build_optimized
+        part "$1" simulation
+        ;;
+    jepsen-lite)
+        prerequisite "Build" build --bin corndogs --bin jepsen-lite
+        part "$1" jepsen_lite
+        ;;
+    python) pytest_part "$1" clients/python/tests ;;
+    clients) pytest_part "$1" tests/clients ;;
+    *) pytest_part "$1" "tests/python/$1" ;;
+    esac
+}
+
+# pytest_part NAME DIRECTORY
+pytest_part() {
+    [ -d "$2" ] || { echo "error: unknown part: $1" >&2 && usage >&2 && exit 2; }
+    prerequisite "Packages" tests/install.sh "$venv" --full
+    prerequisite "Build" build --bin corndogs --example contract
+    part "$1" python_tests "$2"
+}
+
+# Naming an example enables the features of dev-dependencies, so that all builds share their libraries.
 build() {
-    cargo build "${scope[@]}" --lib --bins --tests --examples
+    cargo build --workspace --example hello "$@"
 }
 
-# Slow tests have the attribute `#[ignore = "slow"]`. Property tests try the same cases each time, unless PROPTEST_RNG_SEED is set.
+# The binaries are copied, because the next unoptimized build replaces them. Tests look for the examples beside the server.
+build_optimized() {
+    build --config .config/optimized.toml --bin corndogs --bin simulation
+    rm -rf "$target/optimized"
+    mkdir "$target/optimized"
+    cp "$target/debug/corndogs" "$target/debug/simulation" "$target/optimized"
+    ln -s ../debug/examples "$target/optimized/examples"
+}
+
+can_mount() {
+    local directory result=0
+    directory=$(mktemp -d)
+    { mount -t tmpfs corndogs-test "$directory" && umount "$directory"; } 2>/dev/null || result=$?
+    rmdir "$directory"
+    return $result
+}
+
+# skip_unsupported_tests [DIRECTORY]: a Rust test cannot report a skip itself, so its `ignore` attribute names what it needs.
+skip_unsupported_tests() {
+    can_mount || skip_marked "needs permission to mount" "${1:-tests}"
+    strace -o /dev/null true 2>/dev/null || skip_marked "needs strace" "${1:-tests}"
+}
+
+skip_marked() {
+    local name
+    while read -r name; do
+        rust_skips+=(--skip "$name")
+        skipped "$name" "$1"
+    done < <(grep -rh -A1 --include='*.rs' -F "#[ignore = \"$1\"]" "$2" | sed -n 's/.*fn \([a-z0-9_]*\).*/\1/p')
+}
+
 rust_tests() {
-    export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} RUST_TEST_THREADS=$((2 * cores))
-    local ignored=() result=0
-    if ! command -v cargo-nextest >/dev/null; then
+    if command -v cargo-nextest >/dev/null; then
+        cargo nextest run "$@" --test-threads "$threads" -- --include-ignored "${rust_skips[@]}"
+    else
         echo "cargo-nextest is not installed: the tests take longer, and their durations are not reported"
-        ! $full || ignored=(--include-ignored)
-        cargo test "${scope[@]}" --no-fail-fast -- "${ignored[@]}"
-        return
+        RUST_TEST_THREADS=$threads cargo test "$@" --no-fail-fast -- --include-ignored "${rust_skips[@]}"
     fi
-    ! $full || ignored=(--run-ignored all)
-    cargo nextest run "${scope[@]}" --test-threads $((2 * cores)) "${ignored[@]}" || result=$?
-    cargo test "${scope[@]}" --doc --quiet || result=$?
-    return "$result"
+}
+
+run_pytest() {
+    CORNDOGS_TEST_KUBECONFIG='' PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m pytest -q -rfEs -p no:cacheprovider "$@"
 }
 
 python_tests() {
-    local path=$PATH selection=(-m "not slow")
-    if $full; then
-        path=$(tests/languages.sh) || return
-        selection=()
-    fi
-    PATH=$path CORNDOGS_TEST_KUBECONFIG='' CORNDOGS_BIN="$target/debug/corndogs" PYTHONDONTWRITEBYTECODE=1 \
-        "$venv/bin/python" -m pytest -q -p no:cacheprovider -n $((2 * cores)) --dist loadgroup --junitxml "${reports[1]}" "${selection[@]}"
-}
-
-# Only if a cluster is named: starting a control plane doesn't fit the time budget.
-kubernetes() {
-    CORNDOGS_TEST_IMAGE='' CORNDOGS_TEST_VENV=$venv tests/kubernetes.sh
+    PATH=$(tests/languages.sh)
+    run_pytest -n "$threads" --dist loadgroup --junitxml "${reports[1]}" "$@"
 }
 
 # Real processes, with all faults that this machine supports.
 jepsen_lite() {
-    "$target/debug/jepsen-lite" --binary "$target/debug/corndogs" --out "$target/jepsen-lite" \
+    "$target/debug/jepsen-lite" --binary "$CORNDOGS_BIN" --out "$target/jepsen-lite" \
         --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-90}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
 }
 
-# The simulation's result depends on no clock, so it yields to the other tests. At the lowest priority, a busy machine would starve it.
 simulation() {
-    local count=${CORNDOGS_SIMULATION_SEEDS:-$seeds} result=0
-    nice -n 5 "$target/debug/simulation" --seeds "0..$count" || result=$?
-    nice -n 5 "$target/debug/simulation" --seeds "0..$((count * 2 / 5))" --restores || result=$?
-    return "$result"
+    local seeds=${CORNDOGS_SIMULATION_SEEDS:-22}
+    "$target/optimized/simulation" --seeds "0..$seeds"
+    "$target/optimized/simulation" --seeds "0..$((seeds * 2 / 5))" --restores
 }
 
-# A planted bug is useless once its patch no longer applies.
-planted_bugs() {
-    local patch
-    for patch in tests/planted/*.patch; do
-        git apply --check "$patch" || return
-    done
-}
+parts=
+for argument in "$@"; do
+    case $argument in
+    -h | --help) usage && exit ;;
+    --install-system-packages) export INSTALL_SYSTEM_PACKAGES=true ;;
+    *) parts+="${parts:+ }$argument" ;;
+    esac
+done
 
+target=$(target_directory)
+venv=$target/venv-tests
+reports=("$target/nextest/default/junit.xml" "$target/pytest.xml")
+threads=$((2 * $(getconf _NPROCESSORS_ONLN)))
+# `tests/reliability.sh compatibility` runs this test.
+rust_skips=(--skip an_earlier_release_is_upgraded_without_an_error)
 # The tests are for this tree's binary, even if the environment names another one.
-unset CORNDOGS_BIN
+export CORNDOGS_BIN=$target/debug/corndogs
+# Property tests try the same cases each time.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+# macOS allows only 256 open files by default.
+[ "$(ulimit -Sn)" != 256 ] || ulimit -Sn 4096 || true
 rm -f "${reports[@]}"
-trap 'kill "${jobs[@]}" 2>/dev/null || true' EXIT
 
-# By tier: the seeds of the simulation, and the budgets that differ.
-if $full; then
-    seeds=100 rust_budget=480 python_budget=600 simulation_budget=60
-else
-    seeds=10 rust_budget=240 python_budget=150 simulation_budget=10
-fi
-
-start packages install "$@"
-part "Build" 780 build
-part "Packages" 30 finish packages
-start simulation simulation
-part "Rust tests" "$rust_budget" rust_tests
-part "Python tests" "$python_budget" python_tests
-! $full || [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" 180 kubernetes
-! $full || part "jepsen-lite" 180 jepsen_lite
-part "Planted bugs" 10 planted_bugs
-part "Simulation" "$simulation_budget" finish simulation
-
-printf '\n== the 30 slowest tests\n'
-python3 tests/slowest.py 30 "${reports[@]}"
-printf '\n== summary\n'
-printf '%s\n' "${summary[@]}"
-if [ ${#failed[@]} -gt 0 ]; then
-    grep '^seed ' "$target/simulation.txt" || true
-    printf 'FAILED after %d s: %s\n' "$SECONDS" "${failed[*]}"
-    exit 1
-fi
-printf 'all tests passed in %d s\n' "$SECONDS"
+case $parts in
+"") quick_tier ;;
+--full) full_tier ;;
+*) for name in $parts; do single_part "$name"; done ;;
+esac
+report

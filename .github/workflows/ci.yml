@@ -1,4 +1,4 @@
-# Runs the lints and every test.
+# Runs the lints and every test on Linux, and the README's test command on macOS.
 name: ci
 on:
   push:
@@ -11,6 +11,10 @@ concurrency:
   cancel-in-progress: true
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, tests/reliability.sh compatibility]
     runs-on: ubuntu-latest
     timeout-minutes: 150
     # The tests install Debian packages, and need root for namespaces and mounts.
@@ -23,5 +27,11 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends python3-venv iproute2
-      - run: rustup component add clippy rustfmt
-      - run: .ci/run
+      - run: rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
+      - run: ${{ matrix.command }}
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - run: ./tests/run.sh

@@ -1,4 +1,4 @@
-"""Makes corndogs_client/_proto from the public protos: python generate.py, with grpcio-tools as in tests/python/requirements.txt.
+"""Makes corndogs_client/_proto from the public protos: python generate.py, with grpcio-tools as in tests/python/requirements-full.txt.
 
 Messages get a package of their own: protobuf registers each name only once in a process, and pycorndogs registers
 corndogs.v1alpha1. The protocol stays the same: only the paths of methods name the package, and those are not generated.

@@ -1,4 +1,6 @@
-//! A small disk that tests can fill. Needs root.
+//! A small disk that tests can fill.
+//!
+//! Mark such tests with `#[ignore = "needs permission to mount"]`, so that `tests/run.sh` can report them as skipped.
 
 use std::fs::File;
 use std::io::Write;
@@ -18,28 +20,23 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Returns none and prints why if this machine can't mount one.
-    pub fn mount() -> Option<Self> {
+    pub fn mount() -> Self {
         Self::mount_sized(SIZE_KIB)
     }
 
-    pub fn mount_sized(kib: u64) -> Option<Self> {
+    pub fn mount_sized(kib: u64) -> Self {
         Self::mount_with(&format!("size={kib}k"))
     }
 
     /// A disk with these options of tmpfs.
-    pub fn mount_with(options: &str) -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
-            println!("SKIPPED: only root can mount the small disk of this test");
-            return None;
-        }
+    pub fn mount_with(options: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
         run(
             "mount",
             &["-t", "tmpfs", "-o", options, "corndogs-test"],
             home.path(),
         );
-        Some(Self { home })
+        Self { home }
     }
 
     pub fn grow(&self) {

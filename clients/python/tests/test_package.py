@@ -105,15 +105,6 @@ def test_installed_package_runs_the_readmes_example(source, tmp_path, server):
 
 
 @pytest.mark.slow
-def test_types_and_style(tmp_path):
-    examples = [str(path) for path in sorted((PYTHON_CLIENT.parents[1] / "examples").glob("*/*.py"))]
-    module("mypy", "--strict", "--cache-dir", str(tmp_path / "mypy"), "corndogs_client", "generate.py", *examples)
-    configured = ["--no-cache", "--config", "pyproject.toml"]
-    module("ruff", "check", *configured, ".", *examples)
-    module("ruff", "format", *configured, "--check", ".", *examples)
-
-
-@pytest.mark.slow
 def test_the_readmes_code_is_typed(tmp_path):
     """Each code block of the README is a whole program."""
     blocks = re.findall(r"```python\n(.*?)```", (PYTHON_CLIENT / "README.md").read_text(encoding="utf-8"), re.DOTALL)

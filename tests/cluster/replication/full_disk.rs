@@ -10,10 +10,9 @@ use crate::common::wait_until;
 const FILLER_BYTES: u64 = 2 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
 async fn a_leader_whose_disk_fills_leaves_the_lead_to_one_with_room() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let mut cluster = Cluster::unstarted(3).await;
     cluster.node_mut(1).set_data_dir(disk.data_dir());
     for id in cluster.ids() {
@@ -63,11 +62,9 @@ async fn a_leader_whose_disk_fills_leaves_the_lead_to_one_with_room() {
 
 /// An entry that it couldn't write would end it. So it takes none, and the others go on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn a_follower_without_room_waits_for_it() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let mut cluster = Cluster::unstarted(3).await;
     cluster.node_mut(1).set_data_dir(disk.data_dir());
     for id in cluster.ids() {

@@ -12,7 +12,7 @@ fn bench(arguments: &[&str]) -> (i32, String, String) {
         status,
         stdout,
         stderr,
-    } = Command::new(env!("CARGO_BIN_EXE_corndogs"))
+    } = Command::new(crate::common::binary())
         .args(["bench", "--address", &server.to_string()])
         .args(["--seconds", "0.1", "--format", "json"])
         .args(arguments)

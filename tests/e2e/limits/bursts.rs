@@ -15,7 +15,7 @@ const BATCH: u64 = 1000;
 /// Tasks that are completed together are deleted together.
 const COMPLETED_TOGETHER: usize = 50;
 /// More than a submit in a batch takes.
-const SUBMIT_NS: u64 = 40_000;
+const SUBMIT_NS: u64 = 40_000 * if cfg!(debug_assertions) { 10 } else { 1 };
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,18 +165,26 @@ async fn bursts_end_while_submits_go_on() {
     let tasks = env_number("CORNDOGS_BURST_TASKS", 3_000);
     println!("| {tasks} tasks | s | submits/s | p50 ms | p99 ms | max ms |");
     for burst in [Nothing, Retention, Delays, Leases, Cancel, Regroup] {
-        let mut prepared = Prepared::start(burst, tasks).await;
-        let apis = std::slice::from_ref(&prepared.api);
-        let submitters = Submitters::start(apis, 16, Duration::from_millis(4));
-        let began = Instant::now();
-        prepared.run(burst).await;
-        let (took_s, submits) = (began.elapsed().as_secs_f64(), submitters.take_timings());
-        submitters.stop().await;
-        let took: Vec<Duration> = submits.iter().map(|submit| submit.took).collect();
-        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|part| quantile_ms(&took, part));
-        let rate = took.len() as f64 / took_s;
-        println!("| {burst:?} | {took_s:.1} | {rate:.0} | {p50:.1} | {p99:.1} | {max:.0} |");
+        // A burst can end before the clients have started, so a larger one decides.
+        let has_submits = measure(burst, tasks).await > 0 || measure(burst, 10 * tasks).await > 0;
+        assert!(has_submits, "no submit finished during {burst:?}");
     }
+}
+
+/// Prints a row of the table, and returns how many submits finished during the burst.
+async fn measure(burst: Burst, tasks: u64) -> usize {
+    let mut prepared = Prepared::start(burst, tasks).await;
+    let apis = std::slice::from_ref(&prepared.api);
+    let submitters = Submitters::start(apis, 16, Duration::from_millis(4));
+    let began = Instant::now();
+    prepared.run(burst).await;
+    let (took_s, submits) = (began.elapsed().as_secs_f64(), submitters.take_timings());
+    submitters.stop().await;
+    let took: Vec<Duration> = submits.iter().map(|submit| submit.took).collect();
+    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|part| quantile_ms(&took, part));
+    let rate = took.len() as f64 / took_s;
+    println!("| {burst:?} | {took_s:.1} | {rate:.0} | {p50:.1} | {p99:.1} | {max:.0} |");
+    took.len()
 }
 
 #[tokio::test]

@@ -60,13 +60,11 @@ async fn all_live(server: &Server, workers: usize, tasks: usize, bytes: usize) {
 ///
 /// `CORNDOGS_DISK_MIB=2048 CORNDOGS_LIVES=10000` sends 20 GB through 2 GiB.
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn tasks_that_end_never_fill_the_disk() {
     let mib = env_number("CORNDOGS_DISK_MIB", 400);
     let lives = env_number("CORNDOGS_LIVES", 600);
-    let Some(disk) = SmallDisk::mount_sized(mib << 10) else {
-        return;
-    };
+    let disk = SmallDisk::mount_sized(mib << 10);
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;
     for _ in 0..20 {
@@ -164,10 +162,9 @@ async fn assert_takes_what_ends_tasks(api: &mut Api) {
 }
 
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn an_almost_full_disk_takes_what_ends_tasks() {
-    let Some(disk) = SmallDisk::mount_with("size=400m") else {
-        return;
-    };
+    let disk = SmallDisk::mount_with("size=400m");
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;
     for _ in 0..7 {
@@ -212,10 +209,9 @@ async fn an_almost_full_disk_takes_what_ends_tasks() {
 
 /// Somebody else takes all inodes. The server says so, and also starts without any.
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn no_free_inodes() {
-    let Some(disk) = SmallDisk::mount_with("size=300m,nr_inodes=60") else {
-        return;
-    };
+    let disk = SmallDisk::mount_with("size=300m,nr_inodes=60");
     let mut server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;
     // The log's newest file is full: whatever comes next needs another one.

@@ -57,11 +57,9 @@ async fn assert_all_there(api: &mut Api, uuids: &[String]) {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn writes_stop_and_reads_go_on() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     // A checkpoint is due when half of the disk is full, and would need the rest of it.
     let setup = ServerSetup::new(&disk.data_dir()).arg("--snapshot-every", "1500");
     let mut server = setup.start().await;
@@ -124,15 +122,13 @@ async fn writes_stop_and_reads_go_on() {
 
 /// The disk fills faster than the server checks its free space, so writes fail anywhere.
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn filled_at_full_speed() {
     let mut random = Random::seeded("full disks");
     for _ in 0..env_number("CORNDOGS_TEST_FULL_DISKS", 2) {
         let kib = 40_000 + random.below(20_000);
         println!("a disk of {kib} KiB");
-        let Some(disk) = SmallDisk::mount_sized(kib) else {
-            return;
-        };
+        let disk = SmallDisk::mount_sized(kib);
         fill_at_full_speed(&disk).await;
     }
 }
@@ -174,10 +170,9 @@ async fn fill_at_full_speed(disk: &SmallDisk) {
 
 /// Large payloads are written once, so the disk needn't have room for them several times.
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn a_checkpoint_of_large_payloads_needs_little_room() {
-    let Some(disk) = SmallDisk::mount_sized(110 << 10) else {
-        return;
-    };
+    let disk = SmallDisk::mount_sized(110 << 10);
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let group = server.data_dir().join("group-0");
     let mut api = server.api().await;
@@ -194,11 +189,9 @@ async fn a_checkpoint_of_large_payloads_needs_little_room() {
 
 /// The server is stopped while the disk is full. Neither that nor the next start may lose acknowledged tasks.
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn stopped_while_full() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let mut server = ServerSetup::new(&disk.data_dir()).start().await;
     let pause = || {
         Duration::from_millis(if disk.free_bytes() < SLOWLY_BELOW {

@@ -58,9 +58,7 @@ async fn work(api: &mut Api, key: &str, bytes: usize) -> usize {
 }
 
 async fn fill_and_drain(bytes: usize) {
-    let Some(disk) = SmallDisk::mount_sized(VOLUME_BYTES as u64 >> 10) else {
-        return;
-    };
+    let disk = SmallDisk::mount_sized(VOLUME_BYTES as u64 >> 10);
     let setup = ServerSetup::new(&disk.data_dir()).arg("--idempotency-window", "5s");
     let server = setup.start().await;
     let mut api = server.api().await;
@@ -82,13 +80,13 @@ async fn fill_and_drain(bytes: usize) {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn volume_full_of_segments_is_drained() {
     fill_and_drain(10_000).await;
 }
 
 #[tokio::test]
-#[ignore = "slow"]
+#[ignore = "needs permission to mount"]
 async fn volume_full_of_small_rows_is_drained() {
     fill_and_drain(900).await;
 }
@@ -103,10 +101,9 @@ async fn fill_to_drain_reserve(disk: &SmallDisk, server: &Server) {
 }
 
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn almost_full_disk_accepts_larger_next_tasks_beside_a_rejected_submit() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;
     let task = |bytes| SubmitTaskRequest {
@@ -149,10 +146,9 @@ async fn almost_full_disk_accepts_larger_next_tasks_beside_a_rejected_submit() {
 }
 
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;
     api.submit(SubmitTaskRequest::default()).await.unwrap();
@@ -183,10 +179,9 @@ async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
 }
 
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn records_use_the_drain_reserve_and_survive_a_full_disk() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let records = server.api().await.records;
     let write = async |number: i64| {

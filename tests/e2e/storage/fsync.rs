@@ -10,19 +10,6 @@ use tonic::{Code, Status};
 
 use crate::common::{Api, Random, Server, ServerSetup, TEST_TIMEOUT, metric, wait_until};
 
-fn strace_works() -> bool {
-    let mut probe = Command::new("strace");
-    probe.args(["-f", "-o", "/dev/null", "-e", "trace=fdatasync", "true"]);
-    let works = probe
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success());
-    if !works {
-        println!("SKIPPED: this test needs strace, and leave to trace");
-    }
-    works
-}
-
 /// Lets sync calls fail: for each thread the `when`th one, as strace counts.
 fn failing(setup: ServerSetup, calls: &str, when: &str) -> ServerSetup {
     let inject = format!("inject={calls}:error=EIO:when={when}");
@@ -68,10 +55,8 @@ async fn until_refused(api: &mut Api, random: &mut Random) -> (Vec<String>, Stri
 }
 
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn a_failed_sync_ends_the_node() {
-    if !strace_works() {
-        return;
-    }
     let mut random = Random::seeded("failing sync");
     // Only one sync fails. Later ones succeed, although data of the failed one may be lost.
     let when = 20 + random.below(50);
@@ -154,10 +139,8 @@ async fn attach(server: &Server, calls: &str, only: Option<&str>) -> Child {
 
 /// sled panics when it can't sync a file that it closes, which must not hide why it was closed.
 #[test]
+#[ignore = "needs strace"]
 fn a_start_that_cannot_sync_says_why() {
-    if !strace_works() {
-        return;
-    }
     for first in 1..12 {
         let home = tempfile::tempdir().unwrap();
         let setup = failing(ServerSetup::new(home.path()), "fsync", &format!("{first}+"));
@@ -167,10 +150,8 @@ fn a_start_that_cannot_sync_says_why() {
 
 /// The log continues, so nothing is lost. But a checkpoint that was not synced must not count as written.
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn a_checkpoint_that_cannot_be_synced_loses_nothing() {
-    if !strace_works() {
-        return;
-    }
     let mut random = Random::seeded("failing checkpoint");
     let mut server = Server::start_with(|setup| setup.arg("--snapshot-every", "50")).await;
     let mut api = server.api().await;
@@ -209,10 +190,8 @@ async fn a_checkpoint_that_cannot_be_synced_loses_nothing() {
 /// After a failure, sled refuses everything until it is opened again, even if the disk is well. So the node stops before it runs
 /// out of space, and a restart helps.
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn a_checkpoint_that_sled_gave_up_ends_the_node() {
-    if !strace_works() {
-        return;
-    }
     let mut server = Server::start_with(|setup| setup.arg("--snapshot-every", "50")).await;
     let mut api = server.api().await;
     let mut strace = attach(&server, "pwrite64", Some("group-0/checkpoint/db")).await;

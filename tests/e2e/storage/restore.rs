@@ -194,12 +194,11 @@ async fn what_was_killed_is_no_node_and_can_be_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "needs permission to mount"]
 async fn a_full_disk_can_be_cleared_and_the_restore_repeated() {
     let home = tempfile::tempdir().unwrap();
     let file = backup(home.path()).await;
-    let Some(disk) = SmallDisk::mount_sized(6 << 10) else {
-        return;
-    };
+    let disk = SmallDisk::mount_sized(6 << 10);
     let data_dir = disk.data_dir();
     let full = restore(&file, &data_dir).output().unwrap();
     assert_eq!(full.status.code(), Some(1));

@@ -450,11 +450,3 @@ def test_hadolint_finds_no_fault():
     hadolint = Path(sys.executable).with_name("hadolint")
     ran = subprocess.run([hadolint, STATEFULSET / "Dockerfile"], capture_output=True, text=True, check=False)
     assert (ran.returncode, ran.stdout) == (0, ""), ran
-
-
-def test_shellcheck_finds_no_fault():
-    shellcheck = Path(sys.executable).with_name("shellcheck")
-    scripts = [ROOT / name for name in ("cluster/run.sh", "statefulset/render.sh", "tests/run.sh", ".ci/run")]
-    scripts += (ROOT / "examples").glob("*.sh")
-    ran = subprocess.run([shellcheck, "--exclude", "SC2329", *scripts], capture_output=True, text=True, check=False)
-    assert (ran.returncode, ran.stdout) == (0, ""), ran

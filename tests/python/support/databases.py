@@ -25,10 +25,9 @@ class Postgres:
     """A server that trusts whoever comes from this machine. Settings are written as `fsync=off`.
 
     `rules` are lines of pg_hba.conf that come before that trust; `files` are put into its data directory, by name.
-    With `copy_of`, it is a standby with that server's current data, and receives no later changes.
     """
 
-    def __init__(self, *settings, rules=(), files=None, copy_of=None):
+    def __init__(self, *settings, rules=(), files=None):
         self.settings = settings
         self.home = Path(tempfile.mkdtemp(prefix="corndogs-postgres-"))
         self.data = self.home / "data"
@@ -36,9 +35,6 @@ class Postgres:
             shutil.chown(self.home, USER)
         (self.port,) = free_ports(1)
         command = [PROGRAMS / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
-        if copy_of:
-            command = [PROGRAMS / "pg_basebackup", "-D", self.data, "-d", copy_of.url(), "--checkpoint=fast", "--no-sync"]
-            files = {**(files or {}), "standby.signal": b""}
         subprocess.run(command, user=USER, cwd=self.home, check=True, capture_output=True)
         trust = (self.data / "pg_hba.conf").read_text(encoding="utf-8")
         for name, content in {**(files or {}), "pg_hba.conf": "\n".join([*rules, trust]).encode()}.items():

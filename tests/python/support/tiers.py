@@ -1,7 +1,4 @@
-"""A pytest plugin for the two test tiers: `pytest -m "not slow"` is the quick tier, and `pytest` the full one.
-
-Every test in `FULL_ONLY` is marked `slow`. The quick tier doesn't import these directories, so it needs only requirements.txt.
-"""
+"""A pytest plugin that marks all tests in `FULL_ONLY` as `slow`, so that `pytest -m "not slow"` needs no system packages."""
 
 from pathlib import Path
 
@@ -9,12 +6,6 @@ import pytest
 
 TESTS = Path(__file__).resolve().parents[1]
 FULL_ONLY = {TESTS / name for name in ("alerts", "backups", "dashboard", "kubernetes", "languages", "packages", "postgres")}
-
-
-def pytest_ignore_collect(collection_path, config):
-    if config.option.markexpr == "not slow" and collection_path in FULL_ONLY:
-        return True
-    return None
 
 
 def pytest_itemcollected(item):

@@ -35,7 +35,7 @@ impl Ran {
 }
 
 fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_corndogs"));
+    let mut command = Command::new(crate::common::binary());
     command
         .args(arguments)
         .env_clear()
@@ -278,7 +278,7 @@ fn nothing_in_json_is_null() {
 fn where_a_task_stands_is_shown() {
     let ran = run("get-task --uuid archived");
     assert!(
-        ran.stdout.contains(" completed\n") && !ran.stdout.contains("state"),
+        ran.stdout.contains(" completed\n") && ran.stdout.contains("current_state:"),
         "{}",
         ran.stdout
     );

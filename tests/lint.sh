@@ -1,0 +1,95 @@
+#!/usr/bin/env bash
+# Usage: tests/lint.sh [sources] [reference] [macos]
+#
+# Runs the deterministic checks, the cheapest first. The default is `sources reference`.
+#   sources     formatters, linters, type checkers, dependencies and planted patches
+#   reference   builds the server, and checks that docs/reference is up to date
+#   macos       checks on Linux that the server and the quick tier's tests compile for macOS
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. tests/parts.sh
+
+target=$(target_directory)
+venv=$target/venv-tests
+
+sources() {
+    part "rustfmt" cargo fmt --all --check
+    part "Planted patches" planted_patches
+    part "Shell" shell_scripts
+    part "cargo-deny" "$venv/bin/cargo-deny" --locked check --hide-inclusion-graph bans licenses sources
+    part "Shared build" shared_build
+    part "Python" python_client
+    part "Go" other_client go
+    part "TypeScript" other_client typescript
+    prerequisite "Clippy" cargo clippy --locked --workspace --all-targets --features corndogs-client/tls -- -D warnings
+    # Naming an example enables the features of dev-dependencies, so rustdoc reuses the dependencies that Clippy has checked.
+    part "rustdoc" env RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --bin simulation --example hello \
+        --features corndogs-client/tls --no-deps --document-private-items
+}
+
+# A planted bug is useless once its patch no longer applies.
+planted_patches() {
+    local patch
+    for patch in tests/planted/*.patch; do
+        git apply --check "$patch"
+    done
+}
+
+shell_scripts() {
+    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {cluster,statefulset,tests,examples,clients/python}/*.sh
+}
+
+dependency_features() {
+    cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)$//' | sort -u
+}
+
+shared_build() {
+    local different
+    different=$(comm -23 <(dependency_features "${quick_packages[@]}") <(dependency_features --workspace))
+    [ -n "$different" ] || return 0
+    printf 'error: the full tier would compile these crates again, with more features:\n%s\n' "$different" >&2
+    echo "hint: enable those features under [dev-dependencies] in Cargo.toml" >&2
+    return 1
+}
+
+python_client() {
+    local examples=("$PWD"/examples/*/*.py) ruff_options=(--no-cache --config pyproject.toml)
+    cd clients/python
+    "$venv/bin/ruff" check "${ruff_options[@]}" . "${examples[@]}"
+    "$venv/bin/ruff" format "${ruff_options[@]}" --check . "${examples[@]}"
+    "$venv/bin/mypy" --strict --cache-dir "$target/mypy" corndogs_client generate.py "${examples[@]}"
+}
+
+other_client() {
+    PATH=$(tests/languages.sh)
+    "clients/$1/lint.sh"
+}
+
+reference() {
+    cargo build "${quick_packages[@]}" --test e2e
+    CORNDOGS_BIN=$target/debug/corndogs "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/python/docs/test_reference.py -k up_to_date
+}
+
+# Checks only Rust code: linking, and the C code of mimalloc, need Apple's SDK. The workflow's macOS job covers those.
+macos() {
+    local triple=aarch64-apple-darwin tools=$target/macos
+    if [ ! -d "$(rustc --print target-libdir --target $triple)" ]; then
+        command -v micromamba >/dev/null || { echo "error: first run: rustup target add $triple" >&2 && return 1; }
+        # The compiler and the library must have the same version.
+        [ -d "$tools/rust" ] || micromamba create --quiet --yes --prefix "$tools/rust" -c conda-forge rust=1.94.0 "rust-std-$triple=1.94.0"
+        PATH=$tools/rust/bin:$PATH
+    fi
+    CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+        cargo check --locked --target $triple --target-dir "$tools" "${quick_packages[@]}" --bins --tests
+}
+
+[ $# -gt 0 ] || set -- sources reference
+prerequisite "Packages" tests/install.sh "$venv" --python
+for check in "$@"; do
+    case $check in
+    sources) sources ;;
+    reference | macos) part "$check" "$check" ;;
+    *) sed -n '2,/^set/s/^# \{0,1\}//p' tests/lint.sh >&2 && exit 2 ;;
+    esac
+done
+report
