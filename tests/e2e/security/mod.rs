@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod callers;
+mod guessed_keys;
 pub mod reloads;
 pub mod teams;
 pub mod tls;

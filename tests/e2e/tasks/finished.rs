@@ -321,3 +321,25 @@ async fn lookup_and_rerun_need_roles_on_the_queue() {
     client.rerun_task(by("ops", rerun())).await.unwrap();
     client.get_task(guess()).await.unwrap();
 }
+
+#[tokio::test]
+async fn task_at_the_metadata_limits_can_be_rerun_repeatedly() {
+    let server = Server::start().await;
+    let api = &mut server.api().await;
+    set_retentions(api, 0, 3600).await;
+    for (entries, entry_bytes) in [(64, 3), (1, 16 << 10), (64, 256)] {
+        let entry = |number| (format!("{number:02}"), "x".repeat(entry_bytes - 2));
+        let request = SubmitTaskRequest {
+            metadata: (0..entries).map(entry).collect(),
+            ..order("mail", "")
+        };
+        let mut task = finish(api, request).await;
+        for _ in 0..2 {
+            let copy = api.client.rerun_task(rerun_of(&task)).await.unwrap();
+            let copy = copy.into_inner().task.unwrap();
+            task.metadata.insert("corndogs.rerun_of".into(), task.uuid);
+            assert_eq!(copy.metadata, task.metadata);
+            task = api.complete(completion(&copy)).await.unwrap().unwrap();
+        }
+    }
+}

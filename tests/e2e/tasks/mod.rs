@@ -16,7 +16,7 @@ pub mod multi_queue_claims;
 pub mod not_before;
 pub mod original_suite;
 pub mod retries;
-mod statuses;
+pub mod statuses;
 pub mod submit_each;
 pub mod task_fields;
 pub mod timeouts;

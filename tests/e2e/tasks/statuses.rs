@@ -13,7 +13,7 @@ use super::additions::{claim, submit};
 use crate::common::worker_stream::complete_by_attempt;
 use crate::common::{Api, Server, error_mentions};
 
-fn message<T: prost::Message + Default>(value: Value) -> T {
+pub fn message<T: prost::Message + Default>(value: Value) -> T {
     static POOL: LazyLock<DescriptorPool> =
         LazyLock::new(|| DescriptorPool::decode(PUBLIC_DESCRIPTORS).unwrap());
     let name = std::any::type_name::<T>().rsplit("::").next().unwrap();
@@ -93,6 +93,18 @@ async fn lists_select_and_sort_by_status_key_and_time() {
         ),
         (
             json!({"filter": {"current_state": "completed", "is_archived": false}}),
+            "",
+        ),
+        (
+            json!({"filter": {"current_state": "done", "is_archived": false}}),
+            "",
+        ),
+        (
+            json!({"filter": {"current_state": "failed", "is_archived": false}}),
+            "dead",
+        ),
+        (
+            json!({"filter": {"current_state": "completed"}}),
             "completed",
         ),
         (

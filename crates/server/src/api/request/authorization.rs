@@ -76,6 +76,12 @@ impl WaitingCaller {
         let caller = self.caller();
         caller.is_ok_and(|caller| caller.has_role(ANY_ROLE, RoleScope::Queue(queue)))
     }
+
+    /// Whether a unique key, which can be guessed, may lead the caller to the uuids of a queue's finished tasks.
+    pub fn can_find_finished(&self, queue: &str) -> bool {
+        let caller = self.caller();
+        caller.is_ok_and(|caller| caller.has_role(READ, RoleScope::Queue(queue)))
+    }
 }
 
 /// An authorized call. It counts against the caller's limit on concurrent calls until it is dropped.

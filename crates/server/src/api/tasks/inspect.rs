@@ -10,7 +10,7 @@ use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses;
 use crate::api::convert::validate;
 use crate::api::queues::limit_usage;
-use crate::api::request::authorization::ANY_ROLE;
+use crate::api::request::authorization::{ANY_ROLE, WaitingCaller};
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
 use crate::api::wire::status::to_status;
@@ -101,14 +101,19 @@ pub async fn get_task(
         result,
         result_missing,
         is_payload_kept,
-        ..describe_task(node, &row)
+        ..describe_task(node, &row, &asker)
     })
 }
 
-fn describe_task(node: &Node, row: &TaskRow) -> api::GetTaskResponse {
+fn describe_task(node: &Node, row: &TaskRow, caller: &WaitingCaller) -> api::GetTaskResponse {
+    // A submit reveals a key's holder, from which this link would lead through all earlier tasks.
+    let previous = row
+        .extras
+        .previous_task
+        .filter(|_| row.original_unique_key().is_empty() || caller.can_find_finished(&row.queue));
     let named = |uuid: Option<Uuid>| uuid.map_or_else(String::new, |uuid| uuid.to_string());
     api::GetTaskResponse {
-        previous_uuid: named(row.extras.previous_task),
+        previous_uuid: named(previous),
         next_uuid: named(row.extras.next_task),
         task: Some(task_with_progress(node, row)),
         is_archived: row.is_archived(),

@@ -144,8 +144,6 @@ async fn resolve_filter(
             given
                 .statuses
                 .push(std::mem::take(&mut given.current_state));
-            // Some clients send false by default.
-            given.is_archived.take_if(|is_archived| !*is_archived);
         }
     }
     given.or_archived |= !given.unique_key.is_empty() && given.is_archived.is_none();

@@ -83,6 +83,10 @@ async fn prepare(
                 .submit(to_request(&task, payload), backend.uuid_generator())?;
             // An explicit auto_target_state would otherwise make the task time out while it waits.
             submit.times_out_waiting = false;
+            // Added after validation, because the original's metadata may already be at its limits.
+            submit
+                .metadata
+                .insert(kept_payloads::RERUN_OF_KEY.to_owned(), uuid.to_string());
             Ok(submit)
         }
     }
@@ -94,10 +98,6 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
     let mut metadata = extras.metadata;
     trace_context::take(&mut metadata).for_each(drop);
     metadata.retain(|key, _| !key.starts_with(INTERNAL_PREFIX));
-    metadata.insert(
-        kept_payloads::RERUN_OF_KEY.to_owned(),
-        task.uuid.to_string(),
-    );
     let (current_state, auto_target_state) = initial_states(task);
     SubmitTaskRequest {
         queue: task.queue.to_string(),

@@ -236,14 +236,26 @@ pub async fn get_one(
     let read = |view: &dyn View| {
         let (task, value) = query.read(view, node.clock().now())?;
         let task = task.filter(|task| poll.asker.can_see(&task.queue));
-        let value = value.filter(|value| poll.asker.can_see(&value.queue));
+        // Without a holder, a key finds its last publisher.
+        let is_hidden = query.uuid.is_none()
+            && !query.unique_key.is_empty()
+            && view
+                .unique_key_holder(&query.queue, &query.unique_key)?
+                .is_none()
+            && task
+                .as_ref()
+                .is_some_and(|task| !poll.asker.can_find_finished(&task.queue));
+        let value = value.filter(|value| {
+            let is_published = value.step.details.is_published || query.message.is_some();
+            poll.asker.can_see(&value.queue) && (is_published || !is_hidden)
+        });
         let has_ended = task.as_ref().is_none_or(TaskRow::is_finished);
         let (uuid, state) = task
             .map(|task| (task.uuid.to_string(), task.current_state.to_string()))
             .unwrap_or_default();
         Ok(GetStepResponse {
             step: value.map(|value| step_to_proto(value.step)),
-            uuid,
+            uuid: if is_hidden { String::new() } else { uuid },
             state,
             has_ended,
         })

@@ -102,12 +102,20 @@ pub async fn get(
         slowest_way: way
             .map_err(to_status)?
             .iter()
+            .filter(|row| !is_hidden_by_key(row, &asker))
             .map(to_critical_path_task)
             .collect(),
         canceled_queues: seen.canceled_queues,
         stuck,
         stuck_on_uuid: stuck_on.map(String::from).unwrap_or_default(),
     })
+}
+
+/// A key's holder reveals its run, which must not reveal the key's finished tasks.
+fn is_hidden_by_key(row: &TaskRow, caller: &WaitingCaller) -> bool {
+    row.is_archived()
+        && !row.original_unique_key().is_empty()
+        && !caller.can_find_finished(&row.queue)
 }
 
 /// Whether the run has unfinished tasks that the caller may read.
