@@ -4,6 +4,8 @@ use clap::ValueEnum;
 use corndogs_console::CommandError;
 use serde::Serialize;
 
+use super::terminal::escape_if_terminal;
+
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
@@ -50,7 +52,7 @@ impl CommandOutput {
                 line
             }
         };
-        Ok(Self::from_text(text))
+        Ok(Self::from_text(escape_if_terminal(format, text)))
     }
 
     /// Adds a note for stderr.

@@ -5,5 +5,6 @@ pub mod name_hints;
 pub mod print;
 pub mod status_counts;
 pub mod table;
+pub mod terminal;
 pub mod text_format;
 pub mod time_format;

@@ -6,9 +6,10 @@ use std::fmt::Write;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use corndogs_clock::durations;
-use corndogs_console::escape::{escape_control, escape_name, is_bidi_control};
+use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
+use super::terminal::is_printable;
 use crate::proto::v1alpha1::{Progress, RetryBackoff, Task};
 
 /// Indents the lines under a heading, and separates columns.
@@ -179,9 +180,8 @@ pub fn format_backoff(backoff: &RetryBackoff) -> String {
 
 /// The key and the value that show a payload: as text if it is printable, else in base64.
 pub fn format_payload(payload: &[u8]) -> (&'static str, String) {
-    let printable = |c: char| !(c.is_control() || is_bidi_control(c)) || c == '\n' || c == '\t';
     match std::str::from_utf8(payload) {
-        Ok(text) if text.chars().all(printable) => ("payload", text.to_owned()),
+        Ok(text) if text.chars().all(is_printable) => ("payload", text.to_owned()),
         _ => ("payload_base64", STANDARD.encode(payload)),
     }
 }

@@ -147,7 +147,7 @@ fn to_bulk(command: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
     let task = command.find_subcommand(noun).filter(|_| noun == "task")?;
     let bulk = match task.find_subcommand(typed)?.get_name() {
         "submit" if has("--file") => "task submit-many",
-        "requeue" if typed == "retry" && !has("--all") => "task requeue --only-failed",
+        "requeue" if typed == "retry" && !has("--all") => "task requeue --as-retry",
         _ if !has("--all") => return None,
         "run-now" if has("--delayed") => "task requeue-many",
         "run-now" if typed == "promote" => "task requeue-many --delayed",

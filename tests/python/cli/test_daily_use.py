@@ -30,10 +30,10 @@ def note(sh, line):
 
 
 def fields(text):
-    return dict(re.findall(r"^ *(\w+): +(.*)$", text, re.MULTILINE))
+    return dict(re.findall(r"^ *(\w[\w ]*): +(.*)$", text, re.MULTILINE))
 
 
-def test_retry_affects_only_failed_tasks_and_run_now_only_scheduled_ones(sh):
+def test_bulk_retry_affects_only_failed_tasks_and_run_now_only_scheduled_ones(sh):
     late, soon, waiting = sh.submit("--delay 9h"), sh.submit("--delay 1h"), sh.submit()
     dead, retrying, other = sh.failed("502", -1), sh.failed("502", "5h"), sh.failed("404", "6h")
     assert sh.listed("--status scheduled,retrying") == [soon, retrying, other, late]
@@ -44,7 +44,6 @@ def test_retry_affects_only_failed_tasks_and_run_now_only_scheduled_ones(sh):
     assert sh.text("queue list").split() == ["queue", *counts, "settings", "mail", *counts.values()]
 
     assert "changed: 1 retrying (use --status retrying to include them)\n" in sh.text("task requeue-many --error 404")
-    assert "task run-now" in sh.text(f"task retry {late}", code=FAILED)
     assert sh("task retry --all --dry-run")["changed"] == 3
     assert sh("task retry --all -q mail --error 502")["changed"] == 2
     assert sh.listed("--status waiting") == [waiting, dead, retrying]
@@ -53,11 +52,18 @@ def test_retry_affects_only_failed_tasks_and_run_now_only_scheduled_ones(sh):
     assert sh.listed("--delayed") == [other]
 
 
+def test_retry_starts_a_scheduled_task_with_a_note(sh):
+    for command, has_note in [("task retry", True), ("retry", True), ("task requeue", False)]:
+        uuid = sh.submit("--delay 9h")
+        assert (b"task run-now" in sh.run(*command.split(), uuid).stderr) == has_note
+        assert sh("task claim -q mail")["task"]["uuid"] == uuid
+
+
 def test_finished_task_is_found_by_key_and_run_again(sh):
     lost = completed(sh, "--unique-key order-1 --payload first")
     shown = fields(sh.text("task get --unique-key order-1"))
     assert (shown["uuid"], shown["status"], shown["failures"]) == (lost, "completed", "0 (no maximum)")
-    assert "queue set mail --payload-retention" in shown["payload_missing"] and "current_state" not in shown
+    assert "queue set mail --payload-retention" in shown["payload_missing"]
     assert re.search("note: .*payload", note(sh, "task list --payload-contains first --or-archived"))
     assert "pass --payload" in sh.text(f"task rerun {lost}", code=FAILED)
     assert fields(sh.text(f"task rerun {lost} --payload edited"))["payload"] == "edited"
@@ -138,7 +144,8 @@ def test_queue_limits_are_listed_and_deleted_with_the_queue(sh):
     sh("queue set mial --order-by t --dead-stops-order --payload-retention 1d")
     for command in ["limit list", "queue get mail"]:
         shown = sh.text(command)
-        assert re.search("concurrency:? +3", shown) and "mail-rate-limit: 10" in shown and "max_claims" not in shown
+        assert re.search("concurrency:? +3", shown) and "mail-rate-limit: 10" in shown
+    assert "max_claims" not in sh.text("limit list")
     sh.submit()
     sh("task claim -q mail")
     sh("queue pause mail --reason repair")
@@ -146,8 +153,10 @@ def test_queue_limits_are_listed_and_deleted_with_the_queue(sh):
     for options in ["--dry-run", "--yes", "--yes --status running --include-in-flight"]:
         assert "deleted" not in sh.text(f"queue delete mail {options}")
         assert sh("queue get mail")["settings"]["paused"]
-    for queue in ["mail", "mial"]:
-        assert "deleted" in sh.text(f"queue delete {queue} --yes")
+    removed = fields(sh.text("queue delete mail --yes"))
+    assert {"paused": "true", "concurrency": "3", "rate_limit": "10/1s"}.items() <= removed.items()
+    ran = sh.run("queue", "delete", "mial", "--yes", "--json")
+    assert b"deleted" in ran.stderr and b"order_by" in ran.stderr and json.loads(ran.stdout)["changed"] == 0
     assert sh.text("queue list").split()[7:] == ["mail", *"00000"]
     assert "no limits" in note(sh, "limit list")
 

@@ -5,13 +5,39 @@ use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
 use crate::cli::commands::limit::queue_limits;
+use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{self, format_pairs};
 use crate::proto::v1alpha1::QueueSettings;
 
 pub fn format_settings(settings: &QueueSettings) -> String {
     let mut pairs = vec![("queue", escape_name(&settings.queue))];
     pairs.extend(non_default_settings(settings));
+    let limits = [
+        ("max_in_flight", settings.max_in_flight),
+        ("max_claims_per_s", settings.max_claims_per_s),
+    ];
+    let set = limits.into_iter().filter(|(_, amount)| *amount != 0);
+    add_script_fields(
+        &mut pairs,
+        set.map(|(name, amount)| (name, amount.to_string())),
+    );
     format_pairs(&pairs)
+}
+
+/// The settings that `queue delete` has removed; empty if there were none.
+pub fn format_removed_settings(settings: &QueueSettings) -> String {
+    let mut pairs = non_default_settings(settings);
+    if let Some(rate) = settings.rate_limit {
+        let period = durations::compact(rate.per);
+        pairs.push(("rate_limit", format!("{}/{period}", rate.amount)));
+    }
+    match pairs.is_empty() {
+        true => String::new(),
+        false => {
+            text_format::format_section("removed settings", &format_pairs(&pairs))
+                + "hint: `corndogs queue purge` keeps a queue's settings"
+        }
+    }
 }
 
 fn true_or_empty(is_set: bool) -> String {

@@ -16,6 +16,7 @@ use crate::cli::flags::filter::DEAD;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::status_counts::StatusCounts;
 use crate::cli::output::table::{format_table, header_row};
+use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{format_pairs, format_section};
 use crate::proto::v1alpha1::{
     GetOverviewRequest, GetQueueRequest, GetQueueResponse, GetTaskStateCountsRequest, GroupFigures,
@@ -186,6 +187,13 @@ fn format_stats(details: &QueueDetails) -> String {
         ..QueueOverview::default()
     });
     let mut pairs = StatusCounts::of(&counts).pairs();
+    add_script_fields(
+        &mut pairs,
+        [
+            ("in_flight", figures.in_flight.to_string()),
+            ("delayed", figures.delayed.to_string()),
+        ],
+    );
     if let Some(overview) = &details.overview {
         let age = durations::latency(overview.oldest_age_ms.saturating_mul(1000));
         pairs.push(("latency", format!("{age} (age of the oldest waiting task)")));

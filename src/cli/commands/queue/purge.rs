@@ -5,6 +5,7 @@ use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 
+use super::display::format_removed_settings;
 use super::settings::reset_settings;
 use crate::cli::commands::task::bulk;
 use crate::cli::commands::task::bulk_operation::{BulkOptions, BulkSelection};
@@ -112,22 +113,34 @@ impl PurgeQueue {
         if !is_delete || !output.matched {
             return Ok(output);
         }
-        let request = GetTaskStateCountsRequest {
-            queue: self.queue.clone(),
-        };
-        let left = client
-            .read(request, TaskService::get_task_state_counts)
-            .await?
-            .count;
-        // Without the pause and the limits, the remaining tasks would run unrestricted.
-        if !resets || left > 0 {
-            return Ok(output.with_note(&format!(
-                "the queue {name} was only purged, and keeps its settings; live tasks left: {left}\nhint: to delete it, use no filter, and add --include-in-flight for running tasks"
-            )));
-        }
-        reset_settings(&self.client.without_idempotency_key(), self.queue).await?;
-        Ok(output.with_note(&format!(
-            "deleted the queue {name} and its settings; it stays listed while it has activity in the last hour, and a submit or schedule creates it again"
-        )))
+        Ok(output.with_note(&delete_purged(self.client, self.queue, resets).await?))
     }
+}
+
+/// Removes the settings if the whole queue was purged and is empty. Returns a note about the outcome.
+async fn delete_purged(
+    flags: MutationFlags,
+    queue: String,
+    is_whole_queue: bool,
+) -> Result<String, CommandError> {
+    let name = escape_name(&queue);
+    let request = GetTaskStateCountsRequest {
+        queue: queue.clone(),
+    };
+    let counts = flags
+        .client
+        .read(request, TaskService::get_task_state_counts);
+    let left = counts.await?.count;
+    // Without the pause and the limits, the remaining tasks would run unrestricted.
+    if !is_whole_queue || left > 0 {
+        return Ok(format!(
+            "the queue {name} was only purged, and keeps its settings; live tasks left: {left}\nhint: to delete it, use no filter, and add --include-in-flight for running tasks"
+        ));
+    }
+    let removed = reset_settings(&flags.without_idempotency_key(), queue).await?;
+    let note = format!(
+        "deleted the queue {name} and its settings; it stays listed while it has activity in the last hour, and a submit or schedule creates it again\n{}",
+        format_removed_settings(&removed)
+    );
+    Ok(note.trim_end().to_owned())
 }

@@ -159,8 +159,12 @@ fn parse_payload_retention(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Restores the defaults. Only settings in use are sent, because a cluster rejects those of later versions.
-pub async fn reset_settings(client: &MutationFlags, queue: String) -> Result<(), CommandError> {
+/// Restores the defaults, and returns the previous settings. Only settings in use are sent, because a cluster rejects
+/// those of later versions.
+pub async fn reset_settings(
+    client: &MutationFlags,
+    queue: String,
+) -> Result<QueueSettings, CommandError> {
     let current = get_queue(client, &queue).await?;
     let old = current.settings.unwrap_or_default();
     let zero = |value: i64| (value != 0).then_some(0);
@@ -182,7 +186,7 @@ pub async fn reset_settings(client: &MutationFlags, queue: String) -> Result<(),
         default_max_attempts: zero(old.default_max_attempts),
         default_retry_backoff: old.default_retry_backoff.map(|_| RetryBackoff::default()),
         fair: old.fair.then_some(false),
-        weights: old.weights.into_keys().map(|group| (group, 0)).collect(),
+        weights: old.weights.keys().map(|group| (group.clone(), 0)).collect(),
         order_by: vec![String::new(); old.order_by.len().min(1)],
         dead_stops_order: old.dead_stops_order.then_some(false),
         rate_limit: current.accepts_rate_limit.then(RateLimit::default),
@@ -192,7 +196,7 @@ pub async fn reset_settings(client: &MutationFlags, queue: String) -> Result<(),
         let saved = async |_: &[Limit]| Ok(CommandOutput::from_text(String::new()));
         legacy_rate_limit::apply(client, &queue, RateLimit::default(), saved).await?;
     }
-    Ok(())
+    Ok(old)
 }
 
 /// Parses a group's weight for fair scheduling, such as `acme=3`.

@@ -6,6 +6,7 @@ use corndogs_console::timestamp::{format_relative, format_timestamp};
 
 use crate::cli::flags::request_fields::FUNCTION_KEY;
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
+use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::{
     format_backoff, format_costs, format_pairs, format_payload, format_section,
 };
@@ -136,8 +137,10 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         (
             "skipped",
             match schedule.skipped {
-                0 => "0".to_owned(),
-                count => format!("{count} (ticks missed together count as one)"),
+                count @ 1.. if is_terminal() => {
+                    format!("{count} (ticks missed together count as one)")
+                }
+                count => count.to_string(),
             },
         ),
     ];
@@ -170,7 +173,7 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
 
 fn format_template(task: &SubmitTaskRequest) -> String {
     let states = match task.auto_target_state.as_str() {
-        "" if task.current_state == "submitted" => String::new(),
+        "" if task.current_state == "submitted" && is_terminal() => String::new(),
         "" => task.current_state.clone(),
         target => format!("{} > {target}", task.current_state),
     };

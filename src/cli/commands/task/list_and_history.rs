@@ -19,6 +19,7 @@ use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
 use crate::cli::flags::request_fields::PageFlags;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
+use crate::cli::output::terminal::escape_if_terminal;
 use crate::cli::output::text_format::format_run_time;
 use crate::proto::v1alpha1::{
     GetTaskHistoryRequest, GetTaskHistoryResponse, ListDeadCausesRequest, ListTasksRequest,
@@ -272,7 +273,7 @@ pub async fn list_all(
         is_empty &= response.tasks.is_empty();
         add_notes(&mut notes, response.notes);
         let mut stdout = std::io::stdout().lock();
-        let written = stdout.write_all(text.as_bytes());
+        let written = stdout.write_all(escape_if_terminal(client.format, text).as_bytes());
         match written.and_then(|()| stdout.flush()) {
             Ok(()) => {}
             // It is not an error if a reader, such as `head`, closes the pipe early.

@@ -211,7 +211,7 @@ async fn read_value(
                 error.unwrap_or_default()
             )
         }
-        None if response.uuid.is_empty() => format!("no {wanted}: task not found"),
+        None if response.state.is_empty() => format!("no {wanted}: task not found"),
         None if response.has_ended => {
             format!("no {wanted}: the task is {}", escape_name(&response.state))
         }

@@ -43,8 +43,8 @@ impl RunTaskNow {
 /// Retry a dead or retrying task now
 ///
 /// The task becomes claimable immediately, and its count of failed attempts is reset. To retry many tasks, pass --all
-/// and the filters of `task requeue-many` instead of a UUID. `task retry` rejects a scheduled task, which `task run-now`
-/// starts early.
+/// and the filters of `task requeue-many` instead of a UUID. A scheduled task starts early if you pass its UUID, but
+/// --all skips it by default.
 #[derive(Debug, Args)]
 pub struct RequeueTask {
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub struct RequeueTask {
     only_dead: bool,
     /// Set if the command was spelled `task retry`.
     #[arg(long, hide = true)]
-    only_failed: bool,
+    as_retry: bool,
     #[command(flatten)]
     client: MutationFlags,
 }
@@ -97,11 +97,7 @@ impl RequeueTask {
                 ));
             }
         }
-        if self.only_failed && is_scheduled(&listed) && self.from_step.is_none() {
-            return Err(CommandError::Failed(
-                "the task is scheduled and has not failed; nothing was done\nhint: to run it early, use `corndogs task run-now`".to_owned(),
-            ));
-        }
+        let starts_early = self.as_retry && is_scheduled(&listed);
         let request = build_request(listed, self.include_in_flight || self.dry_run);
         let mut request = request.map_err(CommandError::Failed)?;
         let mut dropped = None;
@@ -119,6 +115,11 @@ impl RequeueTask {
             return Err(CommandError::Failed(
                 "the task was not requeued: it has changed meanwhile, or is blocked by dependencies\nhint: check it with `corndogs task get`".to_owned(),
             ));
+        }
+        if starts_early {
+            print_note(
+                "the task was scheduled and had not failed; it starts early, as with `corndogs task run-now`",
+            );
         }
         let request = GetTaskStateByIdRequest {
             uuid,

@@ -18,6 +18,7 @@ use crate::cli::flags::request_fields::{ClaimFlags, SubmitFlags, parse_future_ti
 use crate::cli::flags::{stdin, trace_context};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
+use crate::cli::output::terminal::{add_script_fields, is_terminal};
 use crate::cli::output::text_format;
 use crate::clock;
 use crate::proto::v1alpha1::{
@@ -167,7 +168,7 @@ impl GetTask {
     }
 }
 
-/// A task's fields with its status, which replaces the states unless they are custom.
+/// A task's fields with its status. On a terminal, that replaces the states unless they are custom.
 fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
     let Some(task) = &response.task else {
         return Vec::new();
@@ -176,7 +177,8 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
     // An older server reports no status.
     if !response.status.is_empty() {
         fields.insert(2, ("status", escape_control(&response.status)));
-        fields.retain(|(name, _)| response.has_custom_state || !name.ends_with("_state"));
+        let shows_states = response.has_custom_state || !is_terminal();
+        fields.retain(|(name, _)| shows_states || !name.ends_with("_state"));
     }
     let failures = match task.max_attempts {
         ..=0 => format!("{} (no maximum)", task.failed_attempts),
@@ -185,7 +187,22 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
     fields.extend((task.attempt > 0).then_some(("failures", failures)));
     let run_time = text_format::format_run_time(response.run_time_us);
     fields.extend((!run_time.is_empty()).then_some(("run_time", run_time)));
+    add_script_fields(&mut fields, status_flags(response));
     fields
+}
+
+fn status_flags(response: &GetTaskResponse) -> impl Iterator<Item = (&'static str, String)> {
+    let mut waiting = response.waiting.iter();
+    let is_blocked = waiting.any(|it| it.parts_left > 0 || !it.behind_uuid.is_empty());
+    let is_delayed = response.is_delayed && !response.is_suspended && !is_blocked;
+    let flags = [
+        ("is_archived", response.is_archived),
+        ("is_delayed", is_delayed),
+        ("is_suspended", response.is_suspended),
+        ("is_in_flight", response.is_in_flight),
+    ];
+    let set = flags.into_iter().filter(|(_, is_set)| *is_set);
+    set.map(|(name, _)| (name, "true".to_owned()))
 }
 
 fn format_task_details(
@@ -227,14 +244,15 @@ fn format_task_details(
         .task
         .as_ref()
         .filter(|task| task.current_state == DEAD);
-    stands.extend(match (dead, why) {
+    match (dead, why) {
         (Some(task), Some(_)) => {
-            let requeue = format!("corndogs task retry {}", escape_control(&task.uuid));
-            Some(("to_retry", requeue))
+            let command = |verb| format!("corndogs task {verb} {}", escape_control(&task.uuid));
+            stands.push(("to_retry", command("retry")));
+            add_script_fields(&mut stands, [("to_run_again", command("requeue"))]);
         }
-        (None, Some(why)) => Some(("waits", why)),
-        _ => None,
-    });
+        (None, Some(why)) => stands.push(("waits", why)),
+        _ => {}
+    }
     text_format::format_pairs(&stands)
         + &response
             .task

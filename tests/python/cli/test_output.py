@@ -1,0 +1,78 @@
+"""Scripts get the lines of every release and unchanged values, and terminals get no control characters."""
+
+import contextlib
+import json
+import os
+import pty
+import subprocess
+
+import pytest
+from servers import BINARY, Server, environment
+from test_daily_use import completed, fields
+from test_guesses import Shell
+
+CONTROLS = "\x1b\x07\x7f\x9b\u202e"
+TEXT = f"before{CONTROLS}after"
+
+
+@pytest.fixture
+def sh(server: Server) -> Shell:
+    return Shell(server.port)
+
+
+def on_terminal(sh: Shell, line: str) -> str:
+    ours, theirs = pty.openpty()
+    with subprocess.Popen([BINARY, *line.split(), *sh.address], stdout=theirs, stderr=theirs, env=environment()):
+        os.close(theirs)
+        shown = b""
+        # Linux reports the end as an error.
+        with contextlib.suppress(OSError):
+            while chunk := os.read(ours, 4096):
+                shown += chunk
+    os.close(ours)
+    return shown.decode().replace("\r\n", "\n")
+
+
+def test_released_lines_are_printed_except_on_a_terminal(sh: Shell) -> None:
+    finished, dead, running, scheduled = completed(sh, ""), sh.failed("502", -1), sh.submit(), sh.submit("--delay 9h")
+    sh("task claim -q mail")
+    sh("schedule put nightly --cron @yearly -q reports")
+    for line, expected in {
+        f"task get {scheduled}": {"current_state": "submitted", "auto_target_state": "submitted-working", "is_delayed": "true"},
+        f"task get {running}": {"current_state": "submitted-working", "is_in_flight": "true"},
+        f"task get {finished}": {"current_state": "completed", "is_archived": "true"},
+        f"task get {dead}": {"current_state": "dead", "to_run_again": f"corndogs task requeue {dead}"},
+        "queue set mail --concurrency 3 --rate-limit 10/s": {"max_in_flight": "3", "max_claims_per_s": "10"},
+        "queue get mail": {"max_in_flight": "3", "in_flight": "1", "delayed": "1"},
+        "overview": {"in flight": "1", "delayed": "1"},
+        "schedule get nightly": {"states": "submitted"},
+    }.items():
+        assert expected.items() <= fields(sh.text(line)).items(), line
+        assert expected.keys().isdisjoint(fields(on_terminal(sh, line))), line
+
+
+def test_values_and_results_are_escaped_only_on_a_terminal(sh: Shell) -> None:
+    value = f"{TEXT}\r\n\tsecond line\n"
+    live, finished = sh.submit(), sh.submit("--keep-result")
+    sh.run("task", "signal", live, "note", "--raw", "--value", value)
+    sh.run("task", "complete", finished, "--result", value)
+    for line in [f"task value {live} note", f"task get {finished} --wait"]:
+        assert sh.text(line) == value
+        assert on_terminal(sh, line) == "before\\u{1b}\\u{7}\\u{7f}\\u{9b}\\u{202e}after\\r\n\tsecond line\n"
+
+
+def test_no_command_sends_control_characters_to_a_terminal(sh: Shell) -> None:
+    content = f"--payload {TEXT} --metadata tenant={TEXT} --function {TEXT}"
+    sh("queue set mail --group-by tenant")
+    uuid = sh.submit(f"{content} --run night")
+    join = sh.submit(f"{content} --after {uuid} --if-part-fails wait")
+    sh(f"schedule put nightly --cron @yearly -q mail {content}")
+    sh("task claim -q mail")
+    sh(f"task signal {uuid} note --raw --value {TEXT}")
+    sh(f"task fail {uuid} --message {TEXT} --retry-after -1")
+    lines = [f"task {verb} {uuid}" for verb in ["get", "wait", "history", "steps"]]
+    lines += [f"task parts {join}", "task list --all --with-payload", "dead list", "dead causes", "overview", "audit"]
+    lines += ["stats functions", "queue get mail --max-groups 9", "runs get night", "schedule get nightly", "schedule list"]
+    shown = {line + flag: on_terminal(sh, line + flag) for line in lines for flag in ["", " --json"]}
+    assert [line for line, text in shown.items() if set(text) & set(CONTROLS) or "Usage:" in text] == []
+    assert json.loads(shown[f"task get {uuid} --json"])["task"]["last_error"] == TEXT
