@@ -1,9 +1,11 @@
 //! Earlier releases' files can be read: a backup, a data directory without its checkpoint, and from version 4 on also with it.
 //!
-//! `tests/formats/N` holds the files written by the first release with cluster version N. `CORNDOGS_NEW_FORMAT=N` writes that
-//! directory instead of checking any; set `CORNDOGS_BIN` to the released binary.
+//! `tests/formats/N` holds the files written by the first release with cluster version N. To write that directory, run the test
+//! `every_released_version` with `CORNDOGS_NEW_FORMAT=N`, with the released binary in `CORNDOGS_BIN` and its Python client in
+//! `PYTHONPATH`, and with a `python3` that has Celery.
 
 mod version_5;
+mod version_6;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +16,9 @@ use corndogs::proto::v1alpha1::*;
 use corndogs::version;
 use serde_json::{Value, json};
 
-use crate::common::{Api, Server, ServerSetup, binary, wait_until, with_idempotency_key};
+use crate::common::{
+    Api, Server, ServerSetup, TestClock, binary, wait_until, with_idempotency_key,
+};
 use crate::limits::keyed_limits;
 use crate::security::access::{by, caller, role};
 use crate::security::teams;
@@ -66,6 +70,7 @@ async fn all_tasks(api: &mut Api) -> Vec<ListedTask> {
             ..Default::default()
         }),
         with_payload: true,
+        page_size: 1000,
         ..Default::default()
     };
     let (mut tasks, _) = api.list(everything).await.unwrap();
@@ -465,11 +470,36 @@ async fn assert_limits_hold(server: &Server) {
     }
 }
 
+/// The data that exists twice, so that both the snapshot and the log contain it.
+async fn fill_copy(server: &Server, prefix: &'static str) {
+    Fixture::new(server, prefix).await.fill().await;
+    version_6::Fixture::new(server, prefix).await.fill().await;
+    let mut celery = Command::new("python3");
+    celery.arg(formats().join("celery_app.py")).arg(prefix);
+    celery.env("FORMATS_CELERY_URL", format!("corndogs://{}", server.grpc));
+    assert!(celery.status().unwrap().success());
+}
+
+fn back_up(server: &Server, backup: &Path) {
+    let address = server.grpc.to_string();
+    corndogs(&["backup", "--out", backup.to_str().unwrap(), "-a", &address]);
+}
+
+fn restore(backup: &Path, data: &Path) {
+    let [backup, data] = [backup, data].map(|path| path.to_str().unwrap());
+    corndogs(&["verify", backup]);
+    corndogs(&["restore", backup, "--data-dir", data]);
+}
+
 /// Writes a directory of `tests/formats`: half of the state is in a snapshot, the rest in the log.
 async fn write(format: &Path, version: u32) {
     let home = tempfile::tempdir().unwrap();
     let (data, access) = (home.path().join("data"), home.path().join("access.toml"));
     fs::write(&access, caller("ops", &role("admin", "*"))).unwrap();
+    // A restored cluster has an ancestry.
+    let ancestor = home.path().join("ancestor");
+    back_up(&Server::start().await, &ancestor);
+    restore(&ancestor, &data);
     let without_snapshots = ServerSetup::new(&data).arg("--result-retention", "36500d");
     let setup = without_snapshots.clone().arg("--snapshot-every", "5");
     let guarded = setup.clone().arg("--access", access.to_str().unwrap());
@@ -478,7 +508,7 @@ async fn write(format: &Path, version: u32) {
     fill_by_callers(&server).await;
     server.stop().await;
     let mut server = server.restart_with(setup).await;
-    Fixture::new(&server, "snapshot").await.fill().await;
+    fill_copy(&server, "snapshot").await;
     fill(&server).await;
     fill_with_answers(&server).await;
     fill_with_joins(&server).await;
@@ -501,15 +531,14 @@ async fn write(format: &Path, version: u32) {
     server.api().await.submit(by_key()).await.unwrap();
     server.stop().await;
     let mut server = server.restart_with(without_snapshots).await;
-    Fixture::new(&server, "log").await.fill().await;
+    fill_copy(&server, "log").await;
     server.stop().await;
     let _ = fs::remove_dir_all(format);
     copy(&data, &format.join("data"));
     copy_checkpoint(&data.join("group-0"), &format.join("with-checkpoint"));
     // A backup first writes another snapshot, which contains everything.
     let server = server.restart().await;
-    let (backup, address) = (format.join("backup"), server.grpc.to_string());
-    corndogs(&["backup", "--out", backup.to_str().unwrap(), "-a", &address]);
+    back_up(&server, &format.join("backup"));
     let told = serde_json::to_string_pretty(&told(&server).await).unwrap();
     fs::write(format.join("told.json"), told + "\n").unwrap();
 }
@@ -524,49 +553,80 @@ fn newest_released_version() -> u32 {
     version::NEWEST - u32::from(is_unreleased)
 }
 
+/// Creates a data directory for each way in which the state can be recovered.
+fn data_directories(format: &Path, home: &Path) -> Vec<PathBuf> {
+    let (kept, restored) = (home.join("kept"), home.join("restored"));
+    copy(&format.join("data"), &kept);
+    restore(&format.join("backup"), &restored);
+    let mut directories = vec![kept, restored];
+    if format.join("with-checkpoint").exists() {
+        let migrated = home.join("migrated");
+        copy(&format.join("data"), &migrated);
+        copy_checkpoint(&format.join("with-checkpoint"), &migrated.join("group-0"));
+        // Without them, only a migration of the checkpoint can recover the state.
+        fs::remove_dir_all(migrated.join("group-0/snapshot")).unwrap();
+        directories.push(migrated);
+    }
+    directories
+}
+
+async fn assert_is_read(version: u32) {
+    let format = formats().join(version.to_string());
+    assert!(format.is_dir(), "tests/formats/{version} is missing");
+    let wanted = fs::read_to_string(format.join("told.json")).unwrap();
+    let wanted: Value = serde_json::from_str(&wanted).unwrap();
+    let home = tempfile::tempdir().unwrap();
+    // A check that depends on the date fails now instead of in a later year.
+    let mut clock = TestClock::new();
+    clock.advance_s(10 * YEAR_S);
+    for data in data_directories(&format, home.path()) {
+        let server = clock.apply_to(ServerSetup::new(&data)).start().await;
+        teams::version(&server, version::NEWEST).await;
+        assert_holds(&told(&server).await, &wanted, &data.display().to_string());
+        if wanted.get("limits").is_some() {
+            assert_limits_hold(&server).await;
+        }
+        let check = async |prefix| {
+            if version::STEPS.is_in(version) {
+                Fixture::new(&server, prefix).await.check().await;
+            }
+            if version::RECORDS.is_in(version) {
+                version_6::Fixture::new(&server, prefix).await.check().await;
+            }
+        };
+        tokio::join!(check("snapshot"), check("log"));
+    }
+}
+
+macro_rules! version_tests {
+    ($($version:literal $name:ident)+) => {
+        const TESTED_VERSIONS: &[u32] = &[$($version),+];
+
+        $(#[tokio::test]
+        async fn $name() {
+            assert_is_read($version).await;
+        })+
+    };
+}
+
+version_tests! {
+    1 files_of_version_1_are_read
+    2 files_of_version_2_are_read
+    3 files_of_version_3_are_read
+    4 files_of_version_4_are_read
+    5 files_of_version_5_are_read
+    6 files_of_version_6_are_read
+}
+
 #[tokio::test]
-async fn what_was_written_by_each_version_is_read() {
+async fn every_released_version_has_a_test() {
     if let Ok(version) = std::env::var("CORNDOGS_NEW_FORMAT") {
         return write(&formats().join(&version), version.parse().unwrap()).await;
     }
     for version in version::FIRST..=newest_released_version() {
-        let format = formats().join(version.to_string());
-        assert!(format.is_dir(), "tests/formats/{version} is missing");
-        let wanted = fs::read_to_string(format.join("told.json")).unwrap();
-        let wanted: Value = serde_json::from_str(&wanted).unwrap();
-        let home = tempfile::tempdir().unwrap();
-        let kept = home.path().join("kept");
-        copy(&format.join("data"), &kept);
-        let restored = home.path().join("restored");
-        let backup = format.join("backup");
-        corndogs(&["verify", backup.to_str().unwrap()]);
-        corndogs(&[
-            "restore",
-            backup.to_str().unwrap(),
-            "--data-dir",
-            restored.to_str().unwrap(),
-        ]);
-        let mut directories = vec![kept, restored];
-        if format.join("with-checkpoint").exists() {
-            let migrated = home.path().join("migrated");
-            copy(&format.join("data"), &migrated);
-            copy_checkpoint(&format.join("with-checkpoint"), &migrated.join("group-0"));
-            // Without them, only a migration of the checkpoint can recover the state.
-            fs::remove_dir_all(migrated.join("group-0/snapshot")).unwrap();
-            directories.push(migrated);
-        }
-        for data in directories {
-            let server = ServerSetup::new(&data).start().await;
-            teams::version(&server, version::NEWEST).await;
-            let what = data.display().to_string();
-            assert_holds(&told(&server).await, &wanted, &what);
-            if wanted.get("limits").is_some() {
-                assert_limits_hold(&server).await;
-            }
-            if version::STEPS.is_in(version) {
-                let check = async |prefix| Fixture::new(&server, prefix).await.check().await;
-                tokio::join!(check("snapshot"), check("log"));
-            }
-        }
+        assert!(
+            TESTED_VERSIONS.contains(&version),
+            "write tests/formats/{version}, and add it to `version_tests!`"
+        );
     }
 }

@@ -14,8 +14,8 @@ pub fn large_payload() -> Vec<u8> {
 
 /// One copy of the data, in queues that begin with `prefix`.
 pub struct Fixture {
-    api: Api,
-    prefix: &'static str,
+    pub api: Api,
+    pub prefix: &'static str,
 }
 
 impl Fixture {
@@ -39,11 +39,11 @@ impl Fixture {
         self.assert_part_is_retained().await;
     }
 
-    fn queue(&self, name: &str) -> String {
+    pub fn queue(&self, name: &str) -> String {
         format!("{}-{name}", self.prefix)
     }
 
-    fn task(&self, queue: &str) -> SubmitTaskRequest {
+    pub fn task(&self, queue: &str) -> SubmitTaskRequest {
         SubmitTaskRequest {
             queue: self.queue(queue),
             claim_timeout: YEAR_S,
@@ -51,7 +51,7 @@ impl Fixture {
         }
     }
 
-    async fn claim(&mut self, queue: &str) -> Option<Task> {
+    pub async fn claim(&mut self, queue: &str) -> Option<Task> {
         let claim = GetNextTaskRequest {
             queue: self.queue(queue),
             ..Default::default()
@@ -59,7 +59,7 @@ impl Fixture {
         self.api.claim(claim).await.unwrap()
     }
 
-    async fn complete_next(&mut self, queue: &str, result: &'static str) {
+    pub async fn complete_next(&mut self, queue: &str, result: &'static str) {
         let complete = CompleteTaskRequest {
             uuid: self.claim(queue).await.unwrap().uuid,
             result: Some(result.into()),
@@ -81,7 +81,7 @@ impl Fixture {
     }
 
     /// Returns a claimed task with one saved step.
-    async fn start_with_step(&mut self, queue: &str) -> Task {
+    pub async fn start_with_step(&mut self, queue: &str) -> Task {
         let task = SubmitTaskRequest {
             unique_key: queue.into(),
             ..self.task(queue)
