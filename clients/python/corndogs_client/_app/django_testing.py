@@ -1,5 +1,6 @@
 """Supports in-place execution in Django tests: tasks run in the test's thread and transaction."""
 
+import os
 import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
@@ -8,8 +9,10 @@ from unittest import mock
 
 
 def is_used() -> bool:
-    """Whether the application uses Django's database layer."""
-    return "django.db" in sys.modules
+    """Whether the application uses Django's database layer. Sentry imports it whenever Django is installed."""
+    if "django.db" not in sys.modules:
+        return False
+    return bool(sys.modules["django.conf"].settings.configured or os.environ.get("DJANGO_SETTINGS_MODULE"))
 
 
 @contextmanager

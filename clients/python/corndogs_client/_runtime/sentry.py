@@ -40,6 +40,12 @@ def capture(task: Task, error: BaseException) -> None:
         logs.outside_io_thread(functools.partial(_capture, sdk, task, error))
 
 
+def flush() -> None:
+    """Sends the pending events, before an exit that skips Sentry's `atexit` handler."""
+    if (sdk := _sdk()) is not None:
+        sdk.flush()
+
+
 def _capture(sdk: Any, task: Task, error: BaseException) -> None:
     # Time limits and crashes are detected outside the attempt's scope.
     with sdk.new_scope() as scope:

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, ContextVar
+from types import MethodType
 from typing import Any
 
 inherited_variables: list[ContextVar[Any]] = []
@@ -14,6 +15,7 @@ may be specific to one thread.
 start_hooks: list[Callable[[], None]] = []
 """Hooks that run in such a thread before its function."""
 _is_installed = False
+_caller = threading.local()
 
 
 def install() -> None:
@@ -22,24 +24,55 @@ def install() -> None:
     if _is_installed:
         return
     _is_installed = True
-    start = threading.Thread.start
-    submit: Any = ThreadPoolExecutor.submit
+    _patch_start(threading.Thread)
+    if "start" in vars(threading.Timer):
+        # OpenTelemetry has given it its own method, which bypasses later patches of its base class.
+        _patch_start(threading.Timer)
+    _patch_submit()
+
+
+def _patch_start(kind: type[threading.Thread]) -> None:
+    start = kind.start
 
     @functools.wraps(start)
     def start_inside(thread: threading.Thread) -> None:
+        if getattr(_caller, "is_submitting", False):
+            # Use an empty context, because the pool's thread may outlive this task and serve others.
+            return Context().run(start, thread)
         if (run := _with_inherited_context(thread.run)) is not None:
-            thread.run = run  # type: ignore[method-assign]
-        start(thread)
+            _replace_run(thread, run)
+        return start(thread)
+
+    setattr(kind, "start", start_inside)  # noqa: B010  # Types forbid the assignment.
+
+
+def _patch_submit() -> None:
+    submit: Any = ThreadPoolExecutor.submit
 
     @functools.wraps(submit)
     def submit_inside(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         if (run := _with_inherited_context(function)) is None:
             return submit(pool, function, *args, **kwargs)
-        # Use an empty context, because the pool's thread may outlive this task and serve others.
-        return Context().run(submit, pool, run, *args, **kwargs)
+        _caller.is_submitting = True
+        try:
+            return submit(pool, run, *args, **kwargs)
+        finally:
+            _caller.is_submitting = False
 
-    setattr(threading.Thread, "start", start_inside)  # noqa: B010  # Types forbid the assignment.
     setattr(ThreadPoolExecutor, "submit", submit_inside)  # noqa: B010
+
+
+def _replace_run(thread: threading.Thread, replacement: Callable[[], Any]) -> None:
+    """`run` must remain a bound method: Sentry, for one, calls its function with the thread as an argument."""
+    own = {"run": thread.run} if "run" in vars(thread) else {}
+
+    def run(_: threading.Thread) -> Any:
+        # Undo the replacement, which is a reference cycle.
+        vars(thread).pop("run", None)
+        vars(thread).update(own)
+        return replacement()
+
+    thread.run = MethodType(run, thread)  # type: ignore[method-assign]
 
 
 def _with_inherited_context(function: Callable[..., Any]) -> Callable[..., Any] | None:

@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Any, Protocol
 
 from .. import _fork
-from .._runtime import event_loops, logs
+from .._runtime import event_loops, logs, sentry
 from .link import Link
 
 log = logs.logger()
@@ -121,6 +121,8 @@ class ShutdownSignals:
             await asyncio.sleep(_NOTICE_S)
         if workers.intersection(self.workers):
             os.write(2, b"the event loop is still blocked; exiting without waiting for it\n")
+            if patience_s is None:
+                sentry.flush()
             os._exit(128 + signum)
 
     def end(self) -> None:

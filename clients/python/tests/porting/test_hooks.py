@@ -1,16 +1,12 @@
-"""The hooks `on_submit` and `on_dead`, error details, and Sentry."""
+"""The hooks `on_submit` and `on_dead`, and error details."""
 
-import logging
-import threading
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-import sentry_sdk
-from driving import eventually, result
-from sentry_sdk.integrations.logging import EventHandler
+from driving import result
 
-from corndogs_client import App, Dead, Retry, TaskFailed, current_job
+from corndogs_client import App, Retry, TaskFailed, current_job
 
 
 def failure(app, task):
@@ -50,57 +46,3 @@ def test_on_dead_and_task_failed_get_the_final_error(app, is_async, caplog):
     assert errors[0].error_type == "KeyError"
     assert "in sell" in errors[0].traceback
     assert caplog.text.count("on_dead failed") == 2
-
-
-@pytest.fixture
-def events():
-    """Sentry's events, including those from error logs. Its integrations would patch this process permanently."""
-    found = []
-    handler = EventHandler(logging.ERROR)
-    sentry_sdk.init(dsn="", default_integrations=False, before_send=lambda event, _: found.append(event))
-    logging.getLogger().addHandler(handler)
-    yield found
-    logging.getLogger().removeHandler(handler)
-    sentry_sdk.get_global_scope().set_client(None)
-
-
-def test_sentry_gets_one_isolated_event_for_each_failure(app, events):
-    release = threading.Event()
-
-    @app.task(max_attempts=1)
-    def thread():
-        sentry_sdk.set_user({"id": "ann"})
-        raise KeyError
-
-    @app.task(backoff=None)
-    async def coroutine():
-        sentry_sdk.set_user({"id": "bob"})
-        raise Retry(timedelta(0)) if current_job().task.attempt == 1 else Dead()
-
-    @app.batch(size=1, max_attempts=1)
-    def batch(items: list[int]):
-        sentry_sdk.set_user({"id": "cid"})
-        raise ValueError
-
-    @app.task(max_attempts=1)
-    def exhausted():
-        raise Retry from OSError()
-
-    @app.task(max_attempts=1, time_limit=timedelta(milliseconds=100))
-    def slow():
-        release.wait()
-
-    with app.working(concurrency=1):
-        for task in (thread.task(), coroutine.task(), batch.task(1), exhausted.task(), slow.task()):
-            failure(app, app.client.submit(task))
-        release.set()
-    eventually(lambda: len(events) >= 5)
-    assert [
-        (each.get("transaction"), each["exception"]["values"][-1]["type"], each.get("user")) for each in events
-    ] == [
-        ("thread", "KeyError", {"id": "ann"}),
-        ("coroutine", "Dead", {"id": "bob"}),
-        ("batch", "ValueError", {"id": "cid"}),
-        ("exhausted", "OSError", None),
-        ("slow", "TimeoutError", None),
-    ]

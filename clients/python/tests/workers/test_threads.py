@@ -1,10 +1,14 @@
 """What threads do for a task belongs to it."""
 
+import gc
 import threading
 import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from multiprocessing.pool import ThreadPool
+
+from driving import eventually
 
 from corndogs_client import App, Progress, current_job
 from pytest_corndogs import corndogs
@@ -12,6 +16,26 @@ from pytest_corndogs import corndogs
 __all__ = ["corndogs"]
 
 WAIT = timedelta(seconds=60)
+
+
+def test_finished_thread_is_freed_without_the_garbage_collector():
+    app = App("threads")
+
+    @app.task
+    def work() -> None:
+        thread = threading.Thread()
+        thread.start()
+        thread.join()
+        reference = weakref.ref(thread)
+        del thread
+        eventually(lambda: reference() is None)
+
+    gc.disable()
+    try:
+        with app.in_place():
+            work.submit()
+    finally:
+        gc.enable()
 
 
 def test_threads_belong_to_the_task_that_uses_them(corndogs, caplog):

@@ -1,0 +1,15 @@
+"""The settings of a Django project that uses Sentry's default settings."""
+
+import os
+
+import sentry_sdk
+
+sentry_sdk.init()
+INSTALLED_APPS = ["corndogs_client.django", "django_tasks"]
+TASKS = {
+    "default": {
+        "BACKEND": "corndogs_client.django.Backend",
+        "QUEUES": [os.environ["QUEUE"]],
+        "OPTIONS": {"imports": ["monitored_django_tasks"]},
+    }
+}
