@@ -19,7 +19,7 @@ from ._app.schedule_sync import put
 from ._processes.pool import PoolOptions, ProcessPool
 from ._processes.supervisor import CHANGED, REFUSED, FileWatcher, ParentWatcher, own_command, supervise
 from ._processes.task_process import TaskProcess
-from ._runtime import event_loops, logs
+from ._runtime import event_loops, logs, sentry
 from ._runtime.job_context import running
 from .app import App
 from .worker import Worker
@@ -103,7 +103,7 @@ def _add_process_options(parser: argparse.ArgumentParser) -> None:
         metavar="MIB",
         help="replace a process whose resident memory exceeds this many MiB after a task",
     )
-    group.add_argument("--parent", type=int, help=argparse.SUPPRESS)
+    group.add_argument("--lifeline", type=int, help=argparse.SUPPRESS)
     group.add_argument("--channel", type=int, help=argparse.SUPPRESS)
 
 
@@ -132,7 +132,7 @@ def run_worker(
         # Show the output of tasks immediately, even in a file or a pipe.
         sys.stdout.reconfigure(line_buffering=True)
     workers = 1 if pool else options.processes or 1
-    if options.parent is None and (workers > 1 or options.reload):
+    if options.lifeline is None and (workers > 1 or options.reload):
         logs.log_to_stderr(with_others=True)
         sys.exit(supervise(command, workers, options.reload))
     code = _work(options, load_app, pool)
@@ -144,12 +144,16 @@ def run_worker(
 def _exit_now(code: int) -> None:
     """Exits although functions are still running. Their tasks have been released for other workers."""
     log.warning("terminating functions that are still running after cancellation")
+    sentry.flush()
     logging.shutdown()
     sys.stdout.flush()
     os._exit(code)
 
 
 def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOptions | None) -> int:
+    parent = ParentWatcher()
+    if options.lifeline is not None and options.channel is None:
+        parent.watch(options.lifeline)
     changes = FileWatcher() if options.reload and options.channel is None else None
     logs.add_task_fields()
     try:
@@ -179,14 +183,17 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
     except (ValueError, OSError) as error:
         return _report_rejection(error)
     try:
-        return asyncio.run(_run(worker, options.parent, changes, ProcessPool(worker._link, pool) if pool else None))
+        return asyncio.run(_run(worker, parent, changes, ProcessPool(worker._link, pool) if pool else None))
     except errors.CorndogsError as error:
         return _report_rejection(error)
 
 
-async def _run(worker: Worker[bytes], parent: int | None, changes: FileWatcher | None, pool: ProcessPool | None) -> int:
-    if parent is not None:
-        ParentWatcher(parent).watch()
+async def _run(
+    worker: Worker[bytes], parent: ParentWatcher, changes: FileWatcher | None, pool: ProcessPool | None
+) -> int:
+    if parent.has_requested_stop:
+        # The application's own signal handler has received the request.
+        return 0
     if changes is not None:
         changes.watch(worker.stop)
     if pool is not None:

@@ -1,6 +1,7 @@
 """Helpers for the tests: run a script with a client, wait for a condition, run workers."""
 
 import asyncio
+import os
 import time
 import uuid
 from contextlib import asynccontextmanager
@@ -81,6 +82,14 @@ async def take_away(client, task):
 def eventually(condition):
     """The blocking version of `until`."""
     return asyncio.run(until(condition, "a condition"))
+
+
+def process_exists(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True
 
 
 def result(app, task):

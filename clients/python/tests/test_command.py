@@ -7,7 +7,7 @@ import sys
 import time
 
 import pytest
-from driving import address
+from driving import address, process_exists
 from servers import BINARY, PATIENCE, environment
 
 from corndogs_client import SyncClient
@@ -85,7 +85,7 @@ def test_processes_share_the_work_and_are_replaced(shop, app):
     first = until(lambda: len(found := pids()) == 2 and found, "two processes")
     os.kill(min(first), signal.SIGKILL)
     # A task that is sent to the dying process would wait for its lease to expire.
-    until(lambda: not os.path.exists(f"/proc/{min(first)}"), "the end of the killed process")
+    until(lambda: not process_exists(min(first)), "the end of the killed process")
     second = until(lambda: len(found := pids() - {min(first)}) == 2 and found, "another one in its place")
     assert max(first) in second
     # Nobody else would end them.

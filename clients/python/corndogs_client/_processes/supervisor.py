@@ -6,11 +6,16 @@ import signal
 import subprocess
 import sys
 import sysconfig
+import threading
 import time
 import traceback
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from .._runtime import event_loops
+
+if sys.platform == "win32":
+    import msvcrt
 
 log = logging.getLogger("corndogs_client.worker")
 
@@ -22,6 +27,17 @@ _POLL_S = 0.2
 # A process that exits sooner than this would probably fail again if it were restarted immediately.
 _SHORT_S = 10.0
 _LONGEST_PAUSE_S = 30.0
+# On Windows, `terminate` kills a process.
+_HAS_SIGNALS = sys.platform != "win32"
+
+
+def _start_worker(command: Sequence[str], lifeline: int) -> subprocess.Popen[bytes]:
+    """In its own session or group, the worker receives Ctrl-C only through this process, and therefore only once."""
+    if sys.platform == "win32":
+        os.set_inheritable(lifeline, True)
+        command = [*command, "--lifeline", str(msvcrt.get_osfhandle(lifeline))]
+        return subprocess.Popen(command, close_fds=False, creationflags=subprocess.CREATE_NEW_PROCESS_GROUP)
+    return subprocess.Popen([*command, "--lifeline", str(lifeline)], pass_fds=[lifeline], start_new_session=True)
 
 
 class _ChildProcess:
@@ -36,13 +52,19 @@ class _ChildProcess:
     def start(self) -> None:
         if self.process is None and time.monotonic() >= self._due:
             self._began = time.monotonic()
-            # In its own session, the child receives Ctrl-C only through this process, and therefore only once.
-            self.process = subprocess.Popen(self._command, start_new_session=True)
+            theirs, self._lifeline = os.pipe()
+            self.process = _start_worker(self._command, theirs)
+            os.close(theirs)
 
     def stop(self) -> None:
         """Requests a graceful shutdown. A second call requests an immediate one."""
-        if self.process is not None:
+        if self.process is None:
+            return
+        if _HAS_SIGNALS:
             self.process.terminate()
+        else:
+            with suppress(OSError):
+                os.write(self._lifeline, b".")
 
     def ended(self) -> int | None:
         """Returns the exit code once after each exit, and None otherwise."""
@@ -50,6 +72,7 @@ class _ChildProcess:
         if code is None:
             return None
         self.process = None
+        os.close(self._lifeline)
         if code == CHANGED or time.monotonic() - self._began > _SHORT_S:
             self._pause_s = 1.0
             self._due = 0.0
@@ -63,13 +86,13 @@ def own_command() -> list[str]:
     """Returns the command that starts this program again."""
     # With -m, a file such as queue.py in the current directory would shadow the standard library.
     installed = os.path.basename(sys.argv[0]) == "corndogs-worker"
-    program = [sys.argv[0]] if installed else ["-m", "corndogs_client"]
+    # On Windows, the name lacks its suffix, .exe.
+    program = [sys.argv[0]] if installed and os.path.isfile(sys.argv[0]) else ["-m", "corndogs_client"]
     return [sys.executable, *program, *sys.argv[1:]]
 
 
-def supervise(program: Sequence[str], count: int, reloads: bool) -> int:
+def supervise(command: Sequence[str], count: int, reloads: bool) -> int:
     """Runs `count` workers until a signal ends them. Returns the exit code."""
-    command = [*program, "--parent", str(os.getpid())]
     places = [_ChildProcess(command) for _ in range(count)]
     # Signals are forwarded only between process starts, so that no process misses one.
     signals: list[int] = []
@@ -105,14 +128,29 @@ def describe_exit(code: int) -> str:
 
 
 class ParentWatcher:
-    """Stops a worker whose supervisor has exited, since nothing else would stop it."""
+    """Stops a worker when its supervisor writes to their pipe, or closes it by exiting.
 
-    def __init__(self, pid: int) -> None:
-        self._pid = pid
+    The parent's process id would not do: on Windows, a virtual environment puts a launcher between the two.
+    """
 
-    def watch(self) -> None:
-        """Starts polling for the supervisor's exit."""
-        _look(lambda: os.getppid() != self._pid, lambda: os.kill(os.getpid(), signal.SIGTERM))
+    has_requested_stop = False
+
+    def watch(self, lifeline: int) -> None:
+        """Starts reading the pipe that `_start_worker` has passed."""
+        if sys.platform == "win32":
+            lifeline = msvcrt.open_osfhandle(lifeline, os.O_RDONLY)
+        os.set_inheritable(lifeline, False)
+        threading.Thread(target=self._read, args=[lifeline], name="corndogs-lifeline", daemon=True).start()
+
+    def _read(self, lifeline: int) -> None:
+        is_open = True
+        while is_open:
+            is_open = bool(os.read(lifeline, 1))
+            self.has_requested_stop = True
+            if sys.platform == "win32":
+                signal.raise_signal(signal.SIGTERM)
+            else:
+                os.kill(os.getpid(), signal.SIGTERM)
 
 
 class FileWatcher:

@@ -25,8 +25,9 @@ def start_daemon():
     """Fails if the process of an earlier attempt, or its daemon, is still alive."""
     lock = os.open("lock", os.O_CREAT | os.O_RDWR)
     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    # Only on Linux does the worker reach processes that have left their group.
     daemon = subprocess.check_output(
-        "sleep 600 >/dev/null & echo $!", shell=True, start_new_session=True, pass_fds=[lock]
+        "sleep 600 >/dev/null & echo $!", shell=True, start_new_session=sys.platform == "linux", pass_fds=[lock]
     )
     Path("pids").write_text(f"{os.getpid()} {int(daemon)}")
 

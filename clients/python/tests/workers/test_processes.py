@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from driving import address, eventually, result
+from driving import address, eventually, process_exists, result
 from proxy import Proxy
 from servers import PATIENCE, environment
 
@@ -43,7 +43,7 @@ def started_pids(directory):
 
 
 def are_gone(pids):
-    return not any(os.path.exists(f"/proc/{pid}") for pid in pids)
+    return not any(map(process_exists, pids))
 
 
 @pytest.mark.parametrize(
