@@ -92,7 +92,7 @@ class WaitTimeout(StepError):
 
 
 class ChildFailed(StepError):
-    """The child task `uuid` did not complete. `state` is dead, canceled or expired."""
+    """The child task `uuid` has no result. `state` is dead, canceled or expired, or for ChildResultMissing, completed."""
 
     outcomes: Sequence[Any] = ()
     """From `Job.call_all`: the result or the error of each child."""
@@ -103,15 +103,14 @@ class ChildFailed(StepError):
         self.state = state
 
 
-class ChildResultMissing(StepError):
+class ChildResultMissing(ChildFailed):
     """The child task `uuid` has completed, but its result was too large or could not be encoded."""
 
-    outcomes: Sequence[Any] = ()
-    """As in ChildFailed."""
+    # A class attribute, because an error that is restored from a saved step may lack it.
+    state = "completed"
 
     def __init__(self, message: str, uuid: str) -> None:
-        super().__init__(message)
-        self.uuid = uuid
+        super().__init__(message, uuid, self.state)
 
 
 class StepFailed(StepError):

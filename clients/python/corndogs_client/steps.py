@@ -120,7 +120,8 @@ class Steps:
     def call(self, name: str, task: Submit, *, timeout: timedelta | None = None) -> Any:
         """Submits a child task once, and returns its result, decoded as its function's return annotation.
 
-        Raises ChildFailed if the child is dead, canceled or expired, and WaitTimeout after `timeout`.
+        Raises ChildFailed if the child is dead, canceled or expired, its subclass ChildResultMissing if the result was
+        not stored, and WaitTimeout after `timeout`.
         """
         return run_blocking(self._waits(blocks=True).one(Child(name, task), timeout))
 

@@ -107,6 +107,28 @@ def test_the_error_of_call_all_has_every_outcome(app):
         app.result(work.submit())
 
 
+@pytest.mark.parametrize(
+    ("sizes", "kind", "state"), [([300_000], ChildResultMissing, "completed"), ([300_000, 0], ChildFailed, "dead")]
+)
+def test_a_missing_result_is_a_child_failure_that_hides_no_dead_child(app, sizes, kind, state):
+    @app.task
+    def child(size: int) -> str:
+        return "x" * size or fail(Dead())
+
+    @app.task
+    def work() -> None:
+        job = current_job()
+        with pytest.raises(ChildFailed) as one:
+            job.call("one", child.task(sizes[-1]))
+        with pytest.raises(ChildFailed) as several:
+            job.call_all("all", map(child.task, sizes))
+        assert {(raised.type, raised.value.state) for raised in (one, several)} == {(kind, state)}
+        job.sleep("nap", SECOND)
+
+    with app.in_place(replay=True):
+        work.submit()
+
+
 def test_only_the_thread_that_saw_the_time_limit_runs_again(app):
     calls, was_seen = [], threading.Event()
 

@@ -89,8 +89,9 @@ class Waits:
         if children:
             await self._journal.wait([self._request(child) for child in children], True, self._blocks)
         outcomes = [self._error(child) or await self._decoded(child) for child in children]
-        for kind in (Canceled, ChildFailed, StepError):
-            if error := next((each for each in outcomes if isinstance(each, kind)), None):
+        # Exact types, so that a missing result doesn't hide a child that has failed.
+        for kinds in ((Canceled,), (ChildFailed,), (ChildResultMissing, WaitTimeout)):
+            if error := next((each for each in outcomes if type(each) in kinds), None):
                 vars(error)["outcomes"] = outcomes
                 await self._raise(error)
         return outcomes
