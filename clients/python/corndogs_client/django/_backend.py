@@ -1,7 +1,6 @@
 """Enqueues Django's tasks, and reads their results."""
 
-import functools
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 from uuid import UUID
 
@@ -17,6 +16,7 @@ from ..app import App
 from ..model import DEFAULT_BACKOFF, Submit
 from ..sync import SyncClient
 from . import _framework, _registry, _results
+from ._transactions import after_commits
 
 _CONNECTION_OPTIONS = ("addresses", "token_file", "tls_ca", "retry_for")
 _OPTIONS = (*_CONNECTION_OPTIONS, "retry_exceptions", "max_attempts", "backoff", "time_limit", "imports")
@@ -75,7 +75,7 @@ class Backend(_framework.backends.BaseTaskBackend):  # type: ignore[misc]
             _results.update(result, enqueued_at=self.client.submit(wanted).submit_time)
             _framework.send("task_enqueued", type(self), result)
 
-        _after_commits([each for each in connections.all(initialized_only=True) if each.in_atomic_block], submit)
+        after_commits([each for each in connections.all(initialized_only=True) if each.in_atomic_block], submit)
         return result
 
     def get_result(self, result_id: str) -> Any:
@@ -97,18 +97,3 @@ class Backend(_framework.backends.BaseTaskBackend):  # type: ignore[misc]
             raise _framework.does_not_exist(result_id) from error
         history = self.client.tasks.history(request.uuid) if response.task.attempt else ()
         return _results.from_response(definition, self.alias, response, history)
-
-
-def _after_commits(databases: list[Any], action: Callable[[], None]) -> None:
-    """Runs the action once all of these connections have committed, in any order."""
-    pending = set(databases)
-
-    def committed(database: Any) -> None:
-        pending.discard(database)
-        if not pending:
-            action()
-
-    for database in databases:
-        database.on_commit(functools.partial(committed, database))
-    if not databases:
-        action()

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Any
 
+import msgspec
 from django.conf import settings
 from django.utils import timezone
 
@@ -33,9 +34,9 @@ class TaskResult(base.TaskResult):  # type: ignore[misc]
         return value
 
 
-def plain(value: Any) -> Any:
+def plain(value: Any, *, allow_nan: bool = False) -> Any:
     """Returns a value as it is after a JSON round trip. Raises TypeError or ValueError if JSON can't represent it."""
-    return json.loads(json.dumps(normalize_json(value), allow_nan=False, ensure_ascii=False).encode())
+    return json.loads(json.dumps(normalize_json(value), allow_nan=allow_nan, ensure_ascii=False).encode())
 
 
 def update(result: Any, **fields: Any) -> None:
@@ -76,10 +77,11 @@ def submitted(
     return result
 
 
-def to_store(call: dict[str, Any], value: Any) -> dict[str, Any]:
+def to_store(call: dict[str, Any], value: Any) -> msgspec.Raw:
     """Returns what the worker stores. It includes the arguments if they fit, because an archived task has no payload."""
-    whole = {"return_value": value, **call}
-    return whole if len(JSON.encode(whole)) <= wire.MAX_RESULT_BYTES else {"return_value": value}
+    # Encoded here, because the worker's codec would turn NaN into null.
+    whole = JSON.encode({"return_value": value, **call})
+    return msgspec.Raw(whole if len(whole) <= wire.MAX_RESULT_BYTES else JSON.encode({"return_value": value}))
 
 
 def from_response(

@@ -41,7 +41,7 @@ class WorkerApp(App):
         return self._function
 
 
-def _attempt(backend: Backend, job: Job[Any], call: dict[str, Any]) -> dict[str, Any]:
+def _attempt(backend: Backend, job: Job[Any], call: dict[str, Any]) -> object:
     result = _running(backend, job.task, call)
     function = result.task.func
     if inspect.iscoroutinefunction(function):
@@ -50,7 +50,7 @@ def _attempt(backend: Backend, job: Job[Any], call: dict[str, Any]) -> dict[str,
 
     _framework.send("task_started", type(backend), result)
     try:
-        value = _results.plain(function(*context, *result.args, **result.kwargs))
+        value = _results.plain(function(*context, *result.args, **result.kwargs), allow_nan=True)
     except Suspended:
         raise
     except BaseException as error:

@@ -18,7 +18,7 @@ from corndogs_client import ResultMissing, Submit, TaskFailed
 from corndogs_client.django import Backend
 from corndogs_client.django._worker_app import WorkerApp
 
-from .tasks import crash_once, divide, repeat
+from .tasks import crash_once, divide, parse, repeat
 
 client = default_task_backend.client
 
@@ -85,6 +85,28 @@ class BackendTests(TransactionTestCase):
         for unknown in (discarded.id, "123"):
             with pytest.raises(TaskResultDoesNotExist):
                 divide.get_result(unknown)
+
+    def test_return_value_may_contain_nan_and_infinity(self):
+        with working():
+            assert repr(finished(parse.enqueue("nan", "-inf", "1")).return_value) == "[nan, -inf, 1.0]"
+
+    def test_manual_commit_submits_each_task_once(self):
+        callbacks = []
+        self.addCleanup(transaction.set_autocommit, True)
+        transaction.set_autocommit(False)
+        for end in (transaction.commit, transaction.rollback, transaction.commit):
+            with transaction.atomic():
+                result = divide.enqueue(1)
+                transaction.on_commit(lambda: callbacks.append("ran"))
+                with transaction.atomic():
+                    divide.enqueue(2)
+                    transaction.set_rollback(True)
+            assert client.get(result.id) is None
+            end()
+            assert bool(client.cancel(result.id)) == (end is transaction.commit)
+        assert not callbacks
+        transaction.set_autocommit(True)
+        assert (self.signals, callbacks) == (["READY"] * 2, ["ran"])
 
     def test_deferred_task_keeps_its_time_and_fails_if_canceled(self):
         for has_zones in (True, False):

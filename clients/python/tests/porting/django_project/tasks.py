@@ -13,6 +13,11 @@ def divide(number):
     return 1 / number
 
 
+@task
+def parse(*numbers):
+    return [float(each) for each in numbers]
+
+
 @task(takes_context=True)
 def crash_once(context):
     if context.attempt == 1:
