@@ -5,13 +5,16 @@
 import functools
 from typing import Any
 
-from celery import Task, _state, group, signals
-from celery.app import backends, defaults
-from kombu import Producer
-from kombu.transport import TRANSPORT_ALIASES
+from ._extra import requiring_extra
 
-from ._endpoint import SCHEMES
-from ._submits import batched
+with requiring_extra():
+    from celery import Task, _state, group, signals
+    from celery.app import backends, defaults
+    from kombu import Producer
+    from kombu.transport import TRANSPORT_ALIASES
+
+    from ._endpoint import SCHEMES
+    from ._submits import batched
 
 __all__: list[str] = []
 

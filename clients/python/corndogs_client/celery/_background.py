@@ -19,6 +19,7 @@ from .._transport.nodes import Nodes
 from ..client import Client
 from ..codec import RAW
 from ._endpoint import Endpoint
+from ._extra import requiring_extra
 
 T = TypeVar("T")
 
@@ -56,7 +57,8 @@ class Background(Client):
     """A client for use in the background thread. `post` runs a function there."""
 
     def __init__(self, endpoint: Endpoint) -> None:
-        from ._sockets import StreamingNode
+        with requiring_extra():
+            from ._sockets import StreamingNode
 
         if stream_tls := endpoint.tls and endpoint.new_tls_context():
             stream_tls.set_alpn_protocols(["h2", "http/1.1"])
