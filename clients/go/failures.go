@@ -15,6 +15,7 @@ const (
 	maxErrorBytes  = 1024
 	maxDetailBytes = 255
 	maxStackBytes  = 8 << 10
+	maxCausesBytes = 8 << 10
 	// A chain of causes may contain a cycle.
 	maxCauses = 10
 	maxWait   = 365 * 24 * time.Hour
@@ -99,7 +100,8 @@ func describe(err error) string {
 func detailsOf(err error) *wire.ErrorDetails {
 	for range maxCauses {
 		_, isDirective := err.(*retryDirective)
-		if !isDirective && fmt.Sprintf("%T", err) != "*fmt.wrapError" || errors.Unwrap(err) == nil {
+		_, isCopy := err.(*errorCopy)
+		if !isDirective && !isCopy && fmt.Sprintf("%T", err) != "*fmt.wrapError" || errors.Unwrap(err) == nil {
 			break
 		}
 		err = errors.Unwrap(err)
@@ -146,12 +148,21 @@ func fingerprint(err error) string {
 	return wire.Truncate(fmt.Sprintf("%T: %v", err, err), 130)
 }
 
-func encodeCauses(err error) []byte {
-	var fingerprints []string
-	for _, cause := range causesOf(err, maxCauses) {
-		fingerprints = append(fingerprints, fingerprint(cause))
+// encodeCauses lists the fingerprints of all causes, and optionally the fields of those that fit.
+func encodeCauses(err error, withFields bool) []byte {
+	var entries []string
+	causes := causesOf(err, maxCauses)
+	for _, cause := range causes {
+		entries = append(entries, fingerprint(cause))
 	}
-	encoded, _ := encode(&fingerprints)
+	if withFields {
+		for _, cause := range causes {
+			if fields, ok := encodeFields(cause); ok && len(jsonOf(entries))+len(jsonOf(fields)) < maxCausesBytes {
+				entries = append(entries, fields)
+			}
+		}
+	}
+	encoded, _ := encode(&entries)
 	return encoded
 }
 

@@ -135,7 +135,7 @@ func (h *handler) withTimeLimit(ctx context.Context, job *Job) (context.Context,
 // overrule replaces the outcome of a handler that its steps or its time limit interrupted, even if it returned nil.
 func (h *handler) overrule(job *Job, ended outcome) outcome {
 	switch halt := job.journal.Halted(); {
-	case halt == ErrSuspended, halt == ErrLeaseLost, halt == ErrStopped:
+	case halt == ErrSuspended, halt == ErrLeaseLost, halt == ErrStopped, halt == steps.ErrReplay:
 		return outcome{cause: halt}
 	case errors.As(halt, &steps.Fatal{}):
 		return failed(job.task, Dead(halt))

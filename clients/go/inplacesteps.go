@@ -98,7 +98,7 @@ func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 		return memory.Ending{State: StateDead, Err: err}
 	}
 	switch ended := h.runHandler(known, task); {
-	case ended.cause == ErrSuspended:
+	case ended.cause == ErrSuspended, ended.cause == steps.ErrReplay:
 		return memory.Ending{}
 	case ended.complete == nil:
 		err := cmp.Or(ended.err, ended.cause)

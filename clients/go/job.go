@@ -155,7 +155,7 @@ func (j *Job) Used(unit string, amount int64) {
 
 // Next submits tasks atomically with this task's completion: all of them exactly once, or none if the handler fails or
 // its worker crashes. Calls accumulate, up to 1,000 tasks. While one of their queues is full, the worker holds the
-// finished task and waits. A call inside a [Step] makes the task dead, because replays would omit it.
+// finished task and waits. A call inside a [Step] logs a warning, because a replay omits it.
 func (j *Job) Next(tasks ...Submission) {
 	if j.isRunning("Next") {
 		j.add(j.client.requests(j.context(), tasks...))
@@ -178,7 +178,8 @@ func (j *Job) continuesWithResult() bool {
 
 func (j *Job) add(requests []*wire.Submit, err error) {
 	if j.journal.IsRunning() && isInStep() {
-		j.journal.Fail("Next", "it cannot be called inside a step, because replays would omit it")
+		j.journal.Store.WarnOnce(fmt.Sprintf("function %q: a replay skips a saved step, and loses the tasks of a Next or Gather inside it; "+
+			"move that call into the handler", j.Task.Function))
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -231,6 +232,10 @@ func (j *Job) outcome(err error) outcome {
 		err = nil
 	}
 	if err != nil {
+		// An interrupted handler may have been about to continue.
+		if j.watched.Context.Err() == nil {
+			j.journal.ReplayIfUnrecognized(describe(err))
+		}
 		return failed(j.task, err)
 	}
 	complete, err := j.completion()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -68,6 +69,9 @@ func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 	case ended.cause == ErrSuspended:
 	case ended.cause == ErrLeaseLost, job.held.Context.Err() != nil:
 		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
+	case ended.cause == steps.ErrReplay:
+		job.Logger().Warn(ended.cause.Error())
+		r.end(job, &wire.Release{Lease: job.task.Lease(), HasBegun: true, Used: job.usedSoFar()})
 	case ended.cause == ErrStopped:
 		job.Logger().Info("task released unfinished because the worker is shutting down")
 		if r.graceOver.Err() == nil && r.stopping.Err() != nil {

@@ -66,6 +66,8 @@ func Step[T any](ctx context.Context, name string, work func(context.Context) (T
 	case err != nil:
 	case step.Source == wire.FromCanceled:
 		err = job.journal.RaiseCancel()
+	case step.Source == wire.FromFailure && !step.Failure.HasPolicy:
+		err = job.journal.Raise(step, Dead(&errorCopy{stepErrorOf(step), job.journal}))
 	case step.Source == wire.FromFailure:
 		err = job.journal.Raise(step, Dead(stepErrorOf(step)))
 	default:
@@ -183,7 +185,7 @@ func isInStep() bool {
 // stepFailure converts the error of a step's function, as steps.Work describes.
 func (j *Job) stepFailure(ctx context.Context, retry *wire.StepRetry, err error) (wire.SaveStep, error) {
 	fail := failure(j.task, err)
-	request := wire.SaveStep{Failure: &wire.StepFailure{ErrorType: fail.ErrorDetails.ErrorType, Message: fail.Message}, Value: encodeCauses(err), Retry: retry}
+	request := wire.SaveStep{Failure: &wire.StepFailure{ErrorType: fail.ErrorDetails.ErrorType, Message: fail.Message}, Value: encodeCauses(err, retry == nil), Retry: retry}
 	switch {
 	case errors.Is(err, ErrCanceled) && j.onCancel(ctx) == wire.Raise && CancelRequested(ctx):
 		// The server delivers the cancellation at the wait for the backoff.

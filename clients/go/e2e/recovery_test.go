@@ -157,3 +157,63 @@ func TestANestedStepWithTheHandlersContextDefersTheCancellation(t *testing.T) {
 	task := must(flow.Submit(ctx, client, number{}, corndogs.Unique("one")))(t)
 	equal(t, must(task.Result(ctx))(t), 7)
 }
+
+type declinedError struct{ Code int }
+
+func (e *declinedError) Error() string { return "declined" }
+
+type opaqueError struct{ code int }
+
+func (e opaqueError) Error() string { return "declined" }
+
+// catching returns a handler that waits for two children if it recognizes the error of its step.
+func catching(cause error, calls *atomic.Int32, recognizes func(error) bool) func(context.Context, number) (int64, error) {
+	return func(ctx context.Context, in number) (int64, error) {
+		if in.N > 0 {
+			return in.N, nil
+		}
+		_, err := corndogs.Step(ctx, "charge", func(context.Context) (int, error) {
+			calls.Add(1)
+			return 0, cause
+		})
+		if !recognizes(err) {
+			return 0, err
+		}
+		if _, err := flow.Call(ctx, "invoice", number{1}); err != nil {
+			return 0, err
+		}
+		return flow.Call(ctx, "remind", number{2})
+	}
+}
+
+func TestAReplayedFailureRestoresACauseWithoutAnotherCall(t *testing.T) {
+	var calls atomic.Int32
+	must(replayed(t, catching(fmt.Errorf("charging: %w", &declinedError{402}), &calls, func(err error) bool {
+		var declined *declinedError
+		return errors.As(err, &declined) && declined.Code == 402 && !errors.As(err, new(opaqueError))
+	})))(t)
+	equal(t, calls.Load(), 1)
+}
+
+func TestAStepRunsAgainIfItsHandlerReturnsACopyOfTheErrorThatItCaught(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	handler := catching(opaqueError{402}, new(atomic.Int32), func(err error) bool {
+		var opaque opaqueError
+		return errors.As(err, &opaque) && opaque.code == 402
+	})
+	corndogstest.Work(t, client, func(worker *corndogs.Worker) { flow.Handle(worker, handler) })
+	equal(t, must(must(flow.Submit(ctx, client, number{}, corndogs.MaxAttempts(1)))(t).Result(ctx))(t), 2)
+	must(replayed(t, handler))(t)
+	must(replayed(t, catching(errNegative, new(atomic.Int32), func(err error) bool { return err == errNegative })))(t)
+}
+
+func TestAHandlerThatGivesUpAtAStepErrorDoesNotRepeatTheStep(t *testing.T) {
+	for _, isTemporary := range []func(error) bool{
+		func(err error) bool { return !errors.Is(err, corndogs.ErrStepFailed) },
+		func(err error) bool { return !errors.As(err, new(*corndogs.StepError)) },
+	} {
+		var calls atomic.Int32
+		is(t, errorOf(replayed(t, catching(opaqueError{402}, &calls, isTemporary))), corndogs.ErrStepFailed)
+		equal(t, calls.Load(), 1)
+	}
+}

@@ -60,12 +60,6 @@ func TestMisusedStepsFailTheTaskEvenIfTheErrorIsIgnored(t *testing.T) {
 			}
 			corndogs.Step[int](ctx, "last", nil)
 		},
-		"replays would omit": func(ctx context.Context) {
-			corndogs.Step(ctx, "outer", func(ctx context.Context) (bool, error) {
-				corndogs.JobFrom(ctx).Next(double.With(number{}))
-				return true, nil
-			})
-		},
 		"NaN": func(ctx context.Context) {
 			corndogs.Step(ctx, "rate", func(context.Context) (float64, error) { return math.NaN(), nil })
 		},
@@ -118,4 +112,20 @@ func TestASignalCanTakePartInSeveralRaces(t *testing.T) {
 		return errors.Join(race(ctx, "right"), <-concurrent)
 	})
 	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}))(t).UUID), nil)
+}
+
+func TestNextInsideAStepSubmitsItsTask(t *testing.T) {
+	runs := 0
+	client := corndogstest.InPlace(t, func(worker *corndogs.Worker) {
+		note.Handle(worker, func(ctx context.Context, _ number) error {
+			return errorOf(corndogs.Step(ctx, "chain", func(ctx context.Context) (bool, error) {
+				if runs++; runs == 1 {
+					corndogs.JobFrom(ctx).Next(note.With(number{}))
+				}
+				return true, nil
+			}))
+		})
+	})
+	must(note.Submit(t.Context(), client, number{}))(t)
+	equal(t, runs, 2)
 }

@@ -126,6 +126,15 @@ impl TestRun {
                 CancellationToken::new(),
             ));
             let result = handler(job.clone()).await;
+            let message = match &result {
+                Err(error) => Some(describe(error)),
+                Ok(Outcome::Failed(failure)) => Some(failure.to_string()),
+                Ok(_) => None,
+            };
+            if let Some(message) = message {
+                let known = Some(message.as_str()).filter(|text| !text.is_empty());
+                job.journal.replay_if_unrecognized(known).await;
+            }
             let mut world = store.lock();
             let result = match (job.journal.halt(), result) {
                 (Some(Halt::Suspended | Halt::Released), _) => continue,

@@ -4,6 +4,13 @@ import { nonNegative, type Span } from "./duration.js";
 
 const KINDS = Symbol.for("corndogs.kinds");
 
+export const IS_INSTANCE: unique symbol = Symbol.for("corndogs.isInstance");
+
+/** An error that can pass `instanceof` for further classes. */
+export interface Matchable {
+  [IS_INSTANCE]?: (of: { prototype: object; kind?: string }) => boolean;
+}
+
 /** Makes `instanceof` work even if an application loads this package twice, by `import` and by `require`. */
 class BrandedError extends Error {
   /** @internal */
@@ -20,6 +27,7 @@ class BrandedError extends Error {
   /** @internal */
   static override [Symbol.hasInstance](value: unknown): boolean {
     // biome-ignore-start lint/complexity/noThisInStatic: it is the subclass that was asked for
+    if ((value as Matchable | undefined)?.[IS_INSTANCE]?.(this) === true) return true;
     if (!Object.hasOwn(this, "kind")) return Function.prototype[Symbol.hasInstance].call(this, value);
     return (value as { [KINDS]?: string[] } | undefined)?.[KINDS]?.includes(this.kind) ?? false;
     // biome-ignore-end lint/complexity/noThisInStatic: see above
@@ -166,26 +174,14 @@ export class Canceled extends BrandedError {
   outcomes: readonly PromiseSettledResult<unknown>[] = [];
 }
 
-/** A child task completed, but its result could not be stored. Uncaught, it makes the parent dead. */
-export class ChildResultMissing extends Dead {
-  /** @internal */
-  static override readonly kind = "ChildResultMissing";
-  readonly uuid: string;
-
-  constructor(message: string, uuid: string) {
-    super(message);
-    this.uuid = uuid;
-  }
-}
-
-/** A child task ended without completing. Uncaught, it makes the parent dead. */
+/** A child task ended without completing, or lost its result. Uncaught, it makes the parent dead. */
 export class ChildFailed extends Dead {
   /** @internal */
-  static override readonly kind = "ChildFailed";
+  static override readonly kind: string = "ChildFailed";
   /** The name under which the parent has submitted it. */
   readonly step: string;
   readonly uuid: string;
-  /** `dead`, `canceled` or `expired`. */
+  /** `dead`, `canceled` or `expired`; `completed` in a {@link ChildResultMissing}. */
   readonly state: string;
   /** From `callAll`: the outcome of each child. */
   outcomes: readonly PromiseSettledResult<unknown>[] = [];
@@ -195,6 +191,16 @@ export class ChildFailed extends Dead {
     this.step = step;
     this.uuid = uuid;
     this.state = state;
+  }
+}
+
+/** A child task completed, but its result could not be stored. */
+export class ChildResultMissing extends ChildFailed {
+  /** @internal */
+  static override readonly kind = "ChildResultMissing";
+
+  constructor(message: string, uuid: string, step = "") {
+    super(message, uuid, "completed", step);
   }
 }
 

@@ -10,7 +10,7 @@ import { recorder } from "./helpers.js";
 const log = recorder();
 const client = new Client({ logger: log, fetch: () => assert.fail("a server was called"), retryFor: { milliseconds: 1 } });
 
-const flow = defineTask<void, unknown>("flow", { keepResult: true });
+const flow = defineTask<void, unknown>("flow", { keepResult: true, maxAttempts: 2 });
 const root = defineTask<{ n: number }, number>("root");
 
 async function resultOf(handler: (job: Job) => unknown, options?: InPlaceOptions): Promise<unknown> {
@@ -61,7 +61,6 @@ test("misuse fails the task even if the handler catches it", async () => {
   const cases: [(job: Job) => Promise<unknown>, RegExp][] = [
     [({ step, wait }) => step("outer", () => wait("inner")), /cannot wait inside a step/],
     [({ step }) => step("at", () => new Map()), /step at: .*a Map/],
-    [({ step, next }) => step("chain", () => next(flow.with())), /step chain: `next`/],
     [({ step }) => step("outer", () => step("inner", () => 1, { maxAttempts: 2 })), /cannot run inside a step/],
     [({ step }) => step("never", () => assert.fail(), { maxAttempts: 0 }), /maxAttempts: must be/],
     [({ start }) => Promise.all([1, 2].map((n) => start("same", root.with({ n })))), /used twice/],
@@ -121,7 +120,7 @@ test("a final failure has its step and the error's properties, in every run", as
   assert.deepEqual(seen, Array(2).fill(["pay-0,Declined,2,no funds,402", "pay-1,Dead,1,no card,"]));
 });
 
-test("the error of callAll has each outcome, and a lost result is not a failure", async () => {
+test("the error of callAll has each outcome, and names a failed child before a lost result", async () => {
   const children = [defineTask("root").with(), root.with({ n: -1 }), root.with({ n: 4 })];
   await resultOf(({ callAll }) =>
     assert.rejects(callAll("roots", children), ({ step, outcomes: [lost, , done] }: ChildFailed) => {
@@ -151,4 +150,94 @@ test("a failing step lets concurrent steps finish", async () => {
     /down/,
   );
   assert.deepEqual(finished, ["slow"]);
+});
+
+test("a handler for ChildFailed catches a lost result", async () => {
+  const child = defineTask("root").with();
+  const isLost = (error: unknown) =>
+    error instanceof ChildFailed && error instanceof ChildResultMissing && error.state === "completed";
+  await resultOf(async ({ call, callAll, first }) => {
+    await assert.rejects(call("one", child), isLost);
+    await assert.rejects(callAll("all", [child]), isLost);
+    await assert.rejects(first("race", { child }), isLost);
+  });
+});
+
+test("next inside a step submits its task, with a warning", async () => {
+  let runs = 0;
+  await resultOf(({ step, next }) => ++runs === 1 && step("chain", () => next(flow.with())));
+  assert.equal(runs, 2);
+  assert.match(log.lines.join(), /loses the tasks of a `next`/);
+});
+
+/** Catches a step's error, and is then replayed four times. Returns the number of calls of the step. */
+async function callsOfCaught(thrown: unknown, recognizes: (error: unknown) => boolean): Promise<number> {
+  let calls = 0;
+  const handler = async ({ step, sleep, patched }: Job) => {
+    try {
+      await step("charge", () => ++calls && Promise.reject(thrown));
+    } catch (error) {
+      await step("log", () => 1);
+      if (!recognizes(error)) throw error;
+    }
+    for (const n of [1, 2, 3]) await sleep(`reminder-${n}`, { days: 1 });
+    return patched("end");
+  };
+  assert.equal(await resultOf(handler, { replay: true }), true);
+  return calls;
+}
+
+test("a replayed error keeps its classes and methods, without another call", async () => {
+  for (const Base of [Error, TypeError, Dead]) {
+    class CardError extends (Base as ErrorConstructor) {}
+    class Expired extends CardError {}
+    class Declined extends CardError {
+      code = 402;
+      isFinal() {
+        return this.code === 402;
+      }
+    }
+    const recognizes = (error: unknown) =>
+      error instanceof Base &&
+      error instanceof CardError &&
+      error instanceof Declined &&
+      error.isFinal() &&
+      !((error as unknown) instanceof Expired);
+    assert.equal(await callsOfCaught(new Declined("no funds"), recognizes), 2);
+  }
+});
+
+test("a step runs again if its handler rethrows a copy of the error that it caught", async () => {
+  class Secret extends Error {
+    #code = 402;
+    get code() {
+      return this.#code;
+    }
+  }
+  class Rejected extends Error {
+    headers = new Map([["code", 402]]);
+  }
+  await callsOfCaught(new Secret(), (error) => error instanceof Secret && error.code === 402);
+  await callsOfCaught(new Rejected(), (error) => error instanceof Rejected && error.headers.has("code"));
+  for (const thrown of ["declined", new Error("declined")]) await callsOfCaught(thrown, (error) => error === thrown);
+});
+
+test("a handler that gives up after the last failure does not repeat the step", async () => {
+  for (const compensates of [false, true]) {
+    let calls = 0;
+    const handler = async (job: Job) => {
+      try {
+        await job.step("ship", () => ++calls && Promise.reject(new RangeError("no stock")));
+      } catch (error) {
+        if (!(compensates ? job.isLastAttempt : error instanceof StepFailed)) await job.sleep(`pause-${calls}`, { days: 1 });
+        if (compensates) await job.step("refund", () => 1);
+        throw error;
+      }
+    };
+    await assert.rejects(
+      resultOf(handler, { replay: true }),
+      (error) => error instanceof RangeError && error instanceof StepFailed,
+    );
+    assert.equal(calls, 2);
+  }
 });

@@ -30,6 +30,18 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.deepEqual(await client.result(task.uuid), { at: "1970-01-02T00:00:00Z", id: 2n ** 63n + 1n });
   });
 
+  test("replays a caught error that has no exact copy, without using an attempt", async (t) => {
+    const order = defineTask<{ isChild: boolean }, string>("order", { queue: "caught", maxAttempts: 1, keepResult: true });
+    const declined = new Error("no funds");
+    const worker = new Worker(client).handle(order, async ({ isChild }, { step, call }) => {
+      if (isChild) return "invoiced";
+      await step("charge", () => Promise.reject(declined)).catch((error) => error === declined || Promise.reject(error));
+      return call("invoice", order.with({ isChild: true }));
+    });
+    working(t, worker);
+    assert.equal(await client.result(await client.submit(order, { isChild: false })), "invoiced");
+  });
+
   test("completes a task whose result can't be kept", async (t) => {
     const circle = defineTask<void, object>("circle", { queue: "results" });
     const response: Record<string, unknown> = {};

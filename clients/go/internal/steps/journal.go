@@ -172,8 +172,10 @@ func (j *Journal) Ask(name string, reserves bool) error {
 	case j.usedNames == nil:
 		j.ledger, j.usedNames, j.running, j.waiting = newLedger(), map[string]bool{}, map[string]bool{}, map[string]condition{}
 	}
-	j.asked[name], j.usedNames[name], j.activeAt = true, j.usedNames[name] || reserves, time.Now()
-	return j.load(name)
+	j.usedNames[name], j.activeAt = j.usedNames[name] || reserves, time.Now()
+	err := j.load(name)
+	j.reach(name)
+	return err
 }
 
 // Find returns the value that arrived first under any of these names. Its source is empty if there is none.
@@ -230,8 +232,8 @@ func (j *Journal) Raise(step wire.Step, err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.raised = append(j.raised, raisedError{step.Name, err.Error()})
-	if step.Source == wire.FromFailure && !step.Failure.HasPolicy {
-		j.usedNames[step.Name] = false
+	if isPlainFailure(step) {
+		j.usedNames[step.Name], j.unrecognized[step.Name] = false, true
 		j.ReplaysLastAttempt.Store(true)
 	}
 	if !step.IsHandled && j.Store.HasRecovery() {

@@ -15,6 +15,8 @@ type ledger struct {
 	raised []raisedError
 	// Those of them that the server must learn of before the handler begins new work.
 	unreported map[string]wire.Caught
+	// The steps whose copied error the handler has caught in an earlier run, but not yet in this one.
+	unrecognized map[string]bool
 	// Whether the handler has continued after the failure of a step without a policy.
 	hasCaught bool
 }
@@ -23,7 +25,7 @@ type raisedError struct{ name, text string }
 
 func newLedger() ledger {
 	return ledger{
-		steps: map[string]wire.Step{}, unreported: map[string]wire.Caught{},
+		steps: map[string]wire.Step{}, unreported: map[string]wire.Caught{}, unrecognized: map[string]bool{},
 		openWaits: map[string]bool{}, asked: map[string]bool{}, readSignals: map[string]bool{},
 	}
 }
@@ -55,9 +57,10 @@ func (l *ledger) hasEnded(wait wire.Wait) bool {
 
 func (l *ledger) mayRun(name string) bool {
 	step := l.steps[name]
-	if step.Source == wire.FromFailure && !step.Failure.HasPolicy {
+	if isPlainFailure(step) {
 		// The handler may try a step again after it has received the failure.
-		return slices.ContainsFunc(l.raised, func(each raisedError) bool { return each.name == name })
+		return slices.ContainsFunc(l.raised, func(each raisedError) bool { return each.name == name }) ||
+			l.steps[unrecognizedMarker(name)].Source == wire.FromWorker
 	}
 	return step.Source == "" || step.Source == wire.Pending && !step.IsBackingOff
 }

@@ -26,6 +26,8 @@ pub struct Ledger {
     pub raised: Vec<(String, String, Uncaught)>,
     /// Those of them that the server must learn of before the handler begins new work.
     pub unreported: BTreeMap<String, CaughtError>,
+    /// The steps whose copied error the handler has caught in an earlier run, but not yet in this one.
+    pub unrecognized: BTreeSet<String>,
     /// Whether the handler has continued after the failure of a step without a policy.
     pub has_caught: bool,
     /// Whether the server has reset the task's count of failures.
@@ -38,7 +40,43 @@ pub fn failures(step: &Step) -> i64 {
     step.failure.as_ref().map_or(0, |failure| failure.count)
 }
 
+/// Names the value whose presence makes replays run a step despite its final failure.
+pub fn unrecognized_marker(name: &str) -> String {
+    format!("{name}/unrecognized")
+}
+
+fn is_plain_failure(step: &Step) -> bool {
+    step.source == Source::FAILURE && step.failure.as_ref().is_some_and(|each| !each.has_policy)
+}
+
 impl Ledger {
+    /// Records a name. A handler that gets to the work that followed a final failure has recognized its copy.
+    pub fn reach(&mut self, name: &str) {
+        self.asked
+            .extend([name.to_owned(), unrecognized_marker(name)]);
+        let reached = self
+            .steps
+            .get(name)
+            .filter(|step| step.source != Source::PENDING);
+        self.unrecognized.retain(|failed| {
+            let both = reached.zip(self.steps.get(failed));
+            failed != name
+                && both.is_some_and(|(step, failure)| {
+                    step.number < failure.number || is_plain_failure(step)
+                })
+        });
+    }
+
+    pub fn may_run(&self, step: &Step) -> bool {
+        if !is_plain_failure(step) {
+            return step.source == Source::PENDING && !step.is_backing_off;
+        }
+        let marker = self.steps.get(&unrecognized_marker(&step.name));
+        // The handler may try a step again after it has received the failure.
+        self.raised.iter().any(|each| each.0 == step.name)
+            || marker.is_some_and(|marker| marker.source == Source::WORKER)
+    }
+
     pub fn load(&mut self, all: GetStepsResponse) {
         self.open_waits = all.waits.into_iter().map(|wait| wait.name).collect();
         for (at, mut step) in (0..).zip(all.steps) {

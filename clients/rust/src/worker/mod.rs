@@ -55,15 +55,8 @@ impl Settings {
         MAX_HELD.min(self.concurrency * self.batch_size)
     }
 
-    /// Validates the settings, and completes the claim.
-    fn resolve(mut self) -> Result<Self, Error> {
-        if self.prefetch > MAX_HELD {
-            let why = format!(
-                "prefetch: must be at most {MAX_HELD}, got {}",
-                self.prefetch
-            );
-            return Err(Error::Options(why));
-        }
+    /// Completes the claim.
+    fn resolve(mut self) -> Self {
         self.claim = self.claim.lease(self.lease);
         let claim = &mut self.claim.request;
         for queue in claim.queue_weights.keys() {
@@ -71,7 +64,7 @@ impl Settings {
                 claim.queues.push(queue.clone());
             }
         }
-        Ok(self)
+        self
     }
 }
 
@@ -142,7 +135,7 @@ impl Worker {
     /// attempt if the worker crashes. A shutdown releases them immediately, without using an attempt. A worker that
     /// uses long polling does not prefetch.
     pub fn prefetch(mut self, tasks: u32) -> Self {
-        self.settings.prefetch = tasks;
+        self.settings.prefetch = tasks.min(MAX_HELD);
         self
     }
 
@@ -227,7 +220,6 @@ impl Worker {
     ///
     /// # Errors
     /// If the server rejects a claim, for example with [`Error::Invalid`] for a malformed name.
-    /// [`Error::Options`] if the prefetch exceeds its maximum.
     pub async fn run_until<H, F, E>(
         self,
         stop: impl Future<Output = ()>,

@@ -52,7 +52,7 @@ async fn work(
     stop: impl Future<Output = ()>,
     hurry: impl Future<Output = ()>,
 ) -> Result<Summary, Error> {
-    let settings = worker.settings.resolve()?;
+    let settings = worker.settings.resolve();
     // Connections are bound to the runtime that creates them.
     let client = worker.client.nodes.options().clone().build()?;
     let (queues, addresses) = (settings.claim.queue_names(), client.addresses().join(", "));

@@ -1,9 +1,11 @@
-//! Durable steps without a server. The contract suite covers them with one.
+//! Durable steps, mostly without a server. The contract suite covers them with one.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use corndogs_client::{Awaited, Error, Failure, Job, Outcome, Submit, TestRun};
+use corndogs_client::{Awaited, Error, Failure, Job, Outcome, Submit, TestRun, Worker};
+
+use crate::common::{Cluster, PATIENCE};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -136,4 +138,63 @@ async fn an_overall_deadline_ends_a_loop_of_reminders() {
         Ok::<_, Error>(Outcome::Done)
     };
     test_run().run(handler).await.unwrap();
+}
+
+async fn decline(job: &Job, calls: &AtomicU32) -> Error {
+    let charge = job.step("charge", || async {
+        calls.fetch_add(1, Relaxed);
+        Err::<(), _>(std::io::Error::other("no funds"))
+    });
+    charge.await.unwrap_err()
+}
+
+async fn invoice_if_declined(job: Job) -> Result<Outcome, Error> {
+    let style: String = job.json()?;
+    if style == "child" {
+        return Ok(Outcome::Done);
+    }
+    match decline(&job, &AtomicU32::new(0)).await {
+        Error::Step { source, .. } if source.is::<std::io::Error>() => {}
+        error if style == "error" => return Err(error),
+        error => return Ok(Outcome::Failed(Failure::because(error.to_string()))),
+    }
+    for name in ["invoice", "remind"] {
+        job.call::<()>(name, Submit::json("orders", &"child"))
+            .await?;
+    }
+    assert!(job.patched("end").await?);
+    Ok(Outcome::Done)
+}
+
+#[tokio::test]
+async fn a_caught_error_can_be_downcast_after_its_last_attempt() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let orders = async {
+        for style in ["error", "outcome"] {
+            let order = client.submit("orders", &style).max_attempts(1);
+            let uuid = order.keep_result().send().await.unwrap().uuid;
+            client.result(uuid, PATIENCE).await.unwrap();
+
+            let run = TestRun::of(Submit::json("orders", &style)).replay();
+            let run = run.child_result("invoice", &()).child_result("remind", &());
+            let outcome = run.run(invoice_if_declined).await;
+            assert!(matches!(outcome, Ok(Outcome::Done)), "{outcome:?}");
+        }
+    };
+    let worker = Worker::new(client.clone(), "orders");
+    worker.run_until(orders, invoice_if_declined).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_error_that_is_returned_after_its_compensation_does_not_repeat_the_step() {
+    let (charges, refunds) = (&AtomicU32::new(0), &AtomicU32::new(0));
+    let handler = |job: Job| async move {
+        let error = decline(&job, charges).await;
+        count(&job, "refund", refunds).await?;
+        Err(error)
+    };
+    let error = test_run().replay().run(handler).await.unwrap_err();
+    assert!(matches!(error, Error::Step { .. }), "{error}");
+    assert_eq!((charges.load(Relaxed), refunds.load(Relaxed)), (1, 1));
 }

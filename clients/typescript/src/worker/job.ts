@@ -193,6 +193,8 @@ export class Attempt implements CurrentAttempt {
     } catch (error) {
       // The server archives the completion as a cancellation.
       if (error instanceof Canceled && this.#durable?.journal.wasCanceled) return undefined;
+      const unrecognized = this.#durable?.journal.errors.unrecognizedStep(error);
+      if (unrecognized) await this.#durable?.steps.replayWithOriginalError(unrecognized);
       throw error;
     } finally {
       if (this.#durable) await this.#durable.journal.close();
@@ -256,9 +258,10 @@ export class Attempt implements CurrentAttempt {
 
   #follow(make: (from: Inherited) => Promise<wire.Submit[]>): void {
     if (this.hasReturned) throw new Error("next: the handler has already returned; check for a missing `await`");
-    this.#durable?.steps.forbidInStep(
-      "`next` and `gather` cannot be called inside a step, which a replay skips; move them into the handler",
-    );
+    if (this.#durable?.steps.running)
+      this.#warn(
+        "a replay skips a saved step, and loses the tasks of a `next` or `gather` inside it; move that call into the handler",
+      );
     const requests = this.within(() => make(inherited(this.#client, this.task)));
     // `completion` throws any error in these requests.
     requests.catch(() => {});

@@ -122,6 +122,11 @@ export class Journal {
     if (typeof name !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > 255) {
       this.die(JSON.stringify(name), "a name must have 1 to 255 bytes, without control characters");
     }
+    this.markUsed(name);
+    this.errors.noteReached(name, this.values);
+  }
+
+  markUsed(name: string): void {
     this.#asked.add(name);
   }
 

@@ -5,10 +5,12 @@ import { toBase64, truncate } from "../platform.js";
 import { jsonOrText } from "../responses.js";
 import { jsonOf } from "../values.js";
 import type * as wire from "../wire.js";
+import { classNamesOf, isExpected, restoreClasses } from "./error-classes.js";
 import { detailsOf } from "./error-details.js";
 
 const MAX_ERROR_BYTES = 8192;
 const MAX_CAUSES = 10;
+const CLASSES = "corndogs.classes";
 
 /** Returns the JSON of as many plain properties as fit. */
 function propertiesOf(error: unknown): string {
@@ -16,15 +18,15 @@ function propertiesOf(error: unknown): string {
   const own = Object.entries(Object.getOwnPropertyDescriptors(error)).filter(([, { enumerable }]) => enumerable);
   const stack = truncate(detailsOf(error)?.stackTrace ?? "", MAX_ERROR_BYTES / 2) || undefined;
   let kept = {};
-  for (const [key, value] of [
-    ["name", (error as Error).name],
-    ...own.map(([key, { value }]) => [key, value]),
-    ["stack", stack],
-  ]) {
+  const keep = (key: string, value: unknown) => {
     const more = { ...kept, [key]: value };
     const json = jsonOf(more, false);
     if (json && Buffer.byteLength(json) <= MAX_ERROR_BYTES) kept = more;
-  }
+  };
+  keep("name", (error as Error).name);
+  for (const [key, { value }] of own) keep(key, value);
+  keep(CLASSES, classNamesOf(error, kept));
+  keep("stack", stack);
   return jsonOf(kept, false) as string;
 }
 
@@ -41,12 +43,14 @@ export function failureOf(error: unknown, stored: wire.Step | undefined): { fail
 
 export function restore({ name, value, failure }: wire.Step): StepFailed {
   const { errorType = "Error", message = "", count = 1, hasPolicy } = failure ?? {};
-  const properties = { name: errorType, message, ...Object(jsonOrText(value)) };
+  const { [CLASSES]: classes, ...properties } = { name: errorType, message, ...Object(jsonOrText(value)) };
   const cause = Object.defineProperties(new Error(), Object.getOwnPropertyDescriptors(properties));
   if (cause.name === "Error") cause.name = errorType;
   const error = new StepFailed(name, errorType, Number(count), cause);
+  if (hasPolicy) return error;
   // Without a policy, the handler was written to recognize the original error.
-  return hasPolicy ? error : Object.defineProperties(error, Object.getOwnPropertyDescriptors(properties));
+  restoreClasses(error, Array.isArray(classes) ? classes : []);
+  return Object.defineProperties(error, Object.getOwnPropertyDescriptors(properties));
 }
 
 /** The errors that steps and waits have thrown. If the handler begins new work, it has caught them. */
@@ -55,6 +59,8 @@ export class ThrownErrors {
   hasUsedAllAttempts = false;
   readonly #names = new Map<unknown, string>();
   readonly #unreported = new Map<string, wire.CaughtError>();
+  /** By step, the copies of errors that the handler has caught in an earlier run, but not yet in this one. */
+  readonly #unrecognized = new Map<string, Error>();
   #hasReportedUnsaved = false;
 
   get unreported(): wire.CaughtError[] {
@@ -70,17 +76,38 @@ export class ThrownErrors {
     return this.#hasReportedUnsaved || this.hasUnsaved;
   }
 
-  addUnsaved(error: unknown, caught: wire.CaughtError): void {
-    this.hasUsedAllAttempts = false;
+  addUnsaved(error: unknown, caught: wire.CaughtError, isFinal: boolean): void {
+    this.hasUsedAllAttempts = isFinal;
     this.#names.set(error, caught.name);
     this.#unreported.set(caught.name, caught);
   }
 
   addSaved(error: Error, { name, isHandled, failure }: wire.Step): Error {
-    if (failure && !failure.hasPolicy) this.hasUsedAllAttempts = true;
+    if (failure && !failure.hasPolicy) {
+      this.hasUsedAllAttempts = true;
+      this.#unrecognized.set(name, error);
+    }
     this.#names.set(error, name);
     if (!isHandled) this.#unreported.set(name, { name });
     return error;
+  }
+
+  /** A handler that gets to the work that followed a final failure has recognized its copy. */
+  noteReached(name: string, values: ReadonlyMap<string, wire.Step>): void {
+    this.#unrecognized.delete(name);
+    const { source = "pending", failure } = values.get(name) ?? {};
+    if (this.#unrecognized.size === 0 || (source === "failure" && !failure?.hasPolicy)) return;
+    for (const earlier of values.keys()) {
+      if (earlier === name && source !== "pending") return;
+      this.#unrecognized.delete(earlier);
+    }
+  }
+
+  /** Returns the step whose copied error has ended the handler, although it caught the original. */
+  unrecognizedStep(error: unknown): string | undefined {
+    const isCause = (name: string, { message }: Error) =>
+      this.nameOf(error) === name || (message && describe(error).includes(message));
+    return [...this.#unrecognized].find(([name, copy]) => !isExpected(copy) && isCause(name, copy))?.[0];
   }
 
   forget(name: string): void {

@@ -35,6 +35,11 @@ interface Scope {
 
 const scopes = new AsyncLocalStorage<Scope>();
 
+/** Names the value whose presence makes replays run a step despite its final failure. */
+function unrecognizedMarker(name: string): string {
+  return `${name}/unrecognized`;
+}
+
 function retryOf({ maxAttempts = DEFAULT_ATTEMPTS, backoff }: StepOptions): wire.StepRetry {
   if (maxAttempts !== Infinity && !(Number.isSafeInteger(maxAttempts) && maxAttempts >= 1))
     throw new RangeError(`maxAttempts: must be an integer of at least 1, got ${maxAttempts}`);
@@ -141,6 +146,20 @@ export class Steps {
     return decodeStep(journal, step, "worker");
   }
 
+  /** Ends the attempt without a failure, and makes replays call this step's function. */
+  async replayWithOriginalError(name: string): Promise<void> {
+    const [journal, marker] = [this.#journal, unrecognizedMarker(name)];
+    if (journal.has(marker)) return;
+    const why = `step ${name}: the handler did not recognize the saved copy of its error, so replays run the step again`;
+    journal.context.warn(why);
+    await journal.hold(marker, () => this.marker(marker, () => true));
+    throw journal.stop(new Suspended(why));
+  }
+
+  #needsOriginalError(name: string): boolean {
+    return this.#journal.values.get(unrecognizedMarker(name))?.source === "worker";
+  }
+
   async #publish(name: string, value: unknown, fields: Partial<wire.SaveStep>): Promise<void> {
     const journal = this.#journal;
     journal.requireRecovery(name, "`publish`");
@@ -157,6 +176,7 @@ export class Steps {
     checkNames(options, ["schema", "maxAttempts", "backoff"]);
     this.reserve(name);
     this.#journal.errors.forget(name);
+    if (this.#needsOriginalError(name)) this.#journal.markUsed(unrecognizedMarker(name));
     const call = { name, work, schema: options.schema, retry: undefined };
     if (options.maxAttempts === undefined && options.backoff === undefined) return call;
     this.#journal.requireRecovery(name, "a step's retry policy");
@@ -170,7 +190,7 @@ export class Steps {
 
   #mustRun(name: string): boolean {
     const step = this.#journal.values.get(name);
-    if (step?.source === "failure") return this.#failed.has(name) && !step.failure?.hasPolicy;
+    if (step?.source === "failure") return (this.#failed.has(name) || this.#needsOriginalError(name)) && !step.failure?.hasPolicy;
     return !step || (step.source === "pending" && !step.isBackingOff);
   }
 
@@ -223,7 +243,8 @@ export class Steps {
       if (error instanceof RetryAfter && (isUncounted || error.pause.length > 0)) throw journal.stop(error);
       return void (await journal.save({ ...failed, retry: retryAfter(error, policy) }));
     }
-    if (!this.running && !isUncounted) journal.errors.addUnsaved(error, { ...failed, fallbackMaxAttempts });
+    if (!this.running && !isUncounted)
+      journal.errors.addUnsaved(error, { ...failed, fallbackMaxAttempts }, this.#needsOriginalError(name));
     journal.freeRoom(name);
     this.#allowRetry(name);
     throw error;

@@ -185,7 +185,9 @@ export class Waits {
     if (errors.length === 0) return outcomes.map((each) => (each as PromiseFulfilledResult<unknown>).value);
 
     const error =
-      errors.find((each) => each instanceof Canceled) ?? errors.find((each) => each instanceof ChildFailed) ?? errors[0];
+      errors.find((each) => each instanceof Canceled) ??
+      errors.find((each) => each instanceof ChildFailed && each.state !== "completed") ??
+      errors[0];
     // The outcomes contain the error itself, which a logger must not follow.
     if ("outcomes" in error) Object.defineProperty(error, "outcomes", { value: outcomes, enumerable: false });
     if (error instanceof Canceled) await journal.throwCanceled(error);
@@ -203,7 +205,7 @@ export class Waits {
       const message = `step ${name}: the child task ${childUuid} is ${childOutcome}${childError ? `: ${childError}` : ""}`;
       if (source === "child" && childOutcome !== "completed")
         throw journal.errors.addSaved(new ChildFailed(message, childUuid, childOutcome, name), step);
-      if (childError) throw new ChildResultMissing(message, childUuid);
+      if (childError) throw new ChildResultMissing(message, childUuid, name);
       return decodeStep(journal, step, "child", event.definition.options.output);
     }
     if (source === "timeout") {

@@ -285,7 +285,7 @@ impl Journal {
                 format!("a name must have 1 to {MAX_NAME_BYTES} bytes, and no control characters");
             return Err(self.fatal(name, why));
         }
-        self.state().ledger.asked.insert(name.to_owned());
+        self.state().ledger.reach(name);
         Ok(())
     }
 

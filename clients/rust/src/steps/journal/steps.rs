@@ -13,7 +13,7 @@ use crate::failure::MAX_MESSAGE_BYTES;
 use crate::proto::{
     BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepFailure, StepRetry, Wait,
 };
-use crate::steps::ledger::{Uncaught, failures};
+use crate::steps::ledger::{Uncaught, failures, unrecognized_marker};
 use crate::steps::store::{MAX_VALUE_BYTES, MAX_VALUES, Source};
 use crate::submit::DEFAULT_MAX_ATTEMPTS;
 use crate::{Error, Failure, json};
@@ -83,15 +83,32 @@ impl Journal {
     }
 
     fn may_run(&self, step: &Step) -> bool {
-        match (step.source.as_str(), &step.failure) {
-            (Source::PENDING, _) => !step.is_backing_off,
-            // The handler may try a step again after it has received the failure.
-            (Source::FAILURE, Some(failure)) if !failure.has_policy => {
-                let state = self.state();
-                state.ledger.raised.iter().any(|each| each.0 == step.name)
-            }
-            _ => false,
-        }
+        self.state().ledger.may_run(step)
+    }
+
+    /// Releases the task if its handler has failed with the copy of an error that it caught before. A failure without
+    /// a message may be due to any copy.
+    pub async fn replay_if_unrecognized(&self, message: Option<&str>) {
+        let name = match message {
+            Some(message) => self.uncaught(message).map(|(name, _)| name),
+            None => self.state().ledger.unrecognized.first().cloned(),
+        };
+        let name = name.filter(|name| self.state().ledger.unrecognized.contains(name));
+        let Some(name) = name.filter(|_| !self.cancelled.is_cancelled()) else {
+            return;
+        };
+        tracing::warn!(
+            name,
+            "the handler did not recognize the saved copy of a step's error, so replays run that step again"
+        );
+        let marker = SaveStepRequest {
+            value: "true".into(),
+            is_marker: true,
+            ..Default::default()
+        };
+        // A permanent error halts the journal, and after any other, the next run tries again.
+        _ = self.write(&unrecognized_marker(&name), marker).await;
+        self.stop(Halt::Released);
     }
 
     /// Runs the function, unless the server delivers a cancellation, and stores its outcome.
@@ -284,6 +301,7 @@ impl Journal {
             let mut state = self.state();
             state.used_names.remove(&name);
             state.ledger.replays_last_attempt = true;
+            state.ledger.unrecognized.insert(name.clone());
             let source = failure.message.into();
             Error::Step { name, source }
         };
@@ -321,10 +339,14 @@ impl Journal {
             && self.has_recovery()
             && self.state().ledger.unasked().any(is_previous);
         let is_work = !request.is_marker && request.failure.is_none();
-        let has_diverged = request.has_diverged;
+        let (has_diverged, has_policy) = (request.has_diverged, request.retry.is_some());
 
         let saved = self.store.save(request).await;
-        let step = saved.map_err(|error| self.rejected(name, error))?;
+        let mut step = saved.map_err(|error| self.rejected(name, error))?;
+        // A stored failure that still permits a run must not start one that the handler didn't ask for.
+        if let Some(failure) = &mut step.failure {
+            failure.has_policy |= has_policy;
+        }
         let mut state = self.state();
         state.ledger.record(step.clone());
         if is_work {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::handler::{CLEAN_UP_TIMEOUT, HandlerResult, sleep_if_set};
-use super::job::{Job, Usage};
+use super::job::{Job, Outcome, Usage};
 use super::session::Session;
 use super::step_store::ServerStore;
 use super::summary::TaskEnd;
@@ -175,6 +175,14 @@ impl HeldTask {
             result = self.result() => result,
             () = self.interrupted() => self.cancel_handler().await,
         };
+        let message = match &result {
+            Some(Err(fault)) => Some(fault.message.clone()),
+            Some(Ok(Outcome::Failed(failure))) => Some(failure.to_string()),
+            _ => None,
+        };
+        if let Some(message) = message {
+            Box::pin(self.job.journal.replay_if_unrecognized(Some(&message))).await;
+        }
         match self.job.journal.halt() {
             Some(Halt::Suspended) => TaskEnd::Suspended,
             Some(Halt::Released) => self.release().await,
