@@ -102,9 +102,11 @@ class Driver:
                 active = time.monotonic()
             else:
                 time.sleep(0.01)
-            if time.monotonic() - polled > POLL_S:
+            if (now := time.monotonic()) - polled > POLL_S:
                 self.poll()
                 polled = time.monotonic()
+                # Handlers wait for their responses during a poll, which is slow on a busy machine.
+                active += polled - now
         return is_done()
 
     def read_events(self):
