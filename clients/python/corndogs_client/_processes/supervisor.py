@@ -2,6 +2,7 @@
 
 import logging
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -142,9 +143,16 @@ class ParentWatcher:
         os.set_inheritable(lifeline, False)
         threading.Thread(target=self._read, args=[lifeline], name="corndogs-lifeline", daemon=True).start()
 
+    def watch_pid(self, pid: int) -> None:
+        """A supervisor before 0.4.0 passes its id instead, and may still run after the package has been upgraded."""
+        _look(lambda: os.getppid() != pid, lambda: os.kill(os.getpid(), signal.SIGTERM))
+
     def _read(self, lifeline: int) -> None:
         is_open = True
         while is_open:
+            if sys.platform != "win32":
+                # With gevent, this thread is a greenlet, in which `os.read` would block the whole worker.
+                select.select([lifeline], [], [])
             is_open = bool(os.read(lifeline, 1))
             self.has_requested_stop = True
             if sys.platform == "win32":

@@ -33,23 +33,31 @@ supervisor._HAS_SIGNALS = False
 launcher = ["sh", "-c", '"$@"; exit', "sh"]
 sys.exit(supervisor.supervise([*launcher, sys.executable, "-m", "corndogs_client", "tasks", "--reload"], 1, True))
 """
+RELEASED_SUPERVISOR = """
+import os, subprocess, sys
+subprocess.run([sys.executable, "-m", "corndogs_client", "tasks", "--processes", "2", "--parent", str(os.getpid())])
+"""
 
 
 @pytest.fixture
 def supervise(app, shared_server, tmp_path, request):
-    def start(code):
+    def start(code, supervisor=SUPERVISOR):
         (tmp_path / "tasks.py").write_text(code, encoding="utf-8")
         env = environment(CORNDOGS_ADDRESS=address(shared_server), QUEUE=app.name, PYTHONPATH=os.pathsep.join(sys.path))
-        process = subprocess.Popen([sys.executable, "-c", SUPERVISOR], cwd=tmp_path, env=env, stderr=subprocess.PIPE)
+        process = subprocess.Popen([sys.executable, "-c", supervisor], cwd=tmp_path, env=env, stderr=subprocess.PIPE)
         request.addfinalizer(process.kill)
         return process
 
     return start
 
 
-@pytest.mark.parametrize("end", ["terminate", "kill"])
-def test_worker_behind_a_launcher_stops_gracefully_with_its_supervisor(supervise, app, tmp_path, end):
-    supervisor = supervise(TASKS)
+@pytest.mark.parametrize(
+    ("program", "end"),
+    [(SUPERVISOR, "terminate"), (SUPERVISOR, "kill"), (RELEASED_SUPERVISOR, "kill")],
+    ids=["terminated", "killed", "released"],
+)
+def test_worker_stops_gracefully_with_its_supervisor(supervise, app, tmp_path, program, end):
+    supervisor = supervise(TASKS, program)
     task = app.client.submit(Submit(app.name, {}, metadata={"function": "finish_during_shutdown"}, keep_result=True))
     eventually((tmp_path / "began").exists)
     getattr(supervisor, end)()
@@ -65,6 +73,17 @@ def test_worker_that_waits_for_valid_code_exits_with_its_supervisor(supervise):
     assert any(b"waiting for code changes" in line for line in supervisor.stderr)
     supervisor.kill()
     supervisor.communicate(timeout=PATIENCE)
+
+
+def test_pipe_does_not_block_a_program_that_gevent_has_patched():
+    program = """
+from gevent import monkey; monkey.patch_all()
+import os
+from corndogs_client._processes.supervisor import ParentWatcher
+ParentWatcher().watch(os.pipe()[0])
+"""
+    env = environment(PYTHONPATH=os.pathsep.join(sys.path))
+    subprocess.run([sys.executable, "-c", program], env=env, check=True, timeout=PATIENCE)
 
 
 def test_command_without_its_exe_suffix_restarts_as_a_module(monkeypatch, tmp_path):
