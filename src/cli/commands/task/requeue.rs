@@ -62,7 +62,7 @@ pub struct RequeueTask {
     #[arg(long, hide = true)]
     only_dead: bool,
     /// Set if the command was spelled `task retry`.
-    #[arg(long, hide = true)]
+    #[arg(long, hide = true, alias = "only-failed")]
     as_retry: bool,
     #[command(flatten)]
     client: MutationFlags,
