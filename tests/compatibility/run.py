@@ -11,7 +11,7 @@ from pathlib import Path
 
 from results import OUTCOMES, PartError, Results, read_exclusions
 from runners import capture, run_go, run_libtest, run_node, run_pytest
-from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, output
+from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, link, output
 
 PREVIOUS_RELEASE = "e1d563a7"
 
@@ -57,6 +57,8 @@ def check_types(release: Release, results: Results) -> None:
 
 def rust(release: Release, results: Results) -> None:
     built = release.mixed.cargo("--test", "e2e", "--test", "pipeline", "--example", "pipeline", "--example", "hello")
+    # One test ignores CORNDOGS_BIN.
+    link(release.mixed.target / "debug" / "corndogs", current_binary())
     for source, executable in built.items():
         if source.startswith("clients/rust/tests/"):
             run_libtest(results, executable, release.mixed.root / "clients/rust")

@@ -36,7 +36,15 @@ def run_pytest(results: Results, tree: Tree, tests: str, server: Path, worker: P
         "PYTHONPATH": os.pathsep.join([str(tree.root / "clients/python"), str(Path(__file__).parent)]),
     }
     # The tests write no bytecode, so each of their processes would compile the client again.
-    output(sys.executable, "-m", "compileall", "-q", tree.root / "clients/python/corndogs_client")
+    output(
+        sys.executable,
+        "-m",
+        "compileall",
+        "-q",
+        "--invalidation-mode",
+        "checked-hash",
+        tree.root / "clients/python/corndogs_client",
+    )
     command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-p", "compatibility_plugin"]
     command += ["-c", "pytest.ini", "--continue-on-collection-errors", "-n", str(JOBS), "--dist", "loadgroup", tests]
     code = subprocess.call(command, cwd=tree.root, env=os.environ | variables)
