@@ -1,10 +1,12 @@
 //! The result of a client command.
 
+use std::fmt::Write;
+
 use clap::ValueEnum;
 use corndogs_console::CommandError;
 use serde::Serialize;
 
-use super::terminal::escape_if_terminal;
+use super::terminal::{is_printable, is_terminal};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -66,4 +68,20 @@ impl CommandOutput {
         self.matched = false;
         self.with_note(note)
     }
+}
+
+/// On a terminal, escapes control characters other than newlines and tabs. JSON keeps its meaning.
+pub fn escape_if_terminal(format: OutputFormat, text: String) -> String {
+    if !is_terminal() {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match format {
+            _ if is_printable(c) => escaped.push(c),
+            OutputFormat::Human => escaped.extend(c.escape_debug()),
+            OutputFormat::Json => _ = write!(escaped, "\\u{:04x}", u32::from(c)),
+        }
+    }
+    escaped
 }

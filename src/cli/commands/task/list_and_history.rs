@@ -17,9 +17,8 @@ use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
 use crate::cli::flags::request_fields::PageFlags;
-use crate::cli::output::command_result::{CommandOutput, OutputFormat};
+use crate::cli::output::command_result::{CommandOutput, OutputFormat, escape_if_terminal};
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
-use crate::cli::output::terminal::escape_if_terminal;
 use crate::cli::output::text_format::format_run_time;
 use crate::proto::v1alpha1::{
     GetTaskHistoryRequest, GetTaskHistoryResponse, ListDeadCausesRequest, ListTasksRequest,

@@ -124,7 +124,7 @@ impl RunWorker {
                 "a comma in -q is part of the queue's name; for several queues, repeat -q or use --queues a,b (for weights, use --queue-weight a=3)",
             );
         }
-        let signals = StopSignals::listen().map_err(|error| {
+        let signals = StopSignals::listen().await.map_err(|error| {
             CommandError::Failed(format!("cannot install signal handlers: {error}"))
         })?;
         make_output_nonblocking()?;

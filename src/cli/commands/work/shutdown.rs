@@ -33,11 +33,11 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    pub fn listen() -> io::Result<Self> {
+    pub async fn listen() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: hangup_signal()?,
+            hangup: hangup_signal().await?,
             first_at: None,
         })
     }
@@ -77,18 +77,18 @@ pub fn log_tasks_in_flight(uuids: Vec<&str>) {
 
 /// Listens for SIGHUP, which is sent when the terminal closes. Returns `None` if the signal is ignored, as under
 /// `nohup`.
-fn hangup_signal() -> io::Result<Option<Signal>> {
-    match is_hangup_ignored() {
+async fn hangup_signal() -> io::Result<Option<Signal>> {
+    match is_hangup_ignored().await {
         true => Ok(None),
         false => signal(SignalKind::hangup()).map(Some),
     }
 }
 
-fn is_hangup_ignored() -> bool {
+async fn is_hangup_ignored() -> bool {
     let Ok(status) = fs::read_to_string("/proc/self/status") else {
         // macOS has no /proc. A child inherits ignored signals, so this one survives only if SIGHUP is among them.
-        let mut shell = std::process::Command::new("/bin/sh");
-        let exit = shell.args(["-c", "kill -HUP $$"]).status();
+        let mut shell = tokio::process::Command::new("/bin/sh");
+        let exit = shell.args(["-c", "kill -HUP $$"]).status().await;
         return exit.is_ok_and(|exit| exit.success());
     };
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
