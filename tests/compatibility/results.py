@@ -21,9 +21,9 @@ def read_exclusions(path: Path) -> list[tuple[str, str]]:
     return exclusions
 
 
-def matches(pattern: str, test: str) -> bool:
+def to_regex(pattern: str) -> str:
     # Not fnmatch, because pytest's names contain brackets.
-    return re.fullmatch(".*".join(map(re.escape, pattern.split("*"))), test) is not None
+    return ".*".join(map(re.escape, pattern.split("*")))
 
 
 class Results:
@@ -33,6 +33,7 @@ class Results:
         self.path = path
         self.exclusions = exclusions
         self._patterns = [pattern for part, pattern in read_exclusions(exclusions) if part == path.stem]
+        self.excluded_regex = "|".join(map(to_regex, self._patterns))
         path.touch()
         self._passed = self.tests("passed")
 
@@ -61,8 +62,8 @@ class Results:
         if not self.tests("passed") and not self.tests("failed"):
             raise PartError("no test ran")
         excluded = self.tests("excluded")
-        if unused := [pattern for pattern in self._patterns if not any(matches(pattern, test) for test in excluded)]:
+        if unused := [one for one in self._patterns if not any(re.fullmatch(to_regex(one), test) for test in excluded)]:
             raise PartError(f"these exclusions match no test: {unused}")
 
     def _is_excluded(self, test: str) -> bool:
-        return any(matches(pattern, test) for pattern in self._patterns)
+        return bool(self._patterns and re.fullmatch(self.excluded_regex, test))

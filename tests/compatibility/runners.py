@@ -78,13 +78,13 @@ def run_go(results: Results, package: Path) -> None:
 
 
 def run_node(results: Results, file: Path, cwd: Path) -> None:
-    """Runs a whole file, including its excluded tests: Node.js 20 can neither list nor deselect tests."""
-    ran = capture(["node", "--test-reporter=tap", file], cwd)
+    preload = Path(__file__).with_name("skip_excluded.cjs")
+    ran = capture(["node", "--require", preload, "--test-reporter=tap", file], cwd, COMPATIBILITY_EXCLUDED=results.excluded_regex)
     reports = re.findall(r"^ *(not ok|ok) \d+ - ([^\n]*)\n(.*?)^ *\.\.\.$", ran.stdout, re.MULTILINE | re.DOTALL)
     for status, name, details in reports:
         if "type: 'suite'" not in details or "hookFailed" in details:
             outcome = "failed" if status != "ok" else "skipped" if "# SKIP" in name else "passed"
-            results.record(f"{file.stem}::{name}", outcome)
+            results.record(f"{file.stem}::{name.partition(' # SKIP')[0]}", outcome)
     has_failures = re.search(r"^# fail [1-9]", ran.stdout, re.MULTILINE)
     if not reports or (ran.returncode and not has_failures):
         results.record(file.stem, "failed")
