@@ -75,6 +75,7 @@ const RESTRICTED_NAMES: [(&str, &[&str]); 31] = [
             "src/cli/commands/backup/file",
             "src/cli/commands/task/list_and_history",
             "src/cli/output/table",
+            "src/cli/output/terminal",
         ],
     ),
     // These block on other machines, including name servers.

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
 CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses"}
-"""What a row may need of the server. Released servers announce none of them."""
+"""What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 # The client libraries have all features.
