@@ -1,11 +1,11 @@
 //! The differences between output for a terminal and for a pipe or file.
 
-use std::io::{self, IsTerminal};
+use std::io::IsTerminal;
 
 use corndogs_console::escape::is_bidi_control;
 
 pub fn is_terminal() -> bool {
-    io::stdout().is_terminal()
+    std::io::stdout().is_terminal()
 }
 
 /// Adds lines that repeat others under an earlier name. Released scripts read them, and a terminal omits them.
