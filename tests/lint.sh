@@ -84,7 +84,7 @@ macos() {
 }
 
 [ $# -gt 0 ] || set -- sources reference
-prerequisite "Packages" tests/install.sh "$venv" --python
+[ "$*" = macos ] || prerequisite "Packages" tests/install.sh "$venv" --python
 for check in "$@"; do
     case $check in
     sources) sources ;;
