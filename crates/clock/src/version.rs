@@ -109,6 +109,10 @@ gates! {
     6 FUNCTION_STATISTICS "The statistics count attempts by function."
     6 SCHEDULE_OUTCOMES "Schedules record the outcomes of their tasks, and can have intervals."
     6 DELEGATED_CLAIMS "Sessions have fences, so the leader can claim for the worker streams of followers."
+
+    7 RECORD_EVICTION "Eviction takes the oldest records of the largest namespace, and spares those that tasks depend on."
+    7 QUEUE_STORAGE_LIMITS "A queue's settings include a limit in bytes and a retention for dead tasks."
+    7 VALUE_REPAIR "Nodes fetch large values from each other, and the cluster can give up one that has no intact copy."
 }
 
 /// Enables the test version in debug builds.
