@@ -1,5 +1,7 @@
 //! Backups: opens the snapshot for a backup, and records backup attempts in the cluster's state.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 
 use super::{Node, NodeError};
@@ -7,6 +9,10 @@ use crate::blocking;
 use crate::proto::durable::{BackupAttempt, LogPoint, NoteBackup, command::Kind};
 use crate::queue::admin::{backup_status, lineage};
 use crate::store::SnapshotExport;
+
+/// How long a backup first searches for damaged values, and then waits for their repair. Once it streams, one that it
+/// meets makes it fail.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The most recently reported backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,6 +42,10 @@ impl Node {
     pub fn backup(&self) -> BoxFuture<'_, Result<SnapshotExport, NodeError>> {
         Box::pin(async move {
             self.read(|_| Ok(())).await?;
+            let scrubber = self.store.scrubber();
+            // Writing the snapshot reports unreadable rows.
+            drop(blocking::run(move || scrubber.scan_blobs_within(REPAIR_TIMEOUT)).await);
+            self.wait_for_repair(REPAIR_TIMEOUT).await;
             let store = self.store.clone();
             let written =
                 blocking::run(move || store.export_state().map_err(|error| error.to_string()));

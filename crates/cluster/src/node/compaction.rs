@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::replication_watch::ReplicationState;
 use super::{Node, disk_space};
 use crate::blocking;
 use crate::clock;
@@ -38,6 +39,9 @@ pub async fn run(node: Node, snapshot_every: u64) {
     let mut taken_at = clock::monotonic();
     loop {
         tokio::time::sleep(pause).await;
+        if node.store.is_suspended() {
+            continue;
+        }
         let total_bytes = node.space().total_bytes;
         let is_filling = disk_space::is_space_low(&node);
         let before = std::mem::replace(&mut applied, node.raft.status().applied_index);
@@ -46,7 +50,9 @@ pub async fn run(node: Node, snapshot_every: u64) {
             false => COMPACT_INTERVAL,
         };
         let kept = retained_bytes(total_bytes, is_filling && !node.has_peer_behind_snapshot());
-        if let Err(error) = node.raft.purge(kept).await {
+        if (is_filling || !node.keeps_log_for_repair())
+            && let Err(error) = node.raft.purge(kept).await
+        {
             tracing::debug!(%error, "cannot purge the log");
         }
         let snapshot_bytes = match node.store.newest_snapshot() {
@@ -150,17 +156,20 @@ impl Node {
         space.has_failed_compaction || space.garbage >= MIN_GARBAGE_BYTES.max(space.snapshot)
     }
 
-    /// Whether a peer lacks entries that could be purged. Its disk may be too full to receive a snapshot instead.
+    /// Whether a peer lacks entries that could be purged. It would need a snapshot, or yet another one.
     fn has_peer_behind_snapshot(&self) -> bool {
         let status = self.raft.status();
         let purgeable = self.raft.log().first_index().saturating_sub(1)..status.snapshot_index;
-        let others = status
+        let mut others = status
             .members
             .iter()
             .filter(|member| member.id != status.id);
-        others
-            .filter_map(|member| member.matched_index)
-            .any(|index| purgeable.contains(&index))
+        others.any(|member| {
+            member
+                .matched_index
+                .is_some_and(|index| purgeable.contains(&index))
+                || self.peers.snapshot_progress(member.id).is_some()
+        })
     }
 
     /// Whether a peer still needs entries that a new snapshot would purge, and the disk has space for them.
@@ -176,9 +185,14 @@ impl Node {
             .members
             .iter()
             .filter(|member| member.id != status.id);
+        let (replication, first_index) = (self.replication(), self.raft.log().first_index());
         let mut needy = others.filter(|member| {
             let has = member.matched_index.unwrap_or(0);
-            has < purged_to && self.raft.is_responsive(member.id)
+            // A peer that rejects the present snapshot may accept the next one.
+            let is_receiving =
+                has + 1 >= first_index || self.peers.snapshot_progress(member.id).is_some();
+            let is_stalled = replication.get(&member.id.id()) == Some(&ReplicationState::Stalled);
+            has < purged_to && is_receiving && !is_stalled && self.raft.is_responsive(member.id)
         });
         needy.next().is_some()
     }

@@ -111,6 +111,8 @@ pub struct NodeInner {
     history: history::HistoryLimits,
     /// The latest results of comparing states with the peers.
     compared: Mutex<StateComparison>,
+    /// Whether all blobs have been read since the start.
+    has_scanned_blobs: AtomicBool,
     /// The free space on the data directory's disk at the last check.
     space: Mutex<DiskSpace>,
     /// The health that the free disk space allows, which applies unless the node is unavailable for another reason.
@@ -222,7 +224,12 @@ impl Node {
     /// # Errors
     /// If the state can't be read.
     pub fn leases_of(&self, session: &Name) -> Result<Vec<Arc<Task>>, NodeError> {
-        let held = self.store.lock().leases_of(session);
+        let state = self.store.lock();
+        let held = self
+            .store
+            .check_not_suspended()
+            .and_then(|()| state.leases_of(session));
+        drop(state);
         held.map_err(|error| self.fail_on_store_error(&error))
     }
 
@@ -246,7 +253,10 @@ impl Node {
             let state = self.store.lock();
             // Discard pending changes, which the tasks read below already include.
             while news.try_recv().is_ok() {}
-            let held = state.leases_of(session);
+            let held = self
+                .store
+                .check_not_suspended()
+                .and_then(|()| state.leases_of(session));
             drop(state);
             Ok((
                 held.map_err(|error| self.fail_on_store_error(&error))?,
@@ -282,13 +292,19 @@ impl Node {
     ) -> Result<T, NodeError> {
         let state = self.store.lock();
         // Some queries read only memory, which may hold what was read from the corrupt checkpoint.
-        let result = state.check_not_corrupt().and_then(|()| query(&*state));
+        let usable = state
+            .check_not_corrupt()
+            .and(self.store.check_not_suspended());
+        let result = usable.and_then(|()| query(&*state));
         drop(state);
         result.map_err(|error| self.fail_on_store_error(&error))
     }
 
-    /// Marks the node as failed because its state can't be read.
+    /// Marks the node as failed because its state can't be read, unless a repair will fix that.
     fn fail_on_store_error(&self, error: &StoreError) -> NodeError {
+        if error.is_repairable() {
+            return NodeError::Unavailable(error.to_string());
+        }
         self.store.record_error(error);
         if !matches!(self.health.get(), Health::Failed(_)) {
             tracing::error!(%error, "cannot read the state; stopping the node");

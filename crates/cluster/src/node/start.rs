@@ -39,6 +39,8 @@ pub struct NodeOptions {
     pub snapshot_every: u64,
     /// How often all rows on disk are read and verified; `None` means never.
     pub scrub_every: Option<Duration>,
+    /// Whether to give up unreadable values even if most of them are.
+    pub accepts_data_loss: bool,
     /// The data directory, to watch its free space.
     pub data_dir: std::path::PathBuf,
 }
@@ -83,6 +85,7 @@ impl Node {
             replication: Mutex::default(),
             history: HistoryLimits::new(options.history.clone()),
             compared: Mutex::default(),
+            has_scanned_blobs: AtomicBool::default(),
             space: Mutex::default(),
             room: Mutex::default(),
             makes_room: AtomicBool::default(),
@@ -100,10 +103,7 @@ impl Node {
         background::spawn(replication_watch::probe(node.clone()));
         disk_space::start(&node, &options.data_dir);
         disk_stall::start(&node);
-        background::spawn(scrub::watch_divergence(node.clone()));
-        if let Some(every) = options.scrub_every {
-            background::spawn(scrub::scrub_periodically(node.clone(), every));
-        }
+        scrub::start(&node, options.scrub_every, options.accepts_data_loss);
         background::spawn(presence::observe(node.clone()));
         background::spawn(clock_skew::watch(node.clone()));
         background::spawn(task_progress::broadcast(node.clone()));

@@ -81,7 +81,7 @@ pub struct LogStore {
     durable: Arc<watch::Sender<u64>>,
     synced: Arc<SyncMarker>,
     times: Arc<SyncTimes>,
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     /// The directory's device and inode.
     place: Option<(u64, u64)>,
     /// The last entry that the running incremental purge must remove.

@@ -43,6 +43,7 @@ pub mod pending_batches;
 mod position;
 pub mod purge;
 pub mod quorum;
+pub mod repair;
 pub mod replay;
 mod simulated_disk;
 mod space_reserve;
@@ -66,6 +67,7 @@ pub use failure::{ChangeFailure, RaftFailure};
 use log::LogStore;
 use member_id::MemberId;
 use network::PeerNetwork;
+use network::peers::Peers;
 use network::withdrawal::Withdrawal;
 use partial_snapshot::PartialSnapshot;
 use pending_batches::{PendingBatches, ReadIndex};
@@ -92,6 +94,8 @@ pub struct Raft {
     server_changes: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     log: LogStore,
     store: Store,
+    machine: StateMachine,
+    peers: Peers,
     batches: Arc<PendingBatches>,
     news: Arc<ClaimableHook>,
     /// When the leader's last message arrived, in milliseconds on the monotonic clock.
@@ -128,16 +132,17 @@ impl Raft {
             let mut config = config(timeout_scale).validate().map_err(io::Error::other)?;
             let log_conflict = read_log_conflict_marker(store.directory())?;
             config.enable_elect = log_conflict.is_none();
-            let withdrawal = network.withdrawal.clone();
+            let (withdrawal, peers) = (network.withdrawal.clone(), network.peers.clone());
             let batches = Arc::new(PendingBatches::default());
             let news = Arc::new(ClaimableHook::default());
             let machine =
                 StateMachine::new(log.clone(), store.clone(), batches.clone(), news.clone())?;
             let given_snapshot = machine.given_snapshot_index();
             let (lent_snapshot, step_times) = (machine.sent_snapshot_index(), machine.step_times());
-            let raft = openraft::Raft::new(me, Arc::new(config), network, log.clone(), machine)
-                .await
-                .map_err(|error| io::Error::other(error.to_string()))?;
+            let raft =
+                openraft::Raft::new(me, Arc::new(config), network, log.clone(), machine.clone())
+                    .await
+                    .map_err(|error| io::Error::other(error.to_string()))?;
             let started = Self {
                 server: raft.server_metrics(),
                 server_changes: without_leader_contact(raft.server_metrics()),
@@ -146,6 +151,8 @@ impl Raft {
                 raft,
                 log,
                 store,
+                machine,
+                peers,
                 batches,
                 news,
                 contact_ms: Arc::default(),
@@ -389,6 +396,15 @@ impl Raft {
                 tracing::warn!(%error, "cannot record the log's synced position");
             }
         })
+    }
+
+    /// Whether this node has begun to receive a snapshot that would advance its state.
+    pub fn is_receiving_snapshot(&self) -> bool {
+        let applied = self.status().applied_index;
+        self.partial
+            .lock()
+            .as_ref()
+            .is_some_and(|partial| partial.index > applied)
     }
 
     fn openraft(&self) -> &openraft::Raft<TypeConfig, StateMachine> {

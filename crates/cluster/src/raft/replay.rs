@@ -12,9 +12,9 @@ use futures::executor::block_on;
 use super::codec::{StoredPayload, from_stored_id};
 use super::state_machine::apply_payload;
 use super::step_times::EntryTimer;
-use super::types::{Entry, LogId, Payload};
+use super::types::Entry;
 use super::verify::LogContents;
-use crate::store::{ProgressReporter, ProgressTracker, Store, View};
+use crate::store::{ProgressReporter, ProgressTracker, Store, StoreError, View};
 
 /// Applies the entries of the log in `dir` that the store's state lacks. `log` is the result of scanning that log.
 ///
@@ -42,7 +42,8 @@ pub fn replay(
                 continue;
             };
             if id.index == next && log.contains(id) {
-                apply(store, from_stored_id(id), StoredPayload(payload).decode()?)?;
+                let (log_id, payload) = (from_stored_id(id), StoredPayload(payload).decode()?);
+                block_on(apply(store, Entry { log_id, payload }))?;
                 next += 1;
                 eta.update(next - first);
             }
@@ -54,10 +55,10 @@ pub fn replay(
     }
 }
 
-fn apply(store: &Store, log_id: LogId, payload: Payload) -> io::Result<()> {
-    block_on(store.wait_for_capacity());
+/// Applies an entry whose outcomes no caller waits for.
+pub(super) async fn apply(store: &Store, entry: Entry) -> Result<(), StoreError> {
+    store.wait_for_capacity().await;
     let mut state = store.lock();
-    let entry = Entry { log_id, payload };
     apply_payload(&mut state, entry, &mut EntryTimer::default())?;
     // A replay has no consumer for wakeups or spans.
     drop((state.take_wakeups(), state.take_ended_spans()));
@@ -80,6 +81,7 @@ mod tests {
     use crate::raft::member_id::MemberId;
     use crate::raft::quorum::Voters;
     use crate::raft::types::{Commands, LeaderId, Membership, TypeConfig};
+    use crate::raft::types::{LogId, Payload};
     use crate::raft::verify::read_log;
     use crate::raft::{last_entry_at, single_node_position};
     use crate::store::StoreOptions;

@@ -1,4 +1,7 @@
 //! Openraft's state machine: decodes entries, applies them with [`crate::queue`] to the store.
+//!
+//! If an entry needs a value that is damaged, the store is suspended, and entries are skipped until `repair` has
+//! reloaded the state and applied them from the log. Raft doesn't notice, so the node keeps voting and replicating.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,6 +24,7 @@ use super::types::{Entry, LogId, Payload, StoredMembership, TypeConfig};
 use crate::blocking;
 use crate::proto::durable::{Command, Origin};
 use crate::queue::{self, Outcome};
+use crate::store::claim_wakeups::ClaimWakeups;
 use crate::store::rows::{Header, Position};
 use crate::store::{SnapshotFile, Store, StoreError, StoreState, View, ViewMut, read_snapshot};
 use crate::traces;
@@ -49,6 +53,8 @@ pub struct StateMachine {
     /// The index of the last snapshot that Raft fetched to send to a peer.
     lent: Arc<AtomicU64>,
     step_times: Arc<Mutex<StepTimes>>,
+    /// The last entry that Raft considers applied. Locked while the state is changed.
+    pub(super) handed: Arc<tokio::sync::Mutex<u64>>,
 }
 
 impl StateMachine {
@@ -62,7 +68,9 @@ impl StateMachine {
         batches: Arc<PendingBatches>,
         news: Arc<ClaimableHook>,
     ) -> Result<Self, io::Error> {
+        let applied = store.lock().header().position.index;
         let machine = Self {
+            handed: Arc::new(applied.into()),
             log,
             store,
             batches,
@@ -97,6 +105,17 @@ impl StateMachine {
         Ok(())
     }
 
+    /// Ends a suspension, once the state includes all entries that Raft considers applied.
+    pub(super) fn resume(&self) -> Result<(), io::Error> {
+        self.store.resume();
+        self.publish_position()?;
+        self.news.call(ClaimWakeups {
+            everywhere: true,
+            ..ClaimWakeups::default()
+        });
+        Ok(())
+    }
+
     fn apply_entry(&self, entry: Entry) -> Result<(), io::Error> {
         let entry = match &entry.payload {
             Payload::Normal(commands) if commands.is_deferred() => {
@@ -108,7 +127,14 @@ impl StateMachine {
         let (origins, outcomes, news, ended) = {
             let mut state = self.store.lock();
             let mut stopwatch = EntryTimer::default();
-            let (origins, outcomes) = apply_payload(&mut state, entry, &mut stopwatch)?;
+            let (origins, outcomes) = match apply_payload(&mut state, entry, &mut stopwatch) {
+                Err(error) if error.is_repairable() => {
+                    tracing::error!(%error, index = entry_applied.index, "a log entry needs a damaged value; rejecting calls until it is repaired");
+                    self.store.suspend();
+                    return Ok(());
+                }
+                applied => applied?,
+            };
             stopwatch.add_to(&self.step_times);
             (
                 origins,
@@ -141,7 +167,7 @@ pub(super) fn apply_payload(
     state: &mut StoreState,
     entry: Entry,
     stopwatch: &mut EntryTimer,
-) -> Result<(Vec<Origin>, Vec<Outcome>), io::Error> {
+) -> Result<(Vec<Origin>, Vec<Outcome>), StoreError> {
     let mut position = Position {
         index: entry.log_id.index,
         log_id: codec::log_id_to_bytes(Some(entry.log_id)),
@@ -195,15 +221,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut applied = 0;
+        let (mut handed, mut applied) = (self.handed.lock().await, 0);
         while let Some((entry, responder)) = entries.try_next().await? {
             applied += 1;
             if applied % ENTRIES_PER_YIELD == 0 {
                 // A long replay must not block probes and progress reports.
                 tokio::task::yield_now().await;
             }
-            self.store.wait_for_capacity().await;
-            self.apply_entry(entry)?;
+            *handed = entry.log_id.index;
+            if !self.store.is_suspended() {
+                self.store.wait_for_capacity().await;
+                self.apply_entry(entry)?;
+            }
             if let Some(responder) = responder {
                 responder.send(());
             }
@@ -221,12 +250,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         _meta: &SnapshotMetaOf<TypeConfig>,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let store = self.store.clone();
-        blocking::run_low_priority(SNAPSHOT_THREAD, move || {
-            store.install_snapshot(&snapshot.path)
-        })
-        .await??;
-        self.publish_position()
+        let (mut handed, store) = (self.handed.lock().await, self.store.clone());
+        let install = move || store.install_staged(&snapshot.path);
+        *handed = blocking::run_low_priority(SNAPSHOT_THREAD, install)
+            .await??
+            .index;
+        self.resume()
     }
 
     async fn get_current_snapshot(

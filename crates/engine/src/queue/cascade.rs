@@ -37,11 +37,7 @@ pub(super) fn record_within(
     budget: &mut PayloadBudget,
 ) -> Result<(), StoreError> {
     let mut then = Cascade::default();
-    for mut change in changes {
-        if let Change::Amend { before, after } = &mut change {
-            *before = before.restore_payload(|| store.live(before.uuid))?;
-            *after = after.restore_payload(|| Ok(Some(before.clone())))?;
-        }
+    for change in changes {
         #[cfg(debug_assertions)]
         let change = super::admin::test_version::apply_rules(&*store, change);
         then.record(store, change)?;

@@ -188,6 +188,9 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::WriteRecords(write)) => return records::apply(store, now, write),
         Some(Kind::SetLimit(set)) => limits::set_limit::step(view, set),
         Some(Kind::PauseLimit(pause)) => limits::pause_limit::step(view, now, pause),
+        Some(Kind::DiscardValues(discard)) if view.has(version::VALUE_REPAIR) => {
+            return maintenance::lost_values::apply(store, &discard);
+        }
         kind => plan_gated(view, now, kind, &mut operations),
     };
     let (outcome, mut changes) = step?;

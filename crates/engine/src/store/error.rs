@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// The result of a call to the store.
 pub type Result<T> = std::result::Result<T, StoreError>;
 
-/// An error from the store. An error while a log entry is being applied stops the node.
+/// An error from the store. Unless it [is repairable](Self::is_repairable), an error in applying or reading stops the node.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// An I/O operation failed.
@@ -35,6 +35,17 @@ pub enum StoreError {
         /// A description of the corruption.
         detail: String,
     },
+    /// A large value can't be read. Its row and the rest of the state are intact, so this doesn't stop the node.
+    #[error("cannot read a stored value from {}: {source}", path.display())]
+    Unreadable {
+        /// Its segment file.
+        path: PathBuf,
+        /// The system's error, or the kind of corruption.
+        source: io::Error,
+    },
+    /// The state is unavailable until it has been replaced.
+    #[error("this node is reloading its state")]
+    Suspended,
     /// Another node or binary wrote a state with a cluster version that this binary does not support.
     #[error("the state has cluster version {version}, but this binary ({}) supports only versions up to {known}; the data is intact, so start this node with the same binary as the other nodes", env!("CARGO_PKG_VERSION"))]
     TooNew {
@@ -84,6 +95,22 @@ impl StoreError {
             source.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
         )
+    }
+
+    /// Whether the running node can recover from it.
+    pub fn is_repairable(&self) -> bool {
+        matches!(self, Self::Unreadable { .. } | Self::Suspended)
+    }
+
+    /// Whether a value's copy is destroyed. After other errors, such as a denied permission, it may be intact.
+    pub fn is_destroyed_value(&self) -> bool {
+        let Self::Unreadable { source, .. } = self else {
+            return false;
+        };
+        matches!(
+            source.kind(),
+            io::ErrorKind::InvalidData | io::ErrorKind::NotFound
+        ) || source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
     }
 
     /// Builds the error for corrupt data, or for a change that contradicts the stored state.

@@ -64,6 +64,8 @@ pub struct Config {
     pub max_archive: SizeLimit,
     /// How often all rows on disk are read and verified; `None` means never.
     pub scrub_every: Option<Duration>,
+    /// Whether to give up unreadable values even if most of them are.
+    pub accepts_data_loss: bool,
     /// How long idempotency keys are kept.
     pub idempotency_window: Duration,
     /// How long results of tasks are kept.
@@ -152,6 +154,7 @@ impl Default for Config {
             archive_retention: Some(Duration::from_secs(7 * 24 * 3600)),
             max_archive: SizeLimit::Auto,
             scrub_every: Some(Duration::from_secs(24 * 3600)),
+            accepts_data_loss: false,
             idempotency_window: Duration::from_secs(600),
             result_retention: Duration::from_secs(24 * 3600),
             max_results: SizeLimit::Auto,

@@ -8,8 +8,9 @@ use super::open_storage::log_dir;
 use crate::clock;
 use crate::proto::durable::LogPoint;
 use crate::queue::admin::lineage;
+use crate::queue::maintenance::lost_values;
 use crate::raft::last_entry_at;
-use crate::raft::replay::replay;
+use crate::raft::repair::replay_despite_damage;
 use crate::raft::verify::read_log;
 use crate::server::data_dir::{self, DataDirError, Identity};
 use crate::store::{
@@ -38,6 +39,8 @@ pub struct OfflineBackup {
     pub others: BTreeSet<u64>,
     /// The node's record of an earlier data loss, if any.
     pub lost: Option<String>,
+    /// The corrupt values that the backup omits.
+    pub discarded: Vec<String>,
     /// Whether a leader lacked entries that this node has committed.
     pub has_log_conflict: bool,
     _copy: verify::CheckpointCopy,
@@ -77,7 +80,8 @@ pub fn back_up_offline(
     let copy_dir = scratch.join(format!("corndogs-backup-{}", clock::random_uuid()));
     let copy = verify::copy_state(&group, copy_dir)?;
     let store = copy.open(report.clone())?;
-    replay(&dir, &log, &store, report).map_err(|why| refused(format!("{why}; {more}")))?;
+    let discarded = replay_despite_damage(&dir, &log, &store, report)
+        .map_err(|why| refused(format!("{why}; {more}")))?;
     let position = store.lock().header().position.clone();
     let last = last_entry_at(&position).map_err(|why| refused(why.to_string()))?;
     let Some(last) = last else {
@@ -93,7 +97,9 @@ pub fn back_up_offline(
         live,
         term: last.term,
         leader: last.leader,
-        index: position.index,
+        // Discarding takes an entry that the log doesn't have.
+        index: position.index - u64::from(!discarded.is_empty()),
+        discarded: discarded.iter().map(lost_values::describe).collect(),
         restored_from,
         others: &others - &BTreeSet::from([identity.node_id]),
         lost: read_data_loss_marker(&group)?,

@@ -372,6 +372,7 @@ fn node_options(config: &Config) -> NodeOptions {
         },
         snapshot_every: config.snapshot_every,
         scrub_every: config.scrub_every,
+        accepts_data_loss: config.accepts_data_loss,
         data_dir: config.data_dir.clone(),
     }
 }

@@ -6,11 +6,19 @@ use super::error::ServerError;
 use super::open_storage::log_dir;
 use crate::clock;
 use crate::node::remedy::{self, Remedy};
+use crate::queue::maintenance::lost_values;
 use crate::raft::verify::{LogContents, SegmentSummary, read_log, sync_marker_path};
 use crate::server::data_dir::{self, Identity};
+use crate::store::damage::Copies;
 use crate::store::rows::Position;
 use crate::store::verify::{self, VerifiedSummary};
-use crate::store::{read_data_loss_marker, read_divergence_marker, read_log_conflict_marker};
+use crate::store::{
+    ProgressReporter, StoreError, read_data_loss_marker, read_divergence_marker,
+    read_log_conflict_marker,
+};
+
+/// Further damaged values are only counted.
+const MAX_NAMED_VALUES: usize = 100;
 
 /// The remedy for a corrupt part.
 #[derive(Debug, Clone, Copy)]
@@ -23,6 +31,7 @@ enum Advice {
     NewState,
     RestoreAgain,
     OtherBackup,
+    RepairValue,
 }
 
 /// The result of verifying a data directory or a backup.
@@ -65,6 +74,7 @@ impl Advice {
             Self::NewNode => format!("a corrupt log is never truncated: {replace_hint}"),
             Self::RestoreAgain => "run the same `corndogs restore` again".to_owned(),
             Self::OtherBackup => "this backup cannot be restored; use another backup".to_owned(),
+            Self::RepairValue => "start the node, which repairs the value from a peer or from its log; if no copy exists, only this value is lost, and its task moves to the dead-letter queue".to_owned(),
             Self::NewState => format!("do not continue with this state: {replace_hint}"),
             Self::NextSnapshot => format!(
                 "if the log and the checkpoint are intact, start the node and run `corndogs backup`, which writes a new snapshot; otherwise {replace_hint}"
@@ -367,6 +377,7 @@ fn check_checkpoint(
     };
     verified.add_keyspaces(&dir, &sound);
     verified.add_ok("checkpoint", &dir, describe(&sound));
+    check_values(group, &copy, verified)?;
     match log.map(|log| log.check_position(&sound.position)) {
         Some(Ok(())) => {
             let found = "the log continues from the checkpoint".to_owned();
@@ -378,6 +389,48 @@ fn check_checkpoint(
         }
         // The log is corrupt, so the checkpoint can't be checked against it.
         None => {}
+    }
+    Ok(())
+}
+
+/// Reads the payloads and other large values, and names the damaged ones.
+fn check_values(
+    group: &Path,
+    copy: &verify::CheckpointCopy,
+    verified: &mut VerificationResult,
+) -> Result<(), ServerError> {
+    let (dir, store) = (
+        group.join("payloads"),
+        copy.open(ProgressReporter::default())?,
+    );
+    let mut survey = store.repair_all(|_| Copies::new())?;
+    let unnamed = survey.damaged.len().saturating_sub(MAX_NAMED_VALUES);
+    survey.damaged.truncate(MAX_NAMED_VALUES);
+    let losses = store.losses(&survey)?;
+    for value in &survey.damaged {
+        if let StoreError::Unreadable { path, source } = &value.error {
+            let with_task = losses
+                .iter()
+                .find(|lost| !lost.key.is_empty() && lost.key == value.lost.key);
+            let found = format!(
+                "{}: {source}",
+                lost_values::describe(with_task.unwrap_or(&value.lost))
+            );
+            verified.add_corrupt(
+                "value",
+                &dir.join(path.file_name().unwrap_or_default()),
+                found,
+                Advice::RepairValue,
+            );
+        }
+    }
+    if unnamed > 0 {
+        verified.add_corrupt(
+            "value",
+            &dir,
+            format!("{unnamed} more values are unreadable"),
+            Advice::RepairValue,
+        );
     }
     Ok(())
 }

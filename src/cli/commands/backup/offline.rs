@@ -129,7 +129,11 @@ fn completeness_warnings(saved: &OfflineBackup) -> Vec<String> {
              ignoring any node whose volume was rolled back"
         )
     });
-    lost.into_iter().chain(others).collect()
+    let discarded = saved
+        .discarded
+        .iter()
+        .map(|value| format!("this backup omits {value}, which is corrupt"));
+    lost.into_iter().chain(discarded).chain(others).collect()
 }
 
 fn to_command_error(error: ServerError) -> CommandError {

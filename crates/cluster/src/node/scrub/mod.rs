@@ -6,6 +6,7 @@
 //! A node whose state differs from that of a majority rejects all calls permanently. It still votes and replicates the
 //! log: its log is intact, and the cluster may need both until the node is replaced. It doesn't exit, since a
 //! supervisor would only restart it. A node with a corrupt row does exit, and the next start rebuilds the checkpoint.
+//! Damaged payloads and other large values are [repaired](repair) while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,10 +15,12 @@ use futures::future::join_all;
 use metrics::{counter, gauge};
 
 mod comparison;
+mod repair;
 
 use super::Node;
 use super::health::Health;
 use super::remedy::Remedy;
+use crate::background;
 use crate::blocking;
 use crate::clock;
 use crate::raft::GroupStatus;
@@ -76,8 +79,18 @@ pub fn restore_diverged_flag(node: &Node) {
     }
 }
 
+/// Starts the background jobs.
+pub fn start(node: &Node, scrub_every: Option<Duration>, accepts_data_loss: bool) {
+    background::spawn(watch_divergence(node.clone()));
+    background::spawn(repair::scan_after_start(node.clone()));
+    background::spawn(repair::run(node.clone(), accepts_data_loss));
+    if let Some(every) = scrub_every {
+        background::spawn(scrub_periodically(node.clone(), every));
+    }
+}
+
 /// Periodically compares this node's state with its peers' states.
-pub async fn watch_divergence(node: Node) {
+async fn watch_divergence(node: Node) {
     loop {
         tokio::time::sleep(COMPARE_INTERVAL).await;
         if !compare_with_peers(&node).await && is_marked_diverged(&node) {
@@ -161,7 +174,7 @@ pub(super) fn stop_serving(node: &Node, why: String) {
 }
 
 /// Periodically scans the checkpoint in the background.
-pub async fn scrub_periodically(node: Node, every: Duration) {
+async fn scrub_periodically(node: Node, every: Duration) {
     // Registered at startup, because alerts detect a counter that increases, not one that appears.
     let passes = counter!("corndogs_scrub_passes_total");
     let failures = counter!("corndogs_scrub_failures_total");
@@ -177,7 +190,7 @@ pub async fn scrub_periodically(node: Node, every: Duration) {
                 gauge!("corndogs_scrub_rows").set(rows as f64);
             }
             // The scan yielded to a snapshot, which reads and verifies the same data.
-            Ok(ScrubOutcome::GaveWay) => {}
+            Ok(ScrubOutcome::GaveWay) | Err(StoreError::Suspended) => {}
             Err(error @ StoreError::Damaged { .. }) => {
                 failures.increment(1);
                 tracing::error!(%error, "checkpoint scrub found corruption; stopping the node");

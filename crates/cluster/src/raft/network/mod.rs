@@ -1,5 +1,6 @@
 //! The peer protocol: the messages between nodes, and their client and server.
 
+mod blobs;
 mod dialer;
 pub mod forward;
 pub mod gate;
@@ -10,6 +11,7 @@ pub mod host;
 pub mod peers;
 mod raft_client;
 pub mod service;
+mod snapshot_fetch;
 pub mod snapshot_receiver;
 mod snapshot_sender;
 pub mod state_hashes;

@@ -339,6 +339,14 @@ impl Peers {
         })
     }
 
+    /// Extends a running transfer by the blobs that its receiver fetches.
+    pub(super) fn update_snapshot_progress(&self, to: MemberId, sent_bytes: u64, total_bytes: u64) {
+        if let Some((sent, total)) = self.inner.state.lock().sending.get_mut(&to) {
+            sent.store(sent_bytes, Ordering::Relaxed);
+            *total = total_bytes;
+        }
+    }
+
     pub(super) fn set_snapshot_progress(
         &self,
         to: MemberId,

@@ -36,7 +36,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Creates the clients through which openraft reaches its peers.
 pub struct PeerNetwork {
-    peers: Peers,
+    pub(in crate::raft) peers: Peers,
     clock: Arc<Clock>,
     log: LogStore,
     store: Store,

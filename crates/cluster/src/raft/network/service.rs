@@ -18,7 +18,7 @@ use super::headers::sender;
 use super::host::{ForwardedBatch, PeerHost, RejectionSender, Requester};
 use super::peers::Peers;
 use super::wait_stream::FollowerClaims;
-use super::{snapshot_receiver, state_hashes, wire};
+use super::{blobs, snapshot_fetch, snapshot_receiver, state_hashes, wire};
 use crate::background;
 use crate::clock::Clock;
 use crate::now::ClockReading;
@@ -384,6 +384,27 @@ impl PeerService for PeerServer {
         Ok(Response::new(Box::pin(UnboundedReceiverStream::new(
             refused,
         ))))
+    }
+
+    async fn fetch_blobs(
+        &self,
+        request: Request<peer::FetchBlobsRequest>,
+    ) -> Result<Response<peer::FetchBlobsResponse>, Status> {
+        let (node, from) = (self.running_node(&request)?, sender(request.metadata()));
+        blobs::serve(&node.raft, from, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    type FetchSnapshotStream = ResponseStream<peer::SnapshotChunk>;
+
+    async fn fetch_snapshot(
+        &self,
+        request: Request<peer::FetchSnapshotRequest>,
+    ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
+        let node = self.running_node(&request)?;
+        let chunks = snapshot_fetch::serve(&node.raft, request.get_ref().min_index).await?;
+        Ok(Response::new(Box::pin(chunks)))
     }
 
     type WaitStream = ResponseStream<peer::WaitWake>;

@@ -1,4 +1,4 @@
-//! Receives a snapshot into a file next to the existing snapshots, and replaces the state with it.
+//! Receives a snapshot into a file next to the existing snapshots, fetches its missing blobs, and replaces the state with it.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
-use parking_lot::Mutex;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
+use super::blobs::{stage, staging_status};
 use super::wire;
 use crate::background;
 use crate::blocking;
@@ -19,15 +20,17 @@ use crate::proto::durable;
 use crate::proto::peer::{SnapshotChunk, SnapshotResponse, SnapshotStart, snapshot_chunk::Part};
 use crate::raft::Raft;
 use crate::raft::codec::membership_from_bytes;
-use crate::raft::partial_snapshot::PartialSnapshot;
-use crate::raft::state_machine::{SNAPSHOT_THREAD, SnapshotData};
+use crate::raft::member_id::MemberId;
+use crate::raft::partial_snapshot::{PartialSnapshot, SharedStaging};
+use crate::raft::purge::RetainedBytes;
+use crate::raft::state_machine::SnapshotData;
 use crate::raft::types::TypeConfig;
-use crate::store::verify::{VerifiedSummary, check_snapshot};
-use crate::store::{IncrementalSyncFile, check_space};
+use crate::store::{IncrementalSyncFile, StagedSnapshot, check_space};
 use prost::Message;
 
 /// How long a partial snapshot is kept for the transfer to resume.
 const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_secs(10 * 60);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Receives a snapshot and installs it, unless `admit` rejects it. Returns this node's vote at that time.
 ///
@@ -44,46 +47,44 @@ pub async fn receive(
         ));
     };
     admit(&start)?;
+    let vote = wire::decode_vote(start.vote)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let (meta, sender) = (decode_meta(&start)?, vote.leader_id.node_id);
+    let sources = blob_sources(raft, sender, &meta);
     if start.asks {
         let partial = raft.partial.lock();
         let same = partial.as_ref().filter(|one| one.file_id == start.file_id);
         return Ok(SnapshotResponse {
             vote: None,
             held_bytes: same.map_or(0, |one| one.held_bytes),
+            accepts_references: raft.peers.address(sender).is_some(),
         });
     }
-    let vote = wire::decode_vote(start.vote)
-        .map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let meta = decode_meta(&start)?;
-    let path = begin_or_resume(raft, &start)?;
-    let remaining = start.file_bytes.saturating_sub(start.offset);
-    require_space(raft, remaining)?;
-    tracing::info!(
-        bytes = start.file_bytes,
-        held_bytes = start.offset,
-        "receiving a snapshot"
-    );
-    let failed = |error: io::Error| Status::unavailable(format!("{}: {error}", path.display()));
-    // A broken connection returns here, and the partial snapshot is kept.
-    let saved = save_chunks(raft, &path, &start, &mut chunks).await?;
-    // If the disk fails or is full, the partial snapshot is deleted.
-    let whole = raft.partial.lock().take_if(|one| one.path == path);
-    saved.map_err(failed)?;
-    let summary = check(path.clone(), &meta).await?;
-    // Running out of space during the installation would stop Raft.
-    require_space(raft, summary.install_bytes())?;
+
+    let staged = transfer(raft, &start, &mut chunks, sources).await;
+    if staged
+        .as_ref()
+        .is_err_and(|status| status.code() == Code::ResourceExhausted)
+    {
+        background::spawn(compact_log(raft.clone()));
+    }
+    let staged = staged?;
     // Another message may have revealed a conflict during the transfer.
     admit(&start)?;
-    raft.log().record_snapshot_install(&meta).map_err(failed)?;
+    raft.log()
+        .record_snapshot_install(&meta)
+        .map_err(|error| Status::unavailable(error.to_string()))?;
     let snapshot = SnapshotOf::<TypeConfig, SnapshotData> {
         meta,
-        snapshot: SnapshotData { path: path.clone() },
+        snapshot: SnapshotData {
+            path: staged.path.clone(),
+        },
     };
     let openraft = raft.openraft().clone();
     // Raft needs the file until the installation completes, even if the connection breaks now.
     let installed = background::spawn(async move {
         let installed = openraft.install_full_snapshot(vote, snapshot).await;
-        drop(whole);
+        drop(staged);
         installed
     });
     let installed = installed
@@ -93,15 +94,80 @@ pub async fn receive(
     Ok(SnapshotResponse {
         vote: Some(wire::encode_vote(&installed.vote)),
         held_bytes: start.file_bytes,
+        accepts_references: false,
     })
 }
 
-fn require_space(raft: &Raft, bytes: u64) -> Result<(), Status> {
-    check_space(raft.store.directory(), bytes).map_err(|error| {
-        let why = format!("cannot receive a snapshot: {error}; enlarge the volume, drain the backlog, or replace this node with an empty one");
-        tracing::warn!("{why}");
-        Status::resource_exhausted(why)
-    })
+/// The sender, and then the snapshot's other members. An empty node learns their addresses only here.
+fn blob_sources(raft: &Raft, sender: MemberId, meta: &SnapshotMetaOf<TypeConfig>) -> Vec<MemberId> {
+    let mut sources = vec![sender];
+    for (&member, node) in meta.last_membership.nodes() {
+        if member.id() != raft.me().id() {
+            if raft.peers.address(member).is_none() {
+                raft.peers.record_address(member, &node.addr);
+            }
+            sources.extend((member != sender).then_some(member));
+        }
+    }
+    sources
+}
+
+/// Receives the rest of the file and of its blobs. A broken connection keeps both, and any other failure deletes them.
+async fn transfer(
+    raft: &Raft,
+    start: &SnapshotStart,
+    chunks: &mut Streaming<SnapshotChunk>,
+    sources: Vec<MemberId>,
+) -> Result<Arc<StagedSnapshot>, Status> {
+    let path = begin_or_resume(raft, start)?;
+    let remaining = start.file_bytes.saturating_sub(start.offset);
+    check_space(raft.store.directory(), remaining).map_err(|error| staging_status(&error))?;
+    tracing::info!(
+        bytes = start.file_bytes,
+        held_bytes = start.offset,
+        "receiving a snapshot"
+    );
+    let staged = match save_chunks(raft, &path, start, chunks).await? {
+        Ok(()) => staging_of(raft, &path, sources)?.await,
+        Err(error) => Err(Status::unavailable(format!("{}: {error}", path.display()))),
+    };
+    // Of two connections for the same file, only one may install it.
+    let finished = raft.partial.lock().take_if(|one| one.path == path);
+    finished.ok_or_else(superseded_status).and(staged)
+}
+
+fn staging_of(raft: &Raft, path: &Path, sources: Vec<MemberId>) -> Result<SharedStaging, Status> {
+    let mut partial = raft.partial.lock();
+    let partial = partial
+        .as_mut()
+        .filter(|one| one.path == path)
+        .ok_or_else(superseded_status)?;
+    let file = (path.to_owned(), partial.index);
+    let begin = || {
+        stage(raft.store.clone(), raft.peers.clone(), sources, file)
+            .boxed()
+            .shared()
+    };
+    Ok(partial.staging.get_or_insert_with(begin).clone())
+}
+
+fn superseded_status() -> Status {
+    Status::aborted("superseded by another snapshot transfer")
+}
+
+/// Frees the space of the applied log for the leader's next attempt.
+async fn compact_log(raft: Raft) {
+    let applied = raft.status().applied_index;
+    if raft.log().bytes_upto(applied) > 0 && raft.snapshot().await.is_ok() {
+        // This fails only if Raft has stopped.
+        drop(
+            raft.purge(RetainedBytes {
+                usually: 0,
+                for_receivers: 0,
+            })
+            .await,
+        );
+    }
 }
 
 /// Returns the file to write to: the partial snapshot that this transfer resumes, or a new file that replaces any other
@@ -114,8 +180,10 @@ fn begin_or_resume(raft: &Raft, start: &SnapshotStart) -> Result<PathBuf, Status
             file_id: start.file_id,
             path: path.clone(),
             held_bytes: 0,
+            index: start.last_log_id.as_ref().map_or(0, |last| last.index),
+            staging: None,
         });
-        background::spawn(expire_partial(raft.partial.clone(), path.clone()));
+        background::spawn(expire_partial(raft.clone(), path.clone()));
         return Ok(path);
     }
     let fits =
@@ -128,31 +196,27 @@ fn begin_or_resume(raft: &Raft, start: &SnapshotStart) -> Result<PathBuf, Status
     })
 }
 
-/// Removes a partial snapshot once its transfer has made no progress for a while.
-async fn expire_partial(partial: Arc<Mutex<Option<PartialSnapshot>>>, path: PathBuf) {
-    let held = || {
-        let partial = partial.lock();
-        let same = partial.as_ref().filter(|one| one.path == path);
-        same.map(|one| one.held_bytes)
-    };
-    let mut before = None;
-    while held() != before {
-        before = held();
-        tokio::time::sleep(PARTIAL_SNAPSHOT_TTL).await;
+/// Removes a partial snapshot once no transfer has advanced it for a while, or the node has caught up without it. Until
+/// then, it prevents the reclamation of blobs.
+async fn expire_partial(raft: Raft, path: PathBuf) {
+    let (mut held_bytes, mut idle) = (0, Duration::ZERO);
+    loop {
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+        let applied = raft.status().applied_index;
+        let mut partial = raft.partial.lock();
+        let Some(one) = partial.as_ref().filter(|one| one.path == path) else {
+            return;
+        };
+        let is_awaited = one.staging.as_ref().and_then(SharedStaging::strong_count) > Some(1);
+        if std::mem::replace(&mut held_bytes, one.held_bytes) != one.held_bytes || is_awaited {
+            idle = Duration::ZERO;
+            continue;
+        }
+        idle += EXPIRY_INTERVAL;
+        if idle >= PARTIAL_SNAPSHOT_TTL || one.index <= applied {
+            *partial = None;
+        }
     }
-    partial.lock().take_if(|one| one.path == path);
-}
-
-/// Checks the received file, row by row.
-async fn check(
-    path: PathBuf,
-    meta: &SnapshotMetaOf<TypeConfig>,
-) -> Result<VerifiedSummary, Status> {
-    let index = meta.last_log_id.map_or(0, |log_id| log_id.index);
-    let checked =
-        blocking::run_low_priority(SNAPSHOT_THREAD, move || check_snapshot(&path, index)).await;
-    let checked = checked.map_err(|error| Status::unavailable(error.to_string()))?;
-    checked.map_err(|error| Status::data_loss(format!("invalid snapshot received: {error}")))
 }
 
 pub(super) fn decode_meta(start: &SnapshotStart) -> Result<SnapshotMetaOf<TypeConfig>, Status> {
@@ -194,7 +258,7 @@ async fn save_chunks(
         };
         match &mut *raft.partial.lock() {
             Some(one) if one.path == path => one.held_bytes = one.held_bytes.max(written),
-            _ => return Err(Status::aborted("superseded by another snapshot transfer")),
+            _ => return Err(superseded_status()),
         }
     }
     if written != start.file_bytes {

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
+use super::blobs::BYTES_PER_S;
 use super::peers::{Peers, format_status};
 use super::raft_client::{RaftPeer, restart_status};
 use super::wire;
@@ -30,8 +31,6 @@ use crate::store::{ExportChunks, SnapshotExport, Store, StoreError};
 
 /// The number of snapshot messages buffered for a slow peer.
 const CHUNK_BUFFER: usize = 4;
-/// The rate limit for sending a snapshot, so that the transfer doesn't delay the leader's commands.
-const BYTES_PER_S: f64 = (32 << 20) as f64;
 /// How often the first call after a broken connection is retried. It can still be sent on that connection, and fail
 /// although the peer is reachable.
 const RESUME_RETRIES: u32 = 5;
@@ -108,10 +107,10 @@ impl RaftPeer {
             ..SnapshotStart::default()
         };
         // An export delays the reclamation of space, so none is opened for a peer that is down.
-        let reached = self.query_received_bytes(&start).await;
-        reached.map_err(|status| unreachable_error(&status))?;
+        let reached = self.query_receiver(&start).await;
+        let receiver = reached.map_err(|status| unreachable_error(&status))?;
         let (export, file_bytes) = self
-            .open_export(snapshot.snapshot.path)
+            .open_export(snapshot.snapshot.path, receiver.accepts_references)
             .await
             .map_err(failed)?;
         start.file_bytes = file_bytes;
@@ -120,9 +119,11 @@ impl RaftPeer {
         let mut known = None;
         let answer = loop {
             let retries = known.map_or(0, |_| RESUME_RETRIES);
-            start.offset = retry(retries, || self.query_received_bytes(&start))
+            start.offset = retry(retries, || self.query_receiver(&start))
                 .await
-                .map_err(|status| unreachable_error(&status))?;
+                .map_err(|status| unreachable_error(&status))?
+                .held_bytes
+                .min(file_bytes);
             let rest = export.chunks(start.offset);
             let sent_bytes = sending.sent_bytes.clone();
             let status = match self.send_from_offset(&start, rest, sent_bytes).await {
@@ -140,10 +141,9 @@ impl RaftPeer {
             }
             // Retry here while attempts make progress: Raft would back off, and might then start over with a newer
             // snapshot.
-            if known
-                .replace(start.offset)
-                .is_some_and(|known| start.offset <= known)
-            {
+            let has_fetched = sending.sent_bytes.load(Ordering::Relaxed) > file_bytes;
+            let is_stuck = known.replace(start.offset) >= Some(start.offset);
+            if is_stuck && !(has_fetched && start.offset == file_bytes) {
                 return Err(unreachable_error(&status));
             }
         };
@@ -163,8 +163,11 @@ impl RaftPeer {
         id.finish()
     }
 
-    /// Asks the peer how many bytes of the file it has.
-    async fn query_received_bytes(&self, start: &SnapshotStart) -> Result<u64, Status> {
+    /// Asks the peer how many bytes of the file it has, and whether it can fetch blobs.
+    async fn query_receiver(
+        &self,
+        start: &SnapshotStart,
+    ) -> Result<peer::SnapshotResponse, Status> {
         let question = SnapshotStart {
             asks: true,
             ..start.clone()
@@ -176,13 +179,13 @@ impl RaftPeer {
             Err(status) => Err(status),
         };
         match answer {
-            Ok(answer) => Ok(answer.into_inner().held_bytes.min(start.file_bytes)),
+            Ok(answer) => Ok(answer.into_inner()),
             // An older version reports the missing data as an error. It gets the whole file in one transfer.
             Err(status)
                 if status.code() == Code::Unavailable
                     && std::error::Error::source(&status).is_none() =>
             {
-                Ok(0)
+                Ok(peer::SnapshotResponse::default())
             }
             Err(status) => {
                 self.peers
@@ -220,10 +223,19 @@ impl RaftPeer {
     }
 
     /// Opens a snapshot, and determines the size of its stream.
-    async fn open_export(&self, path: PathBuf) -> io::Result<(SnapshotExport, u64)> {
+    async fn open_export(
+        &self,
+        path: PathBuf,
+        has_references: bool,
+    ) -> io::Result<(SnapshotExport, u64)> {
         let store = self.store.clone();
         let opened = blocking::run(move || {
             let export = store.export_snapshot(&path)?;
+            let export = if has_references {
+                export.with_references()
+            } else {
+                export
+            };
             export.bytes().map(|bytes| (export, bytes))
         });
         let opened = opened.await?;

@@ -1,4 +1,4 @@
-//! Bounds the payloads that work on many tasks reads and keeps in memory. Reading a live task loads its payload.
+//! Bounds work on many tasks by the size of their payloads and values.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ const STEP_BYTES: usize = 8 << 20;
 /// A read drops each payload immediately, so this bounds only how long it holds the state's lock.
 const READ_BYTES: usize = 32 << 20;
 
-/// The payload bytes that a step or a read may still load. Work stops once they are spent, so it handles at least one
+/// The payload bytes that a step or a read may still handle. Work stops once they are spent, so it handles at least one
 /// task. A payload counts even if it is in memory already, because that differs between nodes.
 #[derive(Debug)]
 pub struct PayloadBudget {

@@ -92,6 +92,7 @@ fn added_fields_len(task: &Task) -> usize {
         unique_key: _,
         lost_key: _,
         kept_since_ns: _,
+        has_lost_payload: _,
         behind: _,
         metadata: _,
         backoff: _,

@@ -211,7 +211,7 @@ pub(crate) fn end_delay(before: Arc<Task>) -> (Arc<Task>, Option<Change>) {
 
 /// Forgets the declines of a task whose payload has changed, and ends their delay: any worker may accept the new one.
 pub(crate) fn reset_if_corrected(before: &Task, mut after: Task, now: Now) -> Task {
-    if after.extras.declined.is_none() || after.payload[..] == before.payload[..] {
+    if after.extras.declined.is_none() || after.payload == before.payload {
         return after;
     }
     if after.declined_place().is_some() {

@@ -20,6 +20,9 @@ pub(crate) fn to_requeued(
         // The task becomes claimable only when the tasks that it waits for have ended.
         return None;
     }
+    if before.extras.has_lost_payload {
+        return None;
+    }
     let state = |name: &str| {
         let known = [&before.current_state, &before.auto_target_state];
         interned_names::state(view.counts(), &before.queue, &known, name)

@@ -52,18 +52,29 @@ pub(super) fn encode(
     request: &[Bytes],
 ) -> Result<(Bytes, SharedPayloads), StoreError> {
     let (mut outcome, mut shared) = (outcome.clone(), Vec::new());
+    let shares_payloads = view.has(match outcome {
+        Outcome::Suspension { .. } => version::VALUE_REPAIR,
+        _ => version::SHARED_PAYLOADS,
+    });
+    if !shares_payloads {
+        outcome.load_payloads()?;
+    }
     let tasks = live_tasks(&mut outcome);
     let is_large = |task: &Task| task.payload.len() >= MIN_SHARED_BYTES;
-    if !view.has(version::SHARED_PAYLOADS) || !tasks.iter().any(|task| is_large(task)) {
+    if !shares_payloads || !tasks.iter().any(|task| is_large(task)) {
         return Ok((encoding::encode(&outcome)?.into(), shared));
     }
-    let in_request: BTreeMap<&[u8], usize> = request.iter().map(AsRef::as_ref).zip(0..).collect();
+    let fingerprint = |payload: &Bytes| HashedBytes::from(payload.clone()).fingerprint();
+    let in_request: BTreeMap<_, usize> = request.iter().map(fingerprint).zip(0..).collect();
     let mut take_payload = |task: &mut Task| {
         let payload = std::mem::take(&mut task.payload);
-        in_request.get(&payload[..]).copied().unwrap_or_else(|| {
-            shared.push((task.uuid, payload));
-            request.len() + shared.len() - 1
-        })
+        in_request
+            .get(&payload.fingerprint())
+            .copied()
+            .unwrap_or_else(|| {
+                shared.push((task.uuid, payload));
+                request.len() + shared.len() - 1
+            })
     };
     let positions: PayloadPositions = tasks
         .into_iter()
@@ -92,6 +103,23 @@ pub(super) fn decode(row: &ExpiringRow, request: &[Bytes]) -> Result<Outcome, St
     Ok(outcome)
 }
 
+impl Outcome {
+    /// Loads the payloads of its tasks into memory, as far as they are readable.
+    ///
+    /// # Errors
+    /// If any is not.
+    pub fn load_payloads(&mut self) -> Result<(), StoreError> {
+        let mut result = Ok(());
+        for task in live_tasks(self)
+            .into_iter()
+            .filter(|task| task.payload.blob().is_some())
+        {
+            result = result.and(Arc::make_mut(task).payload.keep_loaded());
+        }
+        result
+    }
+}
+
 /// The tasks of an outcome that can have payloads.
 fn live_tasks(outcome: &mut Outcome) -> Vec<&mut Arc<Task>> {
     fn live<'a>(rows: impl IntoIterator<Item = &'a mut TaskRow>) -> Vec<&'a mut Arc<Task>> {
@@ -107,7 +135,7 @@ fn live_tasks(outcome: &mut Outcome) -> Vec<&mut Arc<Task>> {
             next_task: task, ..
         } => live(task),
         Outcome::Tasks(tasks) => live(tasks),
-        Outcome::Held(task) => live([task]),
+        Outcome::Held(task) | Outcome::Suspension { task, .. } => live([task]),
         Outcome::Completions(all) => {
             live(all.iter_mut().flatten().flat_map(|one| &mut one.next_task))
         }

@@ -146,7 +146,7 @@ fn to_stored(value: &impl Serialize) -> Result<ExpiringRow, StoreError> {
 }
 
 /// The change that adds a row under an unused key.
-pub(super) fn insert(key: Name, value: &impl Serialize) -> Result<Change, StoreError> {
+pub(crate) fn insert(key: Name, value: &impl Serialize) -> Result<Change, StoreError> {
     Ok(Change::insert_expiring(key, to_stored(value)?))
 }
 

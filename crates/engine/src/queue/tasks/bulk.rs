@@ -11,7 +11,7 @@ use crate::queue::base::outcome::BulkProgress;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
 use crate::queue::base::{filter, interned_names, queue_scope};
-use crate::queue::maintenance::delayed;
+use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::requeue::to_requeued;
 use crate::queue::rules::{declined, transition, unique_keys};
@@ -214,7 +214,10 @@ fn plan_change(
         Act::Change(change) => {
             let written = change.payload.as_ref().map_or(0, bytes::Bytes::len);
             found.budget.charge_bytes(written);
-            let after = to_updated(view, now, change, before);
+            let after = lost_values::keep_dead_without_payload(
+                before,
+                to_updated(view, now, change, before),
+            );
             Some(declined::reset_if_corrected(before, after, now))
         }
     };

@@ -156,14 +156,7 @@ impl<'a, V: View> SubmitPlanner<'a, V> {
     /// Makes a change visible to later plans.
     fn track_change(&mut self, change: &Change) {
         if let (_, Some(after)) = change.live_rows() {
-            let mut after = after.clone();
-            // The underlying view may lack a planned payload.
-            if let Some(planned) = self.tasks.get(&after.uuid)
-                && after.payload.is_omitted()
-            {
-                Arc::make_mut(&mut after).payload = planned.payload.clone();
-            }
-            self.tasks.insert(after.uuid, after);
+            self.tasks.insert(after.uuid, after.clone());
         }
         if let Change::Link { key, after, .. } = change {
             self.links.insert(*key, after.clone());
@@ -204,7 +197,7 @@ fn intern_names(task: &mut Task, before: &Task) {
 impl<V: View> View for SubmitPlanner<'_, V> {
     fn live(&self, uuid: Uuid) -> Result<Option<Arc<Task>>> {
         match self.tasks.get(&uuid) {
-            Some(task) => task.restore_payload(|| self.view.live(uuid)).map(Some),
+            Some(task) => Ok(Some(task.clone())),
             None => self.view.live(uuid),
         }
     }

@@ -7,7 +7,7 @@ use crate::proto::durable::Update;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, payloads};
-use crate::queue::maintenance::delayed;
+use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::{declined, transition, unique_keys};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{CachedHash, Task, TransitionKind};
@@ -20,6 +20,7 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
     let after = declined::reset_if_corrected(&before, to_updated(view, now, update, &before), now);
+    let after = lost_values::keep_dead_without_payload(&before, after);
     let (uuid, unique_key) = (after.uuid, after.extras.lost_key.clone());
     let after = match unique_keys::reclaim_key(view, after, &mut Vec::new())? {
         Ok(after) => Arc::new(after),

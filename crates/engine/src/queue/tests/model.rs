@@ -261,6 +261,7 @@ impl Model {
             | Kind::SetRemovals(_)
             | Kind::SetPayloadRetention(_)
             | Kind::PurgePayloads(_)
+            | Kind::DiscardValues(_)
             | Kind::CancelRun(_) => ModelResponse::Task(None),
         }
     }

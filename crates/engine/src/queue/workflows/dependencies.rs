@@ -252,8 +252,7 @@ fn too_many_links(uuid: Uuid, limit: u64) -> Rejection {
     Rejection::TooManyLinks { uuid, limit }
 }
 
-/// Returns the change that increments the number of joins that a live task is a part of. Its payload is restored
-/// when the change is recorded.
+/// Returns the change that increments the number of joins that a live task is a part of.
 fn increment_join_count(before: &Arc<Task>) -> Change {
-    amend(before.omit_payload(), |extras| extras.joins += 1)
+    amend(before.clone(), |extras| extras.joins += 1)
 }

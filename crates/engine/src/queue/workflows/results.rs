@@ -176,6 +176,21 @@ pub(crate) fn purge_expired(
     Ok((changes, next.is_some()))
 }
 
+/// Returns the changes that delete a result without reading it, even if a join needs it.
+pub(crate) fn discard(
+    view: &impl View,
+    expiry: Expiry,
+    footprint: Footprint,
+) -> Result<Vec<Change>, StoreError> {
+    let mut changes = match task_of(&expiry).and_then(|task| Uuid::parse_str(task).ok()) {
+        Some(task) if !links::has_live_join(view, task)? => links::unlink_joins(view, task)?,
+        _ => Vec::new(),
+    };
+    let mut held = ResultBytes::read(view)?;
+    changes.extend([held.remove(expiry, footprint), held.write(view)]);
+    Ok(changes)
+}
+
 /// Whether a task that has ended still has its result.
 pub(crate) fn exists(view: &impl View, task: Uuid) -> Result<bool, StoreError> {
     Ok(view.expiring_row(&row_key(task))?.is_some())

@@ -1,13 +1,14 @@
-//! The directory of segments: reads rows from it, and reclaims its space.
+//! The directory of segments: reads blobs from it, tracks damaged segments, and reclaims space.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::segment::{self, MAX_BLOBS, MAX_OVERHEAD_BYTES};
@@ -16,7 +17,7 @@ use crate::disk_activity;
 use crate::store::disk_space::{DiskSpace, check_space};
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
-use crate::store::rows::Table;
+use crate::store::rows::{BlobRef, BlobSource, Table};
 
 /// The directory's name, beside the checkpoint and the snapshots.
 pub const DIRECTORY: &str = "payloads";
@@ -39,9 +40,13 @@ pub struct BlobDirectory {
     pins: Mutex<Vec<Weak<u64>>>,
     /// The garbage that the last sweep left because it was pinned.
     pinned_garbage: AtomicU64,
+    /// The segments in which a read has failed since they were last examined.
+    pub suspects: Mutex<BTreeSet<u64>>,
+    /// Held while an existing segment is replaced or removed.
+    rewriting: Mutex<()>,
 }
 
-/// Protects the segments that existed at its creation from sweeps.
+/// Protects the segments before a number from sweeps.
 #[derive(Clone, Debug)]
 pub struct SegmentPin(Arc<u64>);
 
@@ -67,8 +72,13 @@ impl SegmentMarks {
 }
 
 impl Marks {
-    pub fn add(&mut self, stub: &Stub) {
-        for blob in stub.blobs() {
+    pub fn contains(&self, blob: &BlobRef) -> bool {
+        let marks = self.segments.get(&blob.segment);
+        marks.is_some_and(|marks| marks.contains(blob.number.into()))
+    }
+
+    pub fn add(&mut self, blobs: impl IntoIterator<Item = BlobRef>) {
+        for blob in blobs {
             let marks = self.segments.entry(blob.segment).or_default();
             let number = usize::from(blob.number);
             if !marks.contains(number)
@@ -81,23 +91,12 @@ impl Marks {
     }
 }
 
-/// Restores a stored row from the segments in a directory.
-pub fn resolve<'a>(
-    dir: &Path,
-    table: Table,
-    key: &[u8],
-    stored: &'a [u8],
-) -> Result<Cow<'a, [u8]>> {
-    let Some(stub) = Stub::parse(table, key, stored)? else {
-        return Ok(stored.into());
-    };
-    let mut row = Vec::with_capacity(stub.row_bytes());
-    for (before, blob) in &stub.parts {
-        row.extend_from_slice(before);
-        segment::read(&segment_path(dir, blob.segment), blob, &mut row)?;
+impl BlobSource for BlobDirectory {
+    fn read(&self, blob: &BlobRef) -> Result<Bytes> {
+        self.probe(blob).inspect_err(|_| {
+            self.suspects.lock().insert(blob.segment);
+        })
     }
-    row.extend_from_slice(&stub.tail);
-    Ok(row.into())
 }
 
 fn segment_path(dir: &Path, segment: u64) -> PathBuf {
@@ -140,6 +139,8 @@ impl BlobDirectory {
             sizes: Mutex::new(sizes),
             pins: Mutex::default(),
             pinned_garbage: AtomicU64::default(),
+            suspects: Mutex::default(),
+            rewriting: Mutex::default(),
         }))
     }
 
@@ -152,11 +153,72 @@ impl BlobDirectory {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// A stored row with its blobs.
+    pub fn resolve<'a>(&self, table: Table, key: &[u8], stored: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+        let Some(stub) = Stub::parse(table, key, stored)? else {
+            return Ok(stored.into());
+        };
+        let mut row = Vec::with_capacity(stub.row_bytes());
+        for (before, blob) in &stub.parts {
+            row.extend_from_slice(before);
+            row.extend_from_slice(&self.read(blob)?);
+        }
+        row.extend_from_slice(&stub.tail);
+        Ok(row.into())
+    }
+
+    /// Reads a blob, without reporting a failure as damage.
+    pub fn probe(&self, blob: &BlobRef) -> Result<Bytes> {
+        segment::read(&segment_path(&self.path, blob.segment), blob)
+    }
+
+    /// Whether a blob is present, and not known to be damaged.
+    pub fn contains(&self, blob: &BlobRef) -> bool {
+        let is_suspect = self.suspects.lock().contains(&blob.segment);
+        match is_suspect {
+            true => self.probe(blob).is_ok(),
+            false => segment::contains(&segment_path(&self.path, blob.segment), blob),
+        }
+    }
+
+    /// Notices if an existing row refers to a missing segment, whose number must then not be used again.
+    pub fn register(&self, stub: &Stub) {
+        for BlobRef { segment, .. } in stub.blobs() {
+            if !self.sizes.lock().contains_key(&segment) {
+                self.next_segment
+                    .fetch_max(segment.saturating_add(1), Ordering::Relaxed);
+                self.suspects.lock().insert(segment);
+            }
+        }
+    }
+
+    /// Rewrites a damaged segment with the blobs that are in use. Those without a copy are read from the segment.
+    pub fn repair(
+        &self,
+        segment: u64,
+        used: impl Iterator<Item = (BlobRef, Option<Bytes>)>,
+    ) -> Result<()> {
+        let _rewriting = self.rewriting.lock();
+        durable_fs::create_dir(&self.path)?;
+        // A snapshot may need further blobs.
+        let mut blobs = segment::salvage(&segment_path(&self.path, segment));
+        for (blob, copy) in used {
+            let slot = blobs.get_mut(usize::from(blob.number));
+            match (slot, copy.map_or_else(|| self.probe(&blob), Ok)) {
+                (Some(slot), Ok(bytes)) => *slot = bytes,
+                (_, Err(error)) if !error.is_destroyed_value() => return Err(error),
+                _ => {}
+            }
+        }
+        while blobs.pop_if(|blob| blob.is_empty()).is_some() {}
+        self.replace_segment(segment, &blobs)
+    }
+
     pub(super) fn allocate_segment(&self) -> u64 {
         self.next_segment.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(super) fn create_segment(&self, segment: u64, blobs: &[Vec<u8>]) -> Result<()> {
+    pub(super) fn create_segment(&self, segment: u64, blobs: &[Bytes]) -> Result<()> {
         let bytes = self.write_file(&segment_path(&self.path, segment), blobs)?;
         self.set_size(segment, Some(bytes));
         Ok(())
@@ -175,8 +237,11 @@ impl BlobDirectory {
         Ok(())
     }
 
-    fn write_file(&self, path: &Path, blobs: &[Vec<u8>]) -> Result<u64> {
-        check_space(&self.path, blobs.iter().map(|blob| blob.len() as u64).sum())?;
+    fn write_file(&self, path: &Path, blobs: &[impl AsRef<[u8]>]) -> Result<u64> {
+        check_space(
+            &self.path,
+            blobs.iter().map(|blob| blob.as_ref().len() as u64).sum(),
+        )?;
         segment::write(path, blobs).inspect_err(|_| drop(durable_fs::remove_file(path)))
     }
 
@@ -189,7 +254,16 @@ impl BlobDirectory {
     }
 
     pub fn pin(&self) -> SegmentPin {
-        let pin = SegmentPin(Arc::new(self.next_segment.load(Ordering::Relaxed)));
+        self.pin_before(self.next_segment.load(Ordering::Relaxed))
+    }
+
+    /// Also protects the segments that are written later.
+    pub fn pin_all(&self) -> SegmentPin {
+        self.pin_before(u64::MAX)
+    }
+
+    fn pin_before(&self, end: u64) -> SegmentPin {
+        let pin = SegmentPin(Arc::new(end));
         self.pins.lock().push(Arc::downgrade(&pin.0));
         pin
     }
@@ -219,11 +293,21 @@ impl BlobDirectory {
 
     /// Deletes and compacts segments. The marks must cover the checkpoint and all snapshots.
     pub fn sweep(&self, marks: &Marks) -> Result<()> {
-        durable_fs::remove_file(&self.path.join(COMPACTED_FILE))?;
         let divisor = match DiskSpace::is_low(&self.path) {
             true => LOW_SPACE_GARBAGE_DIVISOR,
             false => GARBAGE_DIVISOR,
         };
+        self.sweep_by(marks, divisor)
+    }
+
+    /// Frees all unmarked blobs, whatever that costs.
+    pub fn sweep_completely(&self, marks: &Marks) -> Result<()> {
+        self.sweep_by(marks, u64::MAX)
+    }
+
+    fn sweep_by(&self, marks: &Marks, divisor: u64) -> Result<()> {
+        let _rewriting = self.rewriting.lock();
+        durable_fs::remove_file(&self.path.join(COMPACTED_FILE))?;
         let (sizes, first) = (self.sizes.lock().clone(), self.first_unpinned());
         let (mut sparse, mut pinned) = (Vec::new(), 0);
         for (&segment, &bytes) in sizes.range(..marks.end) {
@@ -243,7 +327,8 @@ impl BlobDirectory {
         for (segment, live) in sparse {
             match self.compact(segment, live) {
                 Err(error @ StoreError::Damaged { .. }) => {
-                    tracing::warn!(%error, "cannot compact a payload segment")
+                    tracing::warn!(%error, "cannot compact a payload segment");
+                    self.suspects.lock().insert(segment);
                 }
                 compacted => compacted?,
             }
@@ -253,10 +338,14 @@ impl BlobDirectory {
 
     fn compact(&self, segment: u64, live: &SegmentMarks) -> Result<()> {
         let path = segment_path(&self.path, segment);
-        let compacted = self.path.join(COMPACTED_FILE);
         let blobs = segment::read_live(&path, |number| live.contains(number))?;
-        let bytes = self.write_file(&compacted, &blobs)?;
-        durable_fs::publish(&compacted, &path)?;
+        self.replace_segment(segment, &blobs)
+    }
+
+    fn replace_segment(&self, segment: u64, blobs: &[impl AsRef<[u8]>]) -> Result<()> {
+        let compacted = self.path.join(COMPACTED_FILE);
+        let bytes = self.write_file(&compacted, blobs)?;
+        durable_fs::publish(&compacted, &segment_path(&self.path, segment))?;
         self.set_size(segment, Some(bytes));
         Ok(())
     }

@@ -8,13 +8,13 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_128;
+use bytes::Bytes;
 
 use crate::disk_activity;
 use crate::store::block_file::{BlockWriter, FIRST_BLOCK_OFFSET, Format, first_block};
 use crate::store::durable_fs::io_error;
 use crate::store::error::{Result, StoreError};
+use crate::store::rows::BlobRef;
 
 const FORMAT: Format = Format {
     magic: *b"cdogblob",
@@ -29,20 +29,6 @@ pub const TARGET_BYTES: usize = 4 << 20;
 pub const MAX_BLOBS: usize = 1024;
 /// The largest size of a segment without its blobs.
 pub const MAX_OVERHEAD_BYTES: u64 = offset_position(MAX_BLOBS + 1) as u64;
-
-/// The location and checksum of a blob. The field order is part of the format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BlobRef {
-    pub segment: u64,
-    /// The position among the segment's blobs.
-    pub number: u16,
-    pub bytes: u32,
-    pub checksum: u128,
-}
-
-pub fn checksum(blob: &[u8]) -> u128 {
-    xxh3_128(blob)
-}
 
 const fn offset_position(number: usize) -> usize {
     FIRST_BLOCK_OFFSET + number * OFFSET_BYTES
@@ -64,25 +50,73 @@ pub fn write(path: &Path, blobs: &[impl AsRef<[u8]>]) -> Result<u64> {
     file.finish()
 }
 
-/// Appends a blob to `row`, and verifies it.
-pub fn read(path: &Path, blob: &BlobRef, row: &mut Vec<u8>) -> Result<()> {
+fn read_offset(file: &File, number: usize) -> io::Result<u64> {
+    let mut offset = [0; OFFSET_BYTES];
+    file.read_exact_at(&mut offset, offset_position(number) as u64)?;
+    Ok(u32::from_le_bytes(offset).into())
+}
+
+fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
+    let mut bytes = vec![0; length];
+    file.read_exact_at(&mut bytes, offset)?;
+    Ok(bytes.into())
+}
+
+/// Reads a blob, and verifies it.
+pub fn read(path: &Path, blob: &BlobRef) -> Result<Bytes> {
     let _disk = disk_activity::begin();
-    let start = row.len();
-    let mut read = || -> io::Result<()> {
+    let read = || {
         let file = File::open(path)?;
-        let mut offset = [0; OFFSET_BYTES];
-        file.read_exact_at(&mut offset, offset_position(blob.number.into()) as u64)?;
-        row.resize(start + blob.bytes as usize, 0);
-        file.read_exact_at(&mut row[start..], u32::from_le_bytes(offset).into())
+        read_at(
+            &file,
+            read_offset(&file, blob.number.into())?,
+            blob.bytes as usize,
+        )
     };
-    let detail = match read() {
-        Ok(()) if checksum(&row[start..]) == blob.checksum => return Ok(()),
-        Ok(()) => "checksum mismatch",
-        Err(error) if error.kind() == ErrorKind::NotFound => "the file is missing",
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => "the file is truncated",
-        Err(error) => return Err(io_error("read", path)(error)),
+    let source = match read() {
+        Ok(bytes) if blob.matches(&bytes) => return Ok(bytes),
+        Ok(_) => io::Error::new(ErrorKind::InvalidData, "checksum mismatch"),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound => io::Error::new(ErrorKind::NotFound, "the file is missing"),
+            ErrorKind::UnexpectedEof => {
+                io::Error::new(ErrorKind::InvalidData, "the file is truncated")
+            }
+            _ => error,
+        },
     };
-    Err(StoreError::corrupt(path.display().to_string(), detail))
+    let path = path.to_owned();
+    Err(StoreError::Unreadable { path, source })
+}
+
+/// Whether the segment still has the blob, judging only by its length.
+pub fn contains(path: &Path, blob: &BlobRef) -> bool {
+    let _disk = disk_activity::begin();
+    let check = || -> io::Result<bool> {
+        let (file, number) = (File::open(path)?, usize::from(blob.number));
+        Ok(read_offset(&file, number)? + u64::from(blob.bytes) == read_offset(&file, number + 1)?)
+    };
+    check().unwrap_or(false)
+}
+
+/// Reads whatever a damaged segment seems to have under each number. Only a blob's reference can verify that.
+pub fn salvage(path: &Path) -> Vec<Bytes> {
+    let _disk = disk_activity::begin();
+    let mut blobs = vec![Bytes::new(); MAX_BLOBS];
+    let Ok(file) = File::open(path) else {
+        return blobs;
+    };
+    let (mut used, length) = (0, file.metadata().map_or(0, |file| file.len()));
+    for (number, blob) in blobs.iter_mut().enumerate() {
+        let (Ok(start), Ok(end)) = (read_offset(&file, number), read_offset(&file, number + 1))
+        else {
+            break;
+        };
+        if [used, start, end, length].is_sorted() {
+            *blob = read_at(&file, start, (end - start) as usize).unwrap_or_default();
+            used = end;
+        }
+    }
+    blobs
 }
 
 /// Reads the blobs that `is_live` selects by number, and returns empty ones in place of the others.

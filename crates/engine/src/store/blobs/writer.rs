@@ -1,17 +1,17 @@
 //! Moves the blobs of new rows to new segments.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::directory::BlobDirectory;
-use super::segment::{self, BlobRef, MAX_BLOBS, TARGET_BYTES};
+use super::segment::{MAX_BLOBS, TARGET_BYTES};
 use super::stub::Stub;
 use crate::store::durable_fs;
 use crate::store::error::Result;
-use crate::store::rows::{Record, Table, find_blobs};
+use crate::store::rows::{BlobRef, HashedBytes, RowParts};
 
 /// More than a memtable holds. Bounds the memory used while a snapshot is loaded.
 const MAX_REMEMBERED_PAYLOADS: usize = 100_000;
@@ -22,22 +22,21 @@ pub trait StoredTasks {
     fn stub_of(&self, task: Uuid) -> Result<Option<Stub>>;
 }
 
-/// Writes the segments of one checkpoint. Deletes them if it is dropped unfinished.
-pub struct BlobWriter<'a> {
-    directory: &'a BlobDirectory,
-    stored: &'a dyn StoredTasks,
+/// Writes the segments of one checkpoint or received snapshot. Deletes them if it is dropped unfinished.
+#[derive(Debug)]
+pub struct BlobWriter {
+    directory: Arc<BlobDirectory>,
     /// The new segments. If any blobs are pending, they belong to the last.
     segments: Vec<u64>,
-    pending: Vec<Vec<u8>>,
+    pending: Vec<Bytes>,
     pending_bytes: usize,
     payloads: HashMap<Uuid, BlobRef>,
 }
 
-impl<'a> BlobWriter<'a> {
-    pub fn new(directory: &'a BlobDirectory, stored: &'a dyn StoredTasks) -> Self {
+impl BlobWriter {
+    pub fn new(directory: &Arc<BlobDirectory>) -> Self {
         Self {
-            directory,
-            stored,
+            directory: directory.clone(),
             segments: Vec::new(),
             pending: Vec::new(),
             pending_bytes: 0,
@@ -45,52 +44,53 @@ impl<'a> BlobWriter<'a> {
         }
     }
 
-    /// Returns the value to store for a row: the row itself, or a stub.
-    pub fn store<'r>(&mut self, table: Table, key: &[u8], row: &'r [u8]) -> Result<Cow<'r, [u8]>> {
-        let (mut parts, mut at) = (Vec::new(), 0);
-        for (task, range) in find_blobs(table, key, row)? {
-            let before = Bytes::copy_from_slice(&row[at..range.start]);
-            at = range.end;
-            parts.push((before, self.add(task, &row[range])?));
+    /// Writes the blobs of a row that are not stored yet, and returns its encoded stub.
+    pub fn store(
+        &mut self,
+        key: &[u8],
+        row: RowParts,
+        stored: &dyn StoredTasks,
+    ) -> Result<Vec<u8>> {
+        let mut parts = Vec::new();
+        for (before, task, bytes) in row.parts {
+            let mut known = bytes.blob();
+            if let (None, Some(task)) = (known, task) {
+                let stub = stored.stub_of(task)?;
+                known = stub
+                    .iter()
+                    .flat_map(Stub::blobs)
+                    .find(|blob| blob.fingerprint() == bytes.fingerprint());
+            }
+            parts.push((before, known.map_or_else(|| self.add(task, &bytes), Ok)?));
         }
-        if parts.is_empty() {
-            return Ok(row.into());
-        }
-        let stub = Stub {
-            row_hash: Record::decode(table, key, row)?.hash(),
+        Stub {
+            row_hash: row.row_hash,
             parts,
-            tail: Bytes::copy_from_slice(&row[at..]),
-        };
-        Ok(stub.encode(key)?.into())
+            tail: row.tail.into(),
+        }
+        .encode(key)
     }
 
     /// Only rows about the same task share a blob, because the checksum would not resist a forged collision.
-    fn add(&mut self, task: Option<Uuid>, blob: &[u8]) -> Result<BlobRef> {
-        let checksum = segment::checksum(blob);
-        let Some(task) = task else {
-            return self.append(blob, checksum);
-        };
-        let is_same =
-            |known: &BlobRef| known.checksum == checksum && known.bytes as usize == blob.len();
-        let stored = self.stored.stub_of(task)?;
-        let recent = self.payloads.get(&task).copied();
-        if let Some(known) = stored
-            .iter()
-            .flat_map(Stub::blobs)
-            .chain(recent)
-            .find(is_same)
-        {
+    pub fn find(&self, task: Option<Uuid>, fingerprint: (usize, u128)) -> Option<BlobRef> {
+        let known = self.payloads.get(&task?).copied();
+        known.filter(|blob| blob.fingerprint() == fingerprint)
+    }
+
+    /// Writes a blob, unless this writer has done so for the same task.
+    pub fn add(&mut self, task: Option<Uuid>, bytes: &HashedBytes) -> Result<BlobRef> {
+        if let Some(known) = self.find(task, bytes.fingerprint()) {
             return Ok(known);
         }
         if self.payloads.len() >= MAX_REMEMBERED_PAYLOADS {
             self.payloads.clear();
         }
-        let added = self.append(blob, checksum)?;
-        self.payloads.insert(task, added);
+        let added = self.append(bytes.load()?, bytes.fingerprint().1)?;
+        self.payloads.extend(task.map(|task| (task, added)));
         Ok(added)
     }
 
-    fn append(&mut self, blob: &[u8], checksum: u128) -> Result<BlobRef> {
+    fn append(&mut self, blob: Bytes, checksum: u128) -> Result<BlobRef> {
         if self.pending.is_empty() {
             self.segments.push(self.directory.allocate_segment());
         }
@@ -100,8 +100,8 @@ impl<'a> BlobWriter<'a> {
             bytes: blob.len() as u32,
             checksum,
         };
-        self.pending.push(blob.to_vec());
         self.pending_bytes += blob.len();
+        self.pending.push(blob);
         if self.pending.len() == MAX_BLOBS || self.pending_bytes >= TARGET_BYTES {
             self.flush()?;
         }
@@ -129,7 +129,7 @@ impl<'a> BlobWriter<'a> {
     }
 }
 
-impl Drop for BlobWriter<'_> {
+impl Drop for BlobWriter {
     fn drop(&mut self) {
         for segment in &self.segments {
             // If this fails, the next sweep removes the file.

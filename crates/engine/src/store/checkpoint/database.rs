@@ -1,6 +1,5 @@
 //! The checkpoint: typed access to its rows, and reads that run concurrently with writes.
 
-use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::ops::{Bound, Deref};
 use std::path::Path;
@@ -12,7 +11,7 @@ use uuid::Uuid;
 use super::raw_rows::prefix_end;
 use super::scan::{Scan, ScannedRows};
 use super::sled_trees::Trees;
-use crate::store::blobs::directory::{BlobDirectory, resolve};
+use crate::store::blobs::directory::BlobDirectory;
 use crate::store::blobs::stub::Stub;
 use crate::store::blobs::writer::StoredTasks;
 use crate::store::error::{Result, StoreError};
@@ -72,9 +71,17 @@ impl Checkpoint {
         Ok(Self::new(Trees::open(path)?, blobs))
     }
 
-    /// A stored row with its blobs.
-    pub fn resolve<'a>(&self, table: Table, key: &[u8], stored: &'a [u8]) -> Result<Cow<'a, [u8]>> {
-        resolve(self.blobs.path(), table, key, stored)
+    /// As [`Stub::decode`], for any stored row.
+    fn decode<R: TableSchema>(
+        &self,
+        key: &R::Key,
+        (raw_key, stored): (&[u8], &[u8]),
+        loads_value: bool,
+    ) -> Result<R::Value> {
+        match Stub::parse(R::TABLE, raw_key, stored)? {
+            Some(stub) => stub.decode::<R>(key, self.blobs.clone(), loads_value),
+            None => R::decode(key, stored),
+        }
     }
 
     /// A row's stub; `None` if the row doesn't exist or has no blobs.
@@ -124,12 +131,12 @@ impl Checkpoint {
     pub fn get<R: TableSchema>(&self, key: &R::Key) -> Result<Option<R::Value>> {
         let raw_key = key.to_bytes();
         let stored = self.get_bytes(R::TABLE, &raw_key)?;
-        let value =
-            stored.map(|stored| R::decode(key, &self.resolve(R::TABLE, &raw_key, &stored)?));
+        let value = stored.map(|stored| self.decode::<R>(key, (&raw_key, &stored), true));
         self.track_corruption(value.transpose())
     }
 
-    /// Up to `limit` rows in key order, starting at a bound.
+    /// Up to `limit` rows in key order, starting at a bound. The large values of expiring rows are empty: a scan passes rows
+    /// that it doesn't need, and must not fail if they are damaged.
     pub fn read<R: TableSchema>(
         &self,
         from: Bound<&R::Key>,
@@ -142,9 +149,11 @@ impl Checkpoint {
             Bound::Unbounded,
             limit,
         )?;
-        let rows = rows
-            .iter()
-            .map(|(key, value)| decode_row::<R>(key, &self.resolve(R::TABLE, key, value)?));
+        let rows = rows.iter().map(|(raw_key, stored)| {
+            let key = R::Key::from_bytes(R::TABLE.name(), raw_key)?;
+            let value = self.decode::<R>(&key, (raw_key, stored), false)?;
+            Ok((key, value))
+        });
         self.track_corruption(rows.collect())
     }
 
@@ -250,7 +259,7 @@ impl<R: TableSchema> Base<R::Key, R::Value> for TableBase<'_, R> {
             for (raw_key, stored) in &rows {
                 let key = parse_key(raw_key)?;
                 if wanted(&key) {
-                    let value = R::decode(&key, &self.0.resolve(R::TABLE, raw_key, stored)?)?;
+                    let value = self.0.decode::<R>(&key, (raw_key, stored), false)?;
                     part.rows.push((key, value));
                 }
             }

@@ -16,7 +16,7 @@ use crate::store::error::Result;
 use crate::store::layers::overlay::Overlay;
 use crate::store::rows::key::RowKey;
 use crate::store::rows::schema::{HEADER, Header};
-use crate::store::rows::{IndexKey, StoredHeader, Table, TableSchema};
+use crate::store::rows::{IndexKey, RowParts, StoredHeader, Table, TableSchema};
 
 /// Free bytes that sled needs for each byte of changes: sled does not survive a full disk.
 pub const WRITE_AMPLIFICATION: u64 = 4;
@@ -77,7 +77,8 @@ impl FrozenMemtable {
         let mut sink = ThrottledSink {
             sink: &mut redo,
             give_way,
-            blobs: BlobWriter::new(&disk.blobs, disk),
+            blobs: BlobWriter::new(&disk.blobs),
+            disk,
         };
         // An earlier attempt may have written everything, and the changes of labels must not count twice.
         if disk.header()? != self.header {
@@ -94,17 +95,22 @@ impl FrozenMemtable {
 }
 
 /// A sink that yields before each change, and replaces rows that have blobs with stubs.
-struct ThrottledSink<'a, 'b> {
+struct ThrottledSink<'a> {
     sink: &'a mut dyn Sink,
     give_way: &'a dyn Fn() -> Result<()>,
-    blobs: BlobWriter<'b>,
+    blobs: BlobWriter,
+    disk: &'a Checkpoint,
 }
 
-impl Sink for ThrottledSink<'_, '_> {
+impl Sink for ThrottledSink<'_> {
     fn push(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         (self.give_way)()?;
-        let stored = value.map(|row| self.blobs.store(table, key, row));
-        self.sink.push(table, key, stored.transpose()?.as_deref())
+        self.sink.push(table, key, value)
+    }
+
+    fn push_parts(&mut self, table: Table, key: &[u8], row: RowParts) -> Result<()> {
+        let stub = self.blobs.store(key, row, self.disk)?;
+        self.push(table, key, Some(&stub))
     }
 
     fn push_batch(&mut self, table: Table, changes: &[ByteChange]) -> Result<()> {
@@ -119,7 +125,10 @@ impl Sink for ThrottledSink<'_, '_> {
 
 /// Passes a row to a sink.
 pub fn put_row<R: TableSchema>(sink: &mut dyn Sink, key: &R::Key, value: &R::Value) -> Result<()> {
-    sink.push(R::TABLE, &key.to_bytes(), Some(&R::encode(value)?))
+    match R::split(key, value)? {
+        Some(row) => sink.push_parts(R::TABLE, &key.to_bytes(), row),
+        None => sink.push(R::TABLE, &key.to_bytes(), Some(&R::encode(value)?)),
+    }
 }
 
 /// The changes of an overlay.
@@ -127,8 +136,8 @@ pub fn put_row<R: TableSchema>(sink: &mut dyn Sink, key: &R::Key, value: &R::Val
 pub struct FrozenRows<R: TableSchema>(pub Arc<Overlay<R::Key, R::Value>>);
 
 impl<R: TableSchema> FrozenTable for FrozenRows<R> {
-    fn write(&self, sink: &mut dyn Sink, disk: &Checkpoint) -> Result<()> {
-        write_changes::<R>(self.0.changes(), sink, disk)
+    fn write(&self, sink: &mut dyn Sink, _: &Checkpoint) -> Result<()> {
+        write_changes::<R>(self.0.changes(), sink)
     }
 
     fn free(self: Box<Self>, give_way: &dyn Fn()) {
@@ -143,21 +152,21 @@ impl<R: TableSchema> FrozenTable for FrozenRows<R> {
 pub struct FrozenList<R: TableSchema>(pub Vec<(R::Key, Option<R::Value>)>);
 
 impl<R: TableSchema> FrozenTable for FrozenList<R> {
-    fn write(&self, sink: &mut dyn Sink, disk: &Checkpoint) -> Result<()> {
+    fn write(&self, sink: &mut dyn Sink, _: &Checkpoint) -> Result<()> {
         let changes = self.0.iter().map(|(key, value)| (key, value.as_ref()));
-        write_changes::<R>(changes, sink, disk)
+        write_changes::<R>(changes, sink)
     }
 }
 
 fn write_changes<'a, R: TableSchema>(
     changes: impl Iterator<Item = (&'a R::Key, Option<&'a R::Value>)>,
     sink: &mut dyn Sink,
-    disk: &Checkpoint,
 ) -> Result<()> {
     for (key, value) in changes {
-        let encode = |value| R::encode_replacement(value, || disk.get::<R>(key));
-        let value = value.map(encode).transpose()?;
-        sink.push(R::TABLE, &key.to_bytes(), value.as_deref())?;
+        match value {
+            Some(value) => put_row::<R>(sink, key, value)?,
+            None => sink.push(R::TABLE, &key.to_bytes(), None)?,
+        }
     }
     Ok(())
 }

@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use crate::store::error::Result;
-use crate::store::rows::Table;
+use crate::store::error::{Result, StoreError};
+use crate::store::rows::{RowParts, Table};
 
 /// A bound of keys.
 pub type ByteBound<'a> = Bound<&'a [u8]>;
@@ -16,6 +16,13 @@ pub type ByteChange = (Vec<u8>, Option<Vec<u8>>);
 pub trait Sink {
     /// Accepts a change.
     fn push(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<()>;
+
+    /// Accepts a row that has blobs.
+    fn push_parts(&mut self, table: Table, _key: &[u8], _row: RowParts) -> Result<()> {
+        Err(StoreError::Checkpoint(format!(
+            "cannot store the blobs of {table:?} here"
+        )))
+    }
 
     /// Accepts changes that must be written together.
     fn push_batch(&mut self, table: Table, changes: &[ByteChange]) -> Result<()>;

@@ -7,12 +7,13 @@ use bytes::Bytes;
 
 use super::{inputs_of, tasks, write_input_file};
 use crate::now::Now;
-use crate::store::blobs::segment::{self, BlobRef};
+use crate::store::blobs::segment;
 use crate::store::checkpoint::raw_rows::Sink;
 use crate::store::checkpoint::redo::{self, RedoWriter};
 use crate::store::error::Result;
 use crate::store::read_snapshot;
 use crate::store::reserved;
+use crate::store::rows::BlobRef;
 use crate::store::rows::Record;
 use crate::store::rows::Table;
 use crate::store::rows::{Bucket, BucketKey, DocumentKey, Header, Position};
@@ -224,9 +225,13 @@ fn segment_file_run(bytes: &[u8]) {
             segment: 0,
             number,
             bytes: blob.len() as u32,
-            checksum: segment::checksum(blob),
+            checksum: xxhash_rust::xxh3::xxh3_128(blob),
         };
-        let mut read = Vec::new();
-        assert!(segment::read(&path, &reference, &mut read).is_err() || read == blob);
+        assert!(
+            segment::read(&path, &reference)
+                .ok()
+                .is_none_or(|read| read == blob)
+        );
     }
+    assert!(segment::salvage(&path).concat().len() as u64 <= fs::metadata(&path).unwrap().len());
 }

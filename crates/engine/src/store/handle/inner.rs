@@ -9,15 +9,13 @@ use tokio::sync::watch;
 
 use super::pacing::DurationEstimator;
 use crate::store::blobs::directory::BlobDirectory;
-use crate::store::blobs::stub::Stub;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenMemtable;
 use crate::store::error::{Result, StoreError};
 use crate::store::memtable::state::StoreState;
 use crate::store::options::StoreOptions;
 use crate::store::recovery::Paths;
-use crate::store::rows::{Header, Table};
-use crate::store::snapshot::export::BlobOwner;
+use crate::store::rows::Header;
 
 /// Shared by all handles and the checkpoint thread. Acquire multiple locks in the order of these fields.
 #[derive(Debug)]
@@ -32,6 +30,8 @@ pub struct StoreInner {
     /// Held while the checkpoint is modified.
     pub writer: Mutex<WriterState>,
     pub state: Mutex<StoreState>,
+    /// Whether the state is half applied or behind, and must not be served.
+    pub is_suspended: AtomicBool,
     /// The frozen changes that wait for the checkpoint's thread.
     pub job: Mutex<Option<Arc<FrozenMemtable>>>,
     pub wake: Condvar,
@@ -52,27 +52,6 @@ impl StoreInner {
     }
 }
 
-impl BlobOwner for StoreInner {
-    fn report_unreadable(
-        &self,
-        table: Table,
-        key: &[u8],
-        stored: &[u8],
-        error: &StoreError,
-    ) -> bool {
-        let state = self.state.lock();
-        if let Ok(disk) = state.disk()
-            && let Ok(Some(current)) = disk.get_stub(table, key)
-            && let Ok(Some(failed)) = Stub::parse(table, key, stored)
-            && current.blobs().eq(failed.blobs())
-        {
-            disk.record_error(error);
-            return true;
-        }
-        false
-    }
-}
-
 /// The checkpoint and its position. Lock this to modify the checkpoint.
 #[derive(Debug)]
 pub struct WriterState {
@@ -88,8 +67,7 @@ pub struct WriterState {
 
 impl WriterState {
     pub fn disk(&self) -> Result<Arc<Checkpoint>> {
-        let closed = || StoreError::Checkpoint("replacement in progress".to_owned());
-        self.disk.clone().ok_or_else(closed)
+        self.disk.clone().ok_or(StoreError::Suspended)
     }
 }
 

@@ -2,8 +2,10 @@
 
 mod inner;
 mod pacing;
+mod replacement;
 mod snapshots;
 mod space;
+mod staging;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -23,12 +25,16 @@ use crate::store::memtable::state::StoreState;
 use crate::store::options::{StoreMetrics, StoreOptions};
 use crate::store::recovery::{self, Paths};
 use crate::store::snapshot::export::SnapshotExport;
-use crate::store::snapshot::file::{SnapshotFile, TEMP_EXTENSION, list_snapshots};
+use crate::store::snapshot::file::{
+    SnapshotFile, TEMP_EXTENSION, list_snapshots, remove_unfinished,
+};
 use crate::store::view::View;
 use inner::{CheckpointProgress, PROGRESS_SCALE, Signal, WriterState};
 
 pub(in crate::store) use inner::StoreInner;
+pub use replacement::ReloadFrom;
 pub use space::SpaceEstimate;
+pub use staging::{StagedSnapshot, Staging};
 
 /// The store is full when changes use this many times `memtable_bytes`.
 const CAPACITY_FACTOR: usize = 2;
@@ -72,6 +78,8 @@ impl Store {
         }
         let paths = Paths::new(dir);
         let blobs = BlobDirectory::open(dir)?;
+        durable_fs::create_dir(&paths.snapshots)?;
+        remove_unfinished(&paths.snapshots)?;
         let (disk, sizes) = recovery::open_checkpoint(&paths, &blobs, &options.report)?;
         let disk = Arc::new(disk);
         let mut state = StoreState::new(disk.clone(), sizes, 0, options.known_version)?;
@@ -96,6 +104,7 @@ impl Store {
                 timetable: pacing::DurationEstimator::default(),
             }),
             state: Mutex::new(state),
+            is_suspended: AtomicBool::default(),
             job: Mutex::new(None),
             wake: Condvar::new(),
             is_hurried: AtomicBool::default(),
@@ -226,6 +235,7 @@ impl Store {
                 let done = now.index >= index && (now.index > 0 || self.inner.is_flushed());
                 (done, failed)
             };
+            self.check_not_suspended()?;
             if done {
                 return Ok(());
             }
@@ -336,6 +346,7 @@ impl Store {
     }
 
     fn write_snapshot_locked(&self, fresh: bool) -> Result<SnapshotFile> {
+        self.check_not_suspended()?;
         let (released, estimate) = {
             let state = self.lock();
             (state.released_blob_bytes, state.snapshot_bytes())
@@ -357,8 +368,7 @@ impl Store {
     /// # Errors
     /// If the file is corrupt, or a newer snapshot has replaced it.
     pub fn export_snapshot(&self, path: &Path) -> Result<SnapshotExport> {
-        let owner = Arc::downgrade(&self.inner);
-        SnapshotExport::open(path, &self.inner.blobs, owner)
+        SnapshotExport::open(path, &self.inner.blobs)
     }
 
     /// Writes a snapshot of all applied entries, and opens it. Blocks.
@@ -368,18 +378,6 @@ impl Store {
     pub fn export_state(&self) -> Result<SnapshotExport> {
         let _one = self.inner.lock_snapshots();
         self.export_snapshot(&self.write_snapshot_locked(true)?.path)
-    }
-
-    /// Replaces the whole state with a snapshot file, which is consumed. Blocks.
-    ///
-    /// No log entries may be applied meanwhile. A corrupt file leaves the state unchanged.
-    ///
-    /// # Errors
-    /// If the file is corrupt, or files can't be read or written. After an error partway through, the store is
-    /// unreadable, and is rebuilt when it is reopened.
-    pub fn install_snapshot(&self, path: &Path) -> Result<SnapshotFile> {
-        let _one = self.inner.lock_snapshots();
-        self.inner.install_snapshot(path)
     }
 }
 

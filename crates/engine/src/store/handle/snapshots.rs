@@ -1,6 +1,5 @@
-//! Writes snapshots of a running store, and replaces its state with a received snapshot.
+//! Writes snapshots of a running store.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,20 +10,15 @@ use crate::io_throttle::IoThrottle;
 use crate::store::blobs::directory::Marks;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::scan::ScannedRows;
-use crate::store::checkpoint::sled_trees::corruption_marker;
 use crate::store::disk_space::DiskSpace;
-use crate::store::durable_fs::{self, io_error};
-use crate::store::error::{Result, StoreError, check_version};
-use crate::store::memtable::state::{StateSizes, StoreState};
-use crate::store::progress::ProgressReporter;
-use crate::store::recovery;
+use crate::store::durable_fs;
+use crate::store::error::{Result, StoreError};
 use crate::store::rows::Header;
 use crate::store::snapshot::check::RowChecksum;
 use crate::store::snapshot::file::{
-    SnapshotFile, SnapshotWriter, TEMP_EXTENSION, list_snapshots, mark_blobs, read_snapshot,
-    remove_all_except, snapshot_path,
+    SnapshotFile, SnapshotWriter, TEMP_EXTENSION, list_snapshots, mark_blobs, remove_all_except,
+    snapshot_path,
 };
-use crate::store::view::View;
 use crate::version;
 
 /// The bytes of a snapshot that are written between two checks of the free space.
@@ -125,7 +119,7 @@ impl StoreInner {
             for (key, stored) in &rows {
                 let value = match version::SHARED_PAYLOADS.is_in(header.version) {
                     true => stored[..].into(),
-                    false => disk.resolve(table, key, stored)?,
+                    false => self.blobs.resolve(table, key, stored)?,
                 };
                 snapshot.push(table, key, &value)?;
                 bytes += value.len() as u64;
@@ -147,82 +141,6 @@ impl StoreInner {
         })?;
         snapshot.finish()
     }
-
-    /// Replaces the whole state with a snapshot.
-    pub fn install_snapshot(&self, path: &Path) -> Result<SnapshotFile> {
-        let header = read_snapshot(path)?.header().clone();
-        check_version(header.version, self.options.known_version)?;
-        let index = header.position.index;
-        let installed = snapshot_path(&self.paths.snapshots, index);
-        let near = installed.with_extension(TEMP_EXTENSION);
-        let sizes = self.stage_snapshot(path, (installed != path).then_some(&near), &header)?;
-        let mut writer = self.writer.lock();
-        let mut state = self.state.lock();
-        // From here on the old checkpoint is invalid: after a crash, the next startup rebuilds it from the newest
-        // snapshot.
-        durable_fs::create_marker(&corruption_marker(&self.paths.checkpoint))?;
-        if installed != path {
-            durable_fs::publish(&near, &installed)?;
-        }
-        remove_all_except(&self.paths.snapshots, index)?;
-        durable_fs::remove_file(&self.paths.diverged)?;
-        state.close();
-        writer.disk = None;
-        let disk = Arc::new(recovery::swap(&self.paths, &self.blobs)?);
-        writer.epoch += 1;
-        writer.published = false;
-        *state = StoreState::new(
-            disk.clone(),
-            sizes,
-            writer.epoch,
-            self.options.known_version,
-        )?;
-        state.last_snapshot_bytes = state.snapshot_bytes();
-        writer.header = state.header().clone();
-        let disk_bytes = disk.size()?;
-        writer.disk = Some(disk);
-        *self.job.lock() = None;
-        self.signal
-            .send_modify(|signal| signal.epoch = writer.epoch);
-        self.progress.send_modify(|progress| {
-            progress.index = index;
-            progress.error = None;
-            progress.refusals = 0;
-            progress.disk_bytes = disk_bytes;
-        });
-        let metadata = fs::metadata(&installed).map_err(io_error("read", &installed))?;
-        Ok(SnapshotFile {
-            path: installed,
-            index,
-            bytes: metadata.len(),
-        })
-    }
-
-    /// Builds the new checkpoint. A snapshot from elsewhere also becomes a local one at `local`.
-    fn stage_snapshot(
-        &self,
-        source: &Path,
-        local: Option<&Path>,
-        header: &Header,
-    ) -> Result<StateSizes> {
-        if let Some(local) = local
-            && version::SHARED_PAYLOADS.is_in(header.version)
-        {
-            let imported = recovery::import(&self.paths, &self.blobs, source, local);
-            return imported.inspect_err(|_| drop(durable_fs::remove_file(local)));
-        }
-        let sizes = recovery::build(
-            &self.paths,
-            &self.blobs,
-            source,
-            &ProgressReporter::default(),
-        )?;
-        if let Some(local) = local {
-            durable_fs::sync_file(source)?;
-            durable_fs::move_file(source, local)?;
-        }
-        Ok(sizes)
-    }
 }
 
 /// Marks the blobs of a scan's rows, and passes the rows on. The log, older snapshots and unmarked blobs are deleted
@@ -237,7 +155,7 @@ fn mark_scanned(
     while let Some((table, rows)) = disk.next_rows()? {
         for (key, stored) in &rows {
             if let Some(stub) = sum.add_stored(table, key, stored)? {
-                marks.add(&stub);
+                marks.add(stub.blobs());
             }
         }
         visit((table, rows))?;

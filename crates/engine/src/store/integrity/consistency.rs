@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use uuid::Uuid;
 
+use crate::store::blobs::stub::RowOutline;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::packed_index::check_chunks;
 use crate::store::error::Result;
@@ -13,6 +14,7 @@ use crate::store::ledger::usage::Usage;
 use crate::store::memtable::group_heads::GroupHeads;
 use crate::store::memtable::offers::{EvalContext, Offers};
 use crate::store::memtable::state::StoreState;
+use crate::store::rows::key::RowKey;
 use crate::store::rows::{DEAD, Direction, LinkDirection, Table, TaskList};
 use crate::store::{StoreError, View, stats};
 
@@ -164,7 +166,14 @@ impl StoreState {
         let disk = self.disk()?;
         let (mut hash, mut rows, mut expiries) = (0u64, 0u64, 0u64);
         self.tables.expiring.for_each_row(disk, |key, row| {
-            let footprint = row.footprint(key);
+            let mut footprint = row.footprint(key);
+            // A scan omits large values.
+            if self.tables.expiring.get_in_overlays(key).is_none()
+                && let Some(stored) = disk.get_bytes(Table::Expiring, &key.to_bytes())?
+            {
+                let outline = RowOutline::decode(Table::Expiring, &key.to_bytes(), &stored)?;
+                footprint = outline.footprint().unwrap_or(footprint);
+            }
             hash = hash.wrapping_add(footprint.hash);
             rows += 1;
             let found = self.tables.expiries.get(&row.expiry(key), disk)?;

@@ -4,6 +4,7 @@
 //! log have the same hash.
 
 mod consistency;
+pub mod damage;
 mod markers;
 pub mod scrub;
 pub mod verify;

@@ -4,19 +4,15 @@
 //! checksum verification, and summing their hashes finds missing and altered rows. As for a snapshot, all rows are read
 //! as of one point in time.
 
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::damage::read_blobs;
 use crate::clock;
-use crate::store::blobs::directory::resolve;
-use crate::store::checkpoint::scan::{BATCH_BYTES, BATCH_ROWS};
 use crate::store::error::{Result, StoreError};
 use crate::store::handle::{Store, StoreInner};
-use crate::store::rows::Table;
 use crate::store::snapshot::check::RowChecksum;
-use crate::store::snapshot::export::BlobOwner;
 
 /// A scrub pauses this many times as long as it works.
 const THROTTLE_FACTOR: u32 = 19;
@@ -53,42 +49,36 @@ impl Scrubber {
     /// Reads and verifies all rows, working a twentieth of the time. Blocks until it is done.
     ///
     /// # Errors
-    /// If data is unreadable or corrupt. Corruption is recorded for the next startup.
+    /// If rows are unreadable or corrupt. Corruption is recorded for the next startup.
     pub fn run(&self) -> Result<ScrubOutcome> {
-        for table in Table::ALL.iter().filter(|table| table.has_blobs()) {
-            self.verify_blobs(*table)?;
-        }
+        self.scan_blobs()?;
         self.verify_rows()
     }
 
-    /// Snapshots don't read blobs, so this runs beside them instead of yielding.
-    fn verify_blobs(&self, table: Table) -> Result<()> {
-        let Some(last) = self.0.state.lock().disk()?.last_key(table)? else {
-            return Ok(());
-        };
-        let (mut from, to) = (Bound::Unbounded, Bound::Included(&last[..]));
-        while self.0.blobs.bytes() > 0 && !self.0.signal.borrow().stop {
-            let began = clock::monotonic();
-            let after = from.as_ref().map(Vec::as_slice);
-            let state = self.0.state.lock();
-            let (rows, _) = state
-                .disk()?
-                .read_page(table, after, to, BATCH_ROWS, BATCH_BYTES)?;
-            drop(state);
-            for (key, stored) in &rows {
-                if let Err(error) = resolve(self.0.blobs.path(), table, key, stored)
-                    && self.0.report_unreadable(table, key, stored, &error)
-                {
-                    return Err(error);
-                }
+    /// Slowly reads all blobs, so that damaged ones are repaired. Snapshots don't read blobs, so this runs beside them.
+    ///
+    /// # Errors
+    /// If their rows can't be read.
+    pub fn scan_blobs(&self) -> Result<()> {
+        let mut began = clock::monotonic();
+        read_blobs(&self.0, &mut || {
+            if clock::monotonic().saturating_sub(began) >= MAX_SLEEP / THROTTLE_FACTOR {
+                pause_after(began);
+                began = clock::monotonic();
             }
-            match rows.last() {
-                Some((last, _)) => from = Bound::Excluded(last.to_vec()),
-                None => break,
-            }
-            pause_after(began);
-        }
-        Ok(())
+            true
+        })
+    }
+
+    /// Like [`Self::scan_blobs`], at full speed and for a limited time.
+    ///
+    /// # Errors
+    /// If their rows can't be read.
+    pub fn scan_blobs_within(&self, limit: Duration) -> Result<()> {
+        let began = clock::monotonic();
+        read_blobs(&self.0, &mut || {
+            clock::monotonic().saturating_sub(began) < limit
+        })
     }
 
     fn verify_rows(&self) -> Result<ScrubOutcome> {

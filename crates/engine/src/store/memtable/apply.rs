@@ -117,7 +117,6 @@ impl StoreState {
     fn check_row(&self, before: &Arc<Task>) -> Result<()> {
         let is_same = |row: &Arc<Task>| Arc::ptr_eq(row, before) || row == before;
         let is_row = match self.tables.live.get_in_overlays(&before.uuid) {
-            Some(Some(row)) if row.payload.is_omitted() => *row == before.omit_payload(),
             Some(row) => row.is_some_and(is_same),
             None => {
                 let last_read = self.last_read.borrow();
@@ -163,12 +162,8 @@ impl StoreState {
 
     fn replace(&mut self, before: &Arc<Task>, after: &Arc<Task>) -> Result<()> {
         self.check_row(before)?;
-        let row = match self.may_omit_payload(before, after) {
-            true => after.omit_payload(),
-            false => after.clone(),
-        };
-        self.loose_bytes += row.memory_bytes();
-        let recent = self.tables.live.replace(after.uuid, row);
+        self.loose_bytes += after.memory_bytes();
+        let recent = self.tables.live.replace(after.uuid, after.clone());
         self.mark_lists_stale(before, recent.as_ref());
         self.release_row_memory(recent);
         self.sizes.insert(RowSizes::of_task(after));
@@ -178,14 +173,6 @@ impl StoreState {
         }
         self.update_indexes(Some(before), Some(after));
         Ok(())
-    }
-
-    /// Whether the checkpoint has a new row's payload. A task in flight keeps it, because it will be read again soon.
-    fn may_omit_payload(&self, before: &Task, after: &Task) -> bool {
-        let recent = || self.tables.live.get_in_overlays(&after.uuid).flatten();
-        !after.is_in_flight()
-            && recent().is_none_or(|row| row.payload.is_omitted())
-            && before.payload == after.payload
     }
 
     fn archive(&mut self, before: &Arc<Task>, after: &Arc<Task>) -> Result<()> {
@@ -263,7 +250,7 @@ impl StoreState {
         if is_there {
             return Err(corrupt_row(key, "already exists"));
         }
-        self.loose_bytes += footprint.value_bytes as usize;
+        self.loose_bytes += row.memory_bytes();
         self.sizes.insert(RowSizes::of_expiring(footprint));
         self.limit_rows.invalidate(key);
         self.tables.expiring.insert(key.clone(), row.clone());
@@ -280,13 +267,13 @@ impl StoreState {
                 "does not match the record to be deleted",
             ));
         }
-        if cfg!(debug_assertions) && self.expiring_row(&expiry.key)?.is_none() {
+        if cfg!(debug_assertions) && matches!(self.expiring_row(&expiry.key), Ok(None)) {
             return Err(corrupt_row(&expiry.key, "is missing"));
         }
         self.limit_rows.invalidate(&expiry.key);
         self.tables.expiries.remove(expiry);
         let recent = self.tables.expiring.remove(&expiry.key);
-        let in_memory = recent.map_or(0, |_| footprint.value_bytes as usize);
+        let in_memory = recent.map_or(0, |row| row.memory_bytes());
         self.loose_bytes = self.loose_bytes.saturating_sub(in_memory);
         self.release_disk_space(RowSizes::of_expiring(*footprint));
         Ok(())

@@ -41,21 +41,6 @@ impl StoreState {
         Ok(row)
     }
 
-    /// Restores a page's omitted payloads, and ends the page early if they are large.
-    fn restore_payloads(&self, mut page: TaskPage) -> Result<TaskPage> {
-        let mut bytes = 0;
-        for row in std::mem::take(&mut page.tasks) {
-            if bytes >= PAGE_BYTES {
-                page.resume = page.tasks.last().map(|last| last.uuid);
-                break;
-            }
-            bytes += row.payload.omitted_len();
-            page.tasks
-                .push(row.restore_payload(|| self.checkpointed(row.uuid))?);
-        }
-        Ok(page)
-    }
-
     /// Loads the row of a task that the ready index refers to.
     fn load_ready(&self, queue: &str, state: &str, uuid: Uuid) -> Result<Arc<Task>> {
         self.live(uuid)?.ok_or_else(|| corrupt_lane(queue, state))
@@ -140,9 +125,7 @@ fn corrupt_lane(queue: &str, state: &str) -> StoreError {
 impl View for StoreState {
     fn live(&self, uuid: Uuid) -> Result<Option<Arc<Task>>> {
         match self.tables.live.get_in_overlays(&uuid) {
-            Some(row) => row
-                .map(|row| row.restore_payload(|| self.checkpointed(uuid)))
-                .transpose(),
+            Some(row) => Ok(row.cloned()),
             None => self.checkpointed(uuid),
         }
     }
@@ -157,8 +140,7 @@ impl View for StoreState {
         direction: Direction,
         limit: usize,
     ) -> Result<TaskPage> {
-        let page = page(&self.tables.live, after, direction, limit, self.disk()?)?;
-        self.restore_payloads(page)
+        page(&self.tables.live, after, direction, limit, self.disk()?)
     }
 
     fn archived_after(
@@ -340,7 +322,14 @@ impl View for StoreState {
     }
 
     fn next_expiring_row(&self, after: &str) -> Result<Option<(Name, ExpiringRow)>> {
-        self.tables.expiring.next(Some(&after.into()), self.disk()?)
+        let (rows, disk) = (&self.tables.expiring, self.disk()?);
+        match rows.next(Some(&after.into()), disk)? {
+            // A scan omits large values.
+            Some((key, row)) if row.value.is_empty() => {
+                Ok(rows.get(&key, disk)?.map(|row| (key, row)))
+            }
+            next => Ok(next),
+        }
     }
 
     fn next_expiry(&self, after: Option<&Expiry>) -> Result<Option<(Expiry, Footprint)>> {

@@ -364,8 +364,7 @@ impl StoreState {
     }
 
     pub(in crate::store) fn disk(&self) -> Result<&Checkpoint> {
-        let closed = || StoreError::Checkpoint("replacement in progress".to_owned());
-        let disk = self.disk.as_deref().ok_or_else(closed)?;
+        let disk = self.disk.as_deref().ok_or(StoreError::Suspended)?;
         disk.check_not_corrupt().map(|()| disk)
     }
 

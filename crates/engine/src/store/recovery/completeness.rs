@@ -12,6 +12,7 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::simulation;
+use crate::store::blobs::stub::{self, RowOutline};
 use crate::store::checkpoint::database::{Checkpoint, decode_row};
 use crate::store::checkpoint::{chunk, label_trie};
 use crate::store::error::{Result, StoreError};
@@ -54,12 +55,14 @@ pub fn check(disk: &Checkpoint, report: &ProgressReporter) -> Result<StateSizes>
     );
     let (mut check, mut bytes) = (Checker::default(), 0);
     for_each_block(disk, |block| {
-        bytes += block.len() as u64;
         eta.update(bytes);
         let malformed = || disk.corruption_error("malformed rows");
         let (table, rows) = row_block::parse(block).ok_or_else(malformed)?;
-        rows.into_iter()
-            .try_for_each(|(key, value)| check.add(table, key, value.unwrap_or_default()))
+        rows.into_iter().try_for_each(|(key, value)| {
+            let value = value.unwrap_or_default();
+            bytes += (key.len() + stub::row_bytes(table, key, value)) as u64;
+            check.add(disk, table, key, value)
+        })
     })?;
     let whole = check.rows.check(stored.header.state_hash);
     whole.map_err(|why| disk.corruption_error(why))?;
@@ -110,7 +113,7 @@ fn read_blocks(disk: &Checkpoint, mut pass_on: impl FnMut(Vec<u8>) -> Result<()>
     for table in Table::IN_SNAPSHOT.into_iter().chain(INDEX_TABLES) {
         let mut block = vec![table.number()];
         disk.for_each_row(table, |key, value| {
-            row_block::append(&mut block, key, Some(&disk.resolve(table, key, value)?));
+            row_block::append(&mut block, key, Some(value));
             match block.len() < BLOCK_BYTES {
                 true => Ok(()),
                 false => pass_on(std::mem::replace(&mut block, vec![table.number()])),
@@ -133,7 +136,7 @@ struct Checker {
 }
 
 impl Checker {
-    fn add(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<()> {
+    fn add(&mut self, disk: &Checkpoint, table: Table, key: &[u8], value: &[u8]) -> Result<()> {
         match table {
             Table::Ready => return self.found.add_chunk::<ClaimOrder>(key, value),
             Table::Deadlines => return self.found.add_chunk::<Deadline>(key, value),
@@ -147,13 +150,18 @@ impl Checker {
                 let (expiry, footprint) = decode_row::<Expiries>(key, value)?;
                 self.found.add(table, &(expiry, footprint.hash));
             }
-            _ => self.add_row(&Record::decode(table, key, value)?),
+            _ => {
+                let row = RowOutline::decode(table, key, value)?;
+                row.stub.iter().for_each(|stub| disk.blobs.register(stub));
+                self.add_row(&row);
+            }
         }
         Ok(())
     }
 
-    fn add_row(&mut self, record: &Record) {
-        self.rows.add(record);
+    fn add_row(&mut self, outline: &RowOutline) {
+        let record = &outline.record;
+        self.rows.add(outline);
         self.sizes.add_row(record);
         match record {
             Record::Live(task) => self.add_live(task),
@@ -164,7 +172,7 @@ impl Checker {
                 self.implied.add_labels(task, true);
             }
             Record::Expiring(key, row) => {
-                let entry = (row.expiry(key), row.footprint(key).hash);
+                let entry = (row.expiry(key), outline.hash);
                 self.implied.add(Table::Expiries, &entry);
             }
             Record::Bucket(..) | Record::Document(..) | Record::Figure(..) | Record::Link(..) => {}

@@ -1,7 +1,6 @@
 //! Builds a new checkpoint from a snapshot, or from the rows of another checkpoint.
 
-use std::borrow::Cow;
-
+use crate::store::blobs::stub::RowOutline;
 use crate::store::blobs::writer::BlobWriter;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::{FrozenTable, put_row};
@@ -24,7 +23,6 @@ use crate::store::snapshot::file::SnapshotReader;
 const MAX_BUFFERED_KEYS: usize = 100_000;
 
 /// Fills an empty checkpoint with the rows of a snapshot, and with the indexes and counts derived from them.
-/// `on_stored` receives each row as it is stored, and the number of bytes read so far.
 ///
 /// # Errors
 /// If the snapshot is corrupt, or a read or write fails.
@@ -32,7 +30,6 @@ pub fn load(
     disk: &Checkpoint,
     mut reader: SnapshotReader,
     report: &ProgressReporter,
-    mut on_stored: impl FnMut(Table, &[u8], &[u8], u64) -> Result<()>,
 ) -> Result<StateSizes> {
     let all = reader.remaining_bytes();
     let mut eta = ProgressTracker::new("building the checkpoint", all, report.clone());
@@ -40,12 +37,7 @@ pub fn load(
     while let Some(row) = reader.next() {
         eta.update(all - reader.remaining_bytes());
         let row = row?;
-        let stored = match row.is_stub {
-            true => Cow::from(&row.value[..]),
-            false => loader.blobs.store(row.table, &row.key, &row.value)?,
-        };
-        loader.add(&row.record, row.table, (&row.key, &stored))?;
-        on_stored(row.table, &row.key, &stored, all - reader.remaining_bytes())?;
+        loader.add(&row.outline, row.table, (&row.key, &row.value))?;
     }
     let header = reader.header().clone();
     let whole = loader.sum.check(header.state_hash);
@@ -69,8 +61,7 @@ pub fn migrate(
         earlier.for_each_row(table, |key, value| {
             bytes += (key.len() + value.len()) as u64;
             eta.update(bytes);
-            let stored = loader.blobs.store(table, key, value)?;
-            loader.add(&Record::decode(table, key, value)?, table, (key, &stored))
+            loader.add(&RowOutline::decode(table, key, value)?, table, (key, value))
         })?;
     }
     let whole = loader.sum.check(header.state_hash);
@@ -94,7 +85,7 @@ struct Loader<'a> {
     counts: Counts,
     sum: RowChecksum,
     sizes: StateSizes,
-    blobs: BlobWriter<'a>,
+    blobs: BlobWriter,
 }
 
 impl<'a> Loader<'a> {
@@ -106,12 +97,13 @@ impl<'a> Loader<'a> {
             counts: Counts::default(),
             sum: RowChecksum::default(),
             sizes: StateSizes::default(),
-            blobs: BlobWriter::new(&disk.blobs, disk),
+            blobs: BlobWriter::new(&disk.blobs),
         }
     }
 
-    fn add(&mut self, record: &Record, table: Table, (key, value): (&[u8], &[u8])) -> Result<()> {
-        self.sum.add(record);
+    fn add(&mut self, row: &RowOutline, table: Table, (key, value): (&[u8], &[u8])) -> Result<()> {
+        let record = &row.record;
+        self.sum.add(row);
         self.sizes.add_row(record);
         match record {
             Record::Live(task) => {
@@ -128,12 +120,19 @@ impl<'a> Loader<'a> {
                 self.indexes.lists.add_archived(task);
             }
             Record::Expiring(key, kept) => {
-                let footprint = kept.footprint(key);
-                put_row::<Expiries>(&mut self.rows, &kept.expiry(key), &footprint)?;
+                if let Some(footprint) = row.footprint() {
+                    put_row::<Expiries>(&mut self.rows, &kept.expiry(key), &footprint)?;
+                }
             }
             Record::Link(..) | Record::Bucket(..) | Record::Document(..) | Record::Figure(..) => {}
         }
         self.indexes.flush_if_full()?;
+        if let Some(stub) = &row.stub {
+            self.disk.blobs.register(stub);
+        } else if let Some(parts) = record.split()? {
+            let stub = self.blobs.store(key, parts, self.disk)?;
+            return self.rows.push(table, key, Some(&stub));
+        }
         self.rows.push(table, key, Some(value))
     }
 

@@ -21,18 +21,13 @@ use crate::store::progress::ProgressReporter;
 use crate::store::rows::schema::{HEADER, Header};
 use crate::store::rows::{Record, RowSizes, Table, TableSchema};
 use crate::store::snapshot::check::check_snapshot;
-use crate::store::snapshot::file::{
-    SnapshotFile, SnapshotWriter, list_snapshots, mark_blobs, read_local_snapshot, read_snapshot,
-    remove_unfinished,
-};
+use crate::store::snapshot::file::{SnapshotFile, list_snapshots, mark_blobs, read_local_snapshot};
 use load::{load, migrate};
 
 /// A checkpoint is bloated if it is larger than this, or than an eighth of its disk, …
 const BLOATED_BYTES: u64 = 256 * 1024 * 1024;
 /// … and more than this many times as large as its rows.
-const BLOAT_FACTOR: u64 = 4;
-/// How much of an imported snapshot is read before its space is freed.
-const DISCARD_BYTES: u64 = 4 << 20;
+pub const BLOAT_FACTOR: u64 = 4;
 
 /// The files of one data directory.
 #[derive(Clone, Debug)]
@@ -91,8 +86,6 @@ pub fn open_checkpoint(
     blobs: &Arc<BlobDirectory>,
     report: &ProgressReporter,
 ) -> Result<Verified> {
-    durable_fs::create_dir(&paths.snapshots)?;
-    remove_unfinished(&paths.snapshots)?;
     durable_fs::remove_file(&paths.redo_tmp)?;
     durable_fs::remove_dir(&paths.new_checkpoint())?;
     let marked = exists(&corruption_marker(&paths.checkpoint))?;
@@ -199,7 +192,7 @@ fn prepare_migration(paths: &Paths, earlier: &Checkpoint) -> Result<()> {
 }
 
 /// Checks that deleting the checkpoint would free the bytes that are missing for a new one.
-fn check_space_without_checkpoint(paths: &Paths, missing: u64) -> Result<()> {
+pub fn check_space_without_checkpoint(paths: &Paths, missing: u64) -> Result<()> {
     let files = [&paths.checkpoint, &paths.redo, &paths.redo_done];
     let sizes = files.map(|path| durable_fs::tree_bytes(path).unwrap_or(0));
     match missing.saturating_sub(sizes.iter().sum()) {
@@ -303,39 +296,13 @@ pub fn build(
     report: &ProgressReporter,
 ) -> Result<StateSizes> {
     let reader = read_local_snapshot(snapshot)?;
-    create_new_checkpoint(paths, blobs, |disk| {
-        load(disk, reader, report, |_, _, _, _| Ok(()))
-    })
+    create_new_checkpoint(paths, blobs, |disk| load(disk, reader, report))
 }
 
-/// Fills `checkpoint.new` from a self-contained snapshot, and writes a local one that shares its blobs. The source is
-/// destroyed as it is read, since the disk may not hold the payloads twice.
-pub fn import(
-    paths: &Paths,
-    blobs: &Arc<BlobDirectory>,
-    source: &Path,
-    local: &Path,
-) -> Result<StateSizes> {
-    let reader = read_snapshot(source)?;
-    let mut snapshot = SnapshotWriter::create(local, reader.header())?;
-    let mut discarded = 0;
-    let sizes = create_new_checkpoint(paths, blobs, |disk| {
-        load(
-            disk,
-            reader,
-            &ProgressReporter::default(),
-            |table, key, stored, read| {
-                if read - discarded >= DISCARD_BYTES {
-                    discarded = read;
-                    durable_fs::discard_start(source, read);
-                }
-                snapshot.push(table, key, stored)
-            },
-        )
-    })?;
-    snapshot.finish()?;
-    durable_fs::remove_file(source)?;
-    Ok(sizes)
+/// Replaces the checkpoint with an empty one.
+pub fn reset(paths: &Paths, blobs: &Arc<BlobDirectory>) -> Result<Verified> {
+    create_new_checkpoint(paths, blobs, |_| Ok(()))?;
+    Ok((swap(paths, blobs)?, StateSizes::default()))
 }
 
 /// Fills `checkpoint.new` with a compact copy of a checkpoint, which must not change meanwhile.
@@ -370,7 +337,7 @@ pub fn swap(paths: &Paths, blobs: &Arc<BlobDirectory>) -> Result<Checkpoint> {
     Checkpoint::open(&paths.checkpoint, blobs)
 }
 
-fn remove_checkpoint(paths: &Paths) -> Result<()> {
+pub fn remove_checkpoint(paths: &Paths) -> Result<()> {
     durable_fs::create_marker(&corruption_marker(&paths.checkpoint))?;
     durable_fs::remove_dir(&paths.checkpoint)?;
     durable_fs::remove_file(&paths.redo)?;

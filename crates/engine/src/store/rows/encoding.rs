@@ -5,11 +5,10 @@
 //!
 //! Payloads and histories have their own hashes, which are computed once and included in the row's hash.
 
-use std::ops::{Deref, Range};
+use std::ops::Range;
 
 use bincode::Options as _;
-use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::key::RowKey;
@@ -83,82 +82,4 @@ pub fn hash_with(key_hash: u64, value: &impl Serialize, room: &mut Vec<u8>) -> u
     // Writing to memory cannot fail. If it did, it would fail on every node alike.
     _ = append(room, value);
     xxh3_64_with_seed(room, key_hash)
-}
-
-/// Bytes that are hashed only once, however often the row that contains them changes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HashedBytes {
-    bytes: Bytes,
-    hash: u64,
-    /// The length of the bytes if they are omitted, otherwise 0.
-    omitted_len: usize,
-}
-
-impl HashedBytes {
-    /// The hash of the bytes; 0 if there are none.
-    pub fn hash(&self) -> u64 {
-        self.hash
-    }
-
-    /// The number of bytes, even if they are omitted.
-    pub fn len(&self) -> usize {
-        self.bytes.len() + self.omitted_len
-    }
-
-    /// Whether the length is 0.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    pub(crate) fn is_omitted(&self) -> bool {
-        self.omitted_len > 0
-    }
-
-    pub(crate) fn omitted_len(&self) -> usize {
-        self.omitted_len
-    }
-
-    /// Only the hash and the length.
-    pub(super) fn omitted(&self) -> Self {
-        Self {
-            bytes: Bytes::new(),
-            hash: self.hash,
-            omitted_len: self.len(),
-        }
-    }
-}
-
-impl From<Bytes> for HashedBytes {
-    fn from(bytes: Bytes) -> Self {
-        let hash = match bytes.is_empty() {
-            true => 0,
-            false => xxh3_64(&bytes),
-        };
-        Self {
-            bytes,
-            hash,
-            omitted_len: 0,
-        }
-    }
-}
-
-impl Deref for HashedBytes {
-    type Target = Bytes;
-
-    fn deref(&self) -> &Bytes {
-        assert!(!self.is_omitted(), "an omitted payload was not restored");
-        &self.bytes
-    }
-}
-
-impl Serialize for HashedBytes {
-    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for HashedBytes {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
-        Bytes::deserialize(deserializer).map(Self::from)
-    }
 }

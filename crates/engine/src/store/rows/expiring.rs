@@ -6,8 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::encoding::{HashedBytes, append, decode, decode_prefix, encode, hash, range_within};
+use super::encoding::{append, decode, decode_prefix, encode, hash, range_within};
 use super::expiring_key::ExpiringKey;
+use super::hashed_bytes::HashedBytes;
 use super::key::key_of_fields;
 use super::name::Name;
 use super::table::Table;
@@ -28,32 +29,6 @@ pub struct ExpiringRow {
     pub payloads: Vec<(Uuid, HashedBytes)>,
 }
 
-/// The fields of an encoded row, without copies.
-pub(super) struct EncodedExpiringRow<'a> {
-    request_digest: u128,
-    expires_ns: i64,
-    pub value: &'a [u8],
-    pub payloads: Vec<(Uuid, &'a [u8])>,
-}
-
-impl<'a> EncodedExpiringRow<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Result<Self> {
-        let what = Table::Expiring.name();
-        let (request_digest, expires_ns, value) = decode_prefix(what, bytes)?;
-        let payloads = match &bytes[range_within(bytes, value).end..] {
-            [] => Vec::new(),
-            [0] => return Err(StoreError::corrupt(what, "empty list of payloads")),
-            rest => decode(what, rest)?,
-        };
-        Ok(Self {
-            request_digest,
-            expires_ns,
-            value,
-            payloads,
-        })
-    }
-}
-
 impl ExpiringRow {
     pub(super) fn encode(&self) -> Result<Vec<u8>> {
         let mut bytes = encode(self)?;
@@ -64,14 +39,28 @@ impl ExpiringRow {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self> {
-        let row = EncodedExpiringRow::parse(bytes)?;
-        let copy = |(task, payload)| (task, Bytes::copy_from_slice(payload).into());
+        let what = Table::Expiring.name();
+        let (request_digest, expires_ns, value) = decode_prefix(what, bytes)?;
+        let payloads = match &bytes[range_within(bytes, value).end..] {
+            [] => Vec::new(),
+            [0] => return Err(StoreError::corrupt(what, "empty list of payloads")),
+            rest => decode(what, rest)?,
+        };
         Ok(Self {
-            request_digest: row.request_digest,
-            expires_ns: row.expires_ns,
-            value: Bytes::copy_from_slice(row.value),
-            payloads: row.payloads.into_iter().map(copy).collect(),
+            request_digest,
+            expires_ns,
+            value: Bytes::copy_from_slice(value),
+            payloads,
         })
+    }
+
+    /// The bytes of its value and payloads that are in memory.
+    pub(in crate::store) fn memory_bytes(&self) -> usize {
+        let payloads = self
+            .payloads
+            .iter()
+            .map(|(_, payload)| payload.len() - payload.unloaded_len());
+        self.value.len() + payloads.sum::<usize>()
     }
 
     /// The row's position in expiry order.

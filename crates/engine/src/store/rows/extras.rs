@@ -134,6 +134,8 @@ rare_fields! {
     Advanced advanced_ns: i64;
     /// When it was archived, steady time, if its payload was kept then.
     KeptSince kept_since_ns: Option<i64>;
+    /// Whether its payload was lost to corruption. Until it gets a new one, it is dead and delayed, so no claim takes it.
+    LostPayload has_lost_payload: bool;
 }
 
 impl Extras {

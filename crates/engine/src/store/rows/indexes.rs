@@ -238,7 +238,8 @@ impl Task {
             _ => (Timer::Backoff, self.timed_from.steady_ns),
         };
         let seq = self.seq;
-        self.is_delayed.then_some((timer, Deadline { at_ns, seq }))
+        let can_end = self.is_delayed && !self.extras.has_lost_payload;
+        can_end.then_some((timer, Deadline { at_ns, seq }))
     }
 
     /// When the task expires if it is still unclaimed; `None` if it may have been started, or may wait indefinitely.

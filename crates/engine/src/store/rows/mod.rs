@@ -16,6 +16,7 @@ mod expiring;
 mod expiring_key;
 mod extras;
 pub mod group_key;
+mod hashed_bytes;
 mod header;
 mod history;
 mod indexes;
@@ -24,7 +25,7 @@ mod label;
 mod lane_count;
 mod link;
 mod name;
-mod omitted_payload;
+mod parts;
 pub mod record;
 pub mod schema;
 mod sizes;
@@ -40,13 +41,14 @@ mod tests;
 pub use archive::{Bucket, BucketKey};
 pub use count_key::{CountKey, lane_name, split_lane};
 pub use document::DocumentKey;
-pub use encoding::HashedBytes;
 pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
 pub use expiring_key::{ExpiringKey, VirtualClock};
 pub use extras::{
     Backoff, Costs, Declined, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress,
     SharedExtras,
 };
+pub(in crate::store) use hashed_bytes::BlobSource;
+pub use hashed_bytes::{BlobRef, HashedBytes, MIN_BLOB_BYTES};
 pub use header::{Header, Position, StoredHeader, Totals};
 pub use history::{History, MIN_RETAINED_TRANSITIONS, Transition, TransitionKind};
 pub use indexes::*;
@@ -56,9 +58,10 @@ pub(crate) use label::{LabelEntry, TaskLabels};
 pub use lane_count::LaneCount;
 pub use link::{Link, LinkDirection, LinkKey};
 pub use name::Name;
+pub use parts::RowParts;
 pub use record::Record;
 pub use schema::TableSchema;
-pub use sizes::{MIN_BLOB_BYTES, RowSizes, find_blobs};
+pub use sizes::RowSizes;
 pub use status::{Status, Statuses, is_custom_state};
 pub use steps::{
     Cancellation, ChildTask, Inbox, OpenWait, ParentLink, PendingStep, StepFailure, StepRow,

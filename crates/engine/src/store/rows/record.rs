@@ -8,7 +8,7 @@ use super::key::RowKey;
 use super::schema::{Archive, Buckets, Documents, Expiring, Figures, Links, Live, TableSchema};
 use super::stats::{self, StatsCell, StatsKey};
 use super::table::Table;
-use super::{Bucket, BucketKey, DocumentKey, ExpiringRow, Link, LinkKey, Name, Task};
+use super::{Bucket, BucketKey, DocumentKey, ExpiringRow, Link, LinkKey, Name, RowParts, Task};
 use crate::store::error::{Result, StoreError};
 
 /// A row of a snapshot.
@@ -86,6 +86,15 @@ impl Record {
             Self::Document(key, value) => row::<Documents>(key, value),
             Self::Figure(key, cell) => row::<Figures>(key, cell),
             Self::Link(key, link) => row::<Links>(key, link),
+        }
+    }
+
+    /// Encodes the record around its blobs; `None` if it has none.
+    pub(in crate::store) fn split(&self) -> Result<Option<RowParts>> {
+        match self {
+            Self::Live(task) => Live::split(&task.uuid, task),
+            Self::Expiring(key, row) => Expiring::split(key, row),
+            _ => Ok(None),
         }
     }
 

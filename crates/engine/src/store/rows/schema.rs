@@ -11,8 +11,8 @@ use super::key::RowKey;
 use super::stats::{StatsCell, StatsKey};
 use super::table::Table;
 use super::{
-    Bucket, BucketKey, DocumentKey, ExpiringRow, Expiry, Footprint, LaneCount, Link, LinkKey, Name,
-    StoredHeader, Task,
+    Bucket, BucketKey, DocumentKey, ExpiringRow, Expiry, Footprint, HashedBytes, LaneCount, Link,
+    LinkKey, Name, RowParts, StoredHeader, Task,
 };
 use crate::store::error::Result;
 
@@ -31,15 +31,20 @@ pub trait TableSchema: Debug + Send + Sync + 'static {
     /// If serialization fails.
     fn encode(value: &Self::Value) -> Result<Vec<u8>>;
 
-    /// Encodes a value that may omit parts of the one that it replaces.
+    /// Encodes a value around its blobs; `None` if it has none.
     ///
     /// # Errors
-    /// If those can't be read, or serialization fails.
-    fn encode_replacement(
-        value: &Self::Value,
-        _replaced: impl FnOnce() -> Result<Option<Self::Value>>,
-    ) -> Result<Vec<u8>> {
-        Self::encode(value)
+    /// If serialization fails.
+    fn split(_key: &Self::Key, _value: &Self::Value) -> Result<Option<RowParts>> {
+        Ok(None)
+    }
+
+    /// Adds a blob to a value that was decoded without it. A task's payload stays on disk; any other blob is loaded.
+    ///
+    /// # Errors
+    /// If it can't be loaded.
+    fn attach(_value: &mut Self::Value, _task: Option<Uuid>, _blob: HashedBytes) -> Result<()> {
+        Ok(())
     }
 
     /// Decodes the value of a key.
@@ -98,6 +103,19 @@ impl TableSchema for Expiring {
         row.encode()
     }
 
+    fn split(key: &Name, row: &ExpiringRow) -> Result<Option<RowParts>> {
+        RowParts::of_expiring(key, row)
+    }
+
+    fn attach(row: &mut ExpiringRow, task: Option<Uuid>, blob: HashedBytes) -> Result<()> {
+        let mut payloads = row.payloads.iter_mut();
+        match payloads.find(|(of, payload)| Some(*of) == task && payload.is_empty()) {
+            Some((_, payload)) => *payload = blob,
+            None => row.value = blob.load()?,
+        }
+        Ok(())
+    }
+
     fn decode(_: &Name, bytes: &[u8]) -> Result<ExpiringRow> {
         ExpiringRow::decode(bytes)
     }
@@ -141,11 +159,16 @@ macro_rules! task_rows {
                     task.encode()
                 }
 
-                fn encode_replacement(
-                    task: &Arc<Task>,
-                    replaced: impl FnOnce() -> Result<Option<Arc<Task>>>,
-                ) -> Result<Vec<u8>> {
-                    task.restore_payload(replaced)?.encode()
+                fn split(_: &Uuid, task: &Arc<Task>) -> Result<Option<RowParts>> {
+                    match Self::TABLE.has_blobs() {
+                        true => RowParts::of_task(task),
+                        false => Ok(None),
+                    }
+                }
+
+                fn attach(task: &mut Arc<Task>, _: Option<Uuid>, blob: HashedBytes) -> Result<()> {
+                    Arc::make_mut(task).payload = blob;
+                    Ok(())
                 }
 
                 fn decode(uuid: &Uuid, bytes: &[u8]) -> Result<Arc<Task>> {

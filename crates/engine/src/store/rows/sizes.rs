@@ -1,58 +1,12 @@
-//! Which parts of rows are blobs, and how much space rows take with and without them.
+//! How much space rows take with and without their blobs.
 
-use std::ops::Range;
-
-use uuid::Uuid;
-
-use super::encoding::{decode_prefix, range_within};
-use super::expiring::{EncodedExpiringRow, Footprint};
-use super::key::RowKey;
+use super::expiring::Footprint;
+use super::hashed_bytes::MIN_BLOB_BYTES;
 use super::record::Record;
-use super::table::Table;
 use super::task::Task;
-use crate::store::error::Result;
 
-/// Payloads and values of at least this size are stored outside sled.
-pub const MIN_BLOB_BYTES: usize = 1024;
 /// The approximate size of a blob's reference, with the rest of the stub's overhead.
 const REFERENCE_BYTES: u64 = 50;
-
-/// The blobs in an encoded row, in order. A payload comes with the uuid of its task.
-///
-/// # Errors
-/// If the row is malformed.
-pub fn find_blobs(
-    table: Table,
-    key: &[u8],
-    row: &[u8],
-) -> Result<Vec<(Option<Uuid>, Range<usize>)>> {
-    let mut parts = Vec::new();
-    match table {
-        _ if row.len() < MIN_BLOB_BYTES => {}
-        Table::Live => {
-            let (_, payload): (Task, &[u8]) = decode_prefix(table.name(), row)?;
-            parts.push((
-                Some(<Uuid as RowKey>::from_bytes(table.name(), key)?),
-                payload,
-            ));
-        }
-        Table::Expiring => {
-            let row = EncodedExpiringRow::parse(row)?;
-            parts.push((None, row.value));
-            parts.extend(
-                row.payloads
-                    .iter()
-                    .map(|(task, payload)| (Some(*task), *payload)),
-            );
-        }
-        _ => {}
-    }
-    parts.retain(|(_, part)| part.len() >= MIN_BLOB_BYTES);
-    let ranges = parts
-        .into_iter()
-        .map(|(task, part)| (task, range_within(row, part)));
-    Ok(ranges.collect())
-}
 
 /// The approximate size of rows on disk, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::encoding::{HASH_BUFFER_BYTES, HashedBytes, append};
+use super::encoding::{HASH_BUFFER_BYTES, append};
 use super::extras::{Costs, Join, SharedExtras};
 use super::group_key;
+use super::hashed_bytes::HashedBytes;
 use super::history::{History, Transition, TransitionKind};
 use super::name::Name;
 use super::steps::OpenWait;
@@ -131,7 +132,7 @@ impl Task {
             _ if self.is_in_flight() => TaskCondition::InFlight,
             _ if self.blocked_join().is_some() => TaskCondition::HeldBack,
             _ if self.extras.behind.is_some() => TaskCondition::Behind,
-            _ if self.is_delayed => TaskCondition::Delayed,
+            _ if self.is_delayed && !self.extras.has_lost_payload => TaskCondition::Delayed,
             true => TaskCondition::Dead,
             false => TaskCondition::Claimable,
         }
@@ -322,7 +323,7 @@ impl Task {
 
     /// The memory used in addition to the fixed fields, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.variable_bytes() - self.payload.omitted_len() + self.history.memory_bytes()
+        self.variable_bytes() - self.payload.unloaded_len() + self.history.memory_bytes()
     }
 
     /// The approximate size on disk while the task is live, including its index entries.

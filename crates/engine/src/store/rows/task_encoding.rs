@@ -4,7 +4,8 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::encoding::{HashedBytes, decode, encode};
+use super::encoding::{decode, encode};
+use super::hashed_bytes::HashedBytes;
 use super::history::{History, Transition, TransitionKind};
 use super::name::Name;
 use super::task::Task;

@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use super::file::{SnapshotReader, read_local_snapshot, read_snapshot};
-use crate::store::blobs::stub::Stub;
+use crate::store::blobs::stub::{RowOutline, Stub};
 use crate::store::error::{Result, StoreError};
 use crate::store::rows::{Position, Record, RowSizes, Table};
-use crate::version;
 
 /// Sums the hashes of rows as they are read.
 #[derive(Debug, Default)]
@@ -21,11 +20,11 @@ pub struct RowChecksum {
 
 impl RowChecksum {
     /// Adds a row.
-    pub fn add(&mut self, record: &Record) {
-        let hash = record.hash();
+    pub fn add(&mut self, row: &RowOutline) {
+        let hash = row.hash;
         self.rows += 1;
         self.hash = self.hash.wrapping_add(hash);
-        match record {
+        match &row.record {
             Record::Archived(_) => self.archived = self.archived.wrapping_add(hash),
             Record::Bucket(_, bucket) => {
                 self.in_buckets = self.in_buckets.wrapping_add(bucket.hash_sum);
@@ -37,7 +36,7 @@ impl RowChecksum {
     /// Adds a stored row without reading its blobs. Returns its stub, if it is one.
     pub fn add_stored(&mut self, table: Table, key: &[u8], stored: &[u8]) -> Result<Option<Stub>> {
         let Some(stub) = Stub::parse(table, key, stored)? else {
-            self.add(&Record::decode(table, key, stored)?);
+            self.add(&RowOutline::decode(table, key, stored)?);
             return Ok(None);
         };
         self.rows += 1;
@@ -78,16 +77,6 @@ pub struct VerifiedSummary {
     pub version: u32,
 }
 
-impl VerifiedSummary {
-    /// The free space needed to install a received snapshot. One that shares its blobs frees their space in the file.
-    pub fn install_bytes(&self) -> u64 {
-        match version::SHARED_PAYLOADS.is_in(self.version) {
-            true => self.sizes.checkpoint_bytes() - self.sizes.blobs,
-            false => self.sizes.checkpoint_bytes(),
-        }
-    }
-}
-
 /// Reads a whole snapshot, and compares its rows with its hash, and its position with the expected `index`.
 ///
 /// # Errors
@@ -119,10 +108,14 @@ fn check_rows(mut reader: SnapshotReader) -> Result<VerifiedSummary> {
     for row in reader.by_ref() {
         let row = row?;
         live += u64::from(row.table == Table::Live);
-        sum.add(&row.record);
-        let size = RowSizes::of(&row.record);
+        sum.add(&row.outline);
+        let size = RowSizes::of(&row.outline.record);
         sizes.insert(RowSizes {
-            blobs: if row.is_stub { 0 } else { size.blobs },
+            blobs: if row.outline.stub.is_some() {
+                0
+            } else {
+                size.blobs
+            },
             ..size
         });
         let table = row.table.name();

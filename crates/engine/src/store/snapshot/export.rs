@@ -1,55 +1,47 @@
-//! Streams a local snapshot as a self-contained file, for a backup or a peer. It needs no disk space.
+//! Streams a local snapshot for a backup or a peer, by default as a self-contained file. It needs no disk space.
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::path::Path;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
 use super::file::{FORMAT, ROWS, STUB_ROWS, TRAILER, parse_block};
-use crate::store::blobs::directory::{BlobDirectory, SegmentPin, resolve};
+use crate::store::blobs::directory::{BlobDirectory, SegmentPin};
 use crate::store::blobs::stub;
 use crate::store::block_file::{BlockReader, HEADER_BYTES, block_header};
-use crate::store::error::{Result, StoreError};
+use crate::store::error::Result;
 use crate::store::row_block;
-use crate::store::rows::Table;
 
 const CHUNK_BYTES: usize = 256 << 10;
-
-/// The store whose blobs are read outside its locks.
-pub trait BlobOwner: Send + Sync {
-    /// Reports that a stored row's blobs could not be read. Returns whether the state still needs them.
-    fn report_unreadable(
-        &self,
-        table: Table,
-        key: &[u8],
-        stored: &[u8],
-        error: &StoreError,
-    ) -> bool;
-}
 
 /// An open snapshot. It stays readable when a newer one replaces it.
 #[derive(Clone, Debug)]
 pub struct SnapshotExport {
     blocks: Arc<BlockReader>,
-    segments: PathBuf,
-    owner: Weak<dyn BlobOwner>,
+    blobs: Arc<BlobDirectory>,
+    includes_blobs: bool,
     _pin: SegmentPin,
 }
 
 impl SnapshotExport {
-    pub(in crate::store) fn open(
-        path: &Path,
-        blobs: &BlobDirectory,
-        owner: Weak<dyn BlobOwner>,
-    ) -> Result<Self> {
+    pub(in crate::store) fn open(path: &Path, blobs: &Arc<BlobDirectory>) -> Result<Self> {
         // A snapshot is deleted before its blobs are, so the pin is in time if the file can still be opened.
         let pin = blobs.pin();
         Ok(Self {
             blocks: Arc::new(BlockReader::open(path, FORMAT)?),
-            segments: blobs.path().to_owned(),
-            owner,
+            blobs: blobs.clone(),
+            includes_blobs: true,
             _pin: pin,
         })
+    }
+
+    /// Streams references in place of the blobs, for a peer that fetches the ones that it lacks.
+    #[must_use]
+    pub fn with_references(self) -> Self {
+        Self {
+            includes_blobs: false,
+            ..self
+        }
     }
 
     /// The size of the stream. Reads all rows, but not their blobs.
@@ -91,7 +83,9 @@ impl ExportChunks {
     fn fill(&mut self) -> Result<()> {
         while !self.is_done && self.buffer.len() < CHUNK_BYTES {
             match self.blocks.next()? {
-                Some((STUB_ROWS, block)) => self.push_resolved(&block)?,
+                Some((STUB_ROWS, block)) if self.export.includes_blobs => {
+                    self.push_resolved(&block)?
+                }
                 Some((kind, block)) => self.push_block(kind, &block)?,
                 None => return Err(self.blocks.corruption_error("the file is truncated")),
             }
@@ -110,13 +104,8 @@ impl ExportChunks {
         }
         let mut resolved = vec![table.number()];
         for (key, stored) in rows {
-            let row = resolve(&self.export.segments, table, key, stored);
-            if let Err(error) = &row
-                && let Some(owner) = self.export.owner.upgrade()
-            {
-                owner.report_unreadable(table, key, stored, error);
-            }
-            row_block::append(&mut resolved, key, Some(&row?));
+            let row = self.export.blobs.resolve(table, key, stored)?;
+            row_block::append(&mut resolved, key, Some(&row));
         }
         self.push_block(ROWS, &resolved)
     }

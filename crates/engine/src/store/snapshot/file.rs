@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use crate::disk_activity;
-use crate::store::blobs::directory::{self, Marks};
-use crate::store::blobs::stub::{self, Stub};
+use crate::store::blobs::directory::Marks;
+use crate::store::blobs::stub::{self, RowOutline, Stub};
 use crate::store::block_file::{BlockReader, BlockWriter, Format, first_block};
 use crate::store::durable_fs::{self, io_error};
 use crate::store::error::{Result, StoreError};
 use crate::store::row_block;
 use crate::store::rows::encoding::{decode, encode};
-use crate::store::rows::{Header, Position, Record, Table};
+use crate::store::rows::{Header, Position, Table};
 
 pub(super) const FORMAT: Format = Format {
     magic: *b"cdogsnap",
@@ -108,15 +108,13 @@ impl SnapshotWriter {
 #[derive(Debug)]
 pub struct SnapshotRow {
     /// The decoded row.
-    pub record: Record,
+    pub outline: RowOutline,
     /// Its table.
     pub table: Table,
     /// The key, encoded as in the checkpoint.
     pub key: Bytes,
     /// The value, encoded as in the checkpoint.
     pub value: Bytes,
-    /// Whether the value is a stub.
-    pub is_stub: bool,
 }
 
 /// Reads a snapshot row by row, with at most one block in memory.
@@ -125,8 +123,7 @@ pub struct SnapshotRow {
 #[derive(Debug)]
 pub struct SnapshotReader {
     blocks: BlockReader,
-    /// The directory of the blobs; `None` if the file must be self-contained.
-    segments: Option<PathBuf>,
+    may_have_stubs: bool,
     header: Header,
     block: VecDeque<SnapshotRow>,
     rows: u64,
@@ -146,7 +143,7 @@ pub fn read_snapshot(path: &Path) -> Result<SnapshotReader> {
     let header = header.map_err(|error| blocks.corruption_error(&error.to_string()))?;
     Ok(SnapshotReader {
         blocks,
-        segments: None,
+        may_have_stubs: false,
         header,
         block: VecDeque::new(),
         rows: 0,
@@ -154,12 +151,10 @@ pub fn read_snapshot(path: &Path) -> Result<SnapshotReader> {
     })
 }
 
-/// Opens a snapshot in a store's snapshot directory, which may refer to that store's blobs.
+/// Opens a snapshot that may refer to a node's blobs, which are not read.
 pub fn read_local_snapshot(path: &Path) -> Result<SnapshotReader> {
     Ok(SnapshotReader {
-        segments: path
-            .parent()
-            .map(|dir| dir.with_file_name(directory::DIRECTORY)),
+        may_have_stubs: true,
         ..read_snapshot(path)?
     })
 }
@@ -173,7 +168,7 @@ pub fn mark_blobs(path: &Path, marks: &mut Marks) -> Result<()> {
                 let (table, rows) = parse_block(&blocks, &block)?;
                 for (key, stored) in rows {
                     if let Some(stub) = Stub::parse(table, key, stored)? {
-                        marks.add(&stub);
+                        marks.add(stub.blobs());
                     }
                 }
             }
@@ -239,7 +234,7 @@ impl SnapshotReader {
                 return Ok(Some(row));
             }
             match self.blocks.next()? {
-                Some((kind @ (ROWS | STUB_ROWS), bytes)) => self.parse(kind, &bytes.into())?,
+                Some((ROWS | STUB_ROWS, bytes)) => self.parse(&bytes.into())?,
                 Some((TRAILER, bytes)) => return self.check_trailer(&bytes).map(|()| None),
                 Some(_) => return Err(self.corruption_error("unknown block kind")),
                 None => return Err(self.corruption_error("the file is truncated")),
@@ -247,22 +242,19 @@ impl SnapshotReader {
         }
     }
 
-    fn parse(&mut self, kind: u8, block: &Bytes) -> Result<()> {
+    fn parse(&mut self, block: &Bytes) -> Result<()> {
         let (table, rows) = parse_block(&self.blocks, block)?;
         for (key, value) in rows {
-            let row = match &self.segments {
-                _ if kind == ROWS => value.into(),
-                Some(segments) => directory::resolve(segments, table, key, value)?,
-                None => return Err(self.corruption_error(NOT_A_BACKUP)),
-            };
-            let record = Record::decode(table, key, &row);
-            let record = record.map_err(|error| self.corruption_error(&error.to_string()))?;
+            let outline = RowOutline::decode(table, key, value);
+            let outline = outline.map_err(|error| self.corruption_error(&error.to_string()))?;
+            if outline.stub.is_some() && !self.may_have_stubs {
+                return Err(self.corruption_error(NOT_A_BACKUP));
+            }
             self.block.push_back(SnapshotRow {
-                record,
+                outline,
                 table,
                 key: block.slice_ref(key),
                 value: block.slice_ref(value),
-                is_stub: row.len() != value.len(),
             });
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! Snapshots: the whole state in one file, from which a checkpoint can be rebuilt. A backup is also a snapshot.
 //!
-//! From cluster version 6, a node's own snapshot shares the checkpoint's blobs, and [`export`] adds them for backups and
-//! peers. Before that, it is self-contained, so that an earlier binary can read it after a rollback.
+//! From cluster version 6, a node's own snapshot shares the checkpoint's blobs, and [`export`] adds them for backups.
+//! A peer fetches the ones that it lacks. Before that, it is self-contained, so that an earlier binary can read it after a rollback.
 //!
 //! A snapshot is valid once it has its final name: it is then fully durable, and its rows match its hash.
 //!

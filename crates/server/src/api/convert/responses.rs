@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use tonic::Status;
 
 use crate::proto::v1alpha1 as api;
 use crate::queue::TaskRow;
@@ -14,9 +15,42 @@ fn copy_name(name: &str) -> String {
     name.to_owned()
 }
 
-/// Converts a task to its public message. `queue::base::response_size` computes the encoded size of this message, so
+/// Reads a task's payload, from disk if necessary.
+///
+/// # Errors
+/// If it is damaged. The node then repairs it.
+pub fn payload_of(task: &Task) -> Result<Bytes, Status> {
+    let unavailable = |error| {
+        Status::unavailable(format!(
+            "the payload of task {} is being repaired: {error}",
+            task.uuid
+        ))
+    };
+    task.payload.load().map_err(unavailable)
+}
+
+/// Converts a task to its public message.
+///
+/// # Errors
+/// As [`payload_of`].
+pub fn task_to_proto(row: &TaskRow) -> Result<api::Task, Status> {
+    Ok(api::Task {
+        payload: payload_of(row)?,
+        ..task_without_payload(row)
+    })
+}
+
+/// As [`task_to_proto`], for an optional task.
+///
+/// # Errors
+/// As [`payload_of`].
+pub fn optional_task(row: Option<&TaskRow>) -> Result<Option<api::Task>, Status> {
+    row.map(task_to_proto).transpose()
+}
+
+/// Converts the rest of a task. `queue::base::response_size` computes the encoded size of this message, so
 /// new fields must be added there too.
-pub fn task_to_proto(row: &TaskRow) -> api::Task {
+pub fn task_without_payload(row: &TaskRow) -> api::Task {
     let task: &Task = row;
     let expires_at = match row {
         TaskRow::Live(task) => task.expires_at_ns().unwrap_or(0),
@@ -31,7 +65,7 @@ pub fn task_to_proto(row: &TaskRow) -> api::Task {
         submit_time: task.submit_time_ns,
         update_time: task.update_time_ns,
         timeout: task.timeout_s,
-        payload: Bytes::clone(&task.payload),
+        payload: Bytes::new(),
         priority: task.priority,
         attempt: task.attempt,
         worker: copy_name(&task.worker),
@@ -89,10 +123,13 @@ pub fn units_to_proto(units: &BTreeMap<String, u64>) -> BTreeMap<String, i64> {
 }
 
 /// Converts a task for the worker that claimed it. If the task belongs to a trace, the worker's spans join that trace.
-pub fn claimed_task_to_proto(row: &TaskRow) -> api::Task {
-    let mut task = task_to_proto(row);
+///
+/// # Errors
+/// As [`payload_of`].
+pub fn claimed_task_to_proto(row: &TaskRow) -> Result<api::Task, Status> {
+    let mut task = task_to_proto(row)?;
     traces::propagate(&mut task.metadata, row.uuid, row.attempt);
-    task
+    Ok(task)
 }
 
 /// Converts a count to the protocol's `i64`, saturating on overflow.

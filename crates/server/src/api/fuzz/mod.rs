@@ -190,7 +190,7 @@ impl Server {
                 };
                 let piece = list::read_page(view, search, None, 10).unwrap();
                 for row in &piece.rows {
-                    responses::task_to_proto(row);
+                    responses::task_to_proto(row).unwrap();
                 }
                 Ok(())
             }),
@@ -385,7 +385,10 @@ fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
         }
         other => return Ok(format!("{other:?}").into_bytes()),
     };
-    let answers = tasks.iter().map(responses::task_to_proto).collect();
+    let answers = tasks
+        .iter()
+        .map(|row| responses::task_to_proto(row).unwrap())
+        .collect();
     let encoded = api::GetNextTasksResponse {
         tasks: answers,
         ..Default::default()

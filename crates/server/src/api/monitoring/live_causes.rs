@@ -173,10 +173,15 @@ async fn count_matching(
             .scan_chunk(search, after, SCAN_CHUNK_TASKS)
             .await
             .map_err(to_status)?;
-        let rows = chunk.rows.iter().filter(|row| {
-            sees(&row.queue) && finer.matches(row) && finer.matches_payload(&row.payload)
-        });
-        let failed: Vec<_> = rows.filter_map(|row| FailedTask::of(row)).collect();
+        let mut failed = Vec::new();
+        for row in &chunk.rows {
+            if sees(&row.queue)
+                && finer.matches(row)
+                && finer.matches_payload(row).map_err(to_status)?
+            {
+                failed.extend(FailedTask::of(row));
+            }
+        }
         if !failed.is_empty() {
             table = failure_counts::count_into(table, failed)
                 .await

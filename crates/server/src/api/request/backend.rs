@@ -75,7 +75,12 @@ impl Backend {
     ) -> impl Future<Output = Result<Outcome, Status>> + use<> {
         let envelope = terms.bind_with_envelope(&mut kind);
         let outcome = self.node.execute_with_envelope(kind, envelope);
-        async { outcome.await.map_err(to_status) }
+        let node = self.node.clone();
+        async move {
+            let mut outcome = outcome.await.map_err(to_status)?;
+            node.load_payloads(&mut outcome).await.map_err(to_status)?;
+            Ok(outcome)
+        }
     }
 
     /// Proposes a command whose outcome is an optional task.
@@ -95,8 +100,8 @@ impl Backend {
 /// If the command was rejected.
 pub fn task_from_outcome(outcome: Outcome) -> Result<Option<Task>, Status> {
     match outcome {
-        Outcome::Task(task) => Ok(task.as_ref().map(responses::task_to_proto)),
-        Outcome::Held(task) => Ok(Some(responses::task_to_proto(&task))),
+        Outcome::Task(task) => responses::optional_task(task.as_ref()),
+        Outcome::Held(task) => responses::optional_task(Some(&task)),
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }

@@ -87,10 +87,10 @@ fn translate_items<R, C>(
 /// If the command was rejected.
 pub fn tasks_from_outcome(
     outcome: Outcome,
-    shown: impl Fn(&TaskRow) -> api::Task,
+    shown: impl Fn(&TaskRow) -> Result<api::Task, Status>,
 ) -> Result<Vec<api::Task>, Status> {
     match outcome {
-        Outcome::Tasks(rows) => Ok(rows.iter().map(shown).collect()),
+        Outcome::Tasks(rows) => rows.iter().map(shown).collect(),
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
@@ -104,9 +104,7 @@ pub fn completions_from_outcome(
     outcome: Outcome,
 ) -> Result<Vec<api::CompleteTaskResponse>, Status> {
     match outcome {
-        Outcome::Completions(completions) => {
-            Ok(completions.iter().map(completion_response).collect())
-        }
+        Outcome::Completions(completions) => completions.iter().map(completion_response).collect(),
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
@@ -170,15 +168,17 @@ fn rejection_response(status: &Status) -> api::CompleteTaskResponse {
     }
 }
 
-fn completion_response(result: &Result<Completion, Rejection>) -> api::CompleteTaskResponse {
-    match result {
+fn completion_response(
+    result: &Result<Completion, Rejection>,
+) -> Result<api::CompleteTaskResponse, Status> {
+    Ok(match result {
         Ok(completion) => api::CompleteTaskResponse {
-            task: completion.task.as_ref().map(responses::task_to_proto),
-            next_task: completion.next_task.as_ref().map(responses::task_to_proto),
+            task: responses::optional_task(completion.task.as_ref())?,
+            next_task: responses::optional_task(completion.next_task.as_ref())?,
             ..Default::default()
         },
         Err(refusal) => rejection_response(&to_status(refusal.clone())),
-    }
+    })
 }
 
 #[cfg(test)]
@@ -202,7 +202,7 @@ mod tests {
 
     /// Checks the computed size, and collects the fields that are set in the response.
     fn assert_size(task: Task, set: &mut BTreeSet<String>) {
-        let answered = responses::task_to_proto(&TaskRow::Live(Arc::new(task.clone())));
+        let answered = responses::task_to_proto(&TaskRow::Live(Arc::new(task.clone()))).unwrap();
         let mut shown = DynamicMessage::new(task_descriptor());
         shown.merge(&answered.encode_to_vec()[..]).unwrap();
         collect_set_fields(&shown, set);

@@ -47,8 +47,8 @@ pub async fn complete(
         let signed = signed.map(|task| task.uuid).into_iter().collect();
         audit_completions(backend, call, &origin, &pass, signed).await;
         Ok(CompleteTaskResponse {
-            task: task.as_ref().map(responses::task_to_proto),
-            next_task: next_task.as_ref().map(responses::task_to_proto),
+            task: responses::optional_task(task.as_ref())?,
+            next_task: responses::optional_task(next_task.as_ref())?,
             warnings,
             ..Default::default()
         })

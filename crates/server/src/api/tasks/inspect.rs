@@ -97,15 +97,16 @@ pub async fn get_task(
         None => (None, String::new()),
     };
     Ok(api::GetTaskResponse {
+        task: Some(task_with_progress(node, &row)?),
         waiting: waits,
         result,
         result_missing,
         is_payload_kept,
-        ..describe_task(node, &row, &asker)
+        ..describe_task(&row, &asker)
     })
 }
 
-fn describe_task(node: &Node, row: &TaskRow, caller: &WaitingCaller) -> api::GetTaskResponse {
+fn describe_task(row: &TaskRow, caller: &WaitingCaller) -> api::GetTaskResponse {
     // A submit reveals a key's holder, from which this link would lead through all earlier tasks.
     let previous = row
         .extras
@@ -115,7 +116,6 @@ fn describe_task(node: &Node, row: &TaskRow, caller: &WaitingCaller) -> api::Get
     api::GetTaskResponse {
         previous_uuid: named(previous),
         next_uuid: named(row.extras.next_task),
-        task: Some(task_with_progress(node, row)),
         is_archived: row.is_archived(),
         is_delayed: row.is_delayed,
         is_in_flight: row.is_in_flight(),
@@ -137,7 +137,9 @@ pub async fn get_state(
     let uuid = validate::uuid("uuid", &request.uuid)?;
     validate::name("queue", &request.queue)?;
     let row = find_visible(backend, uuid, &caller).await?;
-    let task = row.map(|row| task_with_progress(&backend.node, &row));
+    let task = row
+        .map(|row| task_with_progress(&backend.node, &row))
+        .transpose()?;
     Ok(api::GetTaskStateByIdResponse { task })
 }
 
@@ -156,17 +158,17 @@ async fn find_visible(
 }
 
 /// Converts a task, including the latest progress that its worker reported.
-fn task_with_progress(node: &Node, row: &TaskRow) -> api::Task {
-    let task = responses::task_to_proto(row);
+fn task_with_progress(node: &Node, row: &TaskRow) -> Result<api::Task, Status> {
+    let task = responses::task_to_proto(row)?;
     let reported = node.latest_progress(row).map(|said| api::Progress {
         done: said.done,
         total: said.total,
         text: said.text,
     });
-    api::Task {
+    Ok(api::Task {
         progress: reported.or(task.progress),
         ..task
-    }
+    })
 }
 
 fn waiting_to_proto(

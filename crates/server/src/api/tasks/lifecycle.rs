@@ -39,7 +39,10 @@ pub async fn claim(
         wait_ms,
         read,
         |outcome| match outcome {
-            Some(Outcome::Task(row)) => Ok(row.as_ref().map(responses::claimed_task_to_proto)),
+            Some(Outcome::Task(row)) => row
+                .as_ref()
+                .map(responses::claimed_task_to_proto)
+                .transpose(),
             Some(other) => task_from_outcome(other),
             None => Ok(None),
         },
@@ -114,7 +117,10 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
             }
             None => Some(claimed.await),
         };
-        let outcome = claimed.transpose().map_err(to_status)?;
+        let mut outcome = claimed.transpose().map_err(to_status)?;
+        if let Some(outcome) = &mut outcome {
+            load_claimed(backend, outcome).await?;
+        }
         let capabilities = match outcome.as_ref().is_none_or(Outcome::is_empty) {
             true => Vec::new(),
             false => Capabilities::read(&backend.node, queues.iter()).names(),
@@ -122,6 +128,19 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         Ok((answer(outcome)?, capabilities))
     });
     call.run(&origin.metadata, &waited, work).await
+}
+
+/// Loads the payloads of claimed tasks. A batch omits a task whose payload stays unreadable: that task is dead by now, or
+/// its lease will expire.
+async fn load_claimed(backend: &Backend, outcome: &mut Outcome) -> Result<(), Status> {
+    let loaded = backend.node.load_payloads(outcome).await;
+    if let (Err(_), Outcome::Tasks(rows)) = (&loaded, outcome) {
+        rows.retain(|row| row.payload.blob().is_none());
+        if !rows.is_empty() {
+            return Ok(());
+        }
+    }
+    loaded.map_err(to_status)
 }
 
 fn claim_in(command: &mut Kind) -> Option<&mut Claim> {

@@ -8,7 +8,7 @@ use prost::Message;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::list_filter::{ListFilter, MAX_SEARCHED_BYTES, parse_filter};
+use super::list_filter::{ListFilter, MAX_SEARCHED_BYTES, parse_filter, payload_start};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -271,7 +271,7 @@ impl<'a> Page<'a> {
         if self.tasks.len() >= self.max_tasks {
             return Ok(RowDecision::Full);
         }
-        let listed = to_listed_task(&row, self.payload_bytes);
+        let listed = to_listed_task(&row, payload_start(&row, self.payload_bytes)?);
         // The field's tag and length take up to five more bytes.
         self.bytes += listed.encoded_len() + 5;
         if self.bytes > MAX_PAGE_BYTES && !self.tasks.is_empty() {
@@ -296,7 +296,7 @@ impl<'a> Page<'a> {
             })?);
             self.kept_bytes += row.payload.len();
         }
-        if self.finer.matches_payload(&row.payload) {
+        if self.finer.matches_payload(&row)? {
             return Ok(Some(row));
         }
         self.has_deleted_payloads |= !is_stored;
@@ -361,12 +361,11 @@ async fn is_known_cause(
     is_known.await.map_err(to_status)
 }
 
-fn to_listed_task(row: &TaskRow, payload_bytes: usize) -> api::ListedTask {
-    let mut task = responses::task_to_proto(row);
-    if task.payload.len() > payload_bytes {
-        // Truncating would keep the whole payload in memory.
-        task.payload = task.payload[..payload_bytes].to_vec().into();
-    }
+fn to_listed_task(row: &TaskRow, payload: bytes::Bytes) -> api::ListedTask {
+    let task = api::Task {
+        payload,
+        ..responses::task_without_payload(row)
+    };
     api::ListedTask {
         task: Some(task),
         is_suspended: row.is_suspended(),

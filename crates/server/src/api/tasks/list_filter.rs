@@ -7,6 +7,7 @@ use uuid::Uuid;
 use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::error_causes;
+use crate::node::NodeError;
 use crate::proto::durable::{Condition, Filter};
 use crate::proto::v1alpha1::{ListTasksRequest, TaskFilter};
 use crate::queue::TaskRow;
@@ -33,6 +34,22 @@ pub struct ListFilter {
     status: String,
     /// Lowercase hex digits.
     uuid_suffix: String,
+}
+
+/// The first bytes of a task's payload. Fails if they are damaged, which the node then repairs.
+pub fn payload_start(row: &TaskRow, bytes: usize) -> Result<bytes::Bytes, NodeError> {
+    if bytes == 0 {
+        return Ok(bytes::Bytes::new());
+    }
+    let payload = row
+        .payload
+        .load()
+        .map_err(|error| NodeError::Unavailable(error.to_string()))?;
+    Ok(match payload.len() > bytes {
+        // Truncating would keep the whole payload in memory.
+        true => payload[..bytes].to_vec().into(),
+        false => payload,
+    })
 }
 
 impl ListFilter {
@@ -130,11 +147,11 @@ impl ListFilter {
                 .is_none_or(|cause| self.has_cause(row, cause))
     }
 
-    /// Whether a payload meets its condition.
-    pub fn matches_payload(&self, payload: &[u8]) -> bool {
-        let searched = &payload[..payload.len().min(MAX_SEARCHED_BYTES)];
-        self.payload_part.is_empty()
-            || String::from_utf8_lossy(searched).contains(&self.payload_part)
+    /// Whether a task's payload meets its condition. Fails as [`payload_start`] does.
+    pub fn matches_payload(&self, row: &TaskRow) -> Result<bool, NodeError> {
+        Ok(self.payload_part.is_empty()
+            || String::from_utf8_lossy(&payload_start(row, MAX_SEARCHED_BYTES)?)
+                .contains(&self.payload_part))
     }
 
     fn has_cause(&self, row: &TaskRow, cause: &str) -> bool {

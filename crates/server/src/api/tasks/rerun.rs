@@ -77,7 +77,7 @@ async fn prepare(
             "the payload of task {uuid} is no longer stored; pass a payload, and set the queue's payload retention to keep future ones"
         ))),
         Some((task, _)) => {
-            let payload = payload.unwrap_or_else(|| Bytes::clone(&task.payload));
+            let payload = payload.map_or_else(|| responses::payload_of(&task), Ok)?;
             let mut submit = backend
                 .translator
                 .submit(to_request(&task, payload), backend.uuid_generator())?;

@@ -18,6 +18,8 @@ use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::node::WaitTime;
 use crate::proto::durable::{Command, command::Kind};
 use crate::proto::v1alpha1::*;
+use crate::queue::base::payloads;
+use crate::queue::{Outcome, TaskRow};
 
 pub async fn submit(
     backend: &Backend,
@@ -97,7 +99,18 @@ async fn execute(
     let outcomes = backend.node.execute_all(&commands);
     drop(commands);
     let outcomes = outcomes.await.map_err(to_status)?.into_iter();
-    Ok(outcomes.map(submit_response).collect())
+    Ok(outcomes.map(without_payload).map(submit_response).collect())
+}
+
+/// Avoids reading a stored payload, which [`to_result`] would drop.
+fn without_payload(mut outcome: Outcome) -> Outcome {
+    if let Outcome::Task(Some(TaskRow::Live(task))) | Outcome::Held(TaskRow::Live(task)) =
+        &mut outcome
+        && task.payload.blob().is_some()
+    {
+        *task = payloads::strip(task);
+    }
+    outcome
 }
 
 /// Omits the payload, because existing tasks could otherwise add a gigabyte to the response.

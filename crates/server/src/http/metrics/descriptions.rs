@@ -86,6 +86,22 @@ pub fn describe_all() {
         "corndogs_scrub_passes_total",
         "Scrub passes that read all rows on disk and found no corruption"
     );
+    describe_gauge!(
+        "corndogs_damaged_values",
+        "Payloads and other large values that this node cannot read, and has not found a copy of"
+    );
+    describe_counter!(
+        "corndogs_repaired_values_total",
+        "Damaged values that this node has repaired; a rebuild of its state counts once"
+    );
+    describe_counter!(
+        "corndogs_lost_values_total",
+        "Damaged values that this node has given up, because no node had an intact copy"
+    );
+    describe_counter!(
+        "corndogs_fetched_value_bytes_total",
+        "Bytes of large values that this node has fetched from its peers, to catch up or to repair"
+    );
     describe_gauge!("corndogs_scrub_rows", "Rows read by the last scrub pass");
     describe_counter!(
         "corndogs_scrub_failures_total",

@@ -82,8 +82,11 @@ impl Fencing {
             tokio::time::sleep(INTERVAL).await;
         }
 
-        let Ok(lineage) = node.read_local(|view| lineage::read(view)) else {
-            return;
+        let lineage = loop {
+            match node.read_local(|view| lineage::read(view)) {
+                Ok(lineage) => break lineage,
+                Err(_) => tokio::time::sleep(INTERVAL).await,
+            }
         };
         let mut state = self.peers.restore_state();
         let known = state.ancestry.take().unwrap_or_default();

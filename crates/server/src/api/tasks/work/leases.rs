@@ -29,6 +29,8 @@ pub struct Leases {
     given: u64,
     held: HashMap<Uuid, WorkerLease>,
     ready: VecDeque<Arc<Task>>,
+    /// Claimed tasks whose payloads are being repaired.
+    damaged: Vec<Arc<Task>>,
     lost: Vec<WorkLease>,
 }
 
@@ -87,12 +89,12 @@ impl Leases {
     /// How many tasks to claim now.
     pub fn available_credit(&self) -> u64 {
         let open = self.credit - self.given;
-        open.saturating_sub(self.ready.len() as u64)
+        open.saturating_sub((self.ready.len() + self.damaged.len()) as u64)
     }
 
     /// Whether the session has no leases.
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty() && self.ready.is_empty()
+        self.held.is_empty() && self.ready.is_empty() && self.damaged.is_empty()
     }
 
     /// Applies a change to the session's leases.
@@ -109,6 +111,7 @@ impl Leases {
                 } else {
                     // The worker never received the task.
                     self.ready.retain(|task| task.uuid != uuid);
+                    self.damaged.retain(|task| task.uuid != uuid);
                 }
             }
         }
@@ -154,6 +157,21 @@ impl Leases {
         Some(task)
     }
 
+    /// Takes back a task from [`Self::next_task`] whose payload is unreadable, until [`Self::retry_damaged`].
+    pub fn postpone_damaged(&mut self, task: Arc<Task>) {
+        self.given -= 1;
+        self.held.remove(&task.uuid);
+        self.damaged.push(task);
+    }
+
+    pub fn has_damaged(&self) -> bool {
+        !self.damaged.is_empty()
+    }
+
+    pub fn retry_damaged(&mut self) {
+        self.ready.extend(self.damaged.drain(..));
+    }
+
     /// Whether the next task may be too large to share a response with operation results.
     pub fn needs_own_response(&self) -> bool {
         let next = self.ready.front().filter(|_| self.has_next_task());
@@ -169,7 +187,7 @@ impl Leases {
     pub fn take_unwanted(&mut self) -> Vec<Arc<Task>> {
         match self.has_next_task() {
             true => Vec::new(),
-            false => self.ready.drain(..).collect(),
+            false => self.ready.drain(..).chain(self.damaged.drain(..)).collect(),
         }
     }
 
@@ -320,7 +338,7 @@ mod tests {
             let (mut response, mut room_bytes) = leases.begin_response(&mut answers);
             while let Some(task) = leases.next_task(room_bytes) {
                 room_bytes = room_bytes.saturating_sub(response_bytes(&task));
-                let task = responses::claimed_task_to_proto(&TaskRow::Live(task));
+                let task = responses::claimed_task_to_proto(&TaskRow::Live(task)).unwrap();
                 response.tasks.push(task);
             }
             assert!(response.encoded_len() <= 4 << 20);

@@ -57,6 +57,8 @@ const MIN_LIFETIME: Duration = Duration::from_secs(600);
 const CREDENTIAL_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
 /// How long a worker has to close a stream after the server starts shutting it down.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a damaged payload is read again.
+const REPAIR_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The sender for a stream's responses.
 pub type ResponseSender = mpsc::Sender<Result<WorkResponse, Status>>;
@@ -197,6 +199,7 @@ impl WorkerStream {
         let mut rules = self.backend.permits.guard.clone();
         let mut silence = pin!(sleep(KEEPALIVE_INTERVAL));
         let mut ends = pin!(sleep(self.lifetime()));
+        let mut repair = pin!(sleep(REPAIR_RETRY_DELAY));
         let mut is_gone = pin!(responses.closed());
         loop {
             self.claim_more();
@@ -252,6 +255,10 @@ impl WorkerStream {
                     }
                     self.begin_shutdown();
                     ends.set(sleep(CLOSE_TIMEOUT));
+                }
+                () = &mut repair, if self.leases.has_damaged() => {
+                    self.leases.retry_damaged();
+                    repair.set(sleep(REPAIR_RETRY_DELAY));
                 }
                 () = &mut silence => silence.set(sleep(self.check_keepalive())),
             }
@@ -406,9 +413,10 @@ impl WorkerStream {
         };
         while let Some(task) = self.leases.next_task(room_bytes) {
             room_bytes = room_bytes.saturating_sub(response_bytes(&task));
-            response
-                .tasks
-                .push(responses::claimed_task_to_proto(&TaskRow::Live(task)));
+            match responses::claimed_task_to_proto(&TaskRow::Live(task.clone())) {
+                Ok(task) => response.tasks.push(task),
+                Err(_) => self.leases.postpone_damaged(task),
+            }
         }
         self.announce_capabilities(&mut response);
         if response.tasks.is_empty() && self.has_delivered_all() {
