@@ -1,10 +1,11 @@
 //! One node of a cluster: its process, and what it reports.
 
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use corndogs::proto::cluster::cluster_service_client::ClusterServiceClient;
@@ -17,19 +18,22 @@ use super::super::{ServerSetup, TEST_TIMEOUT, http_get, now_ns, wait_until};
 
 /// How long one node may take to report its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Ports that outgoing connections don't use, so that none takes a node's port while the node is down.
-const PORT_RANGE: std::ops::Range<u64> = 10_000..32_000;
 
-/// A free port that stays free while its node is down.
+/// A port that stays free while its node is down: it is below those of outgoing connections, and in a block that this
+/// process has reserved against concurrent tests, by holding the first port for UDP.
 fn free_port() -> SocketAddr {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let _ = NEXT.compare_exchange(0, now_ns(), Ordering::SeqCst, Ordering::SeqCst);
+    const BLOCK: u16 = 64;
+    static RESERVED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut reserved = RESERVED.lock().unwrap();
     loop {
-        let number = NEXT.fetch_add(1, Ordering::SeqCst);
-        let port = PORT_RANGE.start + number % (PORT_RANGE.end - PORT_RANGE.start);
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, u16::try_from(port).unwrap()));
-        if TcpListener::bind(address).is_ok() {
-            return address;
+        let mut addresses = reserved.by_ref().map(|port| (Ipv4Addr::LOCALHOST, port));
+        if let Some(address) = addresses.find(|address| TcpListener::bind(address).is_ok()) {
+            return address.into();
+        }
+        let first = 10_000 + (now_ns() / 1000) as u16 % 340 * BLOCK;
+        if let Ok(reservation) = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)) {
+            std::mem::forget(reservation);
+            *reserved = first..first + BLOCK;
         }
     }
 }

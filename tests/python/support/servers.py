@@ -7,6 +7,7 @@ import random
 import signal
 import socket
 import subprocess
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -23,16 +24,33 @@ PORT_TRIES = 10
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def reserved_ports():
+    """Ports below those of outgoing connections, from blocks that no concurrent test process uses.
+
+    A process reserves a block by holding its first port for UDP.
+    """
+    while True:
+        first = random.SystemRandom().randrange(10_000, 31_760, 64)
+        with socket.socket(type=socket.SOCK_DGRAM) as reservation:
+            try:
+                reservation.bind(("127.0.0.1", first))
+            except OSError:
+                continue
+            reservation.detach()
+        yield from range(first, first + 64)
+
+
+PORTS, PORTS_LOCK = reserved_ports(), threading.Lock()
+
+
 def free_ports(count):
-    """Ports that were free a moment ago, all different."""
-    ports = set()
+    """Different ports that stay free while their servers are down."""
+    ports = []
     while len(ports) < count:
-        # The system gives higher ones to connections.
-        port = random.randrange(10_000, 32_000)
-        with socket.socket() as tried, contextlib.suppress(OSError):
-            tried.bind(("127.0.0.1", port))
-            ports.add(port)
-    return list(ports)
+        with PORTS_LOCK, socket.socket() as tried, contextlib.suppress(OSError):
+            tried.bind(("127.0.0.1", next(PORTS)))
+            ports.append(tried.getsockname()[1])
+    return ports
 
 
 def environment(**variables):

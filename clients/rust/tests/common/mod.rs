@@ -5,10 +5,10 @@
 #![allow(dead_code)]
 
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use corndogs_client::{Client, Options, Uuid};
@@ -38,16 +38,21 @@ fn server() -> PathBuf {
     named.map_or_else(|| built("corndogs"), PathBuf::from)
 }
 
-/// A free port that outgoing connections don't use, so that none takes it while its node is down.
+/// A port that stays free while its node is down: it is below those of outgoing connections, and in a block that this
+/// process has reserved against concurrent tests, by holding the first port for UDP.
 fn free_port() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = Uuid::new_v4().as_u128() as u16;
-    let _ = NEXT.compare_exchange(0, start, Ordering::SeqCst, Ordering::SeqCst);
+    const BLOCK: u16 = 64;
+    static RESERVED: std::sync::Mutex<Range<u16>> = std::sync::Mutex::new(0..0);
+    let mut reserved = RESERVED.lock().unwrap();
     loop {
-        let port = 10_000 + NEXT.fetch_add(1, Ordering::SeqCst) % 22_000;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        if TcpListener::bind(address).is_ok() {
-            return address;
+        let mut addresses = reserved.by_ref().map(|port| (Ipv4Addr::LOCALHOST, port));
+        if let Some(address) = addresses.find(|address| TcpListener::bind(address).is_ok()) {
+            return address.into();
+        }
+        let first = 10_000 + Uuid::new_v4().as_u128() as u16 % 340 * BLOCK;
+        if let Ok(reservation) = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)) {
+            std::mem::forget(reservation);
+            *reserved = first..first + BLOCK;
         }
     }
 }
