@@ -1,6 +1,7 @@
-//! Corrupts the files of a stopped node in ways that no checksum detects.
+//! Corrupts the files of a node, mostly in ways that no checksum detects.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -51,6 +52,26 @@ pub fn corrupt_payload(data_dir: &Path, bytes: &[u8]) {
     changed[at] ^= 1;
     live.insert(key, changed).unwrap();
     db.flush().unwrap();
+}
+
+/// A value that is stored in a segment.
+pub fn large_value(byte: u8) -> bytes::Bytes {
+    vec![byte; 5000].into()
+}
+
+/// Flips a bit in the segments' copies of a [`large_value`]. The node may be running.
+pub fn corrupt_value(data_dir: &Path, byte: u8) {
+    let mut copies = 0;
+    for entry in fs::read_dir(data_dir.join("group-0/payloads")).unwrap() {
+        let path = entry.unwrap().path();
+        let bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(100).position(|found| found == [byte; 100]) {
+            let file = fs::File::options().write(true).open(path).unwrap();
+            file.write_all_at(&[byte ^ 1], at as u64 + 50).unwrap();
+            copies += 1;
+        }
+    }
+    assert!(copies > 0, "no segment has the value {byte}");
 }
 
 /// The sum of the hashes of all live tasks. sled holds them in bundles of rows.

@@ -11,6 +11,7 @@ pub mod corruption;
 mod failure;
 pub mod history;
 pub mod hung_disk;
+pub mod large_values;
 mod log_purge;
 mod random;
 pub mod schedules;

@@ -1,5 +1,5 @@
 //! Corrupts the files of a stopped node. The node may fail to start and report why, or repair itself. If it starts, it must have
-//! all its rows and agree with the others. Only one node is corrupted at a time, because no replication survives a majority that
+//! all its rows and agree with the others. Apart from payload segments, only one node is corrupted at a time, because no replication survives a majority that
 //! loses acknowledged state.
 
 use std::fs::{self, File};
@@ -67,6 +67,49 @@ pub async fn inject(scene: &mut FaultContext<'_>, harm: CorruptionKind) -> Resul
         scene.record_detail(format!("it exited with an error: {why}"));
         scene.cluster.replace_node(id).await?;
         scene.record_detail("replaced");
+    }
+    Ok(())
+}
+
+/// Damages the payload segments of two running nodes. Both must repair them from the others, and keep running.
+pub async fn damage_segments(scene: &mut FaultContext<'_>) -> Result<(), RunError> {
+    let ids = scene.victims(2)?;
+    scene.begin(&ids);
+    // A backup moves a node's values to segments, and makes it repair any earlier damage.
+    for id in scene.cluster.ids() {
+        if !matches!(
+            completeness::verify(scene.cluster.node(id)?).await?,
+            VerifyOutcome::Complete
+        ) {
+            scene.record_detail(format!("skipped, because node {id} wrote no backup"));
+            return Ok(());
+        }
+    }
+    for &id in &ids {
+        let mut segments =
+            files::list(&scene.cluster.node(id)?.data_dir().join("group-0/payloads"))?;
+        segments.sort();
+        for file in segments.iter().rev().take(4) {
+            let damage = match scene.random.below(3) {
+                0 => flip_bits,
+                1 => truncate,
+                _ => zero_sector,
+            };
+            // The node may have deleted the file meanwhile.
+            if let Ok(done) = damage(file, &mut scene.random) {
+                scene.record_detail(format!("node {id}: {done}"));
+            }
+        }
+    }
+    scene.wait_for_duration().await;
+    for id in ids {
+        let node = scene.cluster.node(id)?;
+        let has_ended = matches!(completeness::verify(node).await?, VerifyOutcome::Ended(_));
+        if has_ended || node.metric("corndogs_lost_values_total").await > Some(0.0) {
+            let message =
+                format!("node {id} stopped or lost a value, although another node had a copy");
+            return Err(OnlineCheck::CompleteState.violation(message));
+        }
     }
     Ok(())
 }

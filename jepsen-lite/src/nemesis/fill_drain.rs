@@ -1,6 +1,9 @@
 //! Fills the disks with a backlog. Workers must be able to drain it, and every node must then accept submits again without a
 //! restart. The calls are part of the history, so the checkers verify the backlog's tasks and payloads.
+//!
+//! Meanwhile, one node is stopped again and again, and must catch up at every fill level.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
@@ -17,6 +20,8 @@ use crate::workload::{WAITING_STATES, operation_request};
 const CLIENTS: usize = 6;
 const LEASE_S: i64 = 10;
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// Long enough for the other nodes to purge their logs when space is low.
+const DOWNTIME: Duration = Duration::from_secs(5);
 /// The disks count as full after this many rejections in a row, because a snapshot can end a shorter series.
 const REJECTIONS: u32 = 15;
 /// The limit for a phase without progress. Stored responses of claims keep their payloads for at least a minute.
@@ -34,14 +39,15 @@ pub async fn inject(scene: &mut FaultContext<'_>) -> Result<(), RunError> {
     for place in &places {
         probes.push(scene.session(format!("{queue}.node-{}", place.node), &[*place], 0)?);
     }
+    let restarted = Some(scene.victim()?).filter(|_| ids.len() >= 3);
     let fills = clients.iter_mut().map(|one| fill(one, &queue));
-    run_phase(scene, "filled", fills).await?;
+    run_phase(scene, "filled", restarted, fills).await?;
     let drains = clients.iter_mut().map(|one| drain(one, &queue));
-    run_phase(scene, "drained", drains).await?;
+    run_phase(scene, "drained", restarted, drains).await?;
     let submits = probes.iter_mut().map(|one| resume(one, &queue));
-    run_phase(scene, "submits resumed", submits).await?;
+    run_phase(scene, "submits resumed", None, submits).await?;
     let drains = clients.iter_mut().map(|one| drain(one, &queue));
-    run_phase(scene, "their tasks finished", drains).await?;
+    run_phase(scene, "their tasks finished", None, drains).await?;
     let counters = OnlineCheck::Drain.counters(&mut scene.cluster.verdict);
     counters.looked_at += 1;
     scene.cluster.wait_all_ready().await
@@ -50,23 +56,43 @@ pub async fn inject(scene: &mut FaultContext<'_>) -> Result<(), RunError> {
 async fn run_phase(
     scene: &mut FaultContext<'_>,
     result: &str,
+    restarted: Option<u64>,
     clients: impl Iterator<Item = impl Future<Output = Result<(), RunError>>>,
 ) -> Result<(), RunError> {
-    let began = Instant::now();
-    tokio::select! {
-        ended = try_join_all(clients) => drop(ended?),
-        ended = supervise(scene.cluster) => ended?,
-    }
-    scene.record_detail(format!("{result} in {:.1?}", began.elapsed()));
+    let (began, is_done) = (Instant::now(), AtomicBool::new(false));
+    let work = async {
+        try_join_all(clients).await?;
+        is_done.store(true, Ordering::Relaxed);
+        Ok(())
+    };
+    let ((), restarts) = tokio::try_join!(work, supervise(scene.cluster, restarted, &is_done))?;
+    scene.record_detail(format!(
+        "{result} in {:.1?}, with {restarts} restarts",
+        began.elapsed()
+    ));
     Ok(())
 }
 
-/// Returns only if a node exits for another reason than an earlier disk fault.
-async fn supervise(cluster: &mut Cluster) -> Result<(), RunError> {
-    loop {
+/// Returns the number of restarts. Fails if a node exits for another reason than an earlier disk fault.
+async fn supervise(
+    cluster: &mut Cluster,
+    restarted: Option<u64>,
+    is_done: &AtomicBool,
+) -> Result<u32, RunError> {
+    let (mut restarts, mut due) = (0, Instant::now());
+    while !is_done.load(Ordering::Relaxed) {
         cluster.check_all_running().await?;
+        if let Some(id) = restarted.filter(|_| Instant::now() >= due) {
+            let node = cluster.node(id)?;
+            node.terminate().await?;
+            tokio::time::sleep(DOWNTIME).await;
+            node.start()?;
+            node.wait_ready().await?;
+            (restarts, due) = (restarts + 1, Instant::now() + DOWNTIME);
+        }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+    Ok(restarts)
 }
 
 async fn submit(session: &mut Session, queue: &str) -> Outcome {

@@ -37,7 +37,7 @@ pub enum Nemesis {
     DiskFull,
     /// A node's disk has no free inode
     NoInodes,
-    /// A backlog fills all disks, and workers drain it
+    /// A backlog fills all disks, and workers drain it, while a node restarts
     FillDrain,
     /// Syncs and writes of a node's files fail
     FailingDisk,
@@ -55,6 +55,8 @@ pub enum Nemesis {
     Truncate,
     /// One sector in a file of a stopped node is zeroed
     ZeroSector,
+    /// Payload segments of two running nodes are damaged
+    Segments,
     /// A node restarts with an empty disk
     Wipe,
     /// Nodes are added and removed, including the leader
@@ -94,6 +96,7 @@ impl Nemesis {
             Self::BitFlip => "bit-flip",
             Self::Truncate => "truncate",
             Self::ZeroSector => "zero-sector",
+            Self::Segments => "segments",
             Self::Wipe => "wipe",
             Self::Membership => "membership",
             Self::Mistake => "mistake",

@@ -70,6 +70,7 @@ impl Nemesis {
             Self::BitFlip => corruption::inject(scene, corruption::CorruptionKind::Flip).await,
             Self::Truncate => corruption::inject(scene, corruption::CorruptionKind::Cut).await,
             Self::ZeroSector => corruption::inject(scene, corruption::CorruptionKind::Zero).await,
+            Self::Segments => corruption::damage_segments(scene).await,
             Self::Wipe => wipe::inject(scene).await,
             Self::Membership => membership::inject(scene).await,
             Self::Mistake => operator_mistake::inject(scene).await,

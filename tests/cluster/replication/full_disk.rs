@@ -1,10 +1,12 @@
-//! One node's disk is full, while the others have space. Needs root, for a small file system of its own.
+//! Nodes whose disks are full. Needs root, for small file systems of their own.
 
 use corndogs::proto::v1alpha1::*;
 
 use crate::common::cluster::Cluster;
+use crate::common::large_values::{back_up, claim, write_entries};
 use crate::common::small_disk::SmallDisk;
-use crate::common::wait_until;
+use crate::common::worker_stream::complete_by_attempt;
+use crate::common::{Api, Random, metric, wait_until};
 
 /// Fills the disk until less than the reserve is left.
 const FILLER_BYTES: u64 = 2 << 20;
@@ -100,4 +102,59 @@ async fn a_follower_without_room_waits_for_it() {
     cluster.wait_all_ready().await;
     cluster.assert_same_state().await;
     cluster.api(1).assert_serves().await;
+}
+
+const PAYLOAD_BYTES: usize = 1 << 20;
+
+async fn submit_large(api: &mut Api, count: usize, random: &mut Random) {
+    for _ in 0..count {
+        let submit = SubmitTaskRequest {
+            queue: "q".into(),
+            uuid: random.uuid(),
+            payload: vec![7; PAYLOAD_BYTES].into(),
+            ..Default::default()
+        };
+        wait_until("space for a task", async || {
+            api.submit(submit.clone()).await.ok()
+        })
+        .await;
+    }
+}
+
+/// The follower's disk holds neither both backlogs, nor its own and the new tasks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
+async fn follower_catches_up_with_a_backlog_above_half_of_its_volume() {
+    let (disk, mut random) = (SmallDisk::mount_sized(128 << 10), Random::seeded("backlog"));
+    let mut cluster = Cluster::unstarted(3).await;
+    cluster.node_mut(3).set_data_dir(disk.data_dir());
+    for id in cluster.ids() {
+        cluster.node_mut(id).configure(|setup| {
+            setup
+                .arg("--snapshot-every", "20")
+                .arg("--election-timeout", "3s")
+        });
+        cluster.node_mut(id).start();
+    }
+    cluster.wait_all_ready().await;
+    cluster.run_command_ok(1, &["transfer-leader", "1"]).await;
+    submit_large(&mut cluster.api(3), 70, &mut random).await;
+    cluster.node_mut(3).stop().await;
+
+    let mut api = cluster.api(1);
+    for _ in 0..60 {
+        let task = api.claim(claim()).await.unwrap().unwrap();
+        api.complete(complete_by_attempt(&task)).await.unwrap();
+    }
+    submit_large(&mut api, 60, &mut random).await;
+    let last_index = cluster.node(1).own_status().await.unwrap().last_log_index;
+    write_entries(&mut api, 40).await;
+    cluster.wait_for_purge(last_index).await;
+
+    cluster.node_mut(3).start();
+    cluster.wait_all_ready().await;
+    let fetched = metric(cluster.node(3).http, "corndogs_fetched_value_bytes_total").await;
+    assert_eq!(fetched, (60 * PAYLOAD_BYTES) as f64);
+    back_up(cluster.node(3).grpc).await;
+    cluster.assert_same_state().await;
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use corndogs::proto::v1alpha1::SubmitTaskRequest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -54,8 +55,8 @@ impl Link {
     }
 }
 
-/// Listens at a new address, and passes on to another one what comes there, slowly. Answers come back at once.
-async fn slow_link(to: std::net::SocketAddr) -> std::net::SocketAddr {
+/// Listens at a new address, and passes on to another one what comes there. Either the requests or the responses are slow.
+async fn slow_link(to: std::net::SocketAddr, slows_responses: bool) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let link = Arc::<Link>::default();
@@ -68,6 +69,11 @@ async fn slow_link(to: std::net::SocketAddr) -> std::net::SocketAddr {
             tokio::spawn(async move {
                 let Ok(far) = TcpStream::connect(to).await else {
                     return;
+                };
+                let (near, far) = if slows_responses {
+                    (far, near)
+                } else {
+                    (near, far)
                 };
                 let ((near_in, mut near_out), (mut far_in, far_out)) =
                     (near.into_split(), far.into_split());
@@ -99,12 +105,29 @@ async fn write_newer_snapshot(cluster: &Cluster, leader: u64) {
 async fn a_node_behind_a_slow_link_that_breaks_once_joins() {
     let mut random = Random::seeded("slow link");
     let mut cluster = start().await;
-    let tasks = leave_behind(&cluster, 0, 20_000, &mut random).await;
+    // The snapshot's file contains small payloads, and the node fetches the large ones. Both transfers break.
+    for (count, bytes) in [(1000, 1000), (1000, 1000), (1000, 1000), (150, 20_000)] {
+        let task = SubmitTaskRequest {
+            payload: random.bytes(bytes).into(),
+            ..Default::default()
+        };
+        cluster
+            .api(1)
+            .submit_tasks(vec![task; count])
+            .await
+            .unwrap();
+    }
+    let tasks = leave_behind(&cluster, 10, 1100, &mut random).await;
     let leader = cluster.leader().await;
+    let direct = cluster.node(leader).peer;
     let node = cluster.add(4);
+    node.members = node.members.replace(
+        &direct.to_string(),
+        &slow_link(direct, true).await.to_string(),
+    );
     node.start();
     node.wait_for_message(&["add-node"]).await;
-    let link = slow_link(node.peer).await;
+    let link = slow_link(node.peer, false).await;
     let member = format!("4={link}");
     // Much less than it takes, and it gets on: so the command waits.
     let words = ["add-node", &member, "--deadline", "12s"];

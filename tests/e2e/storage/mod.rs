@@ -2,6 +2,7 @@
 
 pub mod archive_limit;
 pub mod crash;
+mod damaged_values;
 pub mod directory;
 pub mod disk_space;
 pub mod diskfull;

@@ -32,7 +32,7 @@ async fn changed_row_is_found_at_startup_and_the_checkpoint_rebuilt() {
 }
 
 #[tokio::test]
-async fn corruption_stops_a_running_node_and_the_next_start_rebuilds() {
+async fn corrupt_payload_is_found_and_repaired_while_the_node_runs() {
     let (mut server, _) = with_task().await;
     // A large payload is in a segment, which sled's cache doesn't hide.
     let submit = SubmitTaskRequest {
@@ -41,21 +41,16 @@ async fn corruption_stops_a_running_node_and_the_next_start_rebuilds() {
     };
     let task = server.api().await.submit(submit).await.unwrap();
     assert_eq!(server.stop().await, Some(0));
-    let mut server = server.restart().await;
+    let server = server.restart().await;
     let large = server.data_dir().join("group-0/payloads");
     let file = fs::read_dir(large).unwrap().next().unwrap().unwrap().path();
     let file = fs::OpenOptions::new().write(true).open(file).unwrap();
     file.write_all_at(&[0; 512], 4096).unwrap();
 
-    let ended = server.wait().await;
-    let log = server.stderr();
-    assert_eq!(ended.code(), Some(1), "{log}");
-    let last = log.lines().last().unwrap_or_default();
-    assert!(
-        last.contains("ERROR") && last.contains("corruption in"),
-        "{log}"
-    );
-    let server = server.restart().await;
+    wait_until("the repair", async || {
+        server.stderr().find("repaired damaged values")
+    })
+    .await;
     let found = server.api().await.get(&task.uuid).await.unwrap();
     assert_eq!(found, Some(task));
 }

@@ -31,6 +31,8 @@ pub struct Invariants {
     cluster_id: Option<Uuid>,
     /// For each incarnation, how often its node had been wiped when it first had log entries.
     incarnations: BTreeMap<MemberId, u64>,
+    /// The nodes that are reloading their states because of a damaged value.
+    suspended: BTreeSet<u64>,
     looks: u64,
     /// The last role of each node, for the printed story.
     roles: BTreeMap<u64, String>,
@@ -70,6 +72,14 @@ impl Invariants {
         {
             world.record_event("leader", &format!("{} in term {term}", host_name(id)));
         }
+        // Such a state is not served. It must satisfy the following checks again as soon as it is.
+        if node.store().is_suspended() {
+            if self.suspended.insert(id) {
+                world.record_event("state suspended", &host_name(id));
+            }
+            return;
+        }
+        self.suspended.remove(&id);
         let (index, hash, clock) = {
             let state = node.store().lock();
             let header = state.header();

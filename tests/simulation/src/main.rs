@@ -19,6 +19,7 @@ mod node;
 mod payload;
 mod restores;
 mod run;
+mod segments;
 mod tail_loss;
 mod threads;
 mod volumes;

@@ -11,6 +11,7 @@ use turmoil::Sim;
 use crate::disk::{self, CrashPlan};
 use crate::libc_overrides;
 use crate::node::{NODES, host_name};
+use crate::segments;
 use crate::volumes::{VolumeFault, Volumes, set_outdated};
 use crate::world::with_world;
 
@@ -90,6 +91,9 @@ impl Nemesis {
             // Wall clocks may jump at any time, whatever else happens.
             let node = self.choose_victim();
             self.skew_clock(node);
+        }
+        if self.chance.random_bool(0.15) {
+            segments::damage(&mut self.chance);
         }
         let node = self.choose_victim();
         if self.may_hang_disks && self.disk_recovers_ms.is_none() && self.chance.random_bool(0.25) {

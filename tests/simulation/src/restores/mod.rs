@@ -155,7 +155,11 @@ impl Operator {
                 let Ok(Some(live)) = node.read_local(|view| view.live(*task)) else {
                     return Err(format!("acknowledged task {number} is lost"));
                 };
-                if live.payload[..] != *payload::expand(&task.to_string()).as_bytes() {
+                if !live
+                    .payload
+                    .load()
+                    .is_ok_and(|found| found == payload::expand(&task.to_string()))
+                {
                     return Err(format!("acknowledged task {number} has a wrong payload"));
                 }
             }

@@ -259,7 +259,7 @@ impl From<&Task> for Row {
             timed_from: [task.timed_from.wall_ns, task.timed_from.steady_ns],
             given: task.given_timeout_s,
             priority: task.priority,
-            payload: task.payload.to_vec(),
+            payload: task.payload.load().unwrap().to_vec(),
             attempt: task.attempt,
             worker: task.worker.to_string(),
             claim_timeout: task.claim_timeout_s,

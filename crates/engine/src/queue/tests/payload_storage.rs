@@ -1,5 +1,7 @@
 //! A large payload is stored once, and its space returns when no row needs it.
 
+mod repair;
+
 use std::fs;
 use std::path::PathBuf;
 
@@ -181,10 +183,15 @@ fn local_snapshot_is_self_contained_only_while_a_rollback_is_possible() {
 }
 
 #[test]
-fn corrupt_payload_stops_the_store_only_if_a_row_needs_it() {
+fn every_reader_reports_a_corrupt_payload_without_stopping_the_store() {
     type Reader = fn(&Store) -> Result<(), StoreError>;
     let readers: [Reader; 3] = [
-        |store| store.lock().live(uuid_of("1")).map(drop),
+        |store| {
+            store
+                .lock()
+                .live(uuid_of("1"))?
+                .map_or(Ok(()), |task| task.payload.load().map(drop))
+        },
         |store| store.scrubber().run().map(drop),
         |store| {
             store
@@ -206,10 +213,12 @@ fn corrupt_payload_stops_the_store_only_if_a_row_needs_it() {
         let mut bytes = fs::read(&path).unwrap();
         bytes[BYTES * 3 / 2] ^= 1;
         fs::write(path, bytes).unwrap();
-        assert_eq!(reader(store).is_err(), is_live);
-        assert_eq!(store.corruption().is_some(), is_live);
+        drop(reader(store));
+        assert_eq!(store.has_damage(), is_live);
         assert!(earlier.chunks(0).any(|chunk| chunk.is_err()));
-        assert_eq!(store.corruption().is_some(), is_live);
+        assert_eq!(store.survey(0).unwrap().damaged.len(), usize::from(is_live));
+        assert_eq!(store.has_damage(), is_live);
+        assert!(store.corruption().is_none());
     }
 }
 
@@ -281,7 +290,10 @@ fn batch_returns_the_payloads_of_parts_that_it_has_changed() {
     else {
         panic!("the batch was rejected");
     };
-    assert!(*rows[3].payload == task(0).payload && *rows[4].payload == task(1).payload);
+    assert!(
+        rows[3].payload.load().unwrap() == task(0).payload
+            && rows[4].payload.load().unwrap() == task(1).payload
+    );
     stores.restart();
     assert_same_tasks(&stores);
 }
@@ -303,7 +315,7 @@ fn part_keeps_a_payload_that_is_newer_than_the_checkpoint() {
     stores.apply(Kind::Submit(join("second", 1)));
     stores.restart();
     let part = stores.store().lock().live(uuid_of("0")).unwrap().unwrap();
-    assert!(*part.payload == task(9).payload && part.extras.joins == 2);
+    assert!(part.payload.load().unwrap() == task(9).payload && part.extras.joins == 2);
 }
 
 #[test]

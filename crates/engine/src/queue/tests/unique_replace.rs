@@ -254,6 +254,6 @@ fn what_came_last_is_done_last() {
     run.perform(Act::Claim);
     let left = run.of("k");
     assert_eq!(left.len(), 1);
-    assert_eq!(left[0].payload.as_ref(), run.last["k"]);
+    assert_eq!(left[0].payload.load().unwrap(), run.last["k"]);
     assert_ne!(left[0].uuid, uuid_of("t1"));
 }

@@ -91,7 +91,7 @@ impl Stub {
     }
 
     /// Decodes the row, whose payloads refer to `source`. An expiring row's large value is empty unless `loads_value`.
-    pub fn decode<R: TableSchema>(
+    pub(in crate::store) fn decode<R: TableSchema>(
         &self,
         key: &R::Key,
         source: Arc<dyn BlobSource>,

@@ -190,7 +190,7 @@ fn snapshot_seeds() -> Vec<Vec<u8>> {
 
 fn read(path: &std::path::Path) -> Result<(Header, Vec<Record>)> {
     let mut reader = read_snapshot(path)?;
-    let records: Result<Vec<Record>> = reader.by_ref().map(|row| Ok(row?.record)).collect();
+    let records: Result<Vec<Record>> = reader.by_ref().map(|row| Ok(row?.outline.record)).collect();
     assert!(reader.next().is_none(), "data follows the end of the file");
     Ok((reader.header().clone(), records?))
 }

@@ -179,7 +179,11 @@ impl Model {
                 payload
             );
             assert_eq!(
-                *kept_payloads::attach(view, now, row).unwrap().payload,
+                kept_payloads::attach(view, now, row)
+                    .unwrap()
+                    .payload
+                    .load()
+                    .unwrap(),
                 payload
             );
         }

@@ -125,7 +125,11 @@ pub fn print_task(task: &Task) -> Result<String> {
         write!(out, " start_by={}", print_time(start_by.wall_ns))?;
     }
     if !task.payload.is_empty() {
-        write!(out, " payload={}", String::from_utf8_lossy(&task.payload))?;
+        write!(
+            out,
+            " payload={}",
+            String::from_utf8_lossy(&task.payload.load()?)
+        )?;
     }
     Ok(out)
 }
