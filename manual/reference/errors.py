@@ -35,7 +35,7 @@ _CODES = {
     ),
     "PERMISSION_DENIED": ("The caller lacks the required role on the queue.", "No: grant the role first."),
     "RESOURCE_EXHAUSTED": (
-        "The queue is full (`max_waiting`), the caller or the cluster has reached a limit, or the message is too large.",
+        "The queue is full (tasks or bytes), the caller or the cluster has reached a limit, or the message is too large.",
         "Yes, once capacity is available; a message that is too large fails again.",
     ),
     "FAILED_PRECONDITION": (

@@ -28,8 +28,10 @@ _GAUGE_LABELS = {
     "corndogs_peer_lag_entries": ["peer"],
     "corndogs_peer_replication_stalled": ["peer"],
     "corndogs_queue_held_up": ["queue"],
+    "corndogs_queue_max_bytes_usage_ratio": ["queue"],
     "corndogs_queue_paused": ["queue"],
     "corndogs_queue_recent_events": ["queue", "event"],
+    "corndogs_queue_stored_bytes": ["queue", "kind"],
     "corndogs_queue_tasks": ["queue", "condition"],
     "corndogs_queue_waiting_seconds": ["queue"],
     "corndogs_relay_reaches": ["peer"],
@@ -37,6 +39,7 @@ _GAUGE_LABELS = {
     "corndogs_schedule_failed_attempts": ["schedule"],
     "corndogs_schedule_last_success_timestamp_seconds": ["schedule"],
     "corndogs_state_differs": ["peer"],
+    "corndogs_stored_bytes": ["kind"],
     "corndogs_tasks_in_queue": ["queue", "current_state"],
 }
 

@@ -302,6 +302,16 @@ mod tests {
             classify_rejection(&Status::resource_exhausted(full.to_string())),
             Some(RowOutcome::Waits)
         );
+        let full = Rejection::QueueBytesFull {
+            queue: name(),
+            needed: 1,
+            used: 1,
+            max_bytes: 1,
+        };
+        assert_eq!(
+            classify_rejection(&Status::resource_exhausted(full.to_string())),
+            Some(RowOutcome::Waits)
+        );
         let busy = AccessDenied::TooMuch {
             what: "calls",
             limit: 1,

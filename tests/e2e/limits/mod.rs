@@ -6,3 +6,4 @@ pub mod limit_access;
 pub mod limit_versions;
 pub mod limit_waits;
 pub mod queue_controls;
+pub mod queue_storage;

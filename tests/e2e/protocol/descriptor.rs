@@ -340,6 +340,12 @@ QueueSettings: payload_retention 21 int64
 SetQueueRequest: payload_retention 21 optional int64
 GetQueueResponse: payload_retention 8 int64
 QueueFigures: statuses 7 map string int64
+QueueSettings: max_bytes 22 int64, dead_retention 23 int64
+SetQueueRequest: max_bytes 22 optional int64, dead_retention 23 optional int64
+QueueFigures: stored_bytes 8 map string int64, live_bytes 9 int64
+GetOverviewResponse: stored_bytes 17 map string int64, largest_queues 18 repeated QueueStorage
+QueueStorage: queue 1, stored_bytes 2 map string int64
+QueueOverview: stored_bytes 22 map string int64
 Schedule: recent 15 repeated ScheduleOutcome, last_success 16 int64, consecutive_failures 17 int64, failed_attempts 18 int64
 CheckScheduleRequest: schedule 1 PutScheduleRequest
 CheckScheduleResponse: schedule 1 Schedule

@@ -51,6 +51,13 @@ def test_released_lines_are_printed_except_on_a_terminal(sh: Shell) -> None:
         assert expected.keys().isdisjoint(fields(on_terminal(sh, line))), line
 
 
+def test_tables_have_a_size_column_only_on_a_terminal(sh: Shell) -> None:
+    sh("task submit -q mail --payload hello")
+    for line in ["queue list", "overview"]:
+        assert "size" in on_terminal(sh, line).split()
+        assert "size" not in sh.text(line).split()
+
+
 def test_values_and_results_are_escaped_only_on_a_terminal(sh: Shell) -> None:
     value = f"{TEXT}\r\n\tsecond line\n"
     live, finished = sh.submit(), sh.submit("--keep-result")

@@ -281,3 +281,22 @@ def test_delayed_workflow_is_found_by_label_and_names_its_failed_step(shop, cloc
     expect(page.locator("main tbody td").nth(3)).not_to_contain_text("h")
     page.get_by_role("link", name="S-5").click()
     expect(page.get_by_label("Metadata key")).to_have_value("sample")
+
+
+def test_largest_queue_is_shown_and_can_be_limited(shop, open_page):
+    for state in ["submitted", "dead", "dead"]:
+        submit(shop, "videos", currentState=state, payload=base64.b64encode(bytes(600 << 10)).decode())
+    page = open_page(shop, "")
+    storage = page.get_by_role("region", name="Storage")
+    sizes = ["1.8 MiB", "600.3 KiB", "1.2 MiB"]
+    expect(storage.get_by_role("cell")).to_contain_text(sizes)
+    assert not violations(page)
+
+    storage.get_by_role("link", name="videos").click()
+    limits = page.get_by_role("region", name="Limits")
+    for label, typed, shown in [("Maximum size", "4194304", "4.0 MiB"), ("Dead task retention", "900", "900")]:
+        row = limits.locator("tr", has_text=label)
+        row.get_by_label("New value").fill(typed)
+        row.get_by_role("button").click()
+        expect(row).to_contain_text(shown)
+    expect(storage).to_contain_text("600.3 KiB")

@@ -12,7 +12,12 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 14] = [
+const REQUIREMENTS: [Requirement; 15] = [
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.max_bytes() > 0 || set.dead_retention_s() > 0),
+        version::QUEUE_STORAGE_LIMITS,
+        "max_bytes and dead_retention require cluster version 7; finish the upgrade of all nodes and retry",
+    ),
     (
         |kind| matches!(kind, Kind::SetQueue(set) if set.payload_retention_s.is_some_and(|seconds| seconds != 0)),
         version::KEPT_PAYLOADS,

@@ -36,6 +36,7 @@ impl EntryTimer {
                 | Kind::Forget(_)
                 | Kind::ForgetEarly(_)
                 | Kind::PurgeArchive(_)
+                | Kind::PurgeDead(_)
                 | Kind::PurgePayloads(_)
                 | Kind::Regroup(_)
                 | Kind::Ripen(_)

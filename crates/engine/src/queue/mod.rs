@@ -134,6 +134,18 @@ fn may_end_other_tasks(kind: &Kind) -> bool {
     )
 }
 
+/// Schedules and bulk operations check `max_bytes` themselves, since they record their progress even if it is reached.
+fn is_limited_by_bytes(kind: &Kind) -> bool {
+    matches!(
+        kind,
+        Kind::Submit(_)
+            | Kind::SubmitTasks(_)
+            | Kind::Update(_)
+            | Kind::Signal(_)
+            | Kind::SendMessage(_)
+    )
+}
+
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
@@ -142,6 +154,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     let view = &*store;
     let mut operations = Vec::new();
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
+    let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
     let submitted = match &kind {
         Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),
         _ => 1,
@@ -193,7 +206,10 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         }
         kind => plan_gated(view, now, kind, &mut operations),
     };
-    let (outcome, mut changes) = step?;
+    let (outcome, mut changes) = match is_limited {
+        true => limits::byte_limit::admit(view, step?),
+        false => step?,
+    };
     changes.extend(limits::queue_limits::count_rejected(
         view, &outcome, submitted,
     ));
@@ -226,6 +242,9 @@ fn plan_gated(
         }
         Some(Kind::PurgePayloads(purge)) if view.has(version::KEPT_PAYLOADS) => {
             rules::kept_payloads::purge(view, &purge)
+        }
+        Some(Kind::PurgeDead(purge)) if view.has(version::QUEUE_STORAGE_LIMITS) => {
+            maintenance::purge_dead::step(view, now, &purge)
         }
         Some(Kind::BeginStep(begin)) if has_recovery => steps::save::begin(view, &begin),
         Some(Kind::SendMessage(send)) if has_recovery => tasks::send_message::step(view, now, send),

@@ -8,6 +8,7 @@ use prost::Message;
 
 use super::base::step::{Step, parse_uuid, reject};
 use super::base::{document, lookup};
+use super::limits::byte_limit;
 use super::tasks::submit::{self, SubmitPlan};
 use super::{Outcome, Rejection, TaskRow, schedule_outcomes};
 use crate::now::Now;
@@ -15,7 +16,7 @@ use crate::proto::durable::{
     DeleteSchedule, PlanTick, PutSchedule, RunSchedule, Schedule, Submit, Tick,
 };
 use crate::store::reserved::SCHEDULES;
-use crate::store::{StoreError, View};
+use crate::store::{Change, StoreError, View};
 use crate::version;
 
 /// The maximum number of schedules.
@@ -102,7 +103,9 @@ fn record_skip(view: &impl View, schedule: &mut Schedule, tick_ns: i64, reason: 
 
 fn skip_reason(refusal: &Rejection) -> &'static str {
     match refusal {
-        Rejection::QueueFull { .. } | Rejection::GroupFull { .. } => "its queue was full",
+        Rejection::QueueFull { .. }
+        | Rejection::GroupFull { .. }
+        | Rejection::QueueBytesFull { .. } => "its queue was full",
         _ => "its task was refused",
     }
 }
@@ -236,6 +239,15 @@ fn plan_submit(view: &impl View, now: Now, mut submit: Submit) -> Result<SubmitP
         Ok(uuid) if lookup::find_by_uuid(view, uuid)?.is_some() => {
             Ok(SubmitPlan::Refused(Rejection::UuidTaken { uuid }))
         }
-        _ => submit::plan(view, now, submit, None),
+        _ => Ok(check_bytes(view, submit::plan(view, now, submit, None)?)),
     }
+}
+
+fn check_bytes(view: &impl View, plan: SubmitPlan) -> SubmitPlan {
+    let change = match &plan {
+        SubmitPlan::New(new) => Change::Submit(new.task.clone()),
+        SubmitPlan::Replaced(_, change) => change.clone(),
+        _ => return plan,
+    };
+    byte_limit::check(view, &[change]).map_or_else(SubmitPlan::Refused, |()| plan)
 }

@@ -54,7 +54,7 @@ pub use integrity::{
 };
 pub use ledger::{
     Ledger, controls, counts, cow_map, documents, group_counts, history_size, keyed_limits,
-    run_counts, usage,
+    queue_sizes, run_counts, usage,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use memory::MemoryStore;

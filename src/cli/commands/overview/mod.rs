@@ -13,6 +13,7 @@ use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::status_counts::StatusCounts;
+use crate::cli::output::stored_bytes;
 use crate::cli::output::table::{format_paragraph, format_table, header_row, remove_empty_columns};
 use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{format_pairs, group_digits};
@@ -115,6 +116,19 @@ fn format_archive(status: &ArchiveStatus) -> String {
     )
 }
 
+fn storage_pairs(response: &GetOverviewResponse) -> Vec<(&'static str, String)> {
+    let stored = stored_bytes::summarize(&response.stored_bytes);
+    let mut pairs = Vec::from_iter(stored.map(|stored| ("stored", stored)));
+    let largest = response.largest_queues.iter();
+    let largest: Vec<_> = largest
+        .filter_map(|one| stored_bytes::describe_if_large(&one.queue, &one.stored_bytes))
+        .collect();
+    if !largest.is_empty() {
+        pairs.push(("largest", largest.join("\n")));
+    }
+    pairs
+}
+
 fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>) -> String {
     let total = StatusCounts::of(&QueueOverview {
         statuses: response.statuses.clone(),
@@ -138,6 +152,7 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
     );
     let archived = response.archive.as_ref().filter(|status| status.tasks > 0);
     sums.extend(archived.map(|status| ("archived", format_archive(status))));
+    sums.extend(storage_pairs(response));
     let incidents = match cluster_warning {
         None => incidents::format_incidents(response),
         Some(warning) if response.incidents.iter().all(|one| one.until != 0) => {
@@ -152,13 +167,14 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
         return begin;
     }
     let statuses = StatusCounts::titles(std::iter::once(&total));
-    let titles = header_row(&[&["queue"], &statuses[..], &["workers", "attention"]].concat());
+    let titles =
+        header_row(&[&["queue"], &statuses[..], &["size", "workers", "attention"]].concat());
     let rows = response
         .queues
         .iter()
         .map(|queue| queue_row(queue, &statuses));
     let mut rows: Vec<_> = [titles].into_iter().chain(rows).collect();
-    remove_empty_columns(&mut rows, &["workers"]);
+    remove_empty_columns(&mut rows, &["size", "workers"]);
     let late = response.queues.iter().map(|queue| &queue.late);
     let is_told = |why: &str| response.incidents.iter().any(|one| one.text.contains(why));
     let late: String = late
@@ -174,6 +190,7 @@ fn queue_row(queue: &QueueOverview, statuses: &[&str]) -> Vec<String> {
     [escape_name(&queue.queue)]
         .into_iter()
         .chain(StatusCounts::of(queue).cells(statuses))
+        .chain([stored_bytes::cell(&queue.stored_bytes)])
         .chain([queue
             .workers
             .map(|count| count.to_string())

@@ -3,6 +3,7 @@
 use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
+use corndogs_server::api::monitoring::archive_status::format_bytes;
 
 use crate::cli::commands::limit::queue_limits;
 use crate::cli::output::terminal::add_script_fields;
@@ -78,12 +79,16 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
         ("default_timeout", settings.default_timeout),
         ("default_claim_timeout", settings.default_claim_timeout),
         ("retention", settings.retention),
+        ("dead_retention", settings.dead_retention),
     ];
     let numbers = numbers.map(|(name, number)| (name, number, number.to_string()));
     let lengths = lengths.map(|(name, seconds)| (name, seconds, durations::compact(seconds)));
     let given = numbers.into_iter().chain(lengths);
     let given = given.filter(|(_, number, _)| *number != 0);
     pairs.extend(given.map(|(name, _, text)| (name, text)));
+    if settings.max_bytes != 0 {
+        pairs.push(("max_bytes", format_bytes(settings.max_bytes.unsigned_abs())));
+    }
     if settings.payload_retention != 0 {
         pairs.push((
             "payload_retention",

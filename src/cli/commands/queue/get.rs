@@ -5,6 +5,7 @@ use corndogs_clock::durations;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::timestamp::format_timestamp;
+use corndogs_server::api::monitoring::archive_status::format_bytes;
 use serde::Serialize;
 
 use super::display::{format_payload_retention, format_settings};
@@ -15,6 +16,7 @@ use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::filter::DEAD;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::status_counts::StatusCounts;
+use crate::cli::output::stored_bytes;
 use crate::cli::output::table::{format_table, header_row};
 use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{format_pairs, format_section};
@@ -23,7 +25,7 @@ use crate::proto::v1alpha1::{
     Lengths, Limit, QueueOverview,
 };
 
-/// Show a queue's settings, limits, task counts and latency
+/// Show a queue's settings, limits, task counts, size and latency
 #[derive(Debug, Args)]
 pub struct GetQueue {
     /// The queue's name.
@@ -132,10 +134,27 @@ fn format_details(details: &QueueDetails) -> String {
         text += &format_section("limits", &limits.join("\n"));
     }
     text += &format_section("statistics", &format_stats(details));
+    text += &format_storage(response);
     if let Some(overview) = &details.overview {
         text += &format_section("last_hour", &format_last_hour(overview));
     }
     text + &format_groups(&response.groups)
+}
+
+fn format_storage(response: &GetQueueResponse) -> String {
+    let figures = response.figures.clone().unwrap_or_default();
+    let mut pairs = stored_bytes::pairs(&figures.stored_bytes);
+    if pairs.is_empty() {
+        return String::new();
+    }
+    let total = stored_bytes::total(&figures.stored_bytes);
+    pairs.push(("total".to_owned(), format_bytes(total)));
+    if let Some(max_bytes @ 1..) = response.settings.as_ref().map(|own| own.max_bytes) {
+        let [used, limit] =
+            [figures.live_bytes, max_bytes].map(|bytes| format_bytes(bytes.unsigned_abs()));
+        pairs.push(("limit_usage".to_owned(), format!("{used} of {limit}")));
+    }
+    format_section("storage", &format_pairs(&pairs))
 }
 
 fn format_last_hour(overview: &QueueOverview) -> String {

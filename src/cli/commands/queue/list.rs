@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
+use corndogs_console::notice::print_note;
 use serde::Serialize;
 
 use super::display::non_default_settings;
@@ -12,7 +13,8 @@ use super::rate_limit::{describe_limit, fetch_queue_limits};
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::status_counts::StatusCounts;
-use crate::cli::output::table::{format_table, header_row};
+use crate::cli::output::stored_bytes::{self, BytesByKind};
+use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
 use crate::proto::v1alpha1::{
     GetOverviewRequest, Limit, ListQueueSettingsRequest, QueueOverview, QueueSettings,
 };
@@ -53,6 +55,7 @@ struct ListedQueue {
     dead: i64,
     suspended: i64,
     statuses: StatusCounts,
+    stored_bytes: BytesByKind,
 }
 
 impl ListQueues {
@@ -62,6 +65,10 @@ impl ListQueues {
             OutputFormat::Human => fetch_queue_limits(&self.client).await,
             OutputFormat::Json => Vec::new(),
         };
+        if let (OutputFormat::Human, Some(largest)) = (self.client.format, describe_largest(&list))
+        {
+            print_note(&format!("largest queue: {largest}"));
+        }
         let output = self
             .client
             .render(&list, |list| format_list(list, &limits))?;
@@ -98,6 +105,7 @@ impl ListQueues {
             (queue.waiting, queue.in_flight) = (counts.waiting, counts.in_flight);
             (queue.delayed, queue.dead) = (counts.delayed, counts.dead);
             queue.suspended = counts.suspended;
+            queue.stored_bytes = counts.stored_bytes;
         }
         Ok(QueueList {
             more: configured.more || queues.len() > limit,
@@ -128,9 +136,15 @@ impl ListQueues {
     }
 }
 
+fn describe_largest(list: &QueueList) -> Option<String> {
+    let queues = list.queues.iter();
+    let largest = queues.max_by_key(|queue| stored_bytes::total(&queue.stored_bytes))?;
+    stored_bytes::describe_if_large(&largest.settings.queue, &largest.stored_bytes)
+}
+
 fn format_list(list: &QueueList, limits: &[Limit]) -> String {
     let statuses = StatusCounts::titles(list.queues.iter().map(|queue| &queue.statuses));
-    let header = header_row(&[&["queue"], &statuses[..], &["settings"]].concat());
+    let header = header_row(&[&["queue"], &statuses[..], &["size", "settings"]].concat());
     let rows = list.queues.iter().map(|queue| {
         let name = &queue.settings.queue;
         let settings = non_default_settings(&queue.settings).into_iter();
@@ -140,7 +154,10 @@ fn format_list(list: &QueueList, limits: &[Limit]) -> String {
         let cells = [escape_name(name)]
             .into_iter()
             .chain(queue.statuses.cells(&statuses));
-        cells.chain([settings.join(", ")]).collect()
+        let size = stored_bytes::cell(&queue.stored_bytes);
+        cells.chain([size, settings.join(", ")]).collect()
     });
-    format_table(&[header].into_iter().chain(rows).collect::<Vec<_>>())
+    let mut rows: Vec<_> = [header].into_iter().chain(rows).collect();
+    remove_empty_columns(&mut rows, &["size"]);
+    format_table(&rows)
 }

@@ -16,7 +16,7 @@ use crate::cli::flags::request_fields::{parse_list_item, parse_retries};
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
 use crate::cli::output::text_format::format_section;
-use crate::config::value::parse_seconds;
+use crate::config::value::{parse_seconds, parse_size};
 use crate::proto::v1alpha1::{
     GetQueueRequest, GetQueueResponse, Limit, QueueSettings, RateLimit, RetryBackoff,
     SetQueueRequest,
@@ -74,6 +74,10 @@ pub struct SetQueue {
     /// Like --max-waiting, for each group, so that one tenant's import does not get the submits of others rejected.
     #[arg(long, value_name = "TASKS")]
     max_waiting_per_group: Option<i64>,
+    /// The maximum size of the queue's unfinished and dead tasks with their steps and messages, such as 500MiB; further
+    /// submits and messages are rejected. 0 or off removes the limit.
+    #[arg(long, value_name = "BYTES", value_parser = parse_max_bytes)]
+    max_bytes: Option<i64>,
     /// The timeout of tasks that are submitted without one: seconds, or a duration such as 10m.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     default_timeout: Option<i64>,
@@ -87,6 +91,10 @@ pub struct SetQueue {
     /// off, or default for the server's --payload-retention.
     #[arg(long, value_name = "DURATION", value_parser = parse_payload_retention)]
     payload_retention: Option<i64>,
+    /// How long dead tasks are kept before they are purged, including those that are dead already: a duration such as 30d.
+    /// With 0 or forever, they stay until they are requeued or purged.
+    #[arg(long, value_name = "DURATION", value_parser = parse_dead_retention)]
+    dead_retention: Option<i64>,
     /// The number of failed or timed-out attempts after which a task moves to the dead-letter queue, unless the task specifies its own.
     #[arg(long, value_name = "N")]
     max_attempts: Option<i64>,
@@ -119,6 +127,8 @@ impl SetQueue {
             default_claim_timeout: self.default_claim_timeout,
             retention: self.retention,
             payload_retention: self.payload_retention,
+            max_bytes: self.max_bytes,
+            dead_retention: self.dead_retention,
             default_max_attempts: self.max_attempts.or(self.attempts_from_retries),
             default_retry_backoff,
             fair: self.fair,
@@ -146,6 +156,20 @@ impl SetQueue {
             .default_retry_backoff;
         let new = self.retry_backoff.apply_to(old.unwrap_or(NEW_BACKOFF))?;
         Ok(Some(new.filter(|new| new.initial != 0).unwrap_or_default()))
+    }
+}
+
+fn parse_max_bytes(text: &str) -> Result<i64, String> {
+    match text {
+        "0" | "off" => Ok(0),
+        _ => i64::try_from(parse_size(text)?).map_err(|_| "is too large".to_owned()),
+    }
+}
+
+fn parse_dead_retention(text: &str) -> Result<i64, String> {
+    match text {
+        "forever" => Ok(0),
+        _ => parse_seconds(text),
     }
 }
 
@@ -183,6 +207,8 @@ pub async fn reset_settings(
         default_claim_timeout: zero(old.default_claim_timeout),
         retention: zero(old.retention),
         payload_retention: zero(old.payload_retention),
+        max_bytes: zero(old.max_bytes),
+        dead_retention: zero(old.dead_retention),
         default_max_attempts: zero(old.default_max_attempts),
         default_retry_backoff: old.default_retry_backoff.map(|_| RetryBackoff::default()),
         fair: old.fair.then_some(false),
@@ -298,6 +324,7 @@ async fn update_settings(
 ) -> Result<CommandOutput, CommandError> {
     let name = request.queue.clone();
     let (per_group, payload_retention) = (request.max_waiting_per_group, request.payload_retention);
+    let (max_bytes, dead_retention) = (request.max_bytes, request.dead_retention);
     let changed = client.mutate(request, TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
@@ -311,6 +338,16 @@ async fn update_settings(
             "--payload-retention",
             payload_retention,
             settings.map(|saved| saved.payload_retention),
+        ),
+        (
+            "--max-bytes",
+            max_bytes,
+            settings.map(|saved| saved.max_bytes),
+        ),
+        (
+            "--dead-retention",
+            dead_retention,
+            settings.map(|saved| saved.dead_retention),
         ),
     ] {
         if given.is_some() && given != saved {

@@ -485,6 +485,8 @@ impl CorndogsService for FakeServer {
         let settings = QueueSettings {
             queue: request.queue,
             payload_retention: 0,
+            max_bytes: 0,
+            dead_retention: 0,
             paused: request.paused.unwrap_or_default(),
             max_in_flight: request.max_in_flight.unwrap_or_default(),
             group_by: request.group_by.unwrap_or_default(),

@@ -6,6 +6,7 @@
 
 mod archive;
 mod archive_stats;
+mod dead_tasks;
 mod eviction;
 mod payloads;
 mod retention;
@@ -35,6 +36,7 @@ pub(super) fn start(node: &Node) {
     background::spawn(eviction::enforce_size(node.clone()));
     background::spawn(payloads::replicate_default(node.clone()));
     background::spawn(payloads::enforce_limits(node.clone()));
+    background::spawn(dead_tasks::enforce_retention(node.clone()));
 }
 
 /// Waits for the next check, and returns whether this node enforces size limits now.

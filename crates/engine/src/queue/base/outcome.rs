@@ -89,11 +89,11 @@ pub enum Outcome {
         /// Where the next step starts, or `None` if no due task remains.
         resume: Option<Deadline>,
     },
-    /// One step of deleting archived tasks.
+    /// One step of deleting archived or dead tasks.
     Purged {
         /// How many tasks it deleted.
         tasks: u64,
-        /// How many tasks it kept, because they are parts of live joins.
+        /// How many tasks it kept, because they are parts of live joins or are not due.
         kept: u64,
         /// Whether more tasks must be deleted.
         more: bool,
@@ -220,6 +220,8 @@ impl Outcome {
             | Self::Refused(
                 Rejection::QueueFull { .. }
                 | Rejection::GroupFull { .. }
+                | Rejection::QueueBytesFull { .. }
+                | Rejection::LargerThanQueue { .. }
                 | Rejection::InboxFull { .. }
                 | Rejection::NeverFits { .. }
                 | Rejection::TooManyQueues { .. }
@@ -531,6 +533,33 @@ pub enum Rejection {
         name: Name,
         /// What it is instead.
         reason: Name,
+    },
+    /// The call would exceed the queue's `max_bytes`.
+    // Released outbox relays give up on a row unless they find "is full: max_waiting".
+    #[error(
+        "queue {queue:?} is full: max_waiting is not exceeded, but max_bytes is {max_bytes}; the queue holds {used} bytes, and the call adds {needed}"
+    )]
+    QueueBytesFull {
+        /// The queue.
+        queue: Name,
+        /// The bytes that the call adds.
+        needed: u64,
+        /// The bytes that count towards the limit.
+        used: u64,
+        /// The limit.
+        max_bytes: u64,
+    },
+    /// The call would exceed `max_bytes` even in an empty queue.
+    #[error(
+        "the call adds {needed} bytes, which can never fit in queue {queue:?}, whose max_bytes is {max_bytes}"
+    )]
+    LargerThanQueue {
+        /// The queue.
+        queue: Name,
+        /// The bytes that the call adds.
+        needed: u64,
+        /// The limit.
+        max_bytes: u64,
     },
     /// A command that this version can't decode, because it is newer or corrupt. This variant is never encoded, so it
     /// must remain the last one: bincode numbers only the variants that are encoded.

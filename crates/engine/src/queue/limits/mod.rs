@@ -1,5 +1,6 @@
 //! Queue settings, rate limits, concurrency limits, quotas and fair scheduling.
 
+pub(super) mod byte_limit;
 pub(super) mod consumption;
 mod fair_groups;
 pub(super) mod fair_queues;

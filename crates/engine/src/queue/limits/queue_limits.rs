@@ -230,8 +230,11 @@ fn frees_waiting_slot(view: &impl View, ending: &Task) -> bool {
 
 /// Counts the tasks that a full queue rejected.
 pub(crate) fn count_rejected(view: &impl View, outcome: &Outcome, tasks: usize) -> Option<Change> {
-    let Outcome::Refused(Rejection::QueueFull { queue, .. } | Rejection::GroupFull { queue, .. }) =
-        outcome
+    let Outcome::Refused(
+        Rejection::QueueFull { queue, .. }
+        | Rejection::GroupFull { queue, .. }
+        | Rejection::QueueBytesFull { queue, .. },
+    ) = outcome
     else {
         return None;
     };

@@ -168,6 +168,9 @@ fn document_change(
 
 /// Removes the fields that other nodes may not support yet.
 fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
+    if !view.has(version::QUEUE_STORAGE_LIMITS) {
+        (set.max_bytes, set.dead_retention_s) = (None, None);
+    }
     if !view.has(version::KEPT_PAYLOADS) {
         set.payload_retention_s = None;
     }
@@ -232,6 +235,7 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
         ),
         (&mut settings.max_claims_per_s, set.max_claims_per_s),
         (&mut settings.max_waiting, set.max_waiting),
+        (&mut settings.max_bytes, set.max_bytes),
         (
             &mut settings.max_waiting_per_group,
             set.max_waiting_per_group,
@@ -247,6 +251,7 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
             set.default_claim_timeout_s,
         ),
         (&mut settings.retention_s, set.retention_s),
+        (&mut settings.dead_retention_s, set.dead_retention_s),
         (&mut settings.default_max_attempts, set.default_max_attempts),
     ];
     for (number, given) in signed {

@@ -3,6 +3,7 @@
 pub(super) mod delayed;
 pub mod lost_values;
 pub(super) mod purge_archive;
+pub mod purge_dead;
 pub mod purge_expired;
 pub(super) mod run_timers;
 pub(super) mod start_deadline;

@@ -13,6 +13,7 @@ use crate::proto::durable::{QueueSettings, RateLimit};
 use crate::queue::base::interned_names;
 use crate::queue::limits::rate_limit;
 use crate::store::counts::{BlockedCounts, Queues};
+use crate::store::queue_sizes::{QueueSizes, SizeSummary, StoredBytes};
 use crate::store::rows::{Name, is_custom_state};
 use crate::store::stats::{Event, Resolution, SubjectKind, Window};
 use crate::store::{StoreError, View};
@@ -22,6 +23,8 @@ const MINUTE_NS: i64 = 60_000_000_000;
 const WINDOW_NS: i64 = 60 * MINUTE_NS;
 /// For metrics, events are counted over this many complete minutes.
 const RECENT_MINUTES: i64 = 5;
+/// How many queues are ranked by their bytes.
+const LARGEST_QUEUES: usize = 100;
 
 /// Whether a queue needs attention, the number of affected tasks, its name, its task counts and its attention flags.
 type Ranked<'a> = (bool, u64, &'a Name, TaskCounts, AttentionFlags);
@@ -29,6 +32,7 @@ type Ranked<'a> = (bool, u64, &'a Name, TaskCounts, AttentionFlags);
 /// A copy of the parts of the state that the overview needs.
 pub struct OverviewSnapshot {
     queues: Queues,
+    sizes: QueueSizes,
     held_back: BlockedCounts,
     suspended: BlockedCounts,
     activity: BTreeMap<Name, Activity>,
@@ -55,6 +59,8 @@ pub struct Overview {
     pub queue_count: u64,
     /// The live tasks of all queues.
     pub tasks: TaskCounts,
+    /// The bytes of all queues, including those that have only archived tasks.
+    pub sizes: SizeSummary,
     /// The events of all queues.
     pub events: EventTotals,
     /// The events of the last few minutes.
@@ -75,6 +81,8 @@ pub struct QueueSummary {
     pub name: Name,
     /// Its live tasks.
     pub tasks: TaskCounts,
+    /// The size of its data.
+    pub bytes: StoredBytes,
     /// Its recent activity.
     pub activity: Activity,
     /// The reasons why it needs attention.
@@ -136,11 +144,13 @@ impl OverviewSnapshot {
         let paused = controls
             .iter()
             .filter(|(_, control)| control.settings.is_paused);
+        let sizes = view.ledger().queue_sizes();
         Self {
             queues: match only {
                 Some(only) => single_queue(view.counts().queues(), only),
                 None => view.counts().queues().clone(),
             },
+            sizes: only.map_or_else(|| sizes.clone(), |only| sizes.only(only)),
             held_back: view.counts().all_blocked().clone(),
             suspended: view.counts().all_suspended().clone(),
             activity,
@@ -154,6 +164,7 @@ impl OverviewSnapshot {
     pub fn select(self, choice: &QueueSelection, sees: impl Fn(&str) -> bool) -> Overview {
         let Self {
             queues,
+            sizes,
             held_back,
             suspended,
             mut activity,
@@ -175,6 +186,7 @@ impl OverviewSnapshot {
         let idle = idle.into_iter().map(|name| (name, TaskCounts::default()));
         let mut overview = Overview {
             has_all_events: is_complete,
+            sizes: sizes.summarize(LARGEST_QUEUES, is_meant),
             ..Overview::default()
         };
         let mut ranked = Vec::new();
@@ -198,6 +210,7 @@ impl OverviewSnapshot {
             .collect();
         let chosen = chosen.into_iter().map(|(name, tasks, needs)| QueueSummary {
             activity: activity.remove(&name).unwrap_or_default(),
+            bytes: sizes.get(&name),
             name,
             tasks,
             needs: attention::reason_names(needs),
@@ -347,6 +360,7 @@ mod tests {
             held_back: BlockedCounts::default(),
             suspended: BlockedCounts::default(),
             queues: counts,
+            sizes: QueueSizes::default(),
             activity,
             paused: BTreeSet::from(["paused".into()]),
             configured: vec!["paused".into()],

@@ -11,6 +11,7 @@ use crate::queue::base::outcome::BulkProgress;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
 use crate::queue::base::{filter, interned_names, queue_scope};
+use crate::queue::limits::byte_limit;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::requeue::to_requeued;
@@ -39,14 +40,11 @@ pub(crate) fn step(
             reason: "it specifies no operation",
         }));
     };
-    let cursor = match parse_cursor(bulk.after.as_ref()) {
-        Ok(cursor) => cursor,
+    let (after, before_seq) = match parse_cursor(bulk.after.as_ref()) {
+        Ok(Some((uuid, 0))) => (Some(uuid), view.header().next_seq),
+        Ok(Some((uuid, before_seq))) => (Some(uuid), before_seq),
+        Ok(None) => (None, view.header().next_seq),
         Err(refusal) => return Ok(reject(refusal)),
-    };
-    let (after, before_seq) = match cursor {
-        Some((uuid, 0)) => (Some(uuid), view.header().next_seq),
-        Some((uuid, before_seq)) => (Some(uuid), before_seq),
-        None => (None, view.header().next_seq),
     };
     let filter = bulk.filter.clone().unwrap_or_default();
     let mut found = Matches {
@@ -88,7 +86,11 @@ pub(crate) fn step(
         true => scan(view, &filter, after, limit, &mut found, look)?,
         false => None,
     };
-    let after = resume.map(|uuid| BulkProgress { uuid, before_seq });
+    let progress = |uuid| BulkProgress { uuid, before_seq };
+    if let Err(full) = byte_limit::check(view, &found.changes) {
+        return Ok(stop_at(&bulk, after.map(progress), full));
+    }
+    let after = resume.map(progress);
     let outcome = Outcome::Bulk {
         matched: found.matched,
         changed: bulk.already_changed + found.changes.len() as u64,
@@ -98,6 +100,20 @@ pub(crate) fn step(
     found.changes.extend(found.notes);
     *operations = found.operations;
     Ok((outcome, found.changes))
+}
+
+/// A rejection means that the call changed nothing. If earlier steps did, the call ends, and its next page is rejected.
+fn stop_at(bulk: &durable::Bulk, after: Option<BulkProgress>, rejection: Rejection) -> Step {
+    if bulk.already_changed == 0 {
+        return reject(rejection);
+    }
+    let outcome = Outcome::Bulk {
+        matched: bulk.already_matched,
+        changed: bulk.already_changed,
+        after,
+        is_done: true,
+    };
+    (outcome, Vec::new())
 }
 
 struct Matches {

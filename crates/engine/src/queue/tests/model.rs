@@ -262,6 +262,7 @@ impl Model {
             | Kind::SetPayloadRetention(_)
             | Kind::PurgePayloads(_)
             | Kind::DiscardValues(_)
+            | Kind::PurgeDead(_)
             | Kind::CancelRun(_) => ModelResponse::Task(None),
         }
     }

@@ -397,6 +397,8 @@ impl From<&Rejection> for ModelResponse {
             | Rejection::InboxFull { .. }
             | Rejection::InvalidChild { .. }
             | Rejection::GroupFull { .. }
+            | Rejection::QueueBytesFull { .. }
+            | Rejection::LargerThanQueue { .. }
             | Rejection::Requires { .. }
             | Rejection::NoGroups { .. } => {
                 unreachable!("the model has no limits or steps: {refusal}")

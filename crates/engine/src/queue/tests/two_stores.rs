@@ -113,6 +113,10 @@ impl TwoStores {
         assert_eq!(state.header(), self.memory.header());
         assert_eq!(state.ledger().usage(), self.memory.ledger().usage());
         assert_eq!(state.ledger().history(), self.memory.ledger().history());
+        assert_eq!(
+            state.ledger().queue_sizes(),
+            self.memory.ledger().queue_sizes()
+        );
     }
 
     fn reopen(&mut self) {

@@ -8,6 +8,7 @@ pub mod documents;
 pub mod group_counts;
 pub mod history_size;
 pub mod keyed_limits;
+pub mod queue_sizes;
 pub mod run_counts;
 pub mod usage;
 
@@ -23,6 +24,7 @@ use controls::{ControlChange, Controls};
 use counts::Counts;
 use documents::{Documents, FrozenDocuments};
 use history_size::HistorySize;
+use queue_sizes::QueueSizes;
 use usage::Usage;
 
 /// The header, counts, documents and statistics. A store forwards every change that it records, so that they stay
@@ -41,6 +43,7 @@ pub struct Ledger {
     /// The current usage of limits.
     taken: Usage,
     history: HistorySize,
+    queue_sizes: QueueSizes,
     /// The tasks that the current log entry has archived so far, by queue.
     archived: BTreeMap<Name, Bucket>,
 }
@@ -56,6 +59,7 @@ impl Ledger {
         documents: Documents,
         figures: Stats,
         history: HistorySize,
+        queue_sizes: QueueSizes,
     ) -> Result<Self> {
         let controls = Controls::read(&documents)?;
         Ok(Self {
@@ -66,6 +70,7 @@ impl Ledger {
             documents,
             figures,
             history,
+            queue_sizes,
             archived: BTreeMap::new(),
         })
     }
@@ -98,6 +103,11 @@ impl Ledger {
     /// The size of the archive, idempotency responses and runs.
     pub fn history(&self) -> &HistorySize {
         &self.history
+    }
+
+    /// The bytes that each queue stores.
+    pub fn queue_sizes(&self) -> &QueueSizes {
+        &self.queue_sizes
     }
 
     /// Subtracts a purged bucket from the size of the history. Only the store knows `oldest`, the queue's oldest remaining bucket.
@@ -152,6 +162,7 @@ impl Ledger {
     pub fn apply(&mut self, change: &Change) -> Result<ControlChange> {
         let Header { now, version, .. } = &self.header;
         self.figures.record(change, now.wall_ns, *version);
+        self.queue_sizes.apply(change);
         match change {
             Change::Submit(task) => self.submit(task),
             Change::Replace { before, after } | Change::Amend { before, after } => {
@@ -267,6 +278,7 @@ impl Ledger {
                     ..bucket
                 };
                 self.history.add_bucket(&queue, &bucket);
+                self.queue_sizes.add_archived(&queue, bucket.disk_bytes());
                 (BucketKey { queue, index }, bucket)
             });
         Ok(buckets.collect())

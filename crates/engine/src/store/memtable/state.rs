@@ -26,6 +26,7 @@ use crate::store::ledger::Ledger;
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::history_size::HistorySize;
+use crate::store::ledger::queue_sizes::QueueSizes;
 use crate::store::rows::{
     HashedBytes, Header, Name, Record, RowSizes, StoredHeader, Task, Timer, schema,
 };
@@ -43,12 +44,14 @@ const ROW_BYTES: usize = 330;
 #[derive(Debug, Default)]
 pub struct StateSizes {
     pub history: HistorySize,
+    pub queues: QueueSizes,
     pub rows: RowSizes,
 }
 
 impl StateSizes {
     pub fn add_row(&mut self, record: &Record) {
         self.history.add_row(record);
+        self.queues.add_row(record);
         self.rows.insert(RowSizes::of(record));
     }
 }
@@ -123,6 +126,7 @@ impl StoreState {
             Documents::new(documents.into_iter().collect()),
             Stats::new(figures.into_iter().collect(), header.now.wall_ns),
             sizes.history,
+            sizes.queues,
         )?;
         let mut state = Self {
             ledger,

@@ -8,6 +8,7 @@ pub(super) mod responses;
 pub mod results;
 pub(super) mod statuses;
 pub(super) mod steps;
+pub(super) mod stored_bytes;
 pub(super) mod submit;
 pub(crate) mod translator;
 pub mod validate;

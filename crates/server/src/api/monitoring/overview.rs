@@ -10,6 +10,7 @@ use super::{archive_status, incidents, stats};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::statuses;
+use crate::api::convert::stored_bytes;
 use crate::api::convert::validate::{self, invalid};
 use crate::api::queues::settings;
 use crate::api::request::authorization::READ;
@@ -132,6 +133,8 @@ fn queues_to_proto(
         suspended: saturating_i64(overview.tasks.suspended),
         dead: saturating_i64(overview.tasks.dead),
         statuses: statuses::counts_to_proto(overview.tasks.statuses),
+        stored_bytes: stored_bytes::to_proto(overview.sizes.total),
+        largest_queues: stored_bytes::largest_to_proto(&overview.sizes),
         events: Some(stats::events_to_proto(&overview.events)),
         queues: queues
             .map(|(queue, delay)| queue_to_proto(queue, delay, roster, now))
@@ -271,6 +274,7 @@ fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now
         delayed: saturating_i64(queue.tasks.delayed),
         dead: saturating_i64(queue.tasks.dead),
         statuses: statuses::counts_to_proto(queue.tasks.statuses),
+        stored_bytes: stored_bytes::to_proto(queue.bytes),
         has_custom_states: queue.activity.has_custom_states,
         oldest_age_ms: age_ns / NS_PER_MS,
         events: Some(stats::events_to_proto(&EventTotals::of(cell))),

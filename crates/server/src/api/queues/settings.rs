@@ -10,6 +10,7 @@ use crate::access::{Caller, RoleScope};
 use crate::api::convert::limit_fields;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::statuses;
+use crate::api::convert::stored_bytes;
 use crate::api::convert::submit::translate_backoff;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::request::authorization::READ;
@@ -26,7 +27,7 @@ use crate::queue::rules::kept_payloads;
 use crate::store::View;
 use crate::store::controls::MAX_WEIGHTS;
 
-/// The maximum number of tasks or seconds in a queue's settings.
+/// The maximum number of tasks, bytes or seconds in a queue's settings.
 const MAX_LIMIT: i64 = 1 << 40;
 /// The maximum `max_claims_per_s`: one claim per microsecond.
 const MAX_CLAIMS_PER_S: i64 = 1_000_000;
@@ -142,6 +143,8 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
             request.max_waiting_per_group,
             MAX_LIMIT,
         )?,
+        max_bytes: limit("max_bytes", request.max_bytes, MAX_LIMIT)?,
+        dead_retention_s: signed("dead_retention", request.dead_retention)?,
         default_timeout_s: signed("default_timeout", request.default_timeout)?,
         default_claim_timeout_s: signed("default_claim_timeout", request.default_claim_timeout)?,
         payload_retention_s: request.payload_retention,
@@ -266,6 +269,8 @@ pub(crate) fn settings_to_proto(
         max_claims_per_s: saturating_i64(kept.max_claims_per_s),
         max_waiting: saturating_i64(kept.max_waiting),
         max_waiting_per_group: saturating_i64(kept.max_waiting_per_group),
+        max_bytes: saturating_i64(kept.max_bytes),
+        dead_retention: kept.dead_retention_s,
         default_timeout: kept.default_timeout_s,
         default_claim_timeout: kept.default_claim_timeout_s,
         retention: kept.retention_s,
@@ -297,6 +302,7 @@ pub fn describe_queue(
     let kept = view.controls().get(queue);
     let kept = kept.map_or_else(Default::default, |control| control.settings.clone());
     let counts = view.counts().queue(queue);
+    let bytes = view.ledger().queue_sizes().get(queue);
     let figures = api::QueueFigures {
         waiting: saturating_i64(view.waiting(queue)),
         in_flight: saturating_i64(counts.map_or(0, |counts| counts.in_flight)),
@@ -309,6 +315,8 @@ pub fn describe_queue(
         paused_since: kept.paused_since_ns,
         statuses: statuses::counts_to_proto(counts.map(StatusCounts::of).unwrap_or_default()),
         regrouping: kept.regrouping.is_some(),
+        stored_bytes: stored_bytes::to_proto(bytes),
+        live_bytes: saturating_i64(bytes.live()),
     };
     let (groups, has_more_groups) = match kept.group_by.is_empty() {
         true => (Vec::new(), false),

@@ -81,7 +81,7 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
             TimeFieldKind::Time
         }
         "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retention" | "retryafter"
-        | "steplengths" | "ttl" | "payloadretention" => TimeFieldKind::Seconds,
+        | "steplengths" | "ttl" | "payloadretention" | "deadretention" => TimeFieldKind::Seconds,
         "waitms" | "agems" => TimeFieldKind::Milliseconds,
         name if name.ends_with("timeout") => TimeFieldKind::Seconds,
         _ => return None,
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 24] = [
+    const NON_TIME_FIELDS: [&str; 25] = [
         "after_revision",
         "amount",
         "attempt",
@@ -157,6 +157,7 @@ mod tests {
         "jitter_percent",
         "limit",
         "max_attempts",
+        "max_bytes",
         "max_claims_per_s",
         "max_in_flight",
         "max_in_flight_per_group",

@@ -132,6 +132,7 @@ impl GrpcError for Rejection {
             Rejection::UuidTaken { .. } | Rejection::KeyTaken { .. } => Code::AlreadyExists,
             Rejection::QueueFull { .. }
             | Rejection::GroupFull { .. }
+            | Rejection::QueueBytesFull { .. }
             | Rejection::InboxFull { .. }
             | Rejection::TooManyQueues { .. }
             | Rejection::TooManyLimits { .. }
@@ -145,6 +146,7 @@ impl GrpcError for Rejection {
             | Rejection::InvalidChild { .. }
             | Rejection::KeyReused
             | Rejection::NeverFits { .. }
+            | Rejection::LargerThanQueue { .. }
             | Rejection::NeverHas { .. }
             | Rejection::OtherLimit { .. }
             | Rejection::KeysCross { .. }
@@ -160,7 +162,7 @@ impl GrpcError for Rejection {
             Rejection::StaleAttempt { .. } | Rejection::LeaseEnded { .. } => Reason::LeaseLost,
             Rejection::UuidTaken { .. } => Reason::UuidTaken,
             Rejection::KeyTaken { .. } => Reason::UniqueKeyTaken,
-            Rejection::QueueFull { .. } => Reason::QueueFull,
+            Rejection::QueueFull { .. } | Rejection::QueueBytesFull { .. } => Reason::QueueFull,
             Rejection::GroupFull { .. } => Reason::GroupFull,
             Rejection::InboxFull { .. } => Reason::InboxFull,
             Rejection::NoPart { .. } => Reason::DependencyNotFound,

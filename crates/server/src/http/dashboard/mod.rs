@@ -49,6 +49,7 @@ files! {
     SCRIPT "limits/throttling.js";
     SCRIPT "overview/incidents.js";
     SCRIPT "overview/overview.js";
+    SCRIPT "overview/storage.js";
     SCRIPT "queues/functions.js";
     SCRIPT "queues/groups.js";
     SCRIPT "queues/queue.js";

@@ -15,7 +15,8 @@ use crate::queue::read::blocking_limits::{self, BlockingLimit};
 use crate::queue::read::lane_heads;
 use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection};
 use crate::queue::read::queue_stats::EventTotals;
-use crate::store::StoreError;
+use crate::store::rows::Name;
+use crate::store::{StoreError, View};
 
 /// The maximum number of queues with these metrics.
 const MAX_QUEUES: usize = 100;
@@ -33,6 +34,8 @@ pub struct QueueMetrics {
     waits_s: Vec<f64>,
     /// The limits that block each queue's first tasks, in the order of the queues.
     held_up: Vec<Vec<BlockingLimit>>,
+    /// The queues that are closest to their `max_bytes`, with the share that they use.
+    byte_usage: Vec<(Name, f64)>,
     /// When the queues were read, in nanoseconds since 1970.
     now_ns: i64,
 }
@@ -72,7 +75,9 @@ impl QueueMetrics {
             }
             tokio::task::yield_now().await;
         }
+        let byte_usage = node.read_local(|view| Ok(byte_usage(view)));
         Ok(Self {
+            byte_usage: byte_usage.map_err(io::Error::other)?,
             overview,
             waits_s,
             held_up,
@@ -123,6 +128,29 @@ impl QueueMetrics {
         );
         self.write_limits(text);
         self.write_events(text);
+        self.write_bytes(text);
+    }
+
+    fn write_bytes(&self, text: &mut MetricsText) {
+        let sizes = &self.overview.sizes;
+        text.gauges(
+            "corndogs_stored_bytes",
+            "Approximate size of the data of all queues: tasks, dead_tasks, steps, messages, archive or kept_payloads",
+            sizes.total.by_kind().map(|(kind, bytes)| ([("kind", kind)], bytes)),
+        );
+        text.gauges(
+            "corndogs_queue_stored_bytes",
+            "Approximate size of a queue's data, in the kinds of corndogs_stored_bytes, for the 100 queues that store the most",
+            sizes.largest.iter().flat_map(|(queue, bytes)| {
+                let kinds = bytes.by_kind();
+                kinds.map(|(kind, bytes)| ([("queue", &**queue), ("kind", kind)], bytes))
+            }),
+        );
+        text.gauges(
+            "corndogs_queue_max_bytes_usage_ratio",
+            "Share of its max_bytes that a queue uses, for the 100 fullest queues with that setting",
+            self.byte_usage.iter().map(|(queue, share)| ([("queue", &**queue)], share)),
+        );
     }
 
     fn write_limits(&self, text: &mut MetricsText) {
@@ -159,6 +187,22 @@ impl QueueMetrics {
             events.filter(|(_, count)| is_known(*count)),
         );
     }
+}
+
+fn byte_usage(view: &dyn View) -> Vec<(Name, f64)> {
+    let controls = view.controls().iter();
+    let limited = controls.filter(|(_, control)| control.settings.max_bytes > 0);
+    let shares = limited.map(|(queue, control)| {
+        let used = view.ledger().queue_sizes().get(queue).live();
+        (
+            queue.clone(),
+            used as f64 / control.settings.max_bytes as f64,
+        )
+    });
+    let mut shares: Vec<_> = shares.collect();
+    shares.sort_by(|a, b| b.1.total_cmp(&a.1));
+    shares.truncate(MAX_QUEUES);
+    shares
 }
 
 type Label = (&'static str, &'static str);

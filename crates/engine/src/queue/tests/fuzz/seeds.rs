@@ -213,6 +213,7 @@ fn settings_and_schedules() -> Vec<Kind> {
         Kind::SetPayloadRetention(crate::proto::durable::PayloadRetention { kept_ns: 1000 }),
         Kind::PurgePayloads(Default::default()),
         Kind::DiscardValues(Default::default()),
+        Kind::PurgeDead(Default::default()),
         Kind::SetRemovals(SetRemovals {
             removed: [(3, true)].into(),
             readmitted: vec![2],

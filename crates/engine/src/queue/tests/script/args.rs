@@ -55,6 +55,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         max_in_flight_per_group: limit("per_group")?,
         max_claims_per_s: limit("claims_per_s")?,
         max_waiting: limit("max_waiting")?,
+        max_bytes: limit("max_bytes")?,
         max_waiting_per_group: limit("max_waiting_per_group")?,
         default_timeout_s: signed[0],
         default_claim_timeout_s: signed[1],
@@ -70,6 +71,10 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         }),
         dead_stops_order: yes_or_no(args.take_key("dead_stops")),
         rate_limit: args.take_key("rate").map(read_rate).transpose()?,
+        dead_retention_s: args
+            .take_key("dead_retention")
+            .map(str::parse)
+            .transpose()?,
         payload_retention_s: args.take_key("payloads").map(str::parse).transpose()?,
         pause_s: read_number(args, "for")?,
         pause_reason: args.take_key("reason").map(Into::into),

@@ -125,9 +125,11 @@ scripts!(
     progress,
     queue_claims_per_s,
     queue_dead,
+    queue_dead_retention,
     queue_defaults,
     queue_fairness,
     queue_groups,
+    queue_max_bytes,
     queue_max_in_flight,
     queue_max_waiting,
     queue_order,
@@ -137,6 +139,7 @@ scripts!(
     queue_retention,
     queue_retries,
     queue_settings,
+    queue_sizes,
     queues,
     raise_version,
     release,
@@ -383,6 +386,21 @@ impl Script {
                     }
                 }
             }
+            "sizes" => {
+                for (queue, bytes) in self
+                    .store
+                    .ledger()
+                    .queue_sizes()
+                    .summarize(9, |_| true)
+                    .largest
+                {
+                    let kinds = bytes.by_kind().into_iter().filter(|(_, bytes)| *bytes > 0);
+                    let kinds: Vec<_> = kinds
+                        .map(|(kind, bytes)| format!("{kind}={bytes}"))
+                        .collect();
+                    writeln!(output, "{queue}: {}", kinds.join(" "))?;
+                }
+            }
             "limits" | "blocked" => {
                 return limits::run_query(&self.store, self.now, name, args);
             }
@@ -535,6 +553,11 @@ impl Script {
                 queue: "default".into(),
                 limit: read_number(args, "limit")?.try_into()?,
             }),
+            "purge_dead" => {
+                let names = read_names(args.next_pos().ok_or("no names")?);
+                let uuids = names.iter().map(|name| bytes_of(uuid_of(name))).collect();
+                Kind::PurgeDead(durable::PurgeDead { uuids })
+            }
             "set" => Kind::SetQueue(read_settings(args)?),
             "regroup" => Kind::Regroup(durable::Regroup {
                 queue: args.take_key("queue").unwrap_or("default").into(),

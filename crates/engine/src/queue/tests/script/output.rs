@@ -345,6 +345,8 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
         ("per_group", settings.max_in_flight_per_group),
         ("claims_per_s", settings.max_claims_per_s),
         ("max_waiting", settings.max_waiting),
+        ("max_bytes", settings.max_bytes),
+        ("dead_retention", settings.dead_retention_s.unsigned_abs()),
         ("timeout", settings.default_timeout_s.unsigned_abs()),
         (
             "claim_timeout",
@@ -392,6 +394,8 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         Rejection::TooManySchedules { limit } => format!("refused: {limit} schedules"),
         Rejection::QueueFull { .. }
         | Rejection::GroupFull { .. }
+        | Rejection::QueueBytesFull { .. }
+        | Rejection::LargerThanQueue { .. }
         | Rejection::TooManySteps { .. }
         | Rejection::StepsTooLarge { .. }
         | Rejection::AcceptsNoSignal { .. }

@@ -77,7 +77,7 @@ pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>
                 auto_target_state,
                 priority: number("priority")?,
                 timeout_s: number("timeout")?,
-                payload: None,
+                payload: args.take_key("payload").map(|text| text.to_owned().into()),
             })
         }
         _ => return Ok(None),

@@ -2,7 +2,7 @@
 import { useRef } from "../vendor/preact-htm.js";
 import { call } from "../core/api.js";
 import { ActionButton, link, onEnter } from "../core/components.js";
-import { count, counted, duration, formatSeconds, futureTime, ms, number } from "../core/format.js";
+import { count, counted, duration, formatSeconds, futureTime, ms, number, size } from "../core/format.js";
 import { html } from "../core/html.js";
 
 /** Describes a limit, as in `100 per minute for each tenant`. */
@@ -23,6 +23,7 @@ export const describeQueueLimits = settings => [
   [!settings.rateLimit && settings.maxClaimsPerS, value => `rate limit ${count(value)}/s`],
   [settings.maxWaiting, value => `≤ ${count(value)} waiting`],
   [settings.maxWaitingPerGroup, value => `≤ ${count(value)} waiting per ${settings.groupBy}`],
+  [settings.maxBytes, value => `≤ ${size(value)}`],
 ].filter(([value]) => number(value)).map(([value, say]) => say(value));
 
 /** The end of a limit's indefinite pause. */

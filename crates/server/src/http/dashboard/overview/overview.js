@@ -9,6 +9,7 @@ import { Nodes, hasQuorum, isHealthy } from "../cluster/cluster.js";
 import { describeQueueLimits, fetchOverview, nextRefill } from "../limits/throttling.js";
 import { shownStatuses, statusTitle, statusTotals } from "../tasks/status.js";
 import { Incidents, useIncidents } from "./incidents.js";
+import { LargestQueues } from "./storage.js";
 
 /** The size of the archive, and the period that it covers. */
 function Archive({ archive: { tasks, bytes, maxBytes, reachS, isTrimmed } = {} }) {
@@ -80,5 +81,6 @@ export function Overview({ may }) {
       ${queues.length === 0 && search && html`<p class="soft">No queue name contains “${search}”.</p>`}
       ${queues.length === 0 && !search && html`<p class="soft">No queues yet. Submit a task to create one: corndogs task submit -q mail --payload hello</p>`}
       ${data.hasMore && html`<div class="row"><button type="button" onClick=${() => setAfter(after === null ? "" : queues.at(-1).queue)}>${after === null ? "Show all by name" : "Next page"}</button></div>`}
+      <${LargestQueues} ...${data} />
       <${Archive} archive=${data.archive} />`}`;
 }

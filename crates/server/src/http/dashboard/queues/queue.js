@@ -2,7 +2,7 @@
 import { useState } from "../vendor/preact-htm.js";
 import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, ErrorBanner, Table, Totals, link, onEnter } from "../core/components.js";
-import { count, countOrDash, failed, micros, number, shortTime, timestamp } from "../core/format.js";
+import { count, countOrDash, failed, micros, number, shortTime, size, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { SimilarNames } from "../core/suggest.js";
 import { History } from "../charts/chart.js";
@@ -11,6 +11,7 @@ import { LimitTable } from "../limits/limits.js";
 import { Pause, confirmResume, fetchOverview, pausedUntil } from "../limits/throttling.js";
 import { QueueIncidents } from "../overview/incidents.js";
 import { oldestAge } from "../overview/overview.js";
+import { Storage, totalBytes } from "../overview/storage.js";
 import { SubmitTask } from "../tasks/forms.js";
 import { statusTotals } from "../tasks/status.js";
 import { QueueFunctions } from "./functions.js";
@@ -25,6 +26,8 @@ const LIMITS = [
   ["maxWaiting", "Maximum waiting tasks", "unlimited", "waiting"],
   ["maxInFlightPerGroup", "Concurrency limit per group", "unlimited"],
   ["maxWaitingPerGroup", "Maximum waiting per group", "unlimited"],
+  ["maxBytes", "Maximum size (bytes)", "unlimited", "liveBytes"],
+  ["deadRetention", "Dead task retention (seconds)", "indefinite"],
   ["retention", "Archive retention (seconds)", "server default"],
   ["payloadRetention", "Payload retention (seconds; -1 for off)", "server default"],
   ["defaultTimeout", "Task timeout (seconds)", "server default"],
@@ -51,10 +54,11 @@ function Limit({ queue, name, label, none, settings, stats, used, done, disabled
   const set = () => call("SetQueue", { queue, [field]: part ? { ...others, [part]: typed.text } : typed.text });
   // The browser reports an empty value for input that is not a number.
   const type = ({ target }) => setTyped({ text: target.value, isNumber: target.value !== "" && target.validity.valid, why: target.validationMessage });
+  const format = name === "maxBytes" ? size : count;
   const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== main && !settings[field];
   return html`<tr><td>${label}</td>
-    <td class="n">${limit < 0 ? "off" : limit ? count(limit) : none}${isIdle && ` (requires ${required})`}</td>
-    <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${count(stats[used])}`}</td>
+    <td class="n">${limit < 0 ? "off" : limit ? format(limit) : none}${isIdle && ` (requires ${required})`}</td>
+    <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${format(stats[used])}`}</td>
     <td><input type="number" min=${name === "payloadRetention" ? -1 : 0} aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
       ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
 }
@@ -145,6 +149,7 @@ export function Queue({ name, may }) {
     <${QueueWorkers} queue=${name} />
     ${summary.data && html`<${summary.data.hasCustomStates ? States : Activity} queue=${name} summary=${summary.data} lines=${lines.data?.lines} />`}
     <${QueueFunctions} queue=${name} />
+    ${totalBytes(stats.storedBytes) > 0 && html`<h3>Storage</h3><${Storage} queues=${[stats]} />`}
     ${hasLimits && html`<h3>Named limits</h3><${LimitTable} found=${limits.data} of=${limits.of} may=${may} again=${limits.again} queue=${name} />`}
     <h3>Limits and defaults</h3>
     <${Table} label="Limits" titles=${["Setting", "#Current value", "Usage", "New value (0 to unset)"]}>${LIMITS.map(([field, label, none, used]) => html`
