@@ -82,6 +82,18 @@ func Retention(span time.Duration) QueueSetting {
 	return QueueSetting{fields{"retention": wire.Seconds(span)}}
 }
 
+// MaxBytes sets the maximum size of a queue's unfinished and dead tasks, with their steps and messages. Further submits
+// and messages fail with [ErrFull]. It requires cluster version 7.
+func MaxBytes(bytes int64) QueueSetting {
+	return QueueSetting{fields{"maxBytes": wire.Int(bytes)}}
+}
+
+// DeadRetention sets how long dead tasks are kept before they are purged; 0 means indefinitely. It requires cluster
+// version 7.
+func DeadRetention(span time.Duration) QueueSetting {
+	return QueueSetting{fields{"deadRetention": wire.Seconds(span)}}
+}
+
 // PayloadRetention sets how long finished tasks keep their payloads and step values. With a negative duration, they
 // keep none, whatever the server's default.
 func PayloadRetention(span time.Duration) QueueSetting {
@@ -143,6 +155,8 @@ type QueueInfo struct {
 	RateLimit          int
 	RateLimitPer       time.Duration
 	PayloadRetention   time.Duration
+	MaxBytes           int64
+	DeadRetention      time.Duration
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
@@ -157,7 +171,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 			PauseReason, GroupBy                                           string
 			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup    wire.Int
 			PausedUntil, Retention, DefaultMaxAttempts, MaxWaitingPerGroup wire.Int
-			PayloadRetention                                               wire.Int
+			PayloadRetention, MaxBytes, DeadRetention                      wire.Int
 			Weights                                                        map[string]wire.Int
 			OrderBy                                                        []string
 			DefaultRetryBackoff                                            *wire.Backoff
@@ -177,5 +191,27 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		DefaultMaxAttempts: int(set.DefaultMaxAttempts), DefaultBackoff: backoffOf(set.DefaultRetryBackoff),
 		RateLimit: int(set.RateLimit.Amount), RateLimitPer: set.RateLimit.Per.Duration(),
 		PayloadRetention: set.PayloadRetention.Duration(), Statuses: wire.Convert[int64](now.Statuses),
+		MaxBytes: int64(set.MaxBytes), DeadRetention: set.DeadRetention.Duration(),
 	}, err
+}
+
+// QueueSize is the approximate size of a queue's data on each node.
+type QueueSize struct {
+	// StoredBytes is the size of each kind of data, such as "tasks" or "messages". It is empty if the server is too old.
+	StoredBytes map[string]int64
+	// LiveBytes is the part that [MaxBytes] limits.
+	LiveBytes int64
+}
+
+// GetQueueSize returns the bytes that a queue stores.
+func (c *Client) GetQueueSize(ctx context.Context, queue string) (QueueSize, error) {
+	var response struct {
+		Figures struct {
+			StoredBytes map[string]wire.Int
+			LiveBytes   wire.Int
+		}
+	}
+	err := c.query(ctx, "GetQueue", fields{"queue": queue}, &response)
+	size := response.Figures
+	return QueueSize{StoredBytes: wire.Convert[int64](size.StoredBytes), LiveBytes: int64(size.LiveBytes)}, err
 }

@@ -45,6 +45,10 @@ class QueueSettings:
     rate_limit: RateLimit | None = None
     payload_retention: timedelta | None = None
     """How long finished tasks keep their payloads and step values; negative if they don't."""
+    max_bytes: int = 0
+    """The maximum of QueueFigures.live_bytes; further submits and messages raise ResourceExhausted."""
+    dead_retention: timedelta | None = None
+    """How long dead tasks are kept before they are purged."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +65,10 @@ class QueueFigures:
     regrouping: bool
     statuses: Mapping[str, int] = field(default_factory=dict)
     """The number of live tasks with each status."""
+    stored_bytes: Mapping[str, int] = field(default_factory=dict)
+    """The approximate size of the queue's data by kind, such as `tasks` or `messages`."""
+    live_bytes: int = 0
+    """The size of its unfinished and dead tasks, with their steps and messages."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -67,6 +67,8 @@ class Queues:
         default_claim_timeout: timedelta | None = None,
         retention: timedelta | None = None,
         payload_retention: timedelta | None = None,
+        max_bytes: int | None = None,
+        dead_retention: timedelta | None = None,
         default_max_attempts: int | None = None,
         default_retry_backoff: RetryBackoff | None = None,
         fair: bool | None = None,
@@ -86,6 +88,7 @@ class Queues:
         behind it. `pause_for` pauses the queue for that duration.
 
         Finished tasks keep their payloads for `payload_retention`. A negative one overrides the server's default with none.
+        Dead tasks are purged after `dead_retention`. Submits and messages beyond `max_bytes` raise ResourceExhausted.
         """
         request = queue_settings.request(
             queue,
@@ -101,6 +104,8 @@ class Queues:
             default_claim_timeout=default_claim_timeout,
             retention=retention,
             payload_retention=payload_retention,
+            max_bytes=max_bytes,
+            dead_retention=dead_retention,
             default_max_attempts=default_max_attempts,
             default_retry_backoff=default_retry_backoff,
             fair=fair,

@@ -75,6 +75,14 @@ def test_a_tasks_life(client):
         client.submit(Submit("q" * 300))
 
 
+def test_queue_reports_its_size_and_storage_settings(client):
+    client.queues.set("q", max_bytes=2**33, dead_retention=timedelta(days=2))
+    client.submit(Submit("q", payload="x" * 5000))
+    queue = client.queues.get("q")
+    assert (queue.settings.max_bytes, queue.settings.dead_retention) == (2**33, timedelta(days=2))
+    assert queue.figures.stored_bytes["tasks"] == queue.figures.live_bytes > 5000
+
+
 def test_queues(client):
     client.queues.set("q", max_in_flight=5, retention=timedelta(days=2), default_retry_backoff=RetryBackoff(SECOND * 3))
     client.queues.pause("q")

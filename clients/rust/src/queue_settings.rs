@@ -129,6 +129,19 @@ impl QueueChange {
         self
     }
 
+    /// The maximum size of the queue's unfinished and dead tasks, with their steps and messages; 0 means unlimited.
+    /// Requires cluster version 7.
+    pub fn max_bytes(mut self, bytes: i64) -> Self {
+        self.request.max_bytes = Some(bytes);
+        self
+    }
+
+    /// How long dead tasks are kept before they are purged; zero means indefinitely. Requires cluster version 7.
+    pub fn dead_retention(mut self, time: Duration) -> Self {
+        self.request.dead_retention = Some(if time.is_zero() { 0 } else { to_s(time) });
+        self
+    }
+
     /// Whether a dead task blocks the other tasks with the same `order_by` values.
     pub fn dead_stops_order(mut self, stops: bool) -> Self {
         self.request.dead_stops_order = Some(stops);
@@ -154,6 +167,11 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
         (
             "payload_retention",
             asked.payload_retention() > 0 && settings.payload_retention == 0,
+        ),
+        ("max_bytes", asked.max_bytes() > settings.max_bytes),
+        (
+            "dead_retention",
+            asked.dead_retention() > settings.dead_retention,
         ),
         ("order_by", has_order && settings.order_by.is_empty()),
         (

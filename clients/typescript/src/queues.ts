@@ -35,6 +35,10 @@ export interface QueueSettings {
   retention: Span;
   /** How long finished tasks keep their inputs and step values. */
   payloadRetention?: Span | "off";
+  /** The maximum of {@link Queue.liveBytes}; further submits and messages throw {@link ResourceExhausted}. */
+  maxBytes?: number;
+  /** How long dead tasks are kept before they are purged. */
+  deadRetention?: Span;
   /** Applies to tasks that don't set `maxAttempts`. */
   defaultMaxAttempts: number;
   /** Applies to tasks that don't set `backoff`. */
@@ -52,6 +56,10 @@ export interface Queue {
   readonly inFlight: number;
   /** The number of live tasks with each status; empty if the server is too old to report it. */
   readonly statuses: Readonly<Partial<Record<Status, number>>>;
+  /** The approximate size of its data by kind, such as `tasks` or `messages`; unset if the server is too old. */
+  readonly storedBytes?: Readonly<Record<string, number>>;
+  /** The size of its unfinished and dead tasks, with their steps and messages; unset if the server is too old. */
+  readonly liveBytes?: number;
 }
 
 /** The duration of a pause, and its reason. */
@@ -72,12 +80,16 @@ const OTHERS = [
   "deadStopsOrder",
   "retention",
   "payloadRetention",
+  "maxBytes",
+  "deadRetention",
   "defaultBackoff",
 ];
 
 type WireSettings = Partial<Record<(typeof COUNTS)[number] | "maxClaimsPerS" | "retention" | "pausedUntil", wire.Int64>> &
   Partial<Pick<QueueSettings, "groupBy" | "fair" | "orderBy" | "deadStopsOrder">> & {
     payloadRetention?: wire.Int64;
+    maxBytes?: wire.Int64;
+    deadRetention?: wire.Int64;
     weights?: wire.Amounts;
     defaultRetryBackoff?: wire.Backoff;
     rateLimit?: { amount?: wire.Int64; per?: wire.Int64 };
@@ -115,6 +127,8 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     deadStopsOrder: said.deadStopsOrder ?? false,
     retention: { seconds: Number(said.retention ?? 0) },
     ...(keptS !== 0 && { payloadRetention: keptS < 0 ? "off" : { seconds: keptS } }),
+    ...(said.maxBytes && { maxBytes: Number(said.maxBytes) }),
+    ...(said.deadRetention && { deadRetention: { seconds: Number(said.deadRetention) } }),
     defaultMaxAttempts: Number(said.defaultMaxAttempts ?? 0),
     defaultBackoff: said.defaultRetryBackoff ? backoffIn(said.defaultRetryBackoff) : null,
   };
@@ -141,6 +155,8 @@ export class Queues {
       rateLimit: rateLimit === null ? {} : rateLimit && rateLimitOf(rateLimit),
       retention: seconds("retention", retention),
       payloadRetention: payloadRetention === "off" ? -1 : seconds("payloadRetention", payloadRetention),
+      maxBytes: int64("maxBytes", settings.maxBytes),
+      deadRetention: seconds("deadRetention", settings.deadRetention),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),
       // The server treats an empty list as "unchanged".
       orderBy: orderBy?.length === 0 ? [""] : orderBy,
@@ -153,7 +169,10 @@ export class Queues {
   async get(queue: string, options?: CallOptions): Promise<Queue> {
     type Response = {
       settings?: WireSettings;
-      figures?: Partial<Record<"waiting" | "delayed" | "inFlight", wire.Int64>> & { statuses?: wire.Amounts };
+      figures?: Partial<Record<"waiting" | "delayed" | "inFlight" | "liveBytes", wire.Int64>> & {
+        statuses?: wire.Amounts;
+        storedBytes?: wire.Amounts;
+      };
     };
     const { settings, figures } = await this.#caller.call<Response>("GetQueue", { queue }, options);
     return {
@@ -163,6 +182,7 @@ export class Queues {
       delayed: Number(figures?.delayed ?? 0),
       inFlight: Number(figures?.inFlight ?? 0),
       statuses: wire.numbers(figures?.statuses),
+      ...(figures?.storedBytes && { storedBytes: wire.numbers(figures.storedBytes), liveBytes: Number(figures.liveBytes ?? 0) }),
     };
   }
 

@@ -131,6 +131,8 @@ describe("a client", { concurrency: true }, () => {
     const wanted = {
       maxWaiting: 1,
       maxWaitingPerGroup: 2,
+      maxBytes: 2 ** 33,
+      deadRetention: { seconds: 60 },
       maxClaimsPerSecond: 9,
       groupBy: "org",
       fair: true,
@@ -151,7 +153,9 @@ describe("a client", { concurrency: true }, () => {
     await assert.rejects(client.submit(mail, { order: 2 }, { queue: "set" }), ResourceExhausted);
     assert.ok((await client.queues.list()).includes("set"));
     await client.queues.pause("set", { for: { hours: 1 }, reason: "repairs" });
-    const { paused, waiting } = await client.queues.get("set");
+    const { paused, waiting, liveBytes, storedBytes } = await client.queues.get("set");
+    assert.ok(liveBytes);
+    assert.deepEqual(storedBytes, { ...storedBytes, tasks: liveBytes });
     assert.deepEqual([paused?.reason, paused?.until instanceof Date, waiting], ["repairs", true, 1]);
     await client.queues.resume("set");
     assert.equal((await client.queues.get("set")).paused, undefined);

@@ -10,7 +10,7 @@ from .._status import Code
 from ..model import RateLimit, RetryBackoff
 from . import scalars
 
-_DURATIONS = ("default_timeout", "default_claim_timeout", "retention", "payload_retention")
+_DURATIONS = ("default_timeout", "default_claim_timeout", "retention", "payload_retention", "dead_retention")
 
 
 class QueueOptions(TypedDict, total=False):
@@ -28,6 +28,8 @@ class QueueOptions(TypedDict, total=False):
     default_claim_timeout: timedelta
     retention: timedelta
     payload_retention: timedelta
+    max_bytes: int
+    dead_retention: timedelta
     default_max_attempts: int
     default_retry_backoff: RetryBackoff
     fair: bool
@@ -84,7 +86,9 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
     end.
     """
     dropped = {
+        "dead_retention": request.dead_retention and not settings.dead_retention,
         "fair": request.fair and not settings.fair,
+        "max_bytes": request.max_bytes and not settings.max_bytes,
         "max_waiting_per_group": request.max_waiting_per_group and not settings.max_waiting_per_group,
         "order_by": any(request.order_by) and not settings.order_by,
         "pause_for": request.pause_for and not settings.paused_until,
