@@ -112,7 +112,7 @@ gates! {
 
     7 RECORD_EVICTION "Eviction takes the oldest records of the largest namespace, and spares those that tasks depend on."
     7 QUEUE_STORAGE_LIMITS "A queue's settings include a limit in bytes and a retention for dead tasks."
-    7 VALUE_REPAIR "Nodes fetch large values from each other, and the cluster can give up one that has no intact copy."
+    7 VALUE_REPAIR "A value that has no intact copy can be given up. Stored suspensions and backups refer to payloads instead of repeating them."
 }
 
 /// Enables the test version in debug builds.

@@ -174,3 +174,33 @@ async fn missing_payload_directory_costs_no_task_unless_the_operator_accepts_tha
     let server = server.restart_with(setup).await;
     wait_for_state(&mut server.api().await, &tasks[11], "dead").await;
 }
+
+/// The procedure in docs/operations/capacity.md.
+#[tokio::test]
+async fn restore_into_an_empty_directory_erases_deleted_payloads() {
+    let (mut server, _) = with_tasks().await;
+    let mut api = server.api().await;
+    let secret = |times| SubmitTaskRequest {
+        payload: "a secret".repeat(times).into(),
+        ..Default::default()
+    };
+    let tasks = api
+        .submit_tasks(vec![secret(10), secret(700)])
+        .await
+        .unwrap();
+    back_up(server.grpc).await;
+    for Task { uuid, .. } in tasks {
+        api.cancel(CancelTaskRequest {
+            uuid,
+            ..Default::default()
+        })
+        .await
+        .unwrap();
+    }
+    server.stop().await;
+    let mut search = std::process::Command::new("grep");
+    search.args(["-rq", "a secret"]).arg(server.data_dir());
+    assert_eq!(search.status().unwrap().code(), Some(0));
+    restore_offline_backup(&server).await;
+    assert_eq!(search.status().unwrap().code(), Some(1));
+}

@@ -168,6 +168,37 @@ fn export_is_self_contained_resumable_and_outlives_its_tasks() {
 }
 
 #[test]
+fn backup_has_a_payload_once_for_all_responses_that_return_it() {
+    for (version, expected) in [(6, 13), (7, 2)] {
+        let mut stores = with_tasks(version, 1);
+        let target = Some(Target {
+            uuid: task(0).uuid,
+            ..Target::default()
+        });
+        let extend = Kind::Extend(durable::Extend {
+            target,
+            ..Default::default()
+        });
+        for key in 0..12 {
+            apply_keyed(&mut stores, &key.to_string(), extend.clone());
+        }
+        let export = stores.store().export_state().unwrap();
+        let backup = read(&export, 0);
+        assert_eq!(backup.len() / BYTES, expected);
+        assert!(read(&export, backup.len() as u64 - 900) == backup[backup.len() - 900..]);
+
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("backup");
+        fs::write(&path, &backup).unwrap();
+        check_backup(&path).unwrap();
+        let other = Store::open(dir.path(), StoreOptions::default()).unwrap();
+        other.install_snapshot(&path).unwrap();
+        assert_eq!(copies(&other), 1);
+        assert!(read(&other.export_state().unwrap(), 0) == backup);
+    }
+}
+
+#[test]
 fn local_snapshot_is_self_contained_only_while_a_rollback_is_possible() {
     let check = |version| {
         let stores = with_tasks(version, 1);

@@ -172,6 +172,34 @@ impl RowOutline {
         Ok(Self { record, hash, stub })
     }
 
+    /// The row's stub, if it has blobs. If the row contains them, they are returned too, and have no location yet.
+    pub(in crate::store) fn to_stub(&self) -> Result<Option<(Stub, Vec<HashedBytes>)>> {
+        if let Some(stub) = &self.stub {
+            return Ok(Some((stub.clone(), Vec::new())));
+        }
+        Ok(self.record.split()?.map(|row| {
+            let parts = row.parts.into_iter().map(|(before, _, contents)| {
+                let (bytes, checksum) = contents.fingerprint();
+                let blob = BlobRef {
+                    segment: 0,
+                    number: 0,
+                    bytes: bytes as u32,
+                    checksum,
+                };
+                ((before, blob), contents)
+            });
+            let (parts, contents) = parts.unzip();
+            (
+                Stub {
+                    row_hash: row.row_hash,
+                    parts,
+                    tail: row.tail.into(),
+                },
+                contents,
+            )
+        }))
+    }
+
     /// The footprint of an expiring row.
     pub fn footprint(&self) -> Option<Footprint> {
         let Record::Expiring(_, row) = &self.record else {

@@ -23,6 +23,7 @@ use crate::store::snapshot::file::{
     SnapshotFile, SnapshotReader, SnapshotRow, SnapshotWriter, TEMP_EXTENSION, read_local_snapshot,
     read_snapshot,
 };
+use crate::store::snapshot::repeated::RepeatedPayloads;
 use crate::store::view::View;
 use crate::version;
 
@@ -52,6 +53,7 @@ pub struct Staging {
     reader: SnapshotReader,
     writer: SnapshotWriter,
     blobs: BlobWriter,
+    repeated: RepeatedPayloads,
     /// The rows that have been read, but not written.
     pending: Vec<PendingRow>,
     missing_bytes: u64,
@@ -116,6 +118,7 @@ impl Store {
             writer: SnapshotWriter::create(&staged.path, reader.header())?,
             reader,
             blobs: BlobWriter::new(&self.inner.blobs),
+            repeated: RepeatedPayloads::default(),
             pending: Vec::new(),
             missing_bytes,
             checkpoint_bytes,
@@ -134,7 +137,7 @@ impl Store {
         let mut reader = read_local_snapshot(source)?;
         for row in reader.by_ref() {
             let row = row?;
-            let Some((stub, contents)) = to_stub(&row)? else {
+            let Some((stub, contents)) = row.outline.to_stub()? else {
                 continue;
             };
             for id in stub.ids(row.table, &row.key) {
@@ -177,34 +180,6 @@ impl Store {
     }
 }
 
-/// A row's stub, if it has blobs. If the row contains them, they are returned too, and have no location yet.
-fn to_stub(row: &SnapshotRow) -> Result<Option<(Stub, Vec<HashedBytes>)>> {
-    if let Some(stub) = &row.outline.stub {
-        return Ok(Some((stub.clone(), Vec::new())));
-    }
-    Ok(row.outline.record.split()?.map(|row| {
-        let parts = row.parts.into_iter().map(|(before, _, contents)| {
-            let (bytes, checksum) = contents.fingerprint();
-            let blob = BlobRef {
-                segment: 0,
-                number: 0,
-                bytes: bytes as u32,
-                checksum,
-            };
-            ((before, blob), contents)
-        });
-        let (parts, contents) = parts.unzip();
-        (
-            Stub {
-                row_hash: row.row_hash,
-                parts,
-                tail: row.tail.into(),
-            },
-            contents,
-        )
-    }))
-}
-
 impl Staging {
     /// The size of the blobs that [`Self::advance`] has yet to ask for.
     pub fn missing_bytes(&self) -> u64 {
@@ -242,8 +217,13 @@ impl Staging {
 
     fn locate_blobs(&mut self, row: SnapshotRow) -> Result<PendingRow> {
         let shares_blobs = version::SHARED_PAYLOADS.is_in(self.reader.header().version);
-        let (mut split, mut missing) = (to_stub(&row)?.filter(|_| shares_blobs), Vec::new());
-        if let Some((stub, contents)) = &mut split {
+        let (mut split, mut missing) =
+            (row.outline.to_stub()?.filter(|_| shares_blobs), Vec::new());
+        if let Some((stub, _)) = &mut split
+            && let Some(repeated) = self.repeated.resolve(row.table, stub)
+        {
+            *stub = repeated;
+        } else if let Some((stub, contents)) = &mut split {
             let ids: Vec<BlobId> = stub.ids(row.table, &row.key).collect();
             for (position, id) in ids.into_iter().enumerate() {
                 let added = self.blobs.find(id.task, id.blob.fingerprint());
@@ -257,6 +237,9 @@ impl Staging {
                     }
                     (None, None) => missing.push((position, id)),
                 }
+            }
+            if !contents.is_empty() {
+                self.repeated.add(row.table, stub);
             }
         }
         Ok(PendingRow {

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::file::{FORMAT, ROWS, STUB_ROWS, TRAILER, parse_block};
+use super::file::{FORMAT, ROWS, STUB_ROWS, TRAILER, parse_block, read_snapshot};
+use super::repeated::RepeatedPayloads;
 use crate::store::blobs::directory::{BlobDirectory, SegmentPin};
-use crate::store::blobs::stub;
+use crate::store::blobs::stub::{self, Stub};
 use crate::store::block_file::{BlockReader, HEADER_BYTES, block_header};
 use crate::store::error::Result;
 use crate::store::row_block;
+use crate::store::rows::Table;
+use crate::version;
 
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -20,6 +23,7 @@ pub struct SnapshotExport {
     blocks: Arc<BlockReader>,
     blobs: Arc<BlobDirectory>,
     includes_blobs: bool,
+    version: u32,
     _pin: SegmentPin,
 }
 
@@ -31,6 +35,7 @@ impl SnapshotExport {
             blocks: Arc::new(BlockReader::open(path, FORMAT)?),
             blobs: blobs.clone(),
             includes_blobs: true,
+            version: read_snapshot(path)?.header().version,
             _pin: pin,
         })
     }
@@ -62,6 +67,7 @@ impl SnapshotExport {
             buffer: BytesMut::new(),
             skip: offset,
             is_done: false,
+            repeated: RepeatedPayloads::default(),
         };
         chunks.push(&FORMAT.file_header());
         chunks
@@ -77,6 +83,7 @@ pub struct ExportChunks {
     /// The bytes that are still to be omitted.
     skip: u64,
     is_done: bool,
+    repeated: RepeatedPayloads,
 }
 
 impl ExportChunks {
@@ -95,19 +102,49 @@ impl ExportChunks {
 
     fn push_resolved(&mut self, block: &[u8]) -> Result<()> {
         let (table, rows) = parse_block(&self.blocks, block)?;
-        let bytes = rows.iter().fold(block.len(), |bytes, (key, stored)| {
-            bytes - stored.len() + stub::row_bytes(table, key, stored)
-        });
+        let (mut bytes, mut references) = (block.len(), Vec::new());
+        for (key, stored) in &rows {
+            let reference = self.refer_to_earlier_rows(table, key, stored)?;
+            bytes += reference
+                .as_ref()
+                .map_or_else(|| stub::row_bytes(table, key, stored), Vec::len);
+            bytes -= stored.len();
+            references.push(reference);
+        }
         if let Some(skip) = self.skip.checked_sub((HEADER_BYTES + bytes) as u64) {
             self.skip = skip;
             return Ok(());
         }
         let mut resolved = vec![table.number()];
-        for (key, stored) in rows {
-            let row = self.export.blobs.resolve(table, key, stored)?;
+        for ((key, stored), reference) in rows.into_iter().zip(references) {
+            let row = match reference {
+                Some(stub) => stub.into(),
+                None => self.export.blobs.resolve(table, key, stored)?,
+            };
             row_block::append(&mut resolved, key, Some(&row));
         }
         self.push_block(ROWS, &resolved)
+    }
+
+    /// The stub to send in place of a row whose blobs have all been sent.
+    fn refer_to_earlier_rows(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        stored: &[u8],
+    ) -> Result<Option<Vec<u8>>> {
+        let stub = Stub::parse(table, key, stored)?;
+        let Some(mut stub) = stub.filter(|_| version::VALUE_REPAIR.is_in(self.export.version))
+        else {
+            return Ok(None);
+        };
+        // A backup is the same on every node.
+        for (_, blob) in &mut stub.parts {
+            (blob.segment, blob.number) = (0, 0);
+        }
+        let repeated = self.repeated.resolve(table, &stub);
+        self.repeated.add(table, &stub);
+        repeated.map(|stub| stub.encode(key)).transpose()
     }
 
     fn push_block(&mut self, kind: u8, block: &[u8]) -> Result<()> {

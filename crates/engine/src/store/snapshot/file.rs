@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use super::repeated::RepeatedPayloads;
 use crate::disk_activity;
 use crate::store::blobs::directory::Marks;
 use crate::store::blobs::stub::{self, RowOutline, Stub};
@@ -123,7 +124,8 @@ pub struct SnapshotRow {
 #[derive(Debug)]
 pub struct SnapshotReader {
     blocks: BlockReader,
-    may_have_stubs: bool,
+    /// All that stubs may refer to, if the file must be self-contained.
+    contained: Option<RepeatedPayloads>,
     header: Header,
     block: VecDeque<SnapshotRow>,
     rows: u64,
@@ -143,7 +145,7 @@ pub fn read_snapshot(path: &Path) -> Result<SnapshotReader> {
     let header = header.map_err(|error| blocks.corruption_error(&error.to_string()))?;
     Ok(SnapshotReader {
         blocks,
-        may_have_stubs: false,
+        contained: Some(RepeatedPayloads::default()),
         header,
         block: VecDeque::new(),
         rows: 0,
@@ -154,7 +156,7 @@ pub fn read_snapshot(path: &Path) -> Result<SnapshotReader> {
 /// Opens a snapshot that may refer to a node's blobs, which are not read.
 pub fn read_local_snapshot(path: &Path) -> Result<SnapshotReader> {
     Ok(SnapshotReader {
-        may_have_stubs: true,
+        contained: None,
         ..read_snapshot(path)?
     })
 }
@@ -247,8 +249,14 @@ impl SnapshotReader {
         for (key, value) in rows {
             let outline = RowOutline::decode(table, key, value);
             let outline = outline.map_err(|error| self.corruption_error(&error.to_string()))?;
-            if outline.stub.is_some() && !self.may_have_stubs {
-                return Err(self.corruption_error(NOT_A_BACKUP));
+            if let Some(contained) = &mut self.contained
+                && let Some((stub, contents)) = outline.to_stub()?
+            {
+                if !contents.is_empty() {
+                    contained.add(table, &stub);
+                } else if contained.resolve(table, &stub).is_none() {
+                    return Err(self.corruption_error(NOT_A_BACKUP));
+                }
             }
             self.block.push_back(SnapshotRow {
                 outline,

@@ -12,3 +12,4 @@
 pub mod check;
 pub mod export;
 pub mod file;
+pub mod repeated;
