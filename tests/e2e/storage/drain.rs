@@ -182,7 +182,8 @@ async fn almost_full_disk_accepts_steps_and_failures_with_short_errors() {
 #[ignore = "needs permission to mount"]
 async fn records_use_the_drain_reserve_and_survive_a_full_disk() {
     let disk = SmallDisk::mount();
-    let server = ServerSetup::new(&disk.data_dir()).start().await;
+    let setup = ServerSetup::new(&disk.data_dir()).arg("--max-results", "off");
+    let server = setup.start().await;
     let records = server.api().await.records;
     let write = async |number: i64| {
         let request = WriteRecordsRequest {

@@ -4,10 +4,11 @@ import hashlib
 import json
 import re
 import time
+from urllib.error import HTTPError
 
 import pytest
 from accessibility import violations
-from dashboard_support import call
+from dashboard_support import call, encode
 from playwright.sync_api import expect
 from test_dashboard_phone import DESK, LEAST_TAP, LOW, PHONE, WIDER
 
@@ -243,3 +244,29 @@ def test_tasks_that_wait_for_their_retry_are_tried_now(start, open_page):
         assert call(server, "GetNextTask", {"queue": queue})["task"]["lastError"] == "no route to host"
         assert not call(server, "GetNextTask", {"queue": queue})
     assert call(server, "GetTask", {"uuid": later["uuid"]})["isDelayed"]
+
+
+def test_evicted_and_rejected_records_are_incidents(start, open_page, clock):
+    server = start("--max-results", "1MiB", clock=clock)
+
+    def write(**target):
+        writes = [{"value": encode("x" * 600_000), "ttl": 86_400, **target}]
+        call(server, "WriteRecords", {"namespace": "shop", "writes": writes}, "RecordService")
+
+    write(key="result")
+    write(key="chord", entry="a")
+    clock.advance(60)
+    page = open_page(server)
+    region = page.get_by_role("region", name="Incidents")
+    expect(region.locator(".needs .evicted")).to_contain_text("1 record from the namespace “shop”", timeout=60_000)
+
+    for entry in "bc":
+        write(key="chord", entry=entry)
+    with pytest.raises(HTTPError) as rejection:
+        write(key="result")
+    with rejection.value as response:
+        assert (response.code, response.headers["corndogs-reason"]) == (503, "records_full")
+    clock.advance(600)
+    page.reload()
+    expect(region.locator(".needs .rejected")).to_contain_text("“shop” are rejected")
+    expect(region.locator(".over .evicted")).to_contain_text("resolved at")

@@ -16,7 +16,7 @@ import trustme
 from celery import Celery, chord, group
 from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
 from kombu.exceptions import EncodeError
-from servers import PATIENCE, environment
+from servers import PATIENCE, environment, metric
 
 import corndogs_client.celery  # noqa: F401
 from corndogs_client import InvalidArgument, PermissionDenied, Submit, SyncClient, TaskFailed, TaskFilter
@@ -352,7 +352,45 @@ def test_results_are_deleted_at_the_size_limit_and_when_they_expire(start, clock
     backend = Shop(start("--max-results", "1MiB", clock=clock)).app.backend
     for each in "ab":
         backend.mark_as_done(each, "x" * 600_000)
+    clock.advance(60)
     until(lambda: backend.get_state("a") == "PENDING")
     assert backend.get_state("b") == "SUCCESS"
     clock.advance(86_400)
     until(lambda: backend.get_state("b") == "PENDING")
+
+
+def test_eviction_spares_bindings_nested_chords_and_other_applications(start, clock):
+    server = start("--max-results", "1MiB", clock=clock)
+    shop, other = Shop(server), Shop(server).app.backend
+    backend, echo = shop.app.backend, shop.signature("echo")
+    other.mark_as_done("oldest", 1)
+    with shop.worker("solo"):
+        nested = shop.signature("echo", 1) | group([echo.clone(), echo.clone()], app=shop.app)
+        last = shop.signature("echo", 2).set(queue="later")
+        result = chord([nested, last], echo, app=shop.app).delay()
+        counter = backend._chord(result.parent.id)
+        until(lambda: sum(each.entry.startswith("part/") for each in counter.entries()) == 2)
+        backend.expires = None
+        for each in "ab":
+            backend.mark_as_done(each, "x" * 600_000)
+        clock.advance(60)
+        until(lambda: backend.get_state("a") == "PENDING")
+        assert other.get_state("oldest") == "SUCCESS"
+
+        shop.app.control.add_consumer("later")
+        assert result.get(PATIENCE) == [[1, 1], 2]
+        assert shop.send("echo", 3, exchange="regions", routing_key="eu.de").get(PATIENCE) == 3
+
+
+def test_full_namespace_delays_results_until_a_chord_releases_its_space(start):
+    server = start("--max-results", "1MiB")
+    shop = Shop(server)
+    with shop.worker("solo"):
+        counter = shop.app.backend._chord("large")
+        for part in "ab":
+            counter.add(part, bytes(700_000))
+        result = shop.send("echo", 1)
+        until(lambda: metric(server.http_port, "corndogs_record_writes_rejected_total"))
+        Shop(server).app.backend.mark_as_done("other", 1)
+        counter.delete(counter.entries())
+        assert result.get(PATIENCE) == 1

@@ -11,6 +11,7 @@ mod cascade;
 pub mod limits;
 pub mod maintenance;
 pub mod read;
+pub mod record_limit;
 pub mod records;
 pub mod rules;
 pub mod schedule;

@@ -31,12 +31,18 @@ fn entry_key(row_key: &str, generation: u64, entry: &str) -> String {
     format!("{row_key}{:016x}{entry}", !generation)
 }
 
+/// The generation and the name of an entry, from the end of its row key.
+pub(crate) fn split_entry(suffix: &str) -> Option<(u64, &str)> {
+    let (inverted, entry) = suffix.split_at_checked(16)?;
+    Some((!u64::from_str_radix(inverted, 16).ok()?, entry))
+}
+
 /// A generation that no remaining entry has.
 fn unused_generation(view: &impl View, row_key: &str) -> Result<u64, StoreError> {
     let newest = view
         .next_expiring_row(row_key)?
-        .and_then(|(name, _)| u64::from_str_radix(name.strip_prefix(row_key)?.get(..16)?, 16).ok());
-    Ok(newest.map_or(1, |inverted| (!inverted).saturating_add(1)))
+        .and_then(|(name, _)| Some(split_entry(name.strip_prefix(row_key)?)?.0));
+    Ok(newest.map_or(1, |newest| newest.saturating_add(1)))
 }
 
 /// Reads the record with this row key.
@@ -66,13 +72,13 @@ pub fn next_entry(
     Ok(None)
 }
 
-fn decode(row: &ExpiringRow) -> Result<StoredRecord, StoreError> {
+pub(crate) fn decode(row: &ExpiringRow) -> Result<StoredRecord, StoreError> {
     StoredRecord::decode(row.value.clone())
         .map_err(|error| StoreError::corrupt("records", error.to_string()))
 }
 
 /// The position in the expiry index before the records that expire at this steady time.
-pub fn expiry_position(steady_ns: i64) -> Expiry {
+fn expiry_position(steady_ns: i64) -> Expiry {
     Expiry {
         expires_ns: steady_ns.saturating_add(EXPIRY_OFFSET_NS),
         key: Name::default(),
@@ -95,6 +101,33 @@ pub(crate) fn expired(
         rows.push((expiry, footprint));
     }
     Ok(rows)
+}
+
+/// Whether a row is a record whose last write may have been that of an entry, which can leave its expiry unchanged.
+pub(crate) fn has_gained_entry(
+    view: &dyn View,
+    row_key: &str,
+    footprint: Footprint,
+) -> Result<bool, StoreError> {
+    // Such a write clears the value, so larger rows need not be loaded.
+    const MAX_BYTES_WITHOUT_VALUE: u64 = 40;
+    Ok(footprint.value_bytes <= MAX_BYTES_WITHOUT_VALUE
+        && ExpiringKind::of(row_key) == Some(ExpiringKind::Record)
+        && get(view, row_key)?.is_some_and(|record| record.generation != 0))
+}
+
+/// Whether any write creates a row or enlarges a value.
+pub(crate) fn adds_data(view: &dyn View, command: &WriteRecords) -> Result<bool, StoreError> {
+    for write in command.writes.iter().filter(|write| write.ttl_s > 0) {
+        let mut row = Row::read(view, row_key(&command.namespace, &write.key))?;
+        if !write.entry.is_empty() {
+            row = row.entry(view, &write.entry)?;
+        }
+        if write.append || row.stored.is_none() || write.value.len() > row.content.value.len() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(crate) fn apply(
@@ -181,7 +214,7 @@ struct Row {
 }
 
 impl Row {
-    fn read(view: &impl View, key: Name) -> Result<Self, StoreError> {
+    fn read(view: &dyn View, key: Name) -> Result<Self, StoreError> {
         let stored = view.expiring_row(&key)?;
         let content = stored.as_ref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self {
@@ -191,7 +224,7 @@ impl Row {
         })
     }
 
-    fn entry(&self, view: &impl View, name: &str) -> Result<Self, StoreError> {
+    fn entry(&self, view: &dyn View, name: &str) -> Result<Self, StoreError> {
         let key = entry_key(&self.key, self.content.generation, name);
         Self::read(view, key.as_str().into())
     }

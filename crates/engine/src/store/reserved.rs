@@ -55,6 +55,8 @@ documents! {
     SCHEDULE_OUTCOMES = 40;
     /// The default payload retention, without a name: `queue::rules::kept_payloads`.
     PAYLOAD_RETENTION = 42;
+    /// The latest evictions of records, without a name: `queue::record_limit::evictions`.
+    RECORD_EVICTIONS = 50;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and

@@ -8,6 +8,7 @@ use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::{LongPoll, LongPollRequest};
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::entry_counts::MAX_BATCH_TASKS;
+use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1::{
@@ -31,18 +32,32 @@ pub async fn write(
     let max_bytes = backend.translator.max_payload_bytes;
     let writes = writes.into_iter().map(|write| translate(write, max_bytes));
     let writes = writes.collect::<CheckResult<_>>()?;
-    let command = Kind::WriteRecords(durable::WriteRecords { namespace, writes });
+    let command = durable::WriteRecords { namespace, writes };
+    if !backend.node.admit_records(&command).map_err(to_status)? {
+        return Err(namespace_full(&command.namespace));
+    }
     let to_result = |total: Option<i64>| RecordWriteResult {
         is_applied: total.is_some(),
         total: total.unwrap_or_default(),
     };
-    match backend.execute(command, context).await? {
+    match backend
+        .execute(Kind::WriteRecords(command), context)
+        .await?
+    {
         Outcome::Records(totals) => Ok(WriteRecordsResponse {
             results: totals.into_iter().map(to_result).collect(),
         }),
         Outcome::Refused(rejection) => Err(to_status(rejection)),
         _ => Err(unexpected_outcome()),
     }
+}
+
+/// `UNAVAILABLE`, because released clients retry it, and recent records can soon be evicted.
+fn namespace_full(namespace: &str) -> Status {
+    Reason::RecordsFull.attach(Status::unavailable(format!(
+        "namespace {namespace:?} is full: this write exceeds its share of the size limit of records, and too few can be evicted now; \
+         retry later, delete records, or raise the server's --max-results; nothing was done"
+    )))
 }
 
 fn require_name(field: &str, name: &str) -> CheckResult {

@@ -1,4 +1,4 @@
-//! Deletes the oldest idempotency responses, finished runs and keyed records when they exceed their size limits.
+//! Deletes the oldest idempotency responses and finished runs when they exceed their size limits.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use super::{as_ns, may_enforce_size};
 use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Envelope, Node, NodeError};
 use crate::proto::durable::{ExpiringKey, ForgetEarly, command::Kind};
+use crate::queue::Outcome;
 use crate::queue::workflows::runs;
-use crate::queue::{Outcome, records};
 use crate::store::rows::{ExpiringKind, Expiry};
 use crate::store::{StoreError, View};
 
@@ -19,11 +19,9 @@ const MIN_AGE: Duration = Duration::from_secs(60);
 /// Runs until the node stops.
 pub(super) async fn enforce_size(node: Node) {
     let window_ns = as_ns(node.history.options.idempotency_window);
-    let max_ttl_ns = as_ns(Duration::from_secs(records::MAX_TTL_S.into()));
     let mut kinds = [
         Evictor::new(ExpiringKind::Response, window_ns),
         Evictor::new(ExpiringKind::Run, runs::RETENTION_NS),
-        Evictor::new(ExpiringKind::Record, max_ttl_ns),
     ];
     loop {
         if !may_enforce_size(&node).await {
@@ -38,7 +36,7 @@ pub(super) async fn enforce_size(node: Node) {
     }
 }
 
-/// Deletes rows of one kind.
+/// Selects the rows of one kind that expire first.
 struct Evictor {
     kind: ExpiringKind,
     /// How long after its last change such a row expires, at most.
@@ -46,18 +44,16 @@ struct Evictor {
     /// The scan position, in order of expiry. New rows of this kind sort after it, so rows of other kinds are skipped
     /// only once.
     after: Option<Expiry>,
-    has_warned: bool,
+    deleter: Deleter,
 }
 
 impl Evictor {
     fn new(kind: ExpiringKind, lifetime_ns: i64) -> Self {
-        // Registered at startup, because alerts detect a counter that increases, not one that appears.
-        counter!("corndogs_history_evicted_total", "kind" => kind.name()).increment(0);
         Self {
             kind,
             lifetime_ns,
             after: None,
-            has_warned: false,
+            deleter: Deleter::new(kind),
         }
     }
 
@@ -67,28 +63,14 @@ impl Evictor {
             return Ok(());
         };
         let now_ns = node.clock.now().steady_ns;
-        let mut until_ns = now_ns.saturating_add(self.lifetime_ns - as_ns(MIN_AGE));
-        if self.kind == ExpiringKind::Record {
-            // Lifetimes differ, so each scan starts again.
-            self.after = Some(records::expiry_position(0));
-            until_ns = records::expiry_position(until_ns).expires_ns;
-        }
+        let until_ns = now_ns.saturating_add(self.lifetime_ns - as_ns(MIN_AGE));
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
-        while let Some(mut rows) =
+        while let Some(rows) =
             node.read_local(|view| self.oldest_rows(view, max_bytes, until_ns))?
         {
-            while !rows.is_empty() {
-                let step = |limit| {
-                    let rows = rows.drain(..rows.len().min(limit as usize)).collect();
-                    Kind::ForgetEarly(ForgetEarly { rows })
-                };
-                if let Outcome::Forgotten { answers, .. } =
-                    steps.execute(node, Envelope::default(), step).await?
-                {
-                    self.record_eviction(answers, max_bytes);
-                }
-            }
-            tokio::task::yield_now().await;
+            self.deleter
+                .delete(node, &mut steps, rows, max_bytes)
+                .await?;
         }
         Ok(())
     }
@@ -123,6 +105,45 @@ impl Evictor {
             self.after = Some(expiry);
         }
         Ok((examined > 0).then_some(rows))
+    }
+}
+
+/// Deletes selected rows of one kind, and reports that.
+pub(super) struct Deleter {
+    kind: ExpiringKind,
+    has_warned: bool,
+}
+
+impl Deleter {
+    pub fn new(kind: ExpiringKind) -> Self {
+        // Registered at startup, because alerts detect a counter that increases, not one that appears.
+        counter!("corndogs_history_evicted_total", "kind" => kind.name()).increment(0);
+        Self {
+            kind,
+            has_warned: false,
+        }
+    }
+
+    pub async fn delete(
+        &mut self,
+        node: &Node,
+        steps: &mut StepThrottle,
+        mut rows: Vec<ExpiringKey>,
+        max_bytes: u64,
+    ) -> Result<(), NodeError> {
+        while !rows.is_empty() {
+            let step = |limit| {
+                let rows = rows.drain(..rows.len().min(limit as usize)).collect();
+                Kind::ForgetEarly(ForgetEarly { rows })
+            };
+            if let Outcome::Forgotten { answers, .. } =
+                steps.execute(node, Envelope::default(), step).await?
+            {
+                self.record_eviction(answers, max_bytes);
+            }
+        }
+        tokio::task::yield_now().await;
+        Ok(())
     }
 
     fn record_eviction(&mut self, rows: u64, max_bytes: u64) {

@@ -9,6 +9,7 @@ mod archive_stats;
 mod dead_tasks;
 mod eviction;
 mod payloads;
+mod records;
 mod retention;
 mod size_limits;
 
@@ -34,6 +35,7 @@ pub(super) fn start(node: &Node) {
     background::spawn(enforce_retention(node.clone()));
     background::spawn(archive::enforce_size(node.clone()));
     background::spawn(eviction::enforce_size(node.clone()));
+    background::spawn(records::enforce_size(node.clone()));
     background::spawn(payloads::replicate_default(node.clone()));
     background::spawn(payloads::enforce_limits(node.clone()));
     background::spawn(dead_tasks::enforce_retention(node.clone()));

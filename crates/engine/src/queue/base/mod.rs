@@ -1,6 +1,7 @@
 //! Types and lookups that all commands share.
 
 pub(super) mod document;
+pub(crate) mod expiry_index;
 pub mod filter;
 pub(super) mod interned_names;
 pub mod lookup;

@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 
 use crate::now::Now;
 use crate::proto::durable::{Forget, ForgetEarly};
+use crate::queue::base::expiry_index::find_footprint;
 use crate::queue::base::step::{Step, limit_or_default};
+use crate::queue::record_limit::evictions;
 use crate::queue::workflows::{results, runs};
 use crate::queue::{Outcome, records};
-use crate::store::rows::{ExpiringKind, Expiry, Footprint, Name};
+use crate::store::rows::{ExpiringKind, Expiry, Name};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// Whether any row has expired at the given steady time.
 ///
@@ -76,38 +79,25 @@ pub(crate) fn purge_early(view: &impl View, forget: ForgetEarly) -> Result<Step,
         .into_iter()
         .map(|row| (row.expires_ns, row.key))
         .collect();
+    let has_record_rules = view.has(version::RECORD_EVICTION);
     let (mut answers, mut changes) = (0, Vec::new());
     for (expires_ns, key) in rows {
         let key = Name::from(key);
         // Runs with live tasks never expire, and neither do the rows of their queues.
         let may_go = ExpiringKind::of(&key).is_some() && expires_ns < i64::MAX;
         let expiry = Expiry { expires_ns, key };
-        if may_go && let Some(footprint) = find_footprint(view, &expiry)? {
+        if may_go
+            && let Some(footprint) = find_footprint(view, &expiry)?
+            && !(has_record_rules && records::has_gained_entry(view, &expiry.key, footprint)?)
+        {
             changes.extend(runs::purge_queue_rows(view, &expiry.key, usize::MAX)?);
             changes.push(Change::Forget { expiry, footprint });
             answers += 1;
         }
     }
+    if has_record_rules {
+        changes.extend(evictions::count(view, &changes)?);
+    }
     let more = false;
     Ok((Outcome::Forgotten { answers, more }, changes))
-}
-
-/// Looks a row up in the expiry index, because reading the row would load the payloads of its response.
-fn find_footprint(view: &impl View, wanted: &Expiry) -> Result<Option<Footprint>, StoreError> {
-    // A key's prefix sorts shortly before it.
-    let mut after = wanted
-        .key
-        .char_indices()
-        .next_back()
-        .map(|(last, _)| Expiry {
-            expires_ns: wanted.expires_ns,
-            key: wanted.key[..last].into(),
-        });
-    loop {
-        match view.next_expiry(after.as_ref())? {
-            Some((next, _)) if next < *wanted => after = Some(next),
-            Some((next, footprint)) if next == *wanted => return Ok(Some(footprint)),
-            _ => return Ok(None),
-        }
-    }
 }

@@ -26,6 +26,7 @@ pub struct HistorySize {
     response_bytes: u64,
     run_bytes: u64,
     record_bytes: u64,
+    namespaces: CowMap<u64>,
 }
 
 impl HistorySize {
@@ -51,6 +52,18 @@ impl HistorySize {
             ExpiringKind::Run => self.run_bytes,
             ExpiringKind::Record => self.record_bytes,
         }
+    }
+
+    /// The approximate size of each namespace that has keyed records.
+    pub fn namespaces(&self) -> &CowMap<u64> {
+        &self.namespaces
+    }
+
+    /// The approximate size of one namespace.
+    pub fn namespace_bytes(&self, namespace: &str) -> u64 {
+        self.namespaces
+            .get(namespace)
+            .map_or(0, |(_, bytes)| *bytes)
     }
 
     /// Counts a row of a checkpoint or snapshot. A queue's buckets must come oldest first.
@@ -89,11 +102,22 @@ impl HistorySize {
         if let Some(bytes) = self.bytes_mut(key) {
             *bytes += footprint.disk_bytes();
         }
+        if let Some(ExpiringKey::Record(namespace, ..)) = ExpiringKey::parse(key) {
+            *self.namespaces.get_or_default(&namespace.into()) += footprint.disk_bytes();
+        }
     }
 
     pub(super) fn remove_expiring(&mut self, key: &str, footprint: Footprint) {
         if let Some(bytes) = self.bytes_mut(key) {
             *bytes = bytes.saturating_sub(footprint.disk_bytes());
+        }
+        if let Some(ExpiringKey::Record(namespace, ..)) = ExpiringKey::parse(key)
+            && let Some(bytes) = self.namespaces.get_mut(namespace)
+        {
+            *bytes = bytes.saturating_sub(footprint.disk_bytes());
+            if *bytes == 0 {
+                self.namespaces.remove(namespace);
+            }
         }
     }
 

@@ -34,6 +34,10 @@ fn describe_safeguards() {
         "corndogs_history_evicted_total",
         "Archived tasks, their payloads, idempotency keys, runs and records that this node, as leader, deleted early because of their size limit"
     );
+    describe_counter!(
+        "corndogs_record_writes_rejected_total",
+        "WriteRecords calls that this node rejected because their namespace was full"
+    );
 }
 
 /// Registers the descriptions of all these metrics.

@@ -1,6 +1,7 @@
 //! Keyed records, and the other support for task frameworks.
 
 mod lost_attempts;
+mod size_limit;
 
 use super::two_stores::TwoStores;
 use crate::now::Now;

@@ -3,6 +3,7 @@
 mod failing_labels;
 mod failure_message;
 mod failures;
+mod records;
 mod stalls;
 mod workers;
 
@@ -108,6 +109,8 @@ pub async fn collect(
     let joins = joins.iter().filter(|(join, _)| sees(&join.queue));
     let joins = joins.map(|(join, part)| (&**join, &**part));
     incidents.extend(stalls::stuck_join_incidents(joins, &sees));
+    let records = records::incidents(&backend.node, &sees, now_ns - DAY_NS, now_ns);
+    incidents.extend(records.map_err(to_status)?);
     incidents.sort_by_key(rank);
     incidents.truncate(MAX_INCIDENTS);
     for incident in &mut incidents {

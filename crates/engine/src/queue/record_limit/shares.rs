@@ -1,0 +1,92 @@
+//! Divides the limit between namespaces by max-min fairness: small ones keep all their records, and the largest share
+//! the rest equally.
+
+use std::cmp::Reverse;
+
+use crate::proto::durable::WriteRecords;
+use crate::queue::records;
+use crate::store::history_size::HistorySize;
+use crate::store::rows::{ExpiringKind, Name};
+use crate::store::{StoreError, View};
+
+/// How far a namespace may exceed its share, so that writes continue while the leader looks for its oldest records.
+const HEADROOM_PERCENT: u64 = 25;
+
+/// A namespace that exceeds its share.
+#[derive(Debug)]
+pub struct Oversized {
+    /// Its name.
+    pub namespace: Name,
+    /// Its size.
+    pub bytes: u64,
+    /// The size to which eviction reduces it.
+    pub share_bytes: u64,
+}
+
+impl Oversized {
+    /// Whether writes that add data are rejected.
+    pub fn is_full(&self) -> bool {
+        without_headroom(self.bytes) > self.share_bytes
+    }
+
+    /// How many bytes must be evicted, given the current sizes.
+    pub fn excess(&self, sizes: &HistorySize, max_bytes: u64) -> u64 {
+        let own = sizes.namespace_bytes(&self.namespace);
+        let total = sizes.bytes_of(ExpiringKind::Record);
+        own.saturating_sub(self.share_bytes)
+            .min(total.saturating_sub(max_bytes))
+    }
+}
+
+fn without_headroom(bytes: u64) -> u64 {
+    bytes.saturating_mul(100) / (100 + HEADROOM_PERCENT)
+}
+
+/// The total size if no namespace were larger than `cap`.
+fn capped_total(sizes: &HistorySize, cap: u64) -> u64 {
+    let namespaces = sizes.namespaces().iter();
+    namespaces.map(|(_, bytes)| cap.min(*bytes)).sum()
+}
+
+/// The namespaces that exceed their share, largest first.
+pub fn oversized(sizes: &HistorySize, max_bytes: u64) -> Vec<Oversized> {
+    if sizes.bytes_of(ExpiringKind::Record) <= max_bytes {
+        return Vec::new();
+    }
+    let (mut share_bytes, mut too_large) = (0, max_bytes + 1);
+    while share_bytes + 1 < too_large {
+        let cap = u64::midpoint(share_bytes, too_large);
+        match capped_total(sizes, cap) <= max_bytes {
+            true => share_bytes = cap,
+            false => too_large = cap,
+        }
+    }
+    let namespaces = sizes.namespaces().iter();
+    let mut found: Vec<_> = namespaces
+        .filter(|(_, bytes)| **bytes > share_bytes)
+        .map(|(namespace, &bytes)| Oversized {
+            namespace: namespace.clone(),
+            bytes,
+            share_bytes,
+        })
+        .collect();
+    found.sort_by_key(|one| Reverse(one.bytes));
+    found
+}
+
+/// Whether a command may be proposed. One that adds no data always may, so that finished chords release their space,
+/// and workers can declare their bindings again.
+///
+/// # Errors
+/// If the store can't read a record.
+pub fn admits(view: &dyn View, command: &WriteRecords, max_bytes: u64) -> Result<bool, StoreError> {
+    let sizes = view.ledger().history();
+    let own = sizes.namespace_bytes(&command.namespace);
+    let written = command.writes.iter().map(|write| write.value.len() as u64);
+    // Not their sum, because eviction makes space only after the write.
+    let needed = without_headroom(own.max(written.sum()));
+    let fits = |others: u64| others + needed <= max_bytes;
+    Ok(fits(sizes.bytes_of(ExpiringKind::Record) - own)
+        || fits(capped_total(sizes, needed) - own.min(needed))
+        || !records::adds_data(view, command)?)
+}
