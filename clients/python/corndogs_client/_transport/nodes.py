@@ -205,7 +205,7 @@ class Nodes:
             self._record_response(failure.address)
             raise rejection
         self.fail_over(failure.address)
-        self._silence.record_failure(str(error))
+        self._silence.record_failure(str(error), reason=rejection.reason)
         pause_s = _backoff_s(call.tries)
         call.tries += 1
         # One overloaded gateway must not delay the failover to the others.

@@ -31,8 +31,8 @@ class OutageLog:
         """Whether the current outage has been logged."""
         return self._notice.was_logged
 
-    def record_failure(self, why: str, is_refusal: bool = False) -> None:
-        """Records that a node did not respond, or rejected the client's credentials."""
+    def record_failure(self, why: str, is_refusal: bool = False, reason: str = "") -> None:
+        """Records that a node did not respond, had no space, or rejected the client's credentials."""
         now = time.monotonic()
         if self._since is None:
             self._since = now
@@ -45,6 +45,8 @@ class OutageLog:
                 self._addresses,
                 why,
             )
+        elif reason in ("disk_full", "records_full"):
+            log.warning("the server at %s has no space for a write; retrying: %s", self._addresses, why)
         elif _HTTP_STATUS.search(why):
             log.warning("cannot reach a server through the gateway at %s; retrying: %s", self._addresses, why)
         else:
