@@ -90,6 +90,22 @@ groups:
           runbook: >-
             Tasks with an explicit retention are never deleted early, so they can fill the disk. `corndogs overview` shows the largest queue and the
             projected size. Shorten the retention, or expand the volume and raise `--max-archive`.
+      - alert: CorndogsRecordsEvicted
+        expr: sum by (namespace, job) (increase(corndogs_history_evicted_total{kind="records"}[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Records of [[ $labels.job ]], such as Celery results, are deleted before they expire.
+          runbook: >-
+            `corndogs overview` names the namespace. Shorten its time to live (Celery's `result_expires`), store fewer results, or raise `--max-results`.
+      - alert: CorndogsRecordsRejected
+        expr: sum by (namespace, job) (increase(corndogs_record_writes_rejected_total[5m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A namespace of records in [[ $labels.job ]] is full, and rejects writes.
+          runbook: >-
+            Celery tasks cannot store their results, and may run again. `corndogs overview` names the namespace. Raise `--max-results`, or delete records.
       - alert: CorndogsSlowSyncs
         expr: instance:corndogs_log_fsync_seconds:p99 > {{ .syncSeconds }}
         for: 10m

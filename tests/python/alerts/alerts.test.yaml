@@ -77,6 +77,21 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsRetentionAtRisk",alertstate="firing",job="c",severity="warning"}', value: 1}]
 
+  - name: records are evicted, and later rejected, while the archive is trimmed
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_history_evicted_total{job="c",instance="1",kind="archive"}', values: '0+9x30'}
+      - {series: 'corndogs_history_evicted_total{job="c",instance="1",kind="records"}', values: '0x5 3x24'}
+      - {series: 'corndogs_record_writes_rejected_total{job="c",instance="2"}', values: '0x19 1x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsRecordsEvicted",alertstate="firing",job="c",severity="warning"}', value: 1}]
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 22m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsRecordsRejected",alertstate="firing",job="c",severity="warning"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+
   - name: a disk stalls for one scrape
     interval: 1m
     input_series:

@@ -38,6 +38,8 @@ SIMULATED_ALERTS = {
     "CorndogsClockIsWrong",
     "CorndogsReplicationStalled",
     "CorndogsRetentionAtRisk",
+    "CorndogsRecordsEvicted",
+    "CorndogsRecordsRejected",
     "CorndogsDiskStalled",
 }
 RELAY_ALERTS = {"CorndogsRelayLags", "CorndogsRelayRefusedRows", "CorndogsNoRelay"}
