@@ -23,13 +23,12 @@ class Proxy:
         """How many connections there were."""
         self._open = set()
         self._silent = set()
-        self._listening = None
-        self.address = f"127.0.0.1:{self._listen(0)}"
-
-    def _listen(self, port):
-        self._listening = socket.create_server(("127.0.0.1", port), backlog=512)
-        threading.Thread(target=self._accept, args=[self._listening], daemon=True).start()
-        return self._listening.getsockname()[1]
+        # Keeps the port from other sockets while the proxy is closed. It never listens, so connections are refused.
+        self._reserved = socket.socket()
+        self._reserved.bind(("127.0.0.1", 0))
+        self._reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        self.address = f"127.0.0.1:{self._reserved.getsockname()[1]}"
+        self.reopen()
 
     def _accept(self, listening):
         with contextlib.suppress(OSError):
@@ -87,19 +86,21 @@ class Proxy:
 
     def reopen(self):
         """Takes connections again, at the same address."""
-        self._listen(int(self.address.rpartition(":")[2]))
+        self._listening = socket.create_server(self._reserved.getsockname(), backlog=512, reuse_port=True)
+        threading.Thread(target=self._accept, args=[self._listening], daemon=True).start()
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
         self.close()
+        self._reserved.close()
 
     async def __aenter__(self):
         return self
 
     async def __aexit__(self, *_):
-        self.close()
+        self.__exit__()
 
 
 def _abort(end):
