@@ -137,6 +137,23 @@ def row_40_a_result_outlasts_an_outage_longer_than_its_lease(trial):
     assert len(worker.of("begun")) == 1
 
 
+@needs("stream")
+def row_40_a_resent_result_outlasts_a_timeout_that_the_worker_has_not_noticed(trial):
+    gate = trial.gate()
+    gate.ask = lambda request: None if any(act.HasField("complete") for act in gate.acts()) else request
+    between = trial.proxy(gate.port)
+    worker = trial.worker(between.address, lease_s=600)
+    uuid = trial.submit(RETURN, retryBackoff=None)
+    until(lambda: any(act.HasField("complete") for act in gate.acts()), "the completion")
+    between.close()
+    # A lease starts before its task arrives, so it also ends earlier than the worker expects.
+    trial.call("CleanUpTimedOut", queue=trial.queue, atTime=str(time.time_ns() + 3600 * 10**9))
+    between.port = trial.server.port
+    between.reopen()
+    assert trial.ends(uuid)["task"]["attempt"] == "1"
+    assert len(worker.of("begun")) == 1
+
+
 def row_40_a_result_after_an_unconfirmed_lease_is_sent(trial):
     gate = trial.gate()
 

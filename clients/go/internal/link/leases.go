@@ -50,7 +50,6 @@ type HeldTask struct {
 	confirmed sync.WaitGroup
 	// Whether the lease ran out on this process's clock before the server reported it as lost.
 	hasExpired  atomic.Bool
-	onExpiry    atomic.Pointer[context.CancelFunc]
 	isCanceling atomic.Bool
 	progress    atomic.Pointer[wire.Progress]
 
@@ -199,11 +198,7 @@ func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
 		}
 	}
 	if h.Context.Err() == nil {
-		interrupt := h.onExpiry.Load()
 		h.hasExpired.Store(ctx.Err() == context.DeadlineExceeded)
-		if interrupt != nil && h.hasExpired.Load() {
-			(*interrupt)()
-		}
 		h.lose()
 	}
 	return since

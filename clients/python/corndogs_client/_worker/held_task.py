@@ -138,9 +138,11 @@ class HeldTask:
             self.state = State.REPORTING
             self._owner.ended(self, how)
 
-    def drop_stale_guard(self, act: pb.WorkAct) -> bool:
+    def drop_stale_guard(self, act: pb.WorkAct, reconnects: bool = False) -> bool:
         """Makes a completion depend only on its attempt once a timeout may have changed the task's state."""
-        is_expired = self.lease is Lease.EXPIRED or (self.lease is not Lease.LOST and event_loops.now() >= self.until)
+        # The lease began before the task arrived, so it can time out unnoticed while there is no stream.
+        is_uncertain = reconnects or event_loops.now() >= self.until
+        is_expired = self.lease is Lease.EXPIRED or (self.lease is not Lease.LOST and is_uncertain)
         if not is_expired or not act.complete.current_state:
             return False
         act.complete.queue = act.complete.current_state = ""

@@ -124,6 +124,11 @@ export class Lease {
     if (this.#hasExpired && this.#completion) this.#completion.currentState = "";
   }
 
+  /** The lease began before the task arrived, so it may have timed out already, and the new stream would claim the task again. */
+  onReconnect(): void {
+    if (!this.#isLost && this.#completion) this.#completion.currentState = "";
+  }
+
   /** Releases the task unless it has started. Returns whether it did. */
   withdraw(): boolean {
     if (!this.#cell || !take(this.#cell)) return false;

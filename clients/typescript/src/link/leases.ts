@@ -59,6 +59,10 @@ export class Leases implements Holder, LeaseOwner {
     return [...new Map([...this.#byId.values()].map(({ task: { uuid, attempt } }) => [uuid, { uuid, attempt }])).values()];
   }
 
+  onReconnect(): void {
+    for (const lease of this.#byId.values()) lease.onReconnect();
+  }
+
   async accept(tasks: wire.Task[], isLate: boolean): Promise<void> {
     if (this.#freeCell.index + tasks.length > this.#freeCell.cells.length)
       this.#freeCell = { cells: new BigInt64Array(new SharedArrayBuffer(8 * (tasks.length + SPARE_CELLS))), index: 0 };

@@ -222,6 +222,10 @@ impl Leases {
     pub fn restart(&mut self) -> Vec<WorkLease> {
         self.operations.retain(|_, operation| {
             operation.is_resent |= std::mem::take(&mut operation.is_sent);
+            if let Act::Complete(complete) = &mut operation.act {
+                // A timeout may have changed the task's state, and the new stream would claim the task again.
+                complete.current_state.clear();
+            }
             !matches!(operation.act, Act::Extend(_))
         });
         let list = |lease: &mut Lease| {
