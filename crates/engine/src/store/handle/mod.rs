@@ -298,6 +298,11 @@ impl Store {
         self.inner.progress.borrow().index
     }
 
+    /// The size of the payload segments.
+    pub fn segment_bytes(&self) -> u64 {
+        self.inner.blobs.bytes()
+    }
+
     /// Metrics for operators.
     pub fn metrics(&self) -> StoreMetrics {
         let (memtable_bytes, memtable_tasks) = {
