@@ -26,8 +26,8 @@ groups:
         annotations:
           summary: No node of [[ $labels.job ]] is ready.
           runbook: >-
-            All calls fail, but no data is lost. Start the missing nodes: a majority must be running. `curl NODE:8080/readyz` reports what a running node
-            is waiting for. If no majority of the volumes survives, recover the cluster from the remaining data.
+            All writes fail, but no data is lost. Start the missing nodes: a majority must be running and able to store log entries. `corndogs cluster status` and
+            `curl NODE:8080/readyz` report what a running node is waiting for. If no majority of the volumes survives, recover the cluster from the remaining data.
       - alert: CorndogsNodeNotReady
         expr: |-
           max by (namespace, job) (corndogs_raft_voters)
@@ -80,6 +80,15 @@ groups:
           runbook: >-
             A node with a full disk rejects writes. Expand the volume, or free space: let workers catch up, purge dead tasks, and reduce `--max-archive` or an explicit
             retention.
+      - alert: CorndogsDiskRejectsSubmits
+        expr: max_over_time(corndogs_disk_rejects_submits[5m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "[[ $labels.instance ]] is rejecting submits, because its disk is almost full."
+          runbook: >-
+            Workers can still finish tasks, unless the disk is completely full. Expand the volume, or free space: let workers catch up, or purge tasks.
+            The node accepts submits again automatically, and this alert resolves five minutes later.
       - alert: CorndogsRetentionAtRisk
         expr: max by (namespace, job) (corndogs_archive_retention_at_risk) > 0
         for: 5m

@@ -2,6 +2,7 @@
 
 use corndogs::proto::v1alpha1::*;
 
+use super::snapshot::leave_behind;
 use crate::common::cluster::Cluster;
 use crate::common::large_values::{back_up, claim, write_entries};
 use crate::common::small_disk::SmallDisk;
@@ -157,4 +158,62 @@ async fn follower_catches_up_with_a_backlog_above_half_of_its_volume() {
     assert_eq!(fetched, (60 * PAYLOAD_BYTES) as f64);
     back_up(cluster.node(3).grpc).await;
     cluster.assert_same_state().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
+async fn leader_whose_last_follower_has_no_space_for_a_snapshot_reports_an_outage() {
+    let disk = SmallDisk::mount();
+    let mut cluster = Cluster::unstarted(3).await;
+    cluster.node_mut(1).set_data_dir(disk.data_dir());
+    for id in cluster.ids() {
+        let node = cluster.node_mut(id);
+        node.configure(|setup| setup.arg("--snapshot-every", "100"));
+        node.start();
+    }
+    cluster.wait_all_ready().await;
+    let behind = cluster.node(1).own_status().await.unwrap().last_log_index;
+    cluster.node_mut(1).stop().await;
+    leave_behind(
+        &cluster,
+        behind,
+        10_000,
+        &mut Random::seeded("behind a snapshot"),
+    )
+    .await;
+    disk.fill_leaving(2 << 20);
+    cluster.node_mut(1).start();
+    let rejects_submits = async |http| metric(http, "corndogs_disk_rejects_submits").await == 1.0;
+    wait_until("the follower's reason", async || {
+        let (_, text) = cluster.node(1).readyz().await;
+        let has_reason = text.contains("the last snapshot transfer failed");
+        (has_reason && rejects_submits(cluster.node(1).http).await).then_some(())
+    })
+    .await;
+
+    let leader = wait_until("a leader", async || {
+        Some(cluster.node(2).status().await?.leader).filter(|id| *id > 1)
+    })
+    .await;
+    cluster.node_mut(if leader == 2 { 3 } else { 2 }).kill();
+    wait_until("the report of the outage", async || {
+        let node = cluster.node(leader);
+        let outlook = node.status().await?.outlook;
+        let is_reported = outlook.contains("Writes are unavailable")
+            && outlook.contains("Node 1 reports: the last snapshot transfer failed");
+        (is_reported && metric(node.http, "corndogs_ready").await == 0.0).then_some(())
+    })
+    .await;
+
+    disk.grow();
+    wait_until("the recovery", async || {
+        let status = cluster.node(leader).status().await?;
+        let mut nodes = status.nodes.iter();
+        nodes
+            .all(|node| node.refuses_writes.is_empty() && node.lag_reason.is_empty())
+            .then_some(())
+    })
+    .await;
+    cluster.api(leader).assert_serves().await;
+    assert!(!rejects_submits(cluster.node(1).http).await);
 }

@@ -119,6 +119,17 @@ tests:
           - {labels: 'ALERTS{alertname="CorndogsDiskFillsUp",alertstate="firing",instance="1",job="c",severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="CorndogsSlowSyncs",alertstate="firing",instance="2",job="c",severity="warning"}', value: 1}
 
+  - name: a disk stops filling because submits are rejected, with short breaks
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_disk_rejects_submits{job="c",instance="1"}', values: '0x9 1x119 0 0 1x7 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 131m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsDiskRejectsSubmits",alertstate="firing",instance="1",job="c",severity="critical"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 146m, exp_samples: []}
+
   - name: the time is a month ahead of the only node's clock, and another node's clock was just set right
     interval: 1m
     input_series:

@@ -41,6 +41,7 @@ SIMULATED_ALERTS = {
     "CorndogsRecordsEvicted",
     "CorndogsRecordsRejected",
     "CorndogsDiskStalled",
+    "CorndogsDiskRejectsSubmits",
 }
 RELAY_ALERTS = {"CorndogsRelayLags", "CorndogsRelayRefusedRows", "CorndogsNoRelay"}
 

@@ -53,19 +53,41 @@ const AMPLE_BYTES: u64 = 2 << 30;
 /// Even on a full disk, a snapshot is not taken to free less than this.
 const MIN_RECLAIMED_BYTES: u64 = 1 << 20;
 
-/// How every version begins the reason for rejecting writes on a disk that is short of space.
+/// How the reason for rejecting writes begins on a disk that is short of space. Versions up to 0.3.0 send and read only
+/// this text, instead of the fields of a node's status.
 const ALMOST_FULL: &str = "the disk is almost full";
 /// How that reason ends if the node can still write its log.
 const DRAINABLE: &str = "writes that finish tasks are accepted";
 
 /// Whether a node's status says that it accepts at least the writes that finish tasks.
 pub fn can_finish_tasks(status: &cluster::Node) -> bool {
-    status.refuses_writes.is_empty() || status.refuses_writes.ends_with(DRAINABLE)
+    status.can_finish_tasks.unwrap_or_else(|| {
+        status.refuses_writes.is_empty() || status.refuses_writes.ends_with(DRAINABLE)
+    })
 }
 
 /// Whether a node's status says that it rejects writes for lack of space.
 pub fn is_disk_almost_full(status: &cluster::Node) -> bool {
-    status.refuses_writes.starts_with(ALMOST_FULL)
+    status
+        .is_disk_almost_full
+        .unwrap_or_else(|| status.refuses_writes.starts_with(ALMOST_FULL))
+}
+
+impl Node {
+    /// Whether the disk has too little space for submits.
+    pub(super) fn is_disk_almost_full(&self) -> bool {
+        let is_short = matches!(
+            *self.room.lock(),
+            Some(Health::Tight(_) | Health::ReadOnly(_))
+        );
+        // A checkpoint can also fail on a disk with enough space.
+        is_short && (!is_apply_stalled(self) || is_space_low(self) || self.raft.log().is_full())
+    }
+
+    /// Whether submits fail for lack of space, as opposed to waiting for a compaction.
+    pub fn disk_rejects_submits(&self) -> bool {
+        self.is_disk_almost_full() && !self.makes_room.load(Ordering::Relaxed)
+    }
 }
 
 /// The required free space, in bytes or inodes.
@@ -410,6 +432,17 @@ fn larger_disk_bytes(node: &Node) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_text_decides_only_for_a_peer_that_sends_no_fields() {
+        let mut status = cluster::Node {
+            refuses_writes: "the disk is almost full; writes that finish tasks are accepted".into(),
+            ..cluster::Node::default()
+        };
+        assert!(is_disk_almost_full(&status) && can_finish_tasks(&status));
+        (status.is_disk_almost_full, status.can_finish_tasks) = (Some(false), Some(false));
+        assert!(!is_disk_almost_full(&status) && !can_finish_tasks(&status));
+    }
 
     #[test]
     fn compaction_continues_until_submits_are_accepted_again() {

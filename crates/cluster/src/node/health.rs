@@ -13,6 +13,8 @@ pub enum Health {
     Tight(String),
     /// The node serves reads, but rejects writes until disk space is available again.
     ReadOnly(String),
+    /// The node serves reads, but rejects writes, because no majority is storing the leader's entries.
+    CannotCommit,
     /// The node is isolated: it has known no leader with a quorum for a while.
     Cut(String),
     /// An operation on the node's disk is not completing.
@@ -39,6 +41,7 @@ impl Health {
         match self {
             Self::Ready | Self::Tight(_) => None,
             Self::ReadOnly(why) => Some(why.clone()),
+            Self::CannotCommit => Some("the leader cannot commit writes, because no majority of the nodes is storing its log entries; see `corndogs cluster status`".into()),
             _ => self.read_rejection(),
         }
     }
@@ -46,7 +49,7 @@ impl Health {
     /// Why reads are currently rejected; `None` if they are served.
     pub fn read_rejection(&self) -> Option<String> {
         match self {
-            Self::Ready | Self::Tight(_) | Self::ReadOnly(_) => None,
+            Self::Ready | Self::Tight(_) | Self::ReadOnly(_) | Self::CannotCommit => None,
             Self::Starting(what) => Some(format!("the node is starting: {what}")),
             Self::Cut(why) | Self::Stalled(why) | Self::Diverged(why) => Some(why.clone()),
             Self::Draining => Some("the node is shutting down".into()),

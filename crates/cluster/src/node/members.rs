@@ -205,7 +205,7 @@ impl Node {
     fn describe_growing_lag(&self, member: MemberId) -> Option<String> {
         let missing_mb = self.replication_lag.growing_lag(member)? >> 20;
         Some(format!(
-            "the replication lag of node {member} is growing: the write rate exceeds the throughput of its network link or disk, and it is {missing_mb} MB behind"
+            "the replication lag of node {member} is growing: it is {missing_mb} MB behind"
         ))
     }
 }

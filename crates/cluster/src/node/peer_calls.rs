@@ -134,6 +134,7 @@ impl Node {
             lagging_members: members_at_least(ReplicationState::Lagging),
             stalled_members: members_at_least(ReplicationState::Stalled),
             has_log_conflict: self.raft.log_conflict().is_some(),
+            is_disk_almost_full: Some(self.is_disk_almost_full()),
             ..self.describe_without_storage(&status, disk)
         }
     }
@@ -155,6 +156,9 @@ impl Node {
             agreed_version: self.agreed_version,
             disk_wait_ms: u64::try_from(disk.recent_wait.as_millis()).unwrap_or(u64::MAX),
             is_disk_stalled: disk.stalled.is_some(),
+            can_finish_tasks: Some(self.health.is_ready()),
+            cannot_commit: role == NodeRole::Leader && self.peers.leader_cannot_commit(),
+            lag_reason: self.lag_reason().unwrap_or_default(),
             ..cluster::Node::default()
         }
     }

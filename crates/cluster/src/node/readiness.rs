@@ -67,7 +67,11 @@ pub async fn watch(node: Node) {
         match (&health, fence.or(trouble)) {
             // The node may learn the reason later, for example that it was removed.
             (
-                Health::Ready | Health::Tight(_) | Health::ReadOnly(_) | Health::Cut(_),
+                Health::Ready
+                | Health::Tight(_)
+                | Health::ReadOnly(_)
+                | Health::CannotCommit
+                | Health::Cut(_),
                 Some(why),
             ) if is_cut && health != Health::Cut(why.clone()) => {
                 tracing::warn!("{why}; rejecting calls");
@@ -79,6 +83,7 @@ pub async fn watch(node: Node) {
             }
             _ => {}
         }
+        follow_commits(&node);
         if let Health::Starting(why) = node.health.get()
             && now.saturating_sub(started_at) >= SLOW_START_AFTER
             && why != told
@@ -87,6 +92,22 @@ pub async fn watch(node: Node) {
             told = why;
         }
         node.raft.leadership_changed(CHECK_INTERVAL).await;
+    }
+}
+
+/// Rejects writes while the leader cannot commit. Reads and backups continue, since they need only heartbeats.
+fn follow_commits(node: &Node) {
+    match (node.health.get(), node.peers.leader_cannot_commit()) {
+        (Health::Ready | Health::Tight(_), true) => {
+            tracing::error!("the leader cannot commit; rejecting writes");
+            node.health.set(Health::CannotCommit);
+        }
+        (Health::CannotCommit, false) => {
+            tracing::info!("the leader can commit again");
+            let health = node.room.lock().clone();
+            node.health.set(health.unwrap_or(Health::Ready));
+        }
+        _ => {}
     }
 }
 
@@ -160,6 +181,23 @@ fn set_catching_up(node: &Node, step: &str) {
         _ => step.to_owned(),
     };
     node.health.set(Health::Starting(status));
+}
+
+impl Node {
+    /// Describes the failed transfer of a snapshot that this node still needs.
+    pub fn snapshot_failure(&self) -> Option<String> {
+        let error = self
+            .peers
+            .snapshot_failure(self.raft.status().applied_index)?;
+        Some(format!("the last snapshot transfer failed: {error}"))
+    }
+
+    /// Why this node cannot catch up with the leader, if it knows.
+    pub(super) fn lag_reason(&self) -> Option<String> {
+        let rejects_entries = self.raft.log().is_full() && !self.raft.is_leader();
+        let disk = self.room.lock().clone().filter(|_| rejects_entries);
+        self.snapshot_failure().or_else(|| disk?.growth_rejection())
+    }
 }
 
 /// Whether the cluster was bootstrapped only recently, and its members have not yet agreed on a version. After the

@@ -1,5 +1,4 @@
-//! Detects members whose replication lag keeps growing, because the write rate exceeds what their link or disk can
-//! handle.
+//! Detects members whose replication lag keeps growing.
 
 use std::collections::{BTreeMap, VecDeque};
 

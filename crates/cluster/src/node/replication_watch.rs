@@ -4,6 +4,8 @@
 //! member that lacks entries makes no progress, its replication stream is restarted. If the task doesn't even open a
 //! new stream, leadership is transferred, which replaces all replication tasks. A member whose disk hangs responds only
 //! to status requests. It is only reported, since restarting replication can't help it.
+//!
+//! For the same reason, a leader can have a quorum for its heartbeats and yet commit nothing, which is an outage.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use metrics::counter;
 use super::Node;
 use crate::clock;
 use crate::raft::member_id::MemberId;
+use crate::raft::quorum::Voters;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// How often a lagging member that doesn't respond to heartbeats is asked for its status.
@@ -128,12 +131,70 @@ impl MemberProgress {
     }
 }
 
+/// The next entry that a majority must store, and since when the leader has been waiting for that.
+struct CommitProgress {
+    term: u64,
+    target: u64,
+    since: Duration,
+}
+
+impl CommitProgress {
+    /// Returns how long nothing could be committed. A growing backlog of entries doesn't count while any are committed.
+    fn observe(&mut self, majority_index: u64, leader_index: u64, now: Duration) -> Duration {
+        if majority_index >= self.target {
+            (self.target, self.since) = (leader_index.min(majority_index + 1), now);
+        }
+        now - self.since
+    }
+}
+
+/// The highest index that a majority of each set of voters has.
+fn majority_index(sets: &[Voters], index_of: impl Fn(&MemberId) -> u64) -> u64 {
+    let indexes = sets.iter().filter_map(|voters| {
+        let mut indexes: Vec<u64> = voters.iter().map(&index_of).collect();
+        indexes.sort_unstable();
+        indexes.into_iter().nth_back(voters.len() / 2)
+    });
+    indexes.min().unwrap_or(0)
+}
+
+/// Only responsive members count, so that an idle cluster notices the outage before its next write.
+fn observe_commits(node: &Node, progress: &mut Option<CommitProgress>) {
+    let (status, now) = (node.raft.status(), clock::monotonic());
+    // A lost quorum is reported separately, and its duration must not count once the members return.
+    progress.take_if(|known| known.term != status.term || node.peers.leader_lacks_quorum());
+    if !node.raft.is_leader() {
+        *progress = None;
+        return;
+    }
+    let index = majority_index(&status.voters, |id| {
+        let member = status.members.iter().find(|member| member.id == *id);
+        let member = member.filter(|_| *id == status.id || node.raft.is_responsive(*id));
+        member.and_then(|member| member.matched_index).unwrap_or(0)
+    });
+    let progress = progress.get_or_insert(CommitProgress {
+        term: status.term,
+        target: status.last_log_index,
+        since: now,
+    });
+    let waited = progress.observe(index, status.last_log_index, now);
+    let patience = node
+        .raft
+        .timeout_scale()
+        .apply(STALLED_AFTER)
+        .max(STALLED_AFTER);
+    node.peers
+        .set_cannot_commit(waited >= patience && !status.is_only_voter());
+}
+
 /// Runs until the node stops.
 pub async fn run(node: Node) {
     // Registered at startup, because alerts detect a counter that increases, not one that appears.
     let restarts = counter!("corndogs_replication_restarts_total");
+    let mut commits = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
+        observe_commits(&node, &mut commits);
         for (member, sample, action) in observe_members(&node) {
             let (peer, matched_index, leader_index) =
                 (member.id(), sample.matched_index, sample.leader_index);
@@ -255,6 +316,35 @@ mod tests {
             leader_index,
             ..Sample::default()
         }
+    }
+
+    #[test]
+    fn only_a_majority_without_the_next_entry_delays_commits() {
+        let waited_s = |indexes: fn(u64) -> (u64, u64)| {
+            let mut progress = CommitProgress {
+                term: 1,
+                target: 500,
+                since: Duration::ZERO,
+            };
+            let waits = (0..=60).map(|second| {
+                let (majority, leader) = indexes(second);
+                progress.observe(majority, leader, Duration::from_secs(second))
+            });
+            waits.max().unwrap().as_secs()
+        };
+        assert_eq!(waited_s(|_| (500, 500)), 0, "idle");
+        assert_eq!(waited_s(|s| (500 + s / 3, 501 + 100 * s)), 2, "overloaded");
+        assert_eq!(waited_s(|_| (500, 501)), 60, "stuck");
+        assert_eq!(waited_s(|s| (s, 500)), 60, "catching up");
+    }
+
+    #[test]
+    fn a_commit_needs_a_majority_of_each_set_of_voters() {
+        let voters = |ids: &[u64]| ids.iter().copied().map(MemberId::founder).collect();
+        let index = |sets: &[Voters]| majority_index(sets, |member| member.id());
+        assert_eq!(index(&[voters(&[1, 2, 3])]), 2);
+        assert_eq!(index(&[voters(&[1, 2, 3, 4])]), 2);
+        assert_eq!(index(&[voters(&[3, 4, 5]), voters(&[1, 5])]), 1);
     }
 
     #[test]

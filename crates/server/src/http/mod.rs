@@ -72,6 +72,7 @@ async fn livez(State(site): State<HttpState>) -> Response {
 /// writes are rejected, and any clock problems.
 async fn readyz(State(site): State<HttpState>) -> Response {
     let health = site.health.get();
+    let snapshot = site.node.get().and_then(Node::snapshot_failure);
     match health.write_rejection() {
         None => {
             let stall = site
@@ -83,6 +84,7 @@ async fn readyz(State(site): State<HttpState>) -> Response {
             let wrong: Vec<String> = health
                 .growth_rejection()
                 .into_iter()
+                .chain(snapshot)
                 .chain(stall)
                 .chain(clocks)
                 .collect();
@@ -91,7 +93,10 @@ async fn readyz(State(site): State<HttpState>) -> Response {
                 wrong => format!("ok, but {}\n", wrong.join("; ")).into_response(),
             }
         }
-        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+        Some(why) => {
+            let reasons: Vec<String> = [why].into_iter().chain(snapshot).collect();
+            (StatusCode::SERVICE_UNAVAILABLE, reasons.join("; ") + "\n").into_response()
+        }
     }
 }
 

@@ -247,6 +247,10 @@ struct NodeOutput {
     clock_ahead_ms: Option<i64>,
     /// Whether a node with the role `unreachable` is running, but has lost its data.
     is_empty: bool,
+    /// Whether the node is a leader whose writes all fail.
+    cannot_commit: bool,
+    /// Why the node cannot catch up. Empty if it knows no reason.
+    lag_reason: String,
 }
 
 impl From<StatusResponse> for StatusOutput {
@@ -284,6 +288,8 @@ impl From<Node> for NodeOutput {
             sync_p99_us: node.sync_p99_us,
             clock_ahead_ms: node.clock_ahead_ms,
             is_empty: node.is_empty,
+            cannot_commit: node.cannot_commit,
+            lag_reason: node.lag_reason,
         }
     }
 }

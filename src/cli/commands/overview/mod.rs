@@ -82,7 +82,8 @@ impl ShowOverview {
             .ok()?;
         let has_absent = status.nodes.iter().any(|node| node.role == "unreachable");
         let voters = status.nodes.iter().filter(|node| node.role != "learner");
-        let is_impaired = voters.count() > 2 && !status.is_restart_safe;
+        let is_impaired = voters.count() > 2 && !status.is_restart_safe
+            || status.nodes.iter().any(|node| node.cannot_commit);
         let since = status
             .nodes
             .iter()

@@ -153,6 +153,7 @@ fn append_seeds() -> Vec<Vec<u8>> {
         }),
         had_index: 3,
         lacks_quorum: true,
+        cannot_commit: true,
         era: 9,
         log_outline: vec![log_id(0), log_id(6)],
     };

@@ -86,6 +86,7 @@ struct Inner {
     tls: Option<ClientTls>,
     /// Whether the leader (this node, or the one that it follows) gets no responses from a quorum.
     lacks_quorum: AtomicBool,
+    cannot_commit: AtomicBool,
     state: Mutex<KnownPeers>,
 }
 
@@ -99,6 +100,8 @@ struct KnownPeers {
     is_self_replaced: bool,
     restore: RestoreState,
     fence: Option<String>,
+    /// The index of the last snapshot that this node failed to receive, and the error.
+    snapshot_failure: Option<(u64, String)>,
     /// Addresses from the membership.
     learned: BTreeMap<MemberId, String>,
     channels: BTreeMap<(MemberId, ChannelPurpose), (String, Channel)>,
@@ -132,6 +135,7 @@ impl Peers {
             configured,
             tls,
             lacks_quorum: AtomicBool::default(),
+            cannot_commit: AtomicBool::default(),
             state: Mutex::default(),
         };
         Self {
@@ -197,6 +201,28 @@ impl Peers {
         self.inner
             .lacks_quorum
             .store(lacks_quorum, Ordering::Relaxed);
+    }
+
+    /// Records whether the leader, which may be this node, cannot commit.
+    pub fn set_cannot_commit(&self, cannot_commit: bool) {
+        self.inner
+            .cannot_commit
+            .store(cannot_commit, Ordering::Relaxed);
+    }
+
+    /// Whether no majority is storing the leader's entries, as far as this node knows.
+    pub fn leader_cannot_commit(&self) -> bool {
+        self.inner.cannot_commit.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn record_snapshot_failure(&self, index: u64, error: &str) {
+        self.inner.state.lock().snapshot_failure = Some((index, error.to_owned()));
+    }
+
+    /// Why this node failed to receive a snapshot, unless it has reached that snapshot's index since.
+    pub fn snapshot_failure(&self, applied_index: u64) -> Option<String> {
+        let (index, error) = self.inner.state.lock().snapshot_failure.clone()?;
+        (applied_index < index).then_some(error)
     }
 
     /// Whether the leader lacks a quorum, as far as this node knows.

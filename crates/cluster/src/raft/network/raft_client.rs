@@ -262,6 +262,7 @@ impl RaftPeer {
                         request.log_outline = wire::encode_log_ids(&log.outline());
                     }
                     request.lacks_quorum = peers.leader_lacks_quorum();
+                    request.cannot_commit = peers.leader_cannot_commit();
                     request
                 });
             let withdrawal = self.withdrawal.clone();

@@ -1,7 +1,7 @@
 //! The server side of the peer protocol: checks callers, and passes their requests to Raft and to the node.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures::future::ready;
@@ -149,6 +149,7 @@ impl PeerServer {
         };
         if node.raft.record_leader_contact(vote.leader_id) {
             self.peers.set_lacks_quorum(request.lacks_quorum);
+            self.peers.set_cannot_commit(request.cannot_commit);
             if let Some(now) = request.now {
                 let era = request.era;
                 self.clock.follow(ClockReading { now, era });
@@ -343,11 +344,18 @@ impl PeerService for PeerServer {
         request: Request<Streaming<peer::SnapshotChunk>>,
     ) -> Result<Response<peer::SnapshotResponse>, Status> {
         let node = self.running_node(&request)?;
+        let index = AtomicU64::new(0);
         let admit = |start: &peer::SnapshotStart| {
+            let last = start.last_log_id.as_ref();
+            index.store(last.map_or(0, |last| last.index), Ordering::Relaxed);
             node.check_leader_log(&wire::leader_log_of_snapshot(start).map_err(invalid_status)?)
         };
-        let answer = snapshot_receiver::receive(&node.raft, request.into_inner(), admit).await?;
-        Ok(Response::new(answer))
+        let answer = snapshot_receiver::receive(&node.raft, request.into_inner(), admit).await;
+        if let Err(status) = &answer {
+            self.peers
+                .record_snapshot_failure(index.into_inner(), status.message());
+        }
+        answer.map(Response::new)
     }
 
     type ForwardStream = ResponseStream<peer::ForwardRefusal>;

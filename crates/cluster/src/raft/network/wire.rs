@@ -59,6 +59,7 @@ pub fn encode_append_request(
         now: Some(reading.now),
         had_index: 0,
         lacks_quorum: false,
+        cannot_commit: false,
         era: reading.era,
         log_outline: Vec::new(),
     }

@@ -64,8 +64,22 @@ pub fn is_restart_safe(status: &StatusResponse) -> bool {
         && voters.impaired.is_empty()
 }
 
-/// Describes the cluster's availability, and which nodes may be restarted.
+/// Describes the cluster's availability, which nodes may be restarted, and why nodes cannot catch up.
 pub fn describe_availability(status: &StatusResponse) -> String {
+    let lagging = status
+        .nodes
+        .iter()
+        .filter(|node| !node.lag_reason.is_empty());
+    let reasons = lagging.map(|node| format!(" Node {} reports: {}.", node.id, node.lag_reason));
+    describe_quorum(status) + &reasons.collect::<String>()
+}
+
+fn cannot_commit(status: &StatusResponse) -> bool {
+    let mut nodes = status.nodes.iter();
+    nodes.any(|node| node.id == status.leader && node.cannot_commit)
+}
+
+fn describe_quorum(status: &StatusResponse) -> String {
     if let Some(conflicts) = describe_log_conflicts(status) {
         return conflicts;
     }
@@ -85,6 +99,7 @@ pub fn describe_availability(status: &StatusResponse) -> String {
     match (spare, unreachable.len(), responding) {
         (None, ..) => format!("{who} The cluster has no quorum: reads and writes are unavailable until a majority of nodes is reachable."),
         _ if status.leader == 0 => "The cluster has no leader: an election is in progress, or the nodes cannot reach each other.".to_owned(),
+        _ if cannot_commit(status) => format!("{who} Writes are unavailable: the leader cannot commit, because no majority of the nodes is storing its log entries; {reasons}.").trim_start().to_owned(),
         (_, 1.., _) if !impaired.is_empty() => format!("{who} In addition, {reasons}, so do not restart any other node."),
         (Some(0), 1.., _) => format!("{who} The cluster is available, but cannot tolerate another node failure."),
         (Some(spare), 1.., _) => format!("{who} The cluster is available and can tolerate the failure of {spare} more."),

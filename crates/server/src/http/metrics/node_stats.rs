@@ -30,6 +30,7 @@ pub fn write(text: &mut MetricsText, node: &Node) {
     write_backup(text, node);
     write_replication(text, node);
     write_history(text, node);
+    write_space(text, node);
     let log = node.raft().log().stats();
     let store = node.store().metrics();
     text.gauge(
@@ -84,13 +85,26 @@ pub fn write(text: &mut MetricsText, node: &Node) {
     );
     text.gauge(
         "corndogs_sled_bytes",
-        "Size of the checkpoint on disk, in bytes",
+        "Size of the checkpoint on disk, including the payload segments, in bytes",
         store.checkpoint_disk_bytes,
     );
     text.gauge(
         "corndogs_clock_wall_ahead_seconds",
         "Seconds by which the wall clock is ahead of the cluster's time; negative if it is behind",
         node.clock().wall_ahead_ns() as f64 / 1e9,
+    );
+}
+
+fn write_space(text: &mut MetricsText, node: &Node) {
+    text.gauge(
+        "corndogs_payload_segment_bytes",
+        "Size of the files that hold large payloads, including those not yet reclaimed, in bytes",
+        node.store().segment_bytes(),
+    );
+    text.gauge(
+        "corndogs_disk_rejects_submits",
+        "1 while the node rejects submits for lack of disk space",
+        u8::from(node.disk_rejects_submits()),
     );
 }
 

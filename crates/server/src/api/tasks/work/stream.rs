@@ -242,7 +242,7 @@ impl WorkerStream {
                     let now = health.borrow_and_update().clone();
                     match now {
                         Health::Ready | Health::Tight(_) => {}
-                        Health::ReadOnly(_) | Health::Draining => {
+                        Health::ReadOnly(_) | Health::CannotCommit | Health::Draining => {
                             self.begin_shutdown();
                             ends.set(sleep(CLOSE_TIMEOUT));
                         }

@@ -19,7 +19,7 @@ const describeRole = node => `${node.isEmpty ? "empty" : node.role}${number(node
 export function Nodes({ status }) {
   const nodes = status.nodes ?? [];
   return html`<ul class="nodes" aria-label="Nodes">${nodes.map(node => html`
-      <li class=${node.role === "unreachable" || node.refusesWrites ? "away" : ""}><b>Node ${node.id}</b> ${describeRole(node)}${node.role !== "unreachable" && `${node.role === "leader" ? "" : ` · lag ${count(node.lag)}`} · ${size(node.diskBytes)}`}</li>`)}</ul>
+      <li class=${node.role === "unreachable" || node.refusesWrites || node.lagReason ? "away" : ""}><b>Node ${node.id}</b> ${describeRole(node)}${node.role !== "unreachable" && `${node.role === "leader" ? "" : ` · lag ${count(node.lag)}`} · ${size(node.diskBytes)}`}</li>`)}</ul>
     ${status.outlook && (isHealthy(status) ? html`<p class="soft">${status.outlook}</p>` : html`<p class="bar" role="alert">${status.outlook}</p>`)}
     ${nodes.filter(node => node.refusesWrites).map(node => html`<p class="bar">Node ${node.id} is rejecting writes: ${node.refusesWrites}</p>`)}`;
 }
