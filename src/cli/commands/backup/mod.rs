@@ -37,6 +37,8 @@ use file::{BackupFileWriter, is_stdout};
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// The timeout for reporting a backup's outcome to the server.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A write that blocks for this long can end the connection, whose pings get no response meanwhile.
+const LONG_PAUSE: Duration = Duration::from_secs(10);
 /// The maximum length of a name or failure reason that the server accepts, in bytes.
 const MAX_TEXT_BYTES: usize = 1024;
 
@@ -413,11 +415,14 @@ impl Backup {
         writer: &mut BackupWriter<'_>,
     ) -> Result<u64, CommandError> {
         let mut next = Some(source.first);
-        let mut bytes = 0;
+        let (mut bytes, mut longest_pause) = (0, Duration::ZERO);
         while let Some(data) = next {
             bytes += data.len() as u64;
+            let began = clock::monotonic();
             writer.write(data).await?;
-            let chunk = self.client.with_deadline(source.rest.message()).await?;
+            longest_pause = longest_pause.max(clock::monotonic() - began);
+            let chunk = self.client.with_deadline(source.rest.message()).await;
+            let chunk = chunk.map_err(|failure| explain_pause(failure, longest_pause))?;
             next = chunk.map(|chunk| chunk.data);
         }
         writer.finish().await?;
@@ -443,6 +448,17 @@ impl Backup {
     }
 }
 
+fn explain_pause(failure: CommandError, pause: Duration) -> CommandError {
+    if pause < LONG_PAUSE {
+        return failure;
+    }
+    let (seconds, error) = (pause.as_secs(), error_message(&failure));
+    CommandError::Failed(format!(
+        "the backup's destination accepted no data for {seconds} s, and the server cancels a backup that is not being read ({error})\n\
+         hint: write the backup to a local file with --out FILE, and pass that file to the slow program or destination"
+    ))
+}
+
 fn interrupted_error(name: &str) -> CommandError {
     CommandError::Failed(format!("{name}: interrupted by a signal"))
 }
@@ -457,4 +473,21 @@ fn error_message(failure: &CommandError) -> String {
 fn truncate_text(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_after_a_long_pause_names_the_destination_and_keeps_the_error() {
+        let explained = |seconds| {
+            let failure = CommandError::Failed("h2 protocol error".to_owned());
+            error_message(&explain_pause(failure, Duration::from_secs(seconds)))
+        };
+        assert_eq!(explained(1), "h2 protocol error");
+        for part in ["accepted no data for 60 s", "h2 protocol error", "\nhint: "] {
+            assert!(explained(60).contains(part), "{part}");
+        }
+    }
 }
