@@ -3,12 +3,13 @@
 //! A claim that finds no task is a read, so idle workers cost no log entries. With an idempotency key it is a log
 //! entry, since its response must be stored.
 
-use std::pin::pin;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, OptionFuture};
 
-use super::wait::{Delegations, Ticket, Turn, WaitTime, release_delay};
+use super::wait::{Delegations, DeliveryPermit, Demand, Ticket, Turn, WaitTime, release_delay};
 use super::{Node, NodeError};
 use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
@@ -21,6 +22,9 @@ use crate::store::waiters::Waiter;
 
 /// The delay before a rejected attempt is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The outcome of a claim, and the memory that was reserved for its tasks.
+type Claimed = (Outcome, Option<DeliveryPermit>);
 
 /// The kind of a claim attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,10 +60,10 @@ impl Node {
         key: Option<RequestKey>,
         wait: Duration,
         waited: &'a WaitTime,
-    ) -> BoxFuture<'a, Result<Outcome, NodeError>> {
+    ) -> BoxFuture<'a, Result<Claimed, NodeError>> {
         Box::pin(async move {
             match claim_of(&kind).filter(|_| !wait.is_zero()) {
-                None => self.claim_now(kind, key).await,
+                None => self.claim_now(kind, key, waited).await,
                 // Boxed, to keep the future small for claims that don't wait.
                 Some(claim) => {
                     let ticket = self.waits.tickets.issue(claim);
@@ -77,14 +81,14 @@ impl Node {
         key: Option<RequestKey>,
         wait: Duration,
         waited: &WaitTime,
-    ) -> Result<Outcome, NodeError> {
+    ) -> Result<Claimed, NodeError> {
         let answered = key.as_ref().map(|key| {
             let mut state = self.store.lock();
             let name = idempotency_records::record_key(&*state, key);
             state.await_row(&name)
         });
         if self.has_idempotency_record(key.as_ref()).await? {
-            return self.claim_now(kind, key).await;
+            return self.claim_now(kind, key, waited).await;
         }
         // Another request with this key may complete in the meantime. Its response then applies to this one too.
         let answered = OptionFuture::from(answered.map(Waiter::notified));
@@ -94,21 +98,9 @@ impl Node {
                 Some(()) = answered => (),
             }
         };
-        let claimed = self.claim_or_wait(ticket, over, waited, |turn| {
-            let (node, kind, key) = (
-                self.clone(),
-                kind.clone(),
-                key_for_attempt(key.as_ref(), turn),
-            );
-            async move {
-                match turn {
-                    ClaimAttempt::First | ClaimAttempt::Last => node.claim_now(kind, key).await,
-                    // Skip the check of the local state, because the task may not have reached this node yet.
-                    ClaimAttempt::Turn => node.execute(kind, key).await,
-                }
-            }
-        });
-        let claimed = claimed.await;
+        let claimed = self
+            .claim_or_wait(ticket, over, waited, &kind, key.as_ref())
+            .await;
         if !waited.get().is_zero() {
             self.waits.seconds.record(waited.get().as_secs_f64());
         }
@@ -126,21 +118,22 @@ impl Node {
     }
 
     /// Retries until the claim gets a task from one of the lanes, or `over` completes.
-    async fn claim_or_wait<Tried>(
+    async fn claim_or_wait(
         &self,
         ticket: Ticket,
         over: impl Future<Output = ()>,
         waited: &WaitTime,
-        attempt: impl Fn(ClaimAttempt) -> Tried,
-    ) -> Result<Outcome, NodeError>
-    where
-        Tried: Future<Output = Result<Outcome, NodeError>>,
-    {
+        kind: &Kind,
+        key: Option<&RequestKey>,
+    ) -> Result<Claimed, NodeError> {
         let mut over = pin!(over);
+        let key = |attempt| key_for_attempt(key, attempt);
         if self.tries_first(&ticket)? {
-            let outcome = attempt(ClaimAttempt::First).await?;
-            if !outcome.is_empty() {
-                return Ok(outcome);
+            let claimed = self
+                .claim_now(kind.clone(), key(ClaimAttempt::First), waited)
+                .await?;
+            if !claimed.0.is_empty() {
+                return Ok(claimed);
             }
         }
         loop {
@@ -153,7 +146,9 @@ impl Node {
             };
             drop(waits);
             self.waits.turns.increment(1);
-            match attempt(ClaimAttempt::Turn).await {
+            let memory = reserve(self.demand_of(kind), Some(&ticket), waited).await;
+            // Skip the check of the local state, because the task may not have reached this node yet.
+            match self.execute(kind.clone(), key(ClaimAttempt::Turn)).await {
                 Ok(outcome) if outcome.is_empty() => self.waits.empty_turns.increment(1),
                 // Nothing was done, and the wait has not expired. The claim keeps its wakeup during the delay, since
                 // other claims would be rejected too.
@@ -162,16 +157,17 @@ impl Node {
                     let _waits = waited.begin();
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
-                answer => return answer,
+                answer => return Ok((answer?, Some(memory))),
             }
         }
         drop(ticket);
-        attempt(ClaimAttempt::Last).await
+        self.claim_now(kind.clone(), key(ClaimAttempt::Last), waited)
+            .await
     }
 
     /// Claims up to the number of tasks in `batch` for a worker stream, or waits until one is available. The stream
     /// receives the tasks through its session's lease feed, and must not deliver them before this call returns. Returns
-    /// early if `stop` completes while the claim is waiting.
+    /// early if `stop` completes while the claim is waiting. The result is the memory that was reserved for the tasks.
     ///
     /// Each call queues behind all earlier claims, so a stream that has received a task moves to the end of the wait
     /// list.
@@ -183,10 +179,10 @@ impl Node {
         batch: durable::ClaimTasks,
         stream: u64,
         stop: impl Future<Output = ()>,
-    ) -> Result<(), NodeError> {
+    ) -> Result<Option<DeliveryPermit>, NodeError> {
         let mut stop = pin!(stop);
         if stop.as_mut().now_or_never().is_some() {
-            return Ok(());
+            return Ok(None);
         }
         let empty = durable::Claim::default();
         let ticket = self
@@ -197,36 +193,67 @@ impl Node {
         let now = self.clock.now();
         if self.tries_first(&ticket)?
             && !self.read_local(|view| claims::would_find_nothing(view, ticket.claim(), now))?
-            && !self
-                .execute(Kind::ClaimTasks(batch.clone()), None)
+            && let Break(memory) = self
+                .attempt_for_stream(batch.clone(), &ticket, stop.as_mut())
                 .await?
-                .is_empty()
         {
-            return Ok(());
+            return Ok(memory);
         }
         let delegations = self.delegations();
         while let Some(turn) =
             Box::pin(delegations.wait(&ticket, (&batch, stream), stop.as_mut())).await?
         {
             self.waits.turns.increment(1);
-            let is_empty = match turn {
-                Turn::Granted(tasks) => tasks == 0,
+            match turn {
+                Turn::Granted(0) => {}
+                Turn::Granted(_) => break,
                 Turn::Woken(tasks) => {
                     let share = durable::ClaimTasks {
                         max_tasks: batch.max_tasks.min(tasks),
                         ..batch.clone()
                     };
-                    self.execute(Kind::ClaimTasks(share), None)
+                    if let Break(memory) = self
+                        .attempt_for_stream(share, &ticket, stop.as_mut())
                         .await?
-                        .is_empty()
+                    {
+                        return Ok(memory);
+                    }
                 }
-            };
-            if !is_empty {
-                break;
             }
             self.waits.empty_turns.increment(1);
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Proposes a stream's claim once there is memory for it. The claim continues unless it finds tasks or is stopped.
+    async fn attempt_for_stream(
+        &self,
+        mut batch: durable::ClaimTasks,
+        ticket: &Ticket,
+        stop: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<ControlFlow<Option<DeliveryPermit>>, NodeError> {
+        let (demand, waited) = (
+            self.deliveries.stream_demand(&mut batch),
+            WaitTime::default(),
+        );
+        let memory = tokio::select! {
+            biased;
+            memory = reserve(demand, Some(ticket), &waited) => memory,
+            () = stop => return Ok(Break(None)),
+        };
+        let outcome = self.execute(Kind::ClaimTasks(batch), None).await?;
+        Ok(match outcome.is_empty() {
+            true => Continue(()),
+            false => Break(Some(memory)),
+        })
+    }
+
+    fn demand_of(&self, kind: &Kind) -> Demand<'_> {
+        let (max_tasks, max_bytes) = match kind {
+            Kind::ClaimTasks(batch) => (batch.max_tasks, batch.max_bytes),
+            _ => (1, u64::MAX),
+        };
+        self.deliveries.demand(claim_of(kind), max_tasks, max_bytes)
     }
 
     /// Releases the tasks that a stream claimed just as it ended, unless its worker reconnects soon.
@@ -243,6 +270,7 @@ impl Node {
             proposer: self.proposer.clone(),
             store: self.store.clone(),
             health: self.health.clone(),
+            deliveries: self.deliveries.clone(),
         }
     }
 
@@ -272,17 +300,19 @@ impl Node {
         &self,
         kind: Kind,
         key: Option<durable::RequestKey>,
-    ) -> Result<Outcome, NodeError> {
+        waited: &WaitTime,
+    ) -> Result<Claimed, NodeError> {
         if let Some(claim) = claim_of(&kind)
             && key.is_none()
             && self.finds_nothing(claim).await?
         {
             return Ok(match kind {
-                Kind::ClaimTasks(_) => Outcome::Tasks(Vec::new()),
-                _ => Outcome::Task(None),
+                Kind::ClaimTasks(_) => (Outcome::Tasks(Vec::new()), None),
+                _ => (Outcome::Task(None), None),
             });
         }
-        self.execute(kind, key).await
+        let memory = reserve(self.demand_of(&kind), None, waited).await;
+        Ok((self.execute(kind, key).await?, Some(memory)))
     }
 
     async fn finds_nothing(&self, claim: &durable::Claim) -> Result<bool, NodeError> {
@@ -290,6 +320,18 @@ impl Node {
         let nothing = |view: &dyn View| claims::would_find_nothing(view, claim, now);
         Ok(self.read_local(nothing)? && self.read(nothing).await?)
     }
+}
+
+/// A claim that must wait for memory gives up its wakeup, because the leader would conclude that this node hangs.
+async fn reserve(demand: Demand<'_>, ticket: Option<&Ticket>, waited: &WaitTime) -> DeliveryPermit {
+    if let Some(memory) = demand.pool.try_reserve(demand.bytes) {
+        return memory;
+    }
+    if let Some(ticket) = ticket {
+        ticket.leave();
+    }
+    let _waits = waited.begin();
+    demand.pool.reserve(demand.bytes).await
 }
 
 /// The idempotency key for one attempt. An empty response is stored only for the last attempt, since the claim keeps

@@ -71,8 +71,8 @@ use replication_watch::ReplicationWatch;
 use scrub::StateComparison;
 pub use start::NodeOptions;
 use task_progress::ProgressReports;
-pub use wait::WaitTime;
 use wait::WaitingClaims;
+pub use wait::{DELIVERY_POOL_BYTES, DeliveryBudget, DeliveryPermit, STREAM_CLAIM_BYTES, WaitTime};
 
 /// The tasks that a worker's session holds, and a feed of later changes.
 pub type HeldTasks = (Vec<Arc<Task>>, LeaseFeed);
@@ -92,6 +92,7 @@ pub struct NodeInner {
     proposer: Proposer,
     reader: ReadBarrier,
     waits: WaitingClaims,
+    deliveries: Arc<DeliveryBudget>,
     /// Each call that waits for a task to finish holds a clone, so the reference count tracks those calls.
     asks: Arc<()>,
     reports: ProgressReports,
@@ -361,6 +362,11 @@ impl Node {
     /// The space on the data directory's disk.
     pub fn space(&self) -> DiskSpace {
         *self.space.lock()
+    }
+
+    /// The memory for deliveries.
+    pub fn deliveries(&self) -> &Arc<DeliveryBudget> {
+        &self.deliveries
     }
 
     /// The number of claims currently waiting for a task on this node.

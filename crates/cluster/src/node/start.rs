@@ -12,7 +12,7 @@ use super::history::{self, HistoryLimits, HistoryOptions};
 use super::read_barrier::ReadBarrier;
 use super::replication_lag::ReplicationLag;
 use super::task_progress::ProgressReports;
-use super::wait::WaitingClaims;
+use super::wait::{DeliveryBudget, WaitingClaims};
 use super::{
     Node, NodeInner, clock_skew, compaction, disk_space, leader_changes, membership_reconciler,
     presence, propose, readiness, replication_watch, schedules, scrub, sweep, task_progress,
@@ -35,6 +35,8 @@ pub struct NodeOptions {
     pub agreed_version: u32,
     /// Retentions and size limits.
     pub history: HistoryOptions,
+    /// The maximum size of a payload, in bytes.
+    pub max_payload: u64,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
     /// How often all rows on disk are read and verified; `None` means never.
@@ -68,6 +70,7 @@ impl Node {
             ),
             reader: ReadBarrier::start(raft.clone(), peers.clone()),
             waits,
+            deliveries: DeliveryBudget::new(store.clone(), options.max_payload),
             disk: DiskMonitor::new(&raft, health.clone()),
             asks: Arc::default(),
             reports: ProgressReports::default(),

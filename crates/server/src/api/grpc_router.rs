@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::body::Body;
+use tonic::codec::Codec;
 use tonic::codegen::http::{Request as HttpRequest, Response as HttpResponse};
 use tonic::codegen::{Body as HttpBody, StdError};
-use tonic::server::{Grpc, ServerStreamingService, StreamingService, UnaryService};
+use tonic::server::{Grpc, ServerStreamingService, UnaryService};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
@@ -65,10 +65,11 @@ impl GrpcRouter {
         };
         if path == WORK_PATH {
             return Box::pin(async move {
-                let mut grpc = Grpc::new(ProstCodec::default())
-                    .max_decoding_message_size(max_message)
-                    .max_encoding_message_size(usize::MAX);
-                Ok(grpc.streaming(WorkCall(calls), request).await)
+                let decoder = ProstCodec::<WorkResponse, WorkRequest>::default().decoder();
+                let request = request
+                    .map(|body| Streaming::new_request(decoder, body, None, Some(max_message)));
+                let opened = work::open(calls.backend.clone(), Request::from_http(request));
+                Ok(opened.unwrap_or_else(Status::into_http))
             });
         }
         let Some(answer) = answer(path) else {
@@ -111,18 +112,5 @@ impl ServerStreamingService<Bytes> for ServerStreamingCall {
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         self.1(self.0.clone(), request)
-    }
-}
-
-struct WorkCall(Arc<Calls>);
-
-impl StreamingService<WorkRequest> for WorkCall {
-    type Response = WorkResponse;
-    type ResponseStream = ReceiverStream<Result<WorkResponse, Status>>;
-    type Future = CallFuture<Self::ResponseStream>;
-
-    fn call(&mut self, request: Request<Streaming<WorkRequest>>) -> Self::Future {
-        let backend = self.0.backend.clone();
-        Box::pin(async move { work::open(backend, request) })
     }
 }

@@ -12,6 +12,7 @@ use tonic::codegen::StdError;
 use super::connection_limiter::{CallInFlight, ConnectionState};
 use super::memory_budget::{ClientBytes, ReservationGuard};
 use crate::access::ClientInfo;
+use crate::api::request::deliveries::{Deliveries, Delivery};
 use crate::api::wire::reason::add_default_reason;
 use crate::api::wire::request_limits::protobuf::RequestChecker;
 
@@ -230,12 +231,21 @@ impl FrameTracker {
 pub struct ResponseBody {
     body: tonic::body::Body,
     call: CallInFlight,
+    deliveries: Option<Arc<Deliveries>>,
 }
 
 impl ResponseBody {
     /// The response to `call`, which stays in flight until this body is dropped.
-    pub fn new(body: tonic::body::Body, call: CallInFlight) -> Self {
-        Self { body, call }
+    pub fn new(
+        body: tonic::body::Body,
+        call: CallInFlight,
+        deliveries: Option<Arc<Deliveries>>,
+    ) -> Self {
+        Self {
+            body,
+            call,
+            deliveries,
+        }
     }
 }
 
@@ -254,12 +264,11 @@ impl Body for ResponseBody {
         {
             add_default_reason(trailers);
         }
-        let conn = this.call.conn();
-        Poll::Ready(
-            frame.map(|frame| {
-                frame.map(|frame| frame.map_data(|data| PendingChunk::wrap(data, conn)))
-            }),
-        )
+        let wrap = |data| {
+            let deliveries = this.deliveries.as_deref().map(Deliveries::take_for_chunk);
+            PendingChunk::wrap(data, this.call.conn(), deliveries.unwrap_or_default())
+        };
+        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(wrap))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -274,13 +283,15 @@ impl Body for ResponseBody {
 /// A chunk of a response that has not been written to the connection yet. It is dropped once it is written.
 struct PendingChunk {
     data: Bytes,
+    _deliveries: Vec<Delivery>,
     conn: Arc<ConnectionState>,
 }
 
 impl PendingChunk {
-    fn wrap(data: Bytes, conn: &Arc<ConnectionState>) -> Bytes {
+    fn wrap(data: Bytes, conn: &Arc<ConnectionState>, deliveries: Vec<Delivery>) -> Bytes {
         let untaken = Self {
             data,
+            _deliveries: deliveries,
             conn: conn.clone(),
         };
         conn.answers.grow(untaken.accounted_bytes());

@@ -29,6 +29,7 @@ use super::handshake_failures::HandshakeFailures;
 use super::log_throttle::LogThrottle;
 use super::monitored_connection::MonitoredConnection;
 use crate::access::{ClientInfo, ListenerPolicy as Rights};
+use crate::api::request::deliveries::Deliveries;
 use crate::api::wire::reason::add_default_reason;
 use crate::background;
 use crate::connection::Connection;
@@ -104,6 +105,8 @@ pub fn http_builder(
     configure_http2(&mut http, window_bytes, max_streams, keepalive);
     // Setting a timer enables the 30-second timeout for reading a request's head.
     http.http1().timer(TokioTimer::new());
+    // Otherwise, each connection copies its responses into a buffer that no budget counts, and that never shrinks.
+    http.http1().writev(true);
     http
 }
 
@@ -342,5 +345,10 @@ async fn handle_request(
     );
     let mut response = answer.await?;
     add_default_reason(response.headers_mut());
-    Ok(response.map(|body| ResponseBody::new(body, call)))
+    let deliveries = response.extensions_mut().remove::<Arc<Deliveries>>();
+    if let Some(deliveries) = &deliveries {
+        let (reservation, budget) = (Arc::clone(&conn.answers), deliveries.budget.clone());
+        background::spawn(reservation.watch_deliveries(deliveries.unread(), budget));
+    }
+    Ok(response.map(|body| ResponseBody::new(body, call, deliveries)))
 }

@@ -5,6 +5,8 @@
 //! request that arrives in one piece, or a response that is sent immediately, costs only a few additions.
 //!
 //! A response's bytes are released when they are dropped, that is, once they are written.
+//!
+//! Deliveries of tasks stay within this budget, because claims wait for a smaller one ([`DeliveryBudget`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +17,12 @@ use std::time::Duration;
 use futures::task::AtomicWaker;
 use metrics::{Counter, counter};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::log_throttle::LogThrottle;
+use crate::api::request::deliveries::Unread;
 use crate::clock;
+use crate::node::{DELIVERY_POOL_BYTES, DeliveryBudget};
 
 /// The delay between two checks of the reservations. Evicted ones have released their memory by then.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -29,12 +33,20 @@ const LARGE_HOLDER_STALL_TIMEOUT: Duration = Duration::from_millis(20);
 const LARGE_HOLDER_DIVISOR: usize = 4;
 /// Reservations are evicted until one part in this many of the budget is free.
 const FREE_TARGET_DIVISOR: usize = 8;
+const DELIVERY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// An unread delivery is stalled once its connection has made no progress for this long.
+const DELIVERY_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same timeout for a connection that makes progress, which may be that of its other calls.
+const SHARED_DELIVERY_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Stalled deliveries may keep this much memory from waiting claims.
+const MAX_STALLED_DELIVERY_BYTES: u64 = DELIVERY_POOL_BYTES / 3 * 2;
 
 /// The total memory that messages in transit may use.
 pub struct MemoryBudget {
     who: &'static str,
     most: usize,
     held: AtomicUsize,
+    stalled_deliveries: AtomicU64,
     holders: Mutex<Reservations>,
     /// Wakes [`MemoryBudget::enforce`].
     full: Notify,
@@ -84,6 +96,7 @@ impl MemoryBudget {
             who,
             most,
             held: AtomicUsize::new(0),
+            stalled_deliveries: AtomicU64::new(0),
             holders: Mutex::default(),
             full: Notify::new(),
             held_back: Mutex::default(),
@@ -160,9 +173,7 @@ impl MemoryBudget {
                 break;
             }
             excess = excess.saturating_sub(holder.bytes());
-            holder.has_to_go.store(true, Relaxed);
-            holder.waker.wake();
-            self.given_up.increment(1);
+            holder.evict();
         }
         if let Some(untold) = self.told.check() {
             let (who, most) = (self.who, self.most);
@@ -245,6 +256,46 @@ impl Reservation {
     /// Its client's progress.
     pub fn progress(&self) -> &ClientProgress {
         &self.progress
+    }
+
+    fn evict(&self) {
+        self.has_to_go.store(true, Relaxed);
+        self.waker.wake();
+        self.memory.given_up.increment(1);
+    }
+
+    /// Evicts this connection if one of its calls stops reading tasks, and such calls together starve the other claims.
+    pub async fn watch_deliveries(
+        self: Arc<Self>,
+        unread: watch::Receiver<Unread>,
+        budget: Arc<DeliveryBudget>,
+    ) {
+        let total = &self.memory.stalled_deliveries;
+        let mut stalled = 0;
+        while unread.has_changed().is_ok() {
+            tokio::time::sleep(DELIVERY_CHECK_INTERVAL).await;
+            total.fetch_sub(stalled, Relaxed);
+            stalled = self.stalled_bytes(*unread.borrow());
+            let all = total.fetch_add(stalled, Relaxed) + stalled;
+            if stalled > 0 && all > MAX_STALLED_DELIVERY_BYTES && budget.waiting_claims() > 0 {
+                if let Some(untold) = self.memory.told.check() {
+                    tracing::warn!(
+                        untold,
+                        "workers that do not read their tasks hold most of the memory for deliveries; closing their connections"
+                    );
+                }
+                self.evict();
+                break;
+            }
+        }
+        total.fetch_sub(stalled, Relaxed);
+    }
+
+    fn stalled_bytes(&self, unread: Unread) -> u64 {
+        let waited = clock::monotonic().saturating_sub(unread.since);
+        let is_stalled = waited.min(self.progress.stalled_for()) >= DELIVERY_STALL_TIMEOUT
+            || waited >= SHARED_DELIVERY_STALL_TIMEOUT;
+        if is_stalled { unread.bytes } else { 0 }
     }
 
     /// Ready once the reservation has been evicted.

@@ -359,6 +359,7 @@ async fn start_raft(
 fn node_options(config: &Config) -> NodeOptions {
     NodeOptions {
         timeout_sweep: config.timeout_sweep,
+        max_payload: config.max_payload as u64,
         as_original: config.as_original,
         agreed_version: config.agreed_version(),
         history: HistoryOptions {

@@ -11,6 +11,9 @@
 //! the grant, or after it has withdrawn the delegation through the log. The session's fence orders the claim, the
 //! release, the withdrawal and any takeover, so no delivered task is ever released. If the leader fails too, the tasks
 //! stay with the session, until its worker reconnects or their leases expire.
+//!
+//! A delegated claim reserves memory only on the leader. While either node is short of it, the follower proposes its
+//! claims itself, so that they wait for its own memory.
 
 use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
@@ -22,6 +25,8 @@ use futures::future::FusedFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout, timeout_at};
 
+use super::delivery_budget::DeliveryBudget;
+use super::delivery_pool::DeliveryPermit;
 use super::dispatcher::Dispatcher;
 use super::notice::WaitNotice;
 use super::tickets::{Ticket, Turn};
@@ -50,6 +55,7 @@ pub struct Delegations {
     pub proposer: Proposer,
     pub store: Store,
     pub health: Arc<HealthState>,
+    pub deliveries: Arc<DeliveryBudget>,
 }
 
 impl Delegations {
@@ -65,7 +71,11 @@ impl Delegations {
     ) -> Result<Option<Turn>, NodeError> {
         let session = &ticket.claim().session;
         let is_leader = matches!(self.proposer.raft().leadership(), Leadership::Mine { .. });
-        let delegates = !is_leader && self.health.accepts_all_writes();
+        let (overdraft, mut batch) = (self.deliveries.next_overdraft(), batch.clone());
+        let delegates = !is_leader
+            && self.health.accepts_all_writes()
+            && !self.deliveries.is_overdrawn()
+            && !self.deliveries.stream_demand(&mut batch).is_contended;
         let Some(fence) = delegates.then(|| self.fence(session, stream)).flatten() else {
             let turn = ticket.enter(None)?;
             return tokio::select! {
@@ -77,13 +87,14 @@ impl Delegations {
 
         let applied = self.store.lock().await_row(&fence_key(session));
         let mut applied = pin!(applied.notified().fuse());
-        let claim = fenced(session, fence, Action::Claim(batch.clone()));
+        let claim = fenced(session, fence, Action::Claim(batch));
         let mut turn = ticket.enter(Some(Box::new(claim)))?;
         let turn = tokio::select! {
             biased;
             turn = &mut turn => turn.ok(),
             () = &mut applied => timeout(GRANT_TIMEOUT, turn).await.ok().and_then(Result::ok),
             () = stop => None,
+            () = overdraft => None,
         };
         if let Some(Ok(Turn::Granted(_))) = turn {
             if !applied.is_terminated() {
@@ -159,11 +170,11 @@ impl Delegations {
                     wakeup = woken.recv() => {
                         let Some((ticket, tasks)) = wakeup else { return };
                         let wake = WaitWake { ticket, tasks, ..WaitWake::default() };
-                        match claims.remove(&ticket).flatten() {
-                            Some(claim) if self.health.accepts_all_writes() => {
+                        match claims.remove(&ticket).flatten().and_then(|claim: Box<Fenced>| self.admit(*claim, tasks)) {
+                            Some(claim) => {
                                 unaccepted.insert(ticket, self.claim(claim, wake, wakes.clone()));
                             }
-                            _ => wakes.wake(wake),
+                            None => wakes.wake(wake),
                         }
                     }
                     step = steps.next() => {
@@ -188,12 +199,27 @@ impl Delegations {
         Ok(())
     }
 
-    /// Proposes a delegated claim, and then either grants or releases its tasks. Returns the sender for the acceptance.
-    fn claim(&self, claim: Box<Fenced>, wake: WaitWake, wakes: WakeSender) -> oneshot::Sender<()> {
-        let (mut claim, this) = (*claim, self.clone());
-        if let Some(Action::Claim(batch)) = &mut claim.action {
-            batch.max_tasks = batch.max_tasks.min(wake.tasks);
+    /// Reduces a delegated claim to its share of the tasks, and reserves its memory. `None` leaves it to the follower.
+    fn admit(&self, mut claim: Fenced, tasks: u32) -> Option<(Fenced, DeliveryPermit)> {
+        let Some(Action::Claim(batch)) = &mut claim.action else {
+            return None;
+        };
+        batch.max_tasks = batch.max_tasks.min(tasks);
+        let demand = self.deliveries.stream_demand(batch);
+        if demand.is_contended || !self.health.accepts_all_writes() {
+            return None;
         }
+        Some((claim, demand.pool.try_reserve(demand.bytes)?))
+    }
+
+    /// Proposes a delegated claim, and then either grants or releases its tasks. Returns the sender for the acceptance.
+    fn claim(
+        &self,
+        (claim, memory): (Fenced, DeliveryPermit),
+        wake: WaitWake,
+        wakes: WakeSender,
+    ) -> oneshot::Sender<()> {
+        let this = self.clone();
         let (session, fence) = (claim.session.clone(), claim.fence.unwrap_or_default());
         let outcome = self.proposer.propose(&command(claim));
         let send = move |stage: Stage, tasks| {
@@ -211,6 +237,7 @@ impl Delegations {
                 return send(Stage::Woken, wake.tasks);
             };
             let tasks = Vec::from_iter(tasks.iter().map(|task| -> &Task { task }));
+            let _memory = this.deliveries.settle(Some(memory), tasks.iter().copied());
             let overdue = sleep(release_delay(&tasks));
             if let Ok(Ok(())) = timeout_at(overdue.deadline(), accepted).await {
                 return send(Stage::Granted, tasks.len() as u32);

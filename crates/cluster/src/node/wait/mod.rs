@@ -24,6 +24,8 @@ use metrics::{Counter, Histogram, counter, histogram};
 
 mod declined;
 mod delegation;
+mod delivery_budget;
+mod delivery_pool;
 mod dispatcher;
 mod lane_capacity;
 mod leader_link;
@@ -41,6 +43,8 @@ use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
 use crate::store::Store;
 pub use delegation::{Delegations, release_delay};
+pub use delivery_budget::{DeliveryBudget, Demand, STREAM_CLAIM_BYTES};
+pub use delivery_pool::{DELIVERY_POOL_BYTES, DeliveryPermit};
 use dispatcher::Dispatcher;
 use tickets::Tickets;
 pub use tickets::{Ticket, Turn};

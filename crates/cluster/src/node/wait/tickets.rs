@@ -270,10 +270,9 @@ impl Ticket {
         inner.news.notify_one();
         Ok(called)
     }
-}
 
-impl Drop for Ticket {
-    fn drop(&mut self) {
+    /// Leaves the wait lists, and passes a wakeup on. The claim can enter again at its position.
+    pub fn leave(&self) {
         let mut guard = self.tickets.inner.table.lock();
         let table = &mut *guard;
         if table.waiting.remove(&self.number).is_none() {
@@ -290,5 +289,11 @@ impl Drop for Ticket {
         }
         table.news.insert(self.number);
         self.tickets.inner.news.notify_one();
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.leave();
     }
 }

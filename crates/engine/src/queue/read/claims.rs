@@ -2,6 +2,7 @@
 
 use crate::now::Now;
 use crate::proto::durable::Claim;
+use crate::queue::base::response_size::response_bytes;
 use crate::queue::cascade;
 use crate::queue::limits::{fair_queues, group_review, oversized, queue_limits};
 use crate::queue::rules::declined;
@@ -127,6 +128,17 @@ pub fn would_find_nothing(
         }
     }
     Ok(!finds_declined(view, claim, now)?)
+}
+
+/// The size in a response of the largest task that is first in one of a claim's queues; 0 if they are empty.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn next_task_bytes(view: &(impl View + ?Sized), claim: &Claim) -> Result<u64, StoreError> {
+    claim::requested_queues(claim).try_fold(0, |bytes: u64, queue| {
+        let first = view.first_ready(queue, &claim.current_state)?;
+        Ok(bytes.max(first.map_or(0, |task| response_bytes(&task))))
+    })
 }
 
 /// Whether a claim can take a task that other workers have declined. [`claimable`] doesn't count such tasks.

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use prost_reflect::MethodDescriptor;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, Version, header};
+use tonic::codegen::http::{
+    Extensions, HeaderMap, HeaderValue, Method, Request, Response, Version, header,
+};
 use tonic::codegen::{Body as HttpBody, StdError};
 use tonic::{Code, Status};
 
@@ -164,6 +166,7 @@ impl ConnectAdapter {
 /// A unary gRPC response.
 struct GrpcResponse {
     headers: HeaderMap,
+    extensions: Extensions,
     message: Bytes,
 }
 
@@ -188,6 +191,7 @@ impl GrpcResponse {
         }
         Ok(Self {
             headers: head.headers,
+            extensions: head.extensions,
             message: message.split_off(PREFIX_BYTES),
         })
     }
@@ -195,6 +199,7 @@ impl GrpcResponse {
     async fn into_http(self, codec: &Codec, takes_packed: bool) -> Result<Response<Body>, Status> {
         let Self {
             mut headers,
+            extensions,
             message,
         } = self;
         let body = codec.encode_response(message).await?;
@@ -209,6 +214,7 @@ impl GrpcResponse {
         }
         let mut response = Response::new(Body::new(Full::new(packed.unwrap_or(body))));
         *response.headers_mut() = headers;
+        *response.extensions_mut() = extensions;
         Ok(response)
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod authorization;
 pub(crate) mod backend;
 pub(super) mod call_runner;
 pub(super) mod command_context;
+pub(crate) mod deliveries;
 pub(super) mod idempotency;
 pub(super) mod origin;
 pub(super) mod revocation;

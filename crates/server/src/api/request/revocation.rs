@@ -11,8 +11,7 @@ use tonic::Status;
 use super::authorization::{AccessControlled, Authorizer};
 use super::origin::CallOrigin;
 use crate::clock;
-use crate::node::{NodeError, WaitTime};
-use crate::queue::Outcome;
+use crate::node::WaitTime;
 
 /// How often expired credentials are checked again. They are accepted slightly longer, to allow for clock skew.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,13 +48,13 @@ impl Authorizer {
 
     /// Waits for a claim's result while the caller remains authorized. Returns `None` if the permission is revoked: the
     /// wait then ends without a task, and the caller's next claim returns the error.
-    pub async fn while_authorized(
+    pub async fn while_authorized<T>(
         &self,
         origin: &CallOrigin,
         request: &dyn AccessControlled,
         waited: &WaitTime,
-        claim: impl Future<Output = Result<Outcome, NodeError>>,
-    ) -> Option<Result<Outcome, NodeError>> {
+        claim: impl Future<Output = T>,
+    ) -> Option<T> {
         let mut claim = pin!(claim);
         let mut revoked = pin!(self.wait_for_revocation(origin, request));
         tokio::select! {

@@ -2,6 +2,7 @@
 //! `completions`.
 
 use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
@@ -16,14 +17,19 @@ use crate::api::request::authorization::AccessControlled;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::request::call_runner::CallRunner;
 use crate::api::request::command_context::{self, CommandContext};
+use crate::api::request::deliveries::Deliveries;
 use crate::api::request::idempotency::IdempotentRequest;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::deadline::max_wait;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::node::WaitTime;
+use crate::node::{DeliveryPermit, WaitTime};
 use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
+use crate::store::rows;
+
+/// Smaller responses count only toward the memory for messages, like those of other calls.
+const MIN_TRACKED_BYTES: u64 = 16 << 10;
 
 pub async fn claim(
     backend: &Backend,
@@ -95,7 +101,7 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
 ) -> Result<Response<(T, Vec<String>)>, Status> {
     let (metadata, extensions, request) = request.into_parts();
     let origin = CallOrigin::new(metadata, &extensions);
-    let waited = WaitTime::default();
+    let (waited, deliveries) = (WaitTime::default(), OnceLock::new());
     let work = pin!(async {
         let pass = call.authorize(&origin, &request).await?;
         let key = call.command_context(&origin, &pass, &request)?.key;
@@ -117,7 +123,11 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
             }
             None => Some(claimed.await),
         };
-        let mut outcome = claimed.transpose().map_err(to_status)?;
+        let claimed = claimed.transpose().map_err(to_status)?;
+        let mut outcome = claimed.map(|(outcome, memory)| {
+            deliveries.get_or_init(|| track_delivery(backend, &outcome, memory));
+            outcome
+        });
         if let Some(outcome) = &mut outcome {
             load_claimed(backend, outcome).await?;
         }
@@ -127,7 +137,30 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         };
         Ok((answer(outcome)?, capabilities))
     });
-    call.run(&origin.metadata, &waited, work).await
+    let mut response = call.run(&origin.metadata, &waited, work).await?;
+    if let Some(Some(deliveries)) = deliveries.get() {
+        response.extensions_mut().insert(deliveries.clone());
+    }
+    Ok(response)
+}
+
+fn track_delivery(
+    backend: &Backend,
+    outcome: &Outcome,
+    reserved: Option<DeliveryPermit>,
+) -> Option<Arc<Deliveries>> {
+    let rows = match outcome {
+        Outcome::Task(row) => row.as_slice(),
+        Outcome::Tasks(rows) => rows.as_slice(),
+        _ => return None,
+    };
+    let budget = backend.node.deliveries();
+    let memory = budget.settle(reserved, rows.iter().map(|row| -> &rows::Task { row }));
+    (memory.bytes() >= MIN_TRACKED_BYTES).then(|| {
+        let deliveries = Deliveries::new(budget);
+        deliveries.add_to_next_chunk(vec![deliveries.begin(memory)]);
+        deliveries
+    })
 }
 
 /// Loads the payloads of claimed tasks. A batch omits a task whose payload stays unreadable: that task is dead by now, or

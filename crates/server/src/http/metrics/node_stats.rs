@@ -31,6 +31,7 @@ pub fn write(text: &mut MetricsText, node: &Node) {
     write_replication(text, node);
     write_history(text, node);
     write_space(text, node);
+    write_deliveries(text, node);
     let log = node.raft().log().stats();
     let store = node.store().metrics();
     text.gauge(
@@ -92,6 +93,19 @@ pub fn write(text: &mut MetricsText, node: &Node) {
         "corndogs_clock_wall_ahead_seconds",
         "Seconds by which the wall clock is ahead of the cluster's time; negative if it is behind",
         node.clock().wall_ahead_ns() as f64 / 1e9,
+    );
+}
+
+fn write_deliveries(text: &mut MetricsText, node: &Node) {
+    text.gauge(
+        "corndogs_delivery_bytes",
+        "Memory for tasks that are being claimed, or that workers have yet to read, in bytes",
+        node.deliveries().used_bytes(),
+    );
+    text.gauge(
+        "corndogs_delivery_waiting_claims",
+        "Claims waiting for memory on this node, until workers have read earlier deliveries",
+        node.deliveries().waiting_claims(),
     );
 }
 

@@ -31,6 +31,8 @@ pub struct Leases {
     ready: VecDeque<Arc<Task>>,
     /// Claimed tasks whose payloads are being repaired.
     damaged: Vec<Arc<Task>>,
+    /// The tasks to redeliver, without their payloads. They become ready once there is credit and memory for them.
+    unloaded: VecDeque<Arc<Task>>,
     lost: Vec<WorkLease>,
 }
 
@@ -49,7 +51,17 @@ impl Leases {
 
     /// Queues a task that the session claimed but the worker never received.
     pub fn redeliver(&mut self, task: Arc<Task>) {
-        self.ready.push_back(task);
+        self.unloaded.push_back(task);
+    }
+
+    /// Whether the worker has credit for a task that must be redelivered.
+    pub fn has_redelivery(&self) -> bool {
+        !self.unloaded.is_empty() && self.available_credit() > 0
+    }
+
+    /// Takes such a task, which the caller must load.
+    pub fn take_redelivery(&mut self) -> Option<Arc<Task>> {
+        self.has_redelivery().then(|| self.unloaded.pop_front())?
     }
 
     /// Records a lost lease, to be reported to the worker.
@@ -94,7 +106,10 @@ impl Leases {
 
     /// Whether the session has no leases.
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty() && self.ready.is_empty() && self.damaged.is_empty()
+        self.held.is_empty()
+            && self.ready.is_empty()
+            && self.unloaded.is_empty()
+            && self.damaged.is_empty()
     }
 
     /// Applies a change to the session's leases.
@@ -112,6 +127,7 @@ impl Leases {
                     // The worker never received the task.
                     self.ready.retain(|task| task.uuid != uuid);
                     self.damaged.retain(|task| task.uuid != uuid);
+                    self.unloaded.retain(|task| task.uuid != uuid);
                 }
             }
         }
@@ -180,21 +196,21 @@ impl Leases {
 
     /// The claimed tasks for which the worker has no credit. Only a takeover leaves such tasks.
     pub fn unwanted(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.ready.iter().skip((self.credit - self.given) as usize)
+        let undelivered = self.ready.iter().chain(&self.unloaded);
+        undelivered.skip((self.credit - self.given) as usize)
     }
 
     /// Takes the claimed tasks that will never be delivered, because the worker has no credit left.
     pub fn take_unwanted(&mut self) -> Vec<Arc<Task>> {
-        match self.has_next_task() {
+        match self.has_next_task() || self.has_redelivery() {
             true => Vec::new(),
-            false => self.ready.drain(..).chain(self.damaged.drain(..)).collect(),
+            false => self
+                .ready
+                .drain(..)
+                .chain(self.unloaded.drain(..))
+                .chain(self.damaged.drain(..))
+                .collect(),
         }
-    }
-
-    /// Whether the worker reads so slowly that more claims would only fill the node's memory.
-    pub fn is_backed_up(&self) -> bool {
-        let bytes = self.ready.iter().map(|task| response_bytes(task));
-        bytes.sum::<u64>() > MAX_RESPONSE_BYTES
     }
 
     /// Starts a response with as many operation results and lost leases as fit. Also returns the bytes left for tasks.

@@ -17,14 +17,16 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::body::Body;
+use tonic::codegen::http::Response;
+use tonic::{Request, Status, Streaming};
 
 #[cfg(test)]
 mod fuzz;
 mod leases;
 mod operations;
 mod proposals;
+mod response_body;
 mod session;
 mod stream;
 
@@ -32,9 +34,10 @@ use crate::access::caller_limits::UsagePermit;
 use crate::access::{AccessDenied, RoleScope};
 use crate::api::request::authorization::{AccessControlled, CANCEL, RoleCheck};
 use crate::api::request::backend::Backend;
+use crate::api::request::deliveries::Deliveries;
 use crate::api::request::origin::CallOrigin;
 use crate::background;
-use crate::proto::v1alpha1::{WorkAct, WorkHello, WorkRequest, WorkResponse, work_act::Act};
+use crate::proto::v1alpha1::{WorkAct, WorkHello, WorkRequest, work_act::Act};
 use stream::{ResponseSender, WorkerStream};
 
 impl AccessControlled for WorkHello {
@@ -72,15 +75,19 @@ impl AccessControlled for WorkAct {
 pub fn open(
     backend: Arc<Backend>,
     request: Request<Streaming<WorkRequest>>,
-) -> Result<Response<ReceiverStream<Result<WorkResponse, Status>>>, Status> {
+) -> Result<Response<Body>, Status> {
     let (responses, stream) = mpsc::channel(1);
     let (metadata, extensions, requests) = request.into_parts();
     let origin = CallOrigin::new(metadata, &extensions);
     let turn = backend
         .permits
         .authorize_stream("Work", &origin, Some(CANCEL))?;
-    background::spawn(serve(backend, origin, requests, responses, turn));
-    Ok(Response::new(ReceiverStream::new(stream)))
+    let deliveries = Deliveries::new(backend.node.deliveries());
+    let response = response_body::respond(stream, deliveries.clone());
+    background::spawn(serve(
+        backend, origin, requests, responses, deliveries, turn,
+    ));
+    Ok(response)
 }
 
 /// Serves one stream until either side ends it.
@@ -89,6 +96,7 @@ async fn serve(
     origin: CallOrigin,
     mut requests: Streaming<WorkRequest>,
     responses: ResponseSender,
+    deliveries: Arc<Deliveries>,
     _turn: UsagePermit,
 ) {
     let served = async {
@@ -96,7 +104,7 @@ async fn serve(
         let Some(first) = first else {
             return Ok(());
         };
-        let mut stream = WorkerStream::open(backend, origin, first).await?;
+        let mut stream = WorkerStream::open(backend, origin, deliveries, first).await?;
         let result = stream.run(requests, &responses).await;
         background::spawn(stream.close());
         result

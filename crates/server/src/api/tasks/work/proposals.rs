@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -11,6 +12,7 @@ use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, StopNotice, WorkerStream};
 use crate::access::ResolvedCaller;
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::tasks::capabilities::queues_of;
+use crate::node::STREAM_CLAIM_BYTES;
 use crate::proto::durable::{Claim, ClaimTasks, Command, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
 use crate::store::View;
@@ -156,9 +158,16 @@ impl WorkerStream {
             self.release_unwanted();
         }
         self.extend_unwanted();
+        if self.claiming.is_none() && self.leases.has_redelivery() {
+            let (has_read, budget) = (self.wait_for_reader(), self.deliveries.budget.clone());
+            self.claiming = Some(Box::pin(async move {
+                has_read.await;
+                Some(budget.reserve_redelivery().await)
+            }));
+        }
         let is_ending =
             self.is_closed || self.drained != StopNotice::No || self.leaving != StopNotice::No;
-        if is_ending || self.claiming.is_some() || self.leases.is_backed_up() {
+        if is_ending || self.claiming.is_some() {
             return;
         }
         let Some(claim) = &self.claim else {
@@ -173,7 +182,7 @@ impl WorkerStream {
             max_tasks: wanted as u32,
             max_bytes: MAX_RESPONSE_BYTES,
         };
-        let (stop, stopped) = oneshot::channel::<()>();
+        let (stop, mut stopped) = oneshot::channel::<()>();
         let (node, id) = (self.backend.node.clone(), self.id);
         self.stop = Some(stop);
         let ResolvedCaller {
@@ -181,16 +190,37 @@ impl WorkerStream {
         } = &self.known;
         if let Err(why) = account.count_claim(&caller.limits) {
             tracing::debug!("worker stream claim postponed: {why}");
-            self.claiming = Some(Box::pin(sleep(CLAIM_RETRY_DELAY)));
+            self.claiming = Some(Box::pin(sleep(CLAIM_RETRY_DELAY).map(|()| None)));
             return;
         }
+        let has_read = self.wait_for_reader();
         self.claiming = Some(Box::pin(async move {
-            let stopped = async { drop(stopped.await) };
-            if let Err(why) = node.claim_for_stream(batch, id, stopped).await {
-                tracing::debug!("worker stream claim failed, retrying: {why}");
-                sleep(CLAIM_RETRY_DELAY).await;
+            tokio::select! {
+                biased;
+                () = has_read => {}
+                _ = &mut stopped => return None,
+            }
+            match node.claim_for_stream(batch, id, stopped.map(drop)).await {
+                Ok(memory) => memory,
+                Err(why) => {
+                    tracing::debug!("worker stream claim failed, retrying: {why}");
+                    sleep(CLAIM_RETRY_DELAY).await;
+                    None
+                }
             }
         }));
+    }
+
+    /// Waits while the worker reads so slowly that more tasks would only fill the node's memory.
+    fn wait_for_reader(&self) -> impl Future<Output = ()> + use<> {
+        let mut unread = self.deliveries.unread();
+        async move {
+            drop(
+                unread
+                    .wait_for(|unread| unread.bytes < STREAM_CLAIM_BYTES / 2)
+                    .await,
+            )
+        }
     }
 
     /// A rate limit counts claims, so prefetched tasks could later start in a burst. The worker's other queues aren't

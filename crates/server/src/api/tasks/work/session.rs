@@ -52,21 +52,21 @@ pub async fn resume(
         .await
         .map_err(to_status)?;
     let mut leases = Leases::default();
+    let leased: BTreeSet<_> = held.iter().map(|task| (task.uuid, task.attempt)).collect();
     for (number, (uuid, attempt)) in named.iter().enumerate() {
         if number % LOOKUPS_PER_YIELD == LOOKUPS_PER_YIELD - 1 {
             tokio::task::yield_now().await;
         }
-        match leased_task(backend, *uuid, *attempt)? {
-            Some(_) => leases.resume(*uuid, *attempt),
-            None => leases.mark_lost(*uuid, *attempt),
+        match leased.contains(&(*uuid, *attempt))
+            || leased_task(backend, *uuid, *attempt)?.is_some()
+        {
+            true => leases.resume(*uuid, *attempt),
+            false => leases.mark_lost(*uuid, *attempt),
         }
     }
     for task in held {
         let is_allowed = caller.has_role(WORK, RoleScope::Queue(&task.queue));
-        if is_allowed
-            && !named.contains(&(task.uuid, task.attempt))
-            && let Some(task) = leased_task(backend, task.uuid, task.attempt)?
-        {
+        if is_allowed && !named.contains(&(task.uuid, task.attempt)) {
             leases.redeliver(task);
         }
     }
@@ -74,7 +74,11 @@ pub async fn resume(
 }
 
 /// Reads a task, unless this attempt's lease has ended.
-fn leased_task(backend: &Backend, uuid: Uuid, attempt: i64) -> Result<Option<Arc<Task>>, Status> {
+pub fn leased_task(
+    backend: &Backend,
+    uuid: Uuid,
+    attempt: i64,
+) -> Result<Option<Arc<Task>>, Status> {
     let task = backend
         .node
         .read_local(|view| view.live(uuid))

@@ -17,18 +17,20 @@ use tonic::{Status, Streaming};
 
 use super::leases::{Leases, MAX_RESPONSE_BYTES};
 use super::operations::PendingOperation;
+use super::response_body::Outgoing;
 use super::session;
 use crate::access::{ResolvedCaller, RoleScope};
 use crate::api::convert::responses;
 use crate::api::convert::validate;
 use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
+use crate::api::request::deliveries::{Deliveries, Delivery};
 use crate::api::request::origin::CallOrigin;
 use crate::api::tasks::capabilities::{Capabilities, queues_of};
 use crate::api::tasks::worker_identity;
 use crate::clock;
 use crate::node::health::Health;
-use crate::node::{Node, NodeError, WorkerRegistration};
+use crate::node::{DeliveryPermit, Node, NodeError, STREAM_CLAIM_BYTES, WorkerRegistration};
 use crate::proto::durable::Claim;
 use crate::proto::v1alpha1::{WorkAnswer, WorkHello, WorkRequest, WorkResponse};
 use crate::queue::base::response_size::response_bytes;
@@ -61,7 +63,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPAIR_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The sender for a stream's responses.
-pub type ResponseSender = mpsc::Sender<Result<WorkResponse, Status>>;
+pub type ResponseSender = mpsc::Sender<Outgoing>;
 /// A batch of operations, and their outcomes.
 pub(super) type FinishedBatch = (Vec<PendingOperation>, Result<Vec<Outcome>, NodeError>);
 pub(super) type StreamFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -88,7 +90,11 @@ pub(super) struct WorkerStream {
     pub(super) extending: Option<StreamFuture<()>>,
     /// Whether the last response contained only tasks, because the first of them left no space for operation results.
     pub(super) is_tasks_turn: bool,
-    pub(super) claiming: Option<StreamFuture<()>>,
+    /// The current claim or redelivery, which returns the memory for its tasks.
+    pub(super) claiming: Option<StreamFuture<Option<DeliveryPermit>>>,
+    pub(super) deliveries: Arc<Deliveries>,
+    /// The memory of the tasks that are ready for delivery.
+    unsent: Vec<Delivery>,
     /// The tasks that arrived during the current claim. Until that ends, the leader may release them.
     withheld: Vec<Arc<Task>>,
     /// Cancels the current claim if it is waiting.
@@ -123,6 +129,7 @@ impl WorkerStream {
     pub async fn open(
         backend: Arc<Backend>,
         origin: CallOrigin,
+        deliveries: Arc<Deliveries>,
         first: WorkRequest,
     ) -> Result<Self, Status> {
         let Some(hello) = first.hello else {
@@ -171,6 +178,8 @@ impl WorkerStream {
             extending: None,
             is_tasks_turn: false,
             claiming: None,
+            deliveries,
+            unsent: Vec::new(),
             withheld: Vec::new(),
             stop: None,
             drained: StopNotice::No,
@@ -217,7 +226,7 @@ impl WorkerStream {
                 Some(acted) = self.acting.next() => self.finish_operations(acted),
                 Some(answer) = self.rejections.next() => self.answers.push(answer),
                 Some(()) = OptionFuture::from(self.extending.as_mut()) => self.extending = None,
-                Some(()) = OptionFuture::from(self.claiming.as_mut()) => self.finish_claim(),
+                Some(memory) = OptionFuture::from(self.claiming.as_mut()) => self.finish_claim(memory)?,
                 room = responses.reserve(), if is_full => self.send_response(room.ok()),
                 request = requests.next(), if !self.is_closed && self.acting.len() < MAX_PENDING_BATCHES => {
                     match request.transpose()? {
@@ -330,6 +339,9 @@ impl WorkerStream {
             LeaseEvent::Claimed(_) => {}
         }
         self.leases.apply_event(news);
+        if !self.leases.has_next_task() {
+            self.unsent.clear();
+        }
     }
 
     pub(super) fn handle_queued_events(&mut self) {
@@ -338,12 +350,37 @@ impl WorkerStream {
         }
     }
 
-    fn finish_claim(&mut self) {
+    fn finish_claim(&mut self, reserved: Option<DeliveryPermit>) -> Result<(), Status> {
         self.handle_queued_events();
         self.claiming = None;
-        for task in std::mem::take(&mut self.withheld) {
-            self.handle_lease_event(LeaseEvent::Claimed(task));
+        let mut tasks = std::mem::take(&mut self.withheld);
+        for task in &tasks {
+            self.handle_lease_event(LeaseEvent::Claimed(task.clone()));
         }
+        if reserved.is_some() {
+            tasks.extend(self.load_redeliveries()?);
+        }
+        if self.leases.has_next_task() {
+            let budget = &self.deliveries.budget;
+            let memory = budget.settle(reserved, tasks.iter().map(Arc::as_ref));
+            self.unsent.push(self.deliveries.begin(memory));
+        }
+        Ok(())
+    }
+
+    /// Makes the next tasks that the worker never received ready for delivery, and returns them.
+    fn load_redeliveries(&mut self) -> Result<Vec<Arc<Task>>, Status> {
+        let (mut loaded, mut bytes) = (Vec::new(), 0);
+        while bytes < STREAM_CLAIM_BYTES
+            && let Some(next) = self.leases.take_redelivery()
+        {
+            if let Some(task) = session::leased_task(&self.backend, next.uuid, next.attempt)? {
+                bytes += response_bytes(&task);
+                self.leases.apply_event(LeaseEvent::Claimed(task.clone()));
+                loaded.push(task);
+            }
+        }
+        Ok(loaded)
     }
 
     /// Returns the tasks of the last claim, so that a worker that has disappeared costs them no attempt.
@@ -354,8 +391,13 @@ impl WorkerStream {
             return;
         };
         // If the claim doesn't end, its tasks stay with the session.
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, claiming).await;
+        let reserved = tokio::time::timeout(CLOSE_TIMEOUT, claiming).await;
         self.handle_queued_events();
+        let withheld = self.withheld.iter().map(Arc::as_ref);
+        let _memory = self
+            .deliveries
+            .budget
+            .settle(reserved.ok().flatten(), withheld);
         if let Some(claim) = &self.claim
             && !self.withheld.is_empty()
         {
@@ -402,7 +444,7 @@ impl WorkerStream {
     }
 
     /// Sends the pending tasks, operation results and notices.
-    fn send_response(&mut self, room: Option<mpsc::Permit<'_, Result<WorkResponse, Status>>>) {
+    fn send_response(&mut self, room: Option<mpsc::Permit<'_, Outgoing>>) {
         // No permit means that the worker has disconnected, which ends the stream.
         let Some(room) = room else { return };
         // Alternate, so that a large task and a steady flow of operation results cannot starve each other.
@@ -431,7 +473,11 @@ impl WorkerStream {
             response.is_leaving = due(&mut self.leaving);
         }
         (self.is_silent, self.spoke_at) = (false, clock::monotonic());
-        room.send(Ok(response));
+        let memory = match self.leases.has_next_task() {
+            true => Vec::new(),
+            false => std::mem::take(&mut self.unsent),
+        };
+        room.send(Ok((response, memory)));
     }
 
     fn announce_capabilities(&mut self, response: &mut WorkResponse) {
