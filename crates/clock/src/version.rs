@@ -110,7 +110,7 @@ gates! {
     6 SCHEDULE_OUTCOMES "Schedules record the outcomes of their tasks, and can have intervals."
     6 DELEGATED_CLAIMS "Sessions have fences, so the leader can claim for the worker streams of followers."
 
-    7 RECORD_EVICTION "Eviction takes the oldest records of the largest namespace, and spares those that tasks depend on."
+    7 RECORD_EVICTION "The state counts evicted records, and eviction spares a record that has gained an entry."
     7 QUEUE_STORAGE_LIMITS "A queue's settings include a limit in bytes and a retention for dead tasks."
     7 VALUE_REPAIR "A value that has no intact copy can be given up. Stored suspensions and backups refer to payloads instead of repeating them."
 }

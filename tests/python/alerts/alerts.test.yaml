@@ -77,6 +77,20 @@ tests:
         eval_time: 25m
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsRetentionAtRisk",alertstate="firing",job="c",severity="warning"}', value: 1}]
 
+  - name: a value is repaired before the first scrape, and another is lost later
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_repaired_values_total{job="c",instance="1"}', values: '1x150'}
+      - {series: 'corndogs_lost_values_total{job="c",instance="1"}', values: '0x69 1x80'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsValuesDamaged",alertstate="firing",instance="1",job="c",severity="warning"}', value: 1}]
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 75m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsValuesLost",alertstate="firing",instance="1",job="c",severity="critical"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 140m, exp_samples: []}
+
   - name: records are evicted, and later rejected, while the archive is trimmed
     interval: 1m
     input_series:

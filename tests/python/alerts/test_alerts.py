@@ -38,6 +38,8 @@ SIMULATED_ALERTS = {
     "CorndogsClockIsWrong",
     "CorndogsReplicationStalled",
     "CorndogsRetentionAtRisk",
+    "CorndogsValuesDamaged",
+    "CorndogsValuesLost",
     "CorndogsRecordsEvicted",
     "CorndogsRecordsRejected",
     "CorndogsDiskStalled",

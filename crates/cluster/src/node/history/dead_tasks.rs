@@ -19,10 +19,9 @@ use crate::queue::read::list::{Order, Scope, Search};
 use crate::store::View;
 use crate::store::rows::{DEAD, Direction, Name};
 
-/// The minimum pause between scans, for each retained task and byte. If tasks die continuously, some are always due,
+/// The minimum pause between scans, for each retained task. If tasks die continuously, some are always due,
 /// and the leader would otherwise never stop scanning.
 const PAUSE_NS_PER_TASK: u64 = 1_000_000;
-const PAUSE_NS_PER_BYTE: u64 = 100;
 
 /// A queue and its retention in seconds. A changed retention is a new policy, which is enforced immediately.
 type Policy = (Name, i64);
@@ -95,7 +94,7 @@ async fn scan(
                 Some(0) => due.push(Bytes::copy_from_slice(task.uuid.as_bytes())),
                 remaining_ns => {
                     next_due_ns = next_due_ns.min(remaining_ns.unwrap_or(i64::MAX));
-                    pause_ns += PAUSE_NS_PER_TASK + PAUSE_NS_PER_BYTE * task.payload.len() as u64;
+                    pause_ns += PAUSE_NS_PER_TASK;
                 }
             }
         }

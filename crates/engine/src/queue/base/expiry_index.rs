@@ -3,7 +3,7 @@
 use crate::store::rows::{Expiry, Footprint};
 use crate::store::{StoreError, View};
 
-/// Looks a row up in the expiry index, because reading the row would load the payloads of its response.
+/// Looks a row up in the expiry index, because reading the row would load its value.
 pub(crate) fn find_footprint(
     view: &dyn View,
     wanted: &Expiry,

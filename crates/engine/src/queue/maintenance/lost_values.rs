@@ -9,6 +9,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::proto::durable::{DiscardValues, EndedSteps, LostValue};
+use crate::queue::base::expiry_index::find_footprint;
 use crate::queue::base::step::amend;
 use crate::queue::base::{document, interned_names};
 use crate::queue::rules::release::with_error;
@@ -17,8 +18,8 @@ use crate::queue::workflows::results;
 use crate::queue::{Outcome, cascade, steps};
 use crate::store::reserved::{ENDED_STEPS, SEPARATOR};
 use crate::store::rows::{
-    ExpiringKey, Expiry, Footprint, HashedBytes, Name, StepFailure, StepRow, StepSource, StepValue,
-    Task, TransitionKind, ValueDetails,
+    ExpiringKey, Expiry, HashedBytes, Name, StepFailure, StepRow, StepSource, StepValue, Task,
+    TransitionKind, ValueDetails,
 };
 use crate::store::{Change, StoreError, View, ViewMut};
 
@@ -108,7 +109,12 @@ fn task_of(view: &impl View, value: &LostValue) -> Result<Option<Arc<Task>>, Sto
 
 /// Returns whether the row was removed.
 fn remove_row(store: &mut impl ViewMut, value: &LostValue) -> Result<bool, StoreError> {
-    let Some((expiry, footprint)) = find_row(store, value)? else {
+    let expiry = Expiry {
+        expires_ns: value.expires_ns,
+        key: value.key.as_str().into(),
+    };
+    let Some(footprint) = find_footprint(store, &expiry)?.filter(|found| found.hash == value.hash)
+    else {
         return Ok(false);
     };
     let (key, task) = (expiry.key.clone(), task_of(store, value)?);
@@ -139,29 +145,6 @@ fn remove_row(store: &mut impl ViewMut, value: &LostValue) -> Result<bool, Store
         .into_iter()
         .try_for_each(|change| store.record(change))?;
     Ok(true)
-}
-
-/// Finds a row in the expiry index, without reading it.
-fn find_row(
-    view: &impl View,
-    value: &LostValue,
-) -> Result<Option<(Expiry, Footprint)>, StoreError> {
-    let at = |key: &str| Expiry {
-        expires_ns: value.expires_ns,
-        key: key.into(),
-    };
-    let mut shorter = value.key.chars();
-    shorter.next_back();
-    let (mut after, wanted) = (at(shorter.as_str()), at(&value.key));
-    while let Some((expiry, footprint)) = view.next_expiry(Some(&after))? {
-        if expiry >= wanted {
-            return Ok(
-                (expiry == wanted && footprint.hash == value.hash).then_some((expiry, footprint))
-            );
-        }
-        after = expiry;
-    }
-    Ok(None)
 }
 
 fn failed_step(key: &Name, name: &str, task: Option<&Task>) -> Result<Change, StoreError> {
