@@ -92,6 +92,22 @@ groups:
           runbook: >-
             Tasks with an explicit retention are never deleted early, so they can fill the disk. `corndogs overview` shows the largest queue and the
             projected size. Shorten the retention, or expand the volume and raise `--max-archive`.
+      - alert: CorndogsValuesDamaged
+        expr: corndogs_damaged_values > 0 or (corndogs_repaired_values_total > 0 unless corndogs_repaired_values_total == corndogs_repaired_values_total offset 1h)
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt payloads on its disk."
+          runbook: >-
+            The node repairs them automatically, which can require all other nodes to be running. Check its log and its disk.
+      - alert: CorndogsValuesLost
+        expr: corndogs_lost_values_total > 0 unless corndogs_lost_values_total == corndogs_lost_values_total offset 1h
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has given up corrupt payloads of which no copy exists."
+          runbook: >-
+            Search the node's log for `data loss`. The affected tasks are in the dead-letter queue.
       - alert: CorndogsRecordsEvicted
         expr: sum by (namespace, job) (increase(corndogs_history_evicted_total{kind="records"}[10m])) > 0
         labels:

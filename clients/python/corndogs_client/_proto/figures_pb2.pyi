@@ -234,8 +234,15 @@ class GetOverviewRequest(_message.Message):
     def __init__(self, search: _Optional[str] = ..., max_queues: _Optional[int] = ..., by_name: bool = ..., after_queue: _Optional[str] = ..., queue: _Optional[str] = ..., with_incidents: bool = ...) -> None: ...
 
 class GetOverviewResponse(_message.Message):
-    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive", "suspended", "blocked", "statuses")
+    __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive", "suspended", "blocked", "statuses", "stored_bytes", "largest_queues")
     class StatusesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class StoredBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -258,6 +265,8 @@ class GetOverviewResponse(_message.Message):
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_FIELD_NUMBER: _ClassVar[int]
     STATUSES_FIELD_NUMBER: _ClassVar[int]
+    STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LARGEST_QUEUES_FIELD_NUMBER: _ClassVar[int]
     queue_count: int
     waiting: int
     in_flight: int
@@ -274,7 +283,24 @@ class GetOverviewResponse(_message.Message):
     suspended: int
     blocked: int
     statuses: _containers.ScalarMap[str, int]
-    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., statuses: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    stored_bytes: _containers.ScalarMap[str, int]
+    largest_queues: _containers.RepeatedCompositeFieldContainer[QueueStorage]
+    def __init__(self, queue_count: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueOverview, _Mapping]]] = ..., has_more: bool = ..., incidents: _Optional[_Iterable[_Union[_incidents_pb2.Incident, _Mapping]]] = ..., counted_percent: _Optional[int] = ..., lately: _Optional[_Union[EventCounts, _Mapping]] = ..., last_failure: _Optional[int] = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., statuses: _Optional[_Mapping[str, int]] = ..., stored_bytes: _Optional[_Mapping[str, int]] = ..., largest_queues: _Optional[_Iterable[_Union[QueueStorage, _Mapping]]] = ...) -> None: ...
+
+class QueueStorage(_message.Message):
+    __slots__ = ("queue", "stored_bytes")
+    class StoredBytesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    stored_bytes: _containers.ScalarMap[str, int]
+    def __init__(self, queue: _Optional[str] = ..., stored_bytes: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ArchiveStatus(_message.Message):
     __slots__ = ("tasks", "bytes", "max_bytes", "reach_s", "is_trimmed")
@@ -291,8 +317,15 @@ class ArchiveStatus(_message.Message):
     def __init__(self, tasks: _Optional[int] = ..., bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reach_s: _Optional[int] = ..., is_trimmed: bool = ...) -> None: ...
 
 class QueueOverview(_message.Message):
-    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states")
+    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states", "stored_bytes")
     class StatusesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class StoredBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -320,6 +353,7 @@ class QueueOverview(_message.Message):
     MAY_BE_OLDER_FIELD_NUMBER: _ClassVar[int]
     STATUSES_FIELD_NUMBER: _ClassVar[int]
     HAS_CUSTOM_STATES_FIELD_NUMBER: _ClassVar[int]
+    STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     waiting: int
     in_flight: int
@@ -341,7 +375,8 @@ class QueueOverview(_message.Message):
     may_be_older: bool
     statuses: _containers.ScalarMap[str, int]
     has_custom_states: bool
-    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ...) -> None: ...
+    stored_bytes: _containers.ScalarMap[str, int]
+    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ..., stored_bytes: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class BacklogTrend(_message.Message):
     __slots__ = ("direction", "added_per_minute", "finished_per_minute", "since", "done_at", "text")

@@ -26,7 +26,7 @@ class RateLimit(_message.Message):
     def __init__(self, amount: _Optional[int] = ..., per: _Optional[int] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,8 @@ class QueueSettings(_message.Message):
     MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DEAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -76,10 +78,12 @@ class QueueSettings(_message.Message):
     max_waiting_per_group: int
     rate_limit: RateLimit
     payload_retention: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ...) -> None: ...
+    max_bytes: int
+    dead_retention: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -108,6 +112,8 @@ class SetQueueRequest(_message.Message):
     MAX_WAITING_PER_GROUP_FIELD_NUMBER: _ClassVar[int]
     RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DEAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -129,7 +135,9 @@ class SetQueueRequest(_message.Message):
     max_waiting_per_group: int
     rate_limit: RateLimit
     payload_retention: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ...) -> None: ...
+    max_bytes: int
+    dead_retention: int
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("settings",)
@@ -182,8 +190,15 @@ class GroupFigures(_message.Message):
     def __init__(self, group: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ...) -> None: ...
 
 class QueueFigures(_message.Message):
-    __slots__ = ("waiting", "in_flight", "delayed", "claims_used", "paused_since", "regrouping", "statuses")
+    __slots__ = ("waiting", "in_flight", "delayed", "claims_used", "paused_since", "regrouping", "statuses", "stored_bytes", "live_bytes")
     class StatusesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class StoredBytesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -197,6 +212,8 @@ class QueueFigures(_message.Message):
     PAUSED_SINCE_FIELD_NUMBER: _ClassVar[int]
     REGROUPING_FIELD_NUMBER: _ClassVar[int]
     STATUSES_FIELD_NUMBER: _ClassVar[int]
+    STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LIVE_BYTES_FIELD_NUMBER: _ClassVar[int]
     waiting: int
     in_flight: int
     delayed: int
@@ -204,7 +221,9 @@ class QueueFigures(_message.Message):
     paused_since: int
     regrouping: bool
     statuses: _containers.ScalarMap[str, int]
-    def __init__(self, waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., claims_used: _Optional[int] = ..., paused_since: _Optional[int] = ..., regrouping: bool = ..., statuses: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    stored_bytes: _containers.ScalarMap[str, int]
+    live_bytes: int
+    def __init__(self, waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., claims_used: _Optional[int] = ..., paused_since: _Optional[int] = ..., regrouping: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., stored_bytes: _Optional[_Mapping[str, int]] = ..., live_bytes: _Optional[int] = ...) -> None: ...
 
 class ListQueueSettingsRequest(_message.Message):
     __slots__ = ("after_queue", "limit")
