@@ -60,6 +60,19 @@ impl Raft {
         asked.map_err(io::Error::other)
     }
 
+    /// Frees the space of the applied log, for the next attempt to receive a snapshot.
+    pub(super) async fn purge_applied(self) {
+        let applied = self.status().applied_index;
+        if self.log.bytes_upto(applied) > 0 && self.snapshot().await.is_ok() {
+            let nothing = RetainedBytes {
+                usually: 0,
+                for_receivers: 0,
+            };
+            // This fails only if Raft has stopped.
+            drop(self.purge(nothing).await);
+        }
+    }
+
     /// The number of bytes that a member has yet to receive: the rest of the snapshot being sent, and the log after it.
     /// `None` if that is unknown.
     pub fn missing_bytes(&self, member: &Member, sent: Option<SnapshotProgress>) -> Option<u64> {

@@ -52,6 +52,12 @@ pub fn check_space(path: &Path, bytes: u64) -> Result<()> {
     })
 }
 
+/// Whether the state of a log index fits beside the one that it replaces. A simulated disk never fills up, so it
+/// pretends to lack that space at every second index.
+pub(super) fn fits_beside_old_state(path: &Path, bytes: u64, index: u64) -> bool {
+    check_space(path, bytes).is_ok() && !(simulation::is_enabled() && index.is_multiple_of(2))
+}
+
 impl DiskSpace {
     /// Whether freeing space on a directory's disk matters more than the writes that it costs.
     pub(super) fn is_low(path: &Path) -> bool {

@@ -22,7 +22,6 @@ use crate::raft::Raft;
 use crate::raft::codec::membership_from_bytes;
 use crate::raft::member_id::MemberId;
 use crate::raft::partial_snapshot::{PartialSnapshot, SharedStaging};
-use crate::raft::purge::RetainedBytes;
 use crate::raft::state_machine::SnapshotData;
 use crate::raft::types::TypeConfig;
 use crate::store::{IncrementalSyncFile, StagedSnapshot, check_space};
@@ -66,7 +65,7 @@ pub async fn receive(
         .as_ref()
         .is_err_and(|status| status.code() == Code::ResourceExhausted)
     {
-        background::spawn(compact_log(raft.clone()));
+        background::spawn(raft.clone().purge_applied());
     }
     let staged = staged?;
     // Another message may have revealed a conflict during the transfer.
@@ -153,21 +152,6 @@ fn staging_of(raft: &Raft, path: &Path, sources: Vec<MemberId>) -> Result<Shared
 
 fn superseded_status() -> Status {
     Status::aborted("superseded by another snapshot transfer")
-}
-
-/// Frees the space of the applied log for the leader's next attempt.
-async fn compact_log(raft: Raft) {
-    let applied = raft.status().applied_index;
-    if raft.log().bytes_upto(applied) > 0 && raft.snapshot().await.is_ok() {
-        // This fails only if Raft has stopped.
-        drop(
-            raft.purge(RetainedBytes {
-                usually: 0,
-                for_receivers: 0,
-            })
-            .await,
-        );
-    }
 }
 
 /// Returns the file to write to: the partial snapshot that this transfer resumes, or a new file that replaces any other

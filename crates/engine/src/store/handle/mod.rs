@@ -259,7 +259,8 @@ impl Store {
         };
         loop {
             let index = self.inner.state.lock().header().position.index;
-            if *durable.borrow_and_update() >= index {
+            // After a peer's snapshot, the checkpoint is ahead of the log until the next entry arrives.
+            if self.checkpoint_index().max(*durable.borrow_and_update()) >= index {
                 return Ok(());
             }
             let closed = |_| StoreError::Checkpoint("the log is closed".to_owned());

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::Store;
 use crate::store::checkpoint::sled_trees::corruption_marker;
-use crate::store::disk_space::check_space;
+use crate::store::disk_space::fits_beside_old_state;
 use crate::store::durable_fs;
 use crate::store::error::{Result, StoreError, check_version};
 use crate::store::memtable::state::StoreState;
@@ -93,7 +93,7 @@ impl Store {
         let path = snapshot_path(&paths.snapshots, index);
 
         let build = |file: &Path| recovery::build(paths, blobs, file, &ProgressReporter::default());
-        let fits = |bytes| check_space(&paths.directory, bytes).is_ok();
+        let fits = |bytes| fits_beside_old_state(&paths.directory, bytes, index);
         let fits_twice = fits(2 * BLOAT_FACTOR * bytes)
             || fits(check_snapshot(source, index)?.sizes.checkpoint_bytes());
         let built = fits_twice.then(|| build(source)).transpose()?;

@@ -13,7 +13,7 @@ use crate::store::blobs::directory::SegmentPin;
 use crate::store::blobs::segment::TARGET_BYTES;
 use crate::store::blobs::stub::{BlobId, Stub};
 use crate::store::blobs::writer::BlobWriter;
-use crate::store::disk_space::check_space;
+use crate::store::disk_space::{check_space, fits_beside_old_state};
 use crate::store::durable_fs;
 use crate::store::error::{Result, StoreError, check_version};
 use crate::store::recovery::check_space_without_checkpoint;
@@ -152,8 +152,9 @@ impl Store {
             }
         }
 
-        let is_newer = reader.header().position.index > self.lock().header().position.index;
-        if is_newer && check_space(self.directory(), missing_bytes + row_bytes).is_err() {
+        let index = reader.header().position.index;
+        let is_newer = index > self.lock().header().position.index;
+        if is_newer && !fits_beside_old_state(self.directory(), missing_bytes + row_bytes, index) {
             tracing::info!("deleting the payloads that the received snapshot no longer needs");
             blobs.sweep_completely(&kept)?;
         }
