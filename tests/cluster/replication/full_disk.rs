@@ -105,7 +105,7 @@ async fn a_follower_without_room_waits_for_it() {
     cluster.api(1).assert_serves().await;
 }
 
-const PAYLOAD_BYTES: usize = 1 << 20;
+const PAYLOAD_BYTES: usize = 512 << 10;
 
 async fn submit_large(api: &mut Api, count: usize, random: &mut Random) {
     for _ in 0..count {
@@ -126,7 +126,7 @@ async fn submit_large(api: &mut Api, count: usize, random: &mut Random) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs permission to mount"]
 async fn follower_catches_up_with_a_backlog_above_half_of_its_volume() {
-    let (disk, mut random) = (SmallDisk::mount_sized(128 << 10), Random::seeded("backlog"));
+    let (disk, mut random) = (SmallDisk::mount_sized(64 << 10), Random::seeded("backlog"));
     let mut cluster = Cluster::unstarted(3).await;
     cluster.node_mut(3).set_data_dir(disk.data_dir());
     for id in cluster.ids() {

@@ -92,7 +92,7 @@ impl Nemesis {
             let node = self.choose_victim();
             self.skew_clock(node);
         }
-        if self.chance.random_bool(0.15) {
+        if self.chance.random_bool(0.5) {
             segments::damage(&mut self.chance);
         }
         let node = self.choose_victim();

@@ -102,6 +102,11 @@ impl StoreError {
         matches!(self, Self::Unreadable { .. } | Self::Suspended)
     }
 
+    /// Whether a value's file is readable, but has the wrong contents.
+    pub fn is_corrupt_value(&self) -> bool {
+        matches!(self, Self::Unreadable { source, .. } if source.kind() == io::ErrorKind::InvalidData)
+    }
+
     /// Whether a value's copy is destroyed. After other errors, such as a denied permission, it may be intact.
     pub fn is_destroyed_value(&self) -> bool {
         let Self::Unreadable { source, .. } = self else {

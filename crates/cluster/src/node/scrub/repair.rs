@@ -6,16 +6,17 @@
 //!
 //! A value is given up only after every member has reported that it has no copy.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use metrics::{counter, gauge};
 
 use crate::node::health::Health;
 use crate::node::{Node, NodeError};
 use crate::proto::durable::{Command, DiscardValues, LostValue, command::Kind};
+use crate::proto::peer::FetchBlobsRequest;
 use crate::queue::Outcome;
 use crate::queue::maintenance::lost_values;
 use crate::raft::member_id::MemberId;
@@ -31,6 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long a call waits for the repair of a payload.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A missing file or an I/O error must last this long before its values are given up.
+const IO_ERROR_PATIENCE: Duration = Duration::from_secs(10);
 const VALUES_PER_COMMAND: usize = 100;
 
 /// Reads all blobs once, since damage is most likely while a node is stopped.
@@ -57,6 +60,7 @@ pub(super) async fn run(node: Node, accepts_data_loss: bool) {
         accepts_data_loss,
         removed: Vec::new(),
         unrepaired: 0,
+        failing_since: BTreeMap::new(),
     };
     let (mut delay, mut due, mut was_suspended) = (POLL_INTERVAL, Duration::ZERO, false);
     loop {
@@ -86,6 +90,8 @@ struct Repair {
     removed: Vec<LostValue>,
     /// The values that the last round found no copy of.
     unrepaired: usize,
+    /// Since when each segment has been missing or failing, on the monotonic clock.
+    failing_since: BTreeMap<u64, Duration>,
 }
 
 impl Repair {
@@ -109,6 +115,19 @@ impl Repair {
             left.append(self.restore_copies(survey, &mut asked).await?);
         }
         self.unrepaired = left.damaged.len();
+        let failing = left
+            .damaged
+            .iter()
+            .filter(|value| !value.error.is_corrupt_value());
+        let since = |segment| {
+            self.failing_since
+                .get(&segment)
+                .copied()
+                .unwrap_or_else(clock::monotonic)
+        };
+        self.failing_since = failing
+            .map(|value| (value.id.blob.segment, since(value.id.blob.segment)))
+            .collect();
 
         if node.store.is_suspended() {
             self.end_suspension(left).await?;
@@ -164,15 +183,19 @@ impl Repair {
     ) -> io::Result<Survey> {
         let mut copies = Copies::new();
         let wanted = survey.wanted(&copies);
+        let options = FetchBlobsRequest {
+            min_index: self.node.store.checkpoint_index(),
+            ..FetchBlobsRequest::default()
+        };
         if let Err(why) = self
             .node
             .peers
-            .fetch_blobs(&self.peers(), &wanted, &mut copies, None)
+            .fetch_blobs(&self.peers(), &wanted, &mut copies, &options)
             .await
         {
             *asked = Err(why);
         }
-        copies.extend(self.node.raft.search_log(survey.wanted(&copies)).await);
+        copies.extend(self.node.raft.log().search(survey.wanted(&copies)).await);
         let (repaired, survey) = self
             .on_disk(move |store| Ok((store.repair(&mut survey, &copies)?, survey)))
             .await?;
@@ -252,16 +275,30 @@ impl Repair {
             return self.continue_from_peer().await;
         }
         let left = self.require_local_damage(left).await?;
+        if !version::VALUE_REPAIR.is_in(self.node.agreed_version) {
+            return Err(self.stop_node("a log entry needs a value that has no intact copy; start without --hold-version to give it up, or restore a backup".into()));
+        }
         let values = self.replay_after(move |store| {
             store.reload(ReloadFrom::Checkpoint)?;
             let mut values = store.losses(&left)?;
             lost_values::remove_rows(&mut *store.lock(), &mut values)?;
+            for value in values.iter().filter(|value| value.is_removed) {
+                tracing::error!(
+                    "replaying the log without {}, which is corrupt",
+                    lost_values::describe(value)
+                );
+            }
             Ok(values)
         });
         let mut values = values.await?;
         values.retain(|value| value.is_removed && !self.removed.contains(value));
         self.removed.extend(values);
-        Ok(())
+        match self.node.store.is_suspended() {
+            true => Err(io::Error::other(
+                "the log needs a further damaged value; if this repeats, restore a backup",
+            )),
+            false => Ok(()),
+        }
     }
 
     async fn continue_from_peer(&self) -> io::Result<()> {
@@ -285,7 +322,7 @@ impl Repair {
             }
         }
         Err(io::Error::other(format!(
-            "no peer has a copy or a newer state ({})",
+            "no peer has a copy or a newer state ({}); if all nodes report this, stop them, and restore the output of `corndogs backup --data-dir`",
             failures.join("; ")
         )))
     }
@@ -312,9 +349,14 @@ impl Repair {
                 false => io::Error::other(why),
             });
         }
-        is_destroyed
-            .then_some(left)
-            .ok_or_else(|| io::Error::other(cause))
+        let may_recover = self
+            .failing_since
+            .values()
+            .any(|since| clock::monotonic() < *since + IO_ERROR_PATIENCE);
+        match is_destroyed && (self.accepts_data_loss || !may_recover) {
+            true => Ok(left),
+            false => Err(io::Error::other(cause)),
+        }
     }
 
     async fn discard(&self, values: &[LostValue]) -> io::Result<()> {
@@ -376,8 +418,8 @@ impl Node {
         if outcome.load_payloads().is_ok() {
             return Ok(());
         }
-        let repaired: BoxFuture<'_, ()> = Box::pin(self.wait_for_repair(CALL_TIMEOUT));
-        repaired.await;
+        // Boxed, to keep the future of every call small.
+        Box::pin(self.wait_for_repair(CALL_TIMEOUT)).await;
         outcome
             .load_payloads()
             .map_err(|error| NodeError::Unknown(format!("cannot return a task's payload: {error}")))

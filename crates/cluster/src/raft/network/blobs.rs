@@ -13,11 +13,12 @@ use uuid::Uuid;
 use super::peers::{ChannelPurpose, Peers, format_status, with_timeout};
 use crate::proto::peer::{self, FetchBlobsRequest, FetchBlobsResponse};
 use crate::raft::Raft;
+use crate::raft::log::LogStore;
 use crate::raft::member_id::MemberId;
 use crate::raft::state_machine::SNAPSHOT_THREAD;
 use crate::store::damage::{BlobId, Copies};
 use crate::store::rows::{BlobRef, Table};
-use crate::store::{StagedSnapshot, Store, StoreError};
+use crate::store::{StagedSnapshot, Store, StoreError, View};
 use crate::{blocking, clock};
 
 /// The rate limit for a snapshot and its blobs, so that the transfer doesn't delay the leader's commands.
@@ -25,7 +26,7 @@ pub(super) const BYTES_PER_S: f64 = (32 << 20) as f64;
 /// A request asks for no further blob once it has reached this size.
 const REQUEST_BYTES: u64 = 1 << 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a snapshot's blobs are requested while a peer that may have them is unreachable.
+/// How often a snapshot's blobs are requested while its sender is unreachable.
 const ATTEMPTS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -95,6 +96,7 @@ pub(super) async fn serve(
     let ids: Option<Vec<BlobId>> = request.blobs.into_iter().map(decode).collect();
     let ids = ids.filter(|ids| request_length(ids) == ids.len());
     let ids = ids.ok_or_else(|| Status::invalid_argument("blobs: malformed or too large"))?;
+    let is_behind = raft.store.lock().header().position.index < request.min_index;
     let (store, wanted) = (raft.store.clone(), ids.clone());
     let read = blocking::run(move || -> Result<Copies, StoreError> {
         let mut copies = BTreeMap::new();
@@ -111,7 +113,10 @@ pub(super) async fn serve(
         .await?
         .map_err(|error| Status::unavailable(error.to_string()))?;
     if request.searches_log {
-        copies.extend(raft.search_log(lacking(&ids, &copies)).await);
+        copies.extend(raft.log.search(lacking(&ids, &copies)).await);
+        if is_behind && lacking(&ids, &copies).iter().any(|id| id.task.is_none()) {
+            return Err(Status::unavailable("it has not caught up"));
+        }
     }
 
     let blobs = in_order(&ids, &copies);
@@ -127,13 +132,13 @@ pub(super) async fn serve(
 
 impl Peers {
     /// Asks one member after the other for the blobs that `copies` lacks: first in their states, then in their logs.
-    /// `remaining_bytes` reports a snapshot's progress. Fails if blobs are left, and a member has not responded.
+    /// `options` has the requests' other fields. Fails if blobs are left, and a member has not responded.
     pub(crate) async fn fetch_blobs(
         &self,
         members: &[MemberId],
         wanted: &[BlobId],
         copies: &mut Copies,
-        remaining_bytes: Option<u64>,
+        options: &FetchBlobsRequest,
     ) -> Result<(), String> {
         let mut failures = BTreeMap::new();
         for searches_log in [false, true] {
@@ -144,7 +149,7 @@ impl Peers {
                     let request = FetchBlobsRequest {
                         blobs: ids.iter().map(encode).collect(),
                         searches_log,
-                        remaining_bytes,
+                        ..*options
                     };
                     match self.request_blobs(member, request).await {
                         Ok(blobs) => {
@@ -213,43 +218,73 @@ async fn on_disk<T: Send + 'static>(
         .map_err(|error| staging_status(&error))
 }
 
-/// Verifies a received snapshot of a log index, and fetches the blobs that this node lacks. The first member sent it.
-pub(super) async fn stage(
+/// Where the blobs of a received snapshot can be found. The partial snapshot owns this, so it must not own the [`Raft`].
+pub(super) struct BlobSources {
     store: Store,
+    log: LogStore,
     peers: Peers,
-    members: Vec<MemberId>,
-    (path, index): (PathBuf, u64),
-) -> Result<Arc<StagedSnapshot>, Status> {
-    // Only the blobs of the checkpoint are reused. If none can be written, more are fetched.
-    if store.checkpoint_error().is_none() && store.wait_until_durable().await.is_ok() {
-        drop(store.checkpoint_now().await);
+    sender: MemberId,
+    others: Vec<MemberId>,
+}
+
+impl BlobSources {
+    pub fn new(raft: &Raft, sender: MemberId, mut others: Vec<MemberId>) -> Self {
+        others.retain(|member| *member != sender);
+        Self {
+            store: raft.store.clone(),
+            log: raft.log.clone(),
+            peers: raft.peers.clone(),
+            sender,
+            others,
+        }
     }
-    let mut staging = on_disk(move || store.begin_staging(&path, index)).await?;
-    let (mut fetched, mut fetched_bytes, began) = (Vec::new(), 0, clock::monotonic());
-    loop {
-        let wanted;
-        (wanted, staging) = on_disk(move || Ok((staging.advance(fetched)?, staging))).await?;
-        let Some(wanted) = wanted else {
-            break;
+
+    /// Verifies a received snapshot of a log index, and fetches the blobs that this node lacks.
+    pub async fn stage(self, path: PathBuf, index: u64) -> Result<Arc<StagedSnapshot>, Status> {
+        let store = self.store.clone();
+        // Only the blobs of the checkpoint are reused. If none can be written, more are fetched.
+        if store.checkpoint_error().is_none() && store.wait_until_durable().await.is_ok() {
+            drop(store.checkpoint_now().await);
+        }
+        let mut staging = on_disk(move || store.begin_staging(&path, index)).await?;
+        let (mut fetched, mut fetched_bytes, began) = (Vec::new(), 0, clock::monotonic());
+        loop {
+            let wanted;
+            (wanted, staging) = on_disk(move || Ok((staging.advance(fetched)?, staging))).await?;
+            let Some(wanted) = wanted else {
+                break;
+            };
+            fetched = self.fetch(&wanted, staging.missing_bytes()).await?;
+            fetched_bytes += fetched.iter().map(Bytes::len).sum::<usize>();
+            let due = began + Duration::from_secs_f64(fetched_bytes as f64 / BYTES_PER_S);
+            tokio::time::sleep(due.saturating_sub(clock::monotonic())).await;
+        }
+        tracing::info!(index, fetched_bytes, "snapshot received");
+        on_disk(move || staging.finish().map(Arc::new)).await
+    }
+
+    /// A blob is empty if the sender's copy is damaged, and no other is available now.
+    async fn fetch(&self, wanted: &[BlobId], remaining_bytes: u64) -> Result<Vec<Bytes>, Status> {
+        let options = FetchBlobsRequest {
+            remaining_bytes: Some(remaining_bytes),
+            ..FetchBlobsRequest::default()
         };
         let (mut copies, mut attempts) = (Copies::new(), 1..ATTEMPTS);
-        while let Err(why) = peers
-            .fetch_blobs(
-                &members,
-                &wanted,
-                &mut copies,
-                Some(staging.missing_bytes()),
-            )
+        while let Err(why) = self
+            .peers
+            .fetch_blobs(&[self.sender], wanted, &mut copies, &options)
             .await
         {
             attempts.next().ok_or_else(|| Status::unavailable(why))?;
             tokio::time::sleep(RETRY_DELAY).await;
         }
-        fetched = in_order(&wanted, &copies);
-        fetched_bytes += fetched.iter().map(Bytes::len).sum::<usize>();
-        let due = began + Duration::from_secs_f64(fetched_bytes as f64 / BYTES_PER_S);
-        tokio::time::sleep(due.saturating_sub(clock::monotonic())).await;
+        drop(
+            self.peers
+                .fetch_blobs(&self.others, wanted, &mut copies, &options)
+                .await,
+        );
+        // The snapshot will replace this log.
+        copies.extend(self.log.search(lacking(wanted, &copies)).await);
+        Ok(in_order(wanted, &copies))
     }
-    tracing::info!(index, fetched_bytes, "snapshot received");
-    on_disk(move || staging.finish().map(Arc::new)).await
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use tonic::Status;
 
-use super::blobs::{stage, staging_status};
+use super::blobs::{BlobSources, staging_status};
 use super::peers::ChannelPurpose;
 use crate::blocking;
 use crate::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk::Part};
@@ -89,9 +89,10 @@ impl Raft {
         drop(file);
 
         let reader = read_snapshot(&received.path).map_err(|error| staging_status(&error))?;
-        let snapshot = (received.path.clone(), reader.header().position.index);
+        let index = reader.header().position.index;
         drop(reader);
-        let members = [&[from], others].concat();
-        stage(self.store.clone(), self.peers.clone(), members, snapshot).await
+        BlobSources::new(self, from, others.to_vec())
+            .stage(received.path.clone(), index)
+            .await
     }
 }

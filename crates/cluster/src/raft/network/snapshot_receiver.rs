@@ -11,7 +11,7 @@ use futures::FutureExt;
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use tonic::{Code, Status, Streaming};
 
-use super::blobs::{stage, staging_status};
+use super::blobs::{BlobSources, staging_status};
 use super::wire;
 use crate::background;
 use crate::blocking;
@@ -98,17 +98,17 @@ pub async fn receive(
 }
 
 /// The sender, and then the snapshot's other members. An empty node learns their addresses only here.
-fn blob_sources(raft: &Raft, sender: MemberId, meta: &SnapshotMetaOf<TypeConfig>) -> Vec<MemberId> {
-    let mut sources = vec![sender];
+fn blob_sources(raft: &Raft, sender: MemberId, meta: &SnapshotMetaOf<TypeConfig>) -> BlobSources {
+    let mut others = Vec::new();
     for (&member, node) in meta.last_membership.nodes() {
         if member.id() != raft.me().id() {
             if raft.peers.address(member).is_none() {
                 raft.peers.record_address(member, &node.addr);
             }
-            sources.extend((member != sender).then_some(member));
+            others.push(member);
         }
     }
-    sources
+    BlobSources::new(raft, sender, others)
 }
 
 /// Receives the rest of the file and of its blobs. A broken connection keeps both, and any other failure deletes them.
@@ -116,7 +116,7 @@ async fn transfer(
     raft: &Raft,
     start: &SnapshotStart,
     chunks: &mut Streaming<SnapshotChunk>,
-    sources: Vec<MemberId>,
+    sources: BlobSources,
 ) -> Result<Arc<StagedSnapshot>, Status> {
     let path = begin_or_resume(raft, start)?;
     let remaining = start.file_bytes.saturating_sub(start.offset);
@@ -135,18 +135,14 @@ async fn transfer(
     finished.ok_or_else(superseded_status).and(staged)
 }
 
-fn staging_of(raft: &Raft, path: &Path, sources: Vec<MemberId>) -> Result<SharedStaging, Status> {
+fn staging_of(raft: &Raft, path: &Path, sources: BlobSources) -> Result<SharedStaging, Status> {
     let mut partial = raft.partial.lock();
     let partial = partial
         .as_mut()
         .filter(|one| one.path == path)
         .ok_or_else(superseded_status)?;
-    let file = (path.to_owned(), partial.index);
-    let begin = || {
-        stage(raft.store.clone(), raft.peers.clone(), sources, file)
-            .boxed()
-            .shared()
-    };
+    let index = partial.index;
+    let begin = || sources.stage(path.to_owned(), index).boxed().shared();
     Ok(partial.staging.get_or_insert_with(begin).clone())
 }
 

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::log::LogStore;
 use super::state_machine::SNAPSHOT_THREAD;
 use super::{Raft, replay};
 use crate::blocking;
@@ -18,15 +19,20 @@ pub use offline::replay_despite_damage;
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-impl Raft {
+impl LogStore {
     /// The payloads among these blobs that this node's log still has.
-    pub(crate) async fn search_log(&self, wanted: Vec<BlobId>) -> Copies {
-        let dir = self.log.dir.clone();
+    pub(crate) async fn search(&self, wanted: Vec<BlobId>) -> Copies {
+        if wanted.is_empty() {
+            return Copies::new();
+        }
+        let dir = self.dir.clone();
         blocking::run(move || log_search::search(&dir, &wanted))
             .await
             .unwrap_or_default()
     }
+}
 
+impl Raft {
     /// Lets `replace` return the store to an earlier state, and applies the log to that. The store stays suspended if
     /// this needs another damaged value. After an error, the node must stop.
     pub(crate) async fn replay_after<T: Send + 'static>(

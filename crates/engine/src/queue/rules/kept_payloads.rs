@@ -56,7 +56,7 @@ pub(crate) fn keep(view: &impl View, change: &mut Change) -> Result<Option<Chang
     let (Change::Complete { before, after, .. } | Change::Cancel { before, after }) = change else {
         return Ok(None);
     };
-    if retention_ns(view, &after.queue)? == 0 {
+    if retention_ns(view, &after.queue)? == 0 || before.extras.has_lost_payload {
         return Ok(None);
     }
     let now_ns = view.header().now.steady_ns.max(0);

@@ -90,6 +90,15 @@ impl BlobWriter {
         Ok(added)
     }
 
+    /// A location in a segment that only a repair will write.
+    pub fn reserve(&self, blob: BlobRef) -> BlobRef {
+        BlobRef {
+            segment: self.directory.allocate_segment(),
+            number: 0,
+            ..blob
+        }
+    }
+
     fn append(&mut self, blob: Bytes, checksum: u128) -> Result<BlobRef> {
         if self.pending.is_empty() {
             self.segments.push(self.directory.allocate_segment());

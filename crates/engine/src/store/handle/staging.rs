@@ -27,6 +27,10 @@ use crate::store::snapshot::repeated::RepeatedPayloads;
 use crate::store::view::View;
 use crate::version;
 
+/// This many blobs may be left to a later repair. The sender's copies are damaged, and the cluster may need this node for
+/// its quorum while the node with the intact ones is down.
+const MAX_UNAVAILABLE_BLOBS: usize = 1024;
+
 /// A local snapshot that is ready for [`Store::install_staged`]. Dropping it deletes the file, and releases its blobs.
 #[derive(Debug)]
 pub struct StagedSnapshot {
@@ -57,6 +61,7 @@ pub struct Staging {
     /// The rows that have been read, but not written.
     pending: Vec<PendingRow>,
     missing_bytes: u64,
+    unavailable: usize,
     checkpoint_bytes: u64,
     staged: StagedSnapshot,
 }
@@ -121,6 +126,7 @@ impl Store {
             repeated: RepeatedPayloads::default(),
             pending: Vec::new(),
             missing_bytes,
+            unavailable: 0,
             checkpoint_bytes,
             staged,
         })
@@ -190,7 +196,7 @@ impl Staging {
     /// Takes the blobs that the previous call asked for, and returns the next ones to fetch; `None` after the last row.
     ///
     /// # Errors
-    /// If a blob is missing or wrong, or files can't be read or written.
+    /// If too many of them are empty or wrong, or files can't be read or written.
     pub fn advance(&mut self, fetched: Vec<Bytes>) -> Result<Option<Vec<BlobId>>> {
         self.write_pending(fetched)?;
         // The disk may not hold the rows twice. If this frees nothing, the check notices.
@@ -260,15 +266,20 @@ impl Staging {
                 continue;
             };
             for (position, id) in row.missing {
-                let bytes = fetched
-                    .next()
-                    .filter(|bytes| bytes.fingerprint() == id.blob.fingerprint());
-                let unavailable = || {
-                    self.reader
-                        .corruption_error("it refers to a value of which no copy is available")
+                stub.parts[position].1 = match fetched.next() {
+                    Some(bytes) if bytes.fingerprint() == id.blob.fingerprint() => {
+                        self.blobs.add(id.task, &bytes)?
+                    }
+                    Some(_) if self.unavailable < MAX_UNAVAILABLE_BLOBS => {
+                        self.unavailable += 1;
+                        self.blobs.reserve(id.blob)
+                    }
+                    _ => {
+                        return Err(self
+                            .reader
+                            .corruption_error("it refers to values of which no copy is available"));
+                    }
                 };
-                stub.parts[position].1 =
-                    self.blobs.add(id.task, &bytes.ok_or_else(unavailable)?)?;
             }
             self.writer
                 .push(row.table, &row.key, &stub.encode(&row.key)?)?;

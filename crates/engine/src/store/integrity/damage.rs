@@ -4,7 +4,6 @@
 //! therefore doesn't grow with the damage, and damage to a value that no row needs costs nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use crate::store::rows::key::RowKey;
 use crate::store::rows::{
     BlobRef, BlobSource, Direction, ExpiringKey, HashedBytes, Name, Record, Table,
 };
-use crate::store::snapshot::file::mark_blobs;
+use crate::store::snapshot;
 use crate::store::view::View;
 
 /// The copies for this many segments are in memory together.
@@ -264,10 +263,20 @@ impl Store {
     /// # Errors
     /// If the snapshots can't be listed.
     pub fn origin_of(&self, survey: &Survey, first_index: u64) -> Result<Option<ReloadFrom>> {
-        let mut marks = self.inner.blobs.begin_marks();
+        let (mut marks, mut is_intact) = (self.inner.blobs.begin_marks(), true);
         let is_newer = self.newest_snapshot()?.is_some_and(|snapshot| {
-            first_index <= snapshot.index + 1
-                && mark_blobs(&snapshot.path, &mut marks).is_ok()
+            !survey.damaged.is_empty()
+                && first_index <= snapshot.index + 1
+                && snapshot::file::for_each_stub(&snapshot.path, |table, stub| {
+                    marks.add(stub.blobs());
+                    // Without a value that an entry has read, its replay could have another outcome.
+                    let mut values = stub
+                        .ids(table, &[])
+                        .filter(|id| table == Table::Expiring && id.task.is_none());
+                    is_intact &= values.all(|id| self.inner.blobs.probe(&id.blob).is_ok());
+                })
+                .is_ok()
+                && is_intact
                 && survey
                     .damaged
                     .iter()
@@ -286,9 +295,9 @@ impl Store {
             .iter()
             .filter_map(|blob| self.inner.blobs.probe(blob).err());
         let errors: Vec<StoreError> = errors.collect();
-        let affects_file = |error: &StoreError| !matches!(error, StoreError::Unreadable { source, .. } if source.kind() == ErrorKind::InvalidData);
         errors.len() * 2 > survey.samples.len()
-            && (errors.len() >= MIN_WIDESPREAD_VALUES || errors.iter().any(affects_file))
+            && (errors.len() >= MIN_WIDESPREAD_VALUES
+                || errors.iter().any(|error| !error.is_corrupt_value()))
     }
 
     /// What the state loses with a survey's destroyed values, with the live tasks of steps and messages.
@@ -296,10 +305,13 @@ impl Store {
     /// # Errors
     /// If rows can't be read.
     pub fn losses(&self, survey: &Survey) -> Result<Vec<LostValue>> {
-        let destroyed = survey
-            .damaged
-            .iter()
-            .filter(|value| value.error.is_destroyed_value());
+        // The volume may have recovered since the survey.
+        let destroyed = survey.damaged.iter().filter(|value| {
+            self.inner
+                .blobs
+                .probe(&value.id.blob)
+                .is_err_and(|error| error.is_destroyed_value())
+        });
         let mut losses: Vec<LostValue> = destroyed.map(|value| value.lost.clone()).collect();
         losses.dedup();
 

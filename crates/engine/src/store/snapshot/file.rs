@@ -163,6 +163,11 @@ pub fn read_local_snapshot(path: &Path) -> Result<SnapshotReader> {
 
 /// Marks the blobs of a snapshot without reading them, and verifies the file's checksums.
 pub fn mark_blobs(path: &Path, marks: &mut Marks) -> Result<()> {
+    for_each_stub(path, |_, stub| marks.add(stub.blobs()))
+}
+
+/// Visits the stubs of a snapshot, and verifies the file's checksums.
+pub fn for_each_stub(path: &Path, mut visit: impl FnMut(Table, Stub)) -> Result<()> {
     let mut blocks = BlockReader::open(path, FORMAT)?;
     loop {
         match blocks.next()? {
@@ -170,7 +175,7 @@ pub fn mark_blobs(path: &Path, marks: &mut Marks) -> Result<()> {
                 let (table, rows) = parse_block(&blocks, &block)?;
                 for (key, stored) in rows {
                     if let Some(stub) = Stub::parse(table, key, stored)? {
-                        marks.add(stub.blobs());
+                        visit(table, stub);
                     }
                 }
             }

@@ -217,12 +217,17 @@ fn missing_volume_is_not_mistaken_for_lost_values() {
     let (store, path) = (stores.store(), &segments(stores.store())[0]);
     let is_widespread =
         || store.is_damage_widespread(&store.repair_all(|_| Copies::new()).unwrap());
+    let intact = fs::read(path).unwrap();
     edit(path, |bytes| bytes.truncate(25 * BYTES));
     assert!(!is_widespread());
     edit(path, |bytes| bytes.fill(0xff));
     assert!(is_widespread());
     fs::remove_file(path).unwrap();
     assert!(is_widespread());
+
+    let survey = store.survey(0).unwrap();
+    fs::write(path, intact).unwrap();
+    assert_eq!(store.losses(&survey).unwrap(), []);
 }
 
 #[test]
@@ -265,4 +270,45 @@ fn snapshot_with_references_fetches_only_the_missing_payloads() {
     store.install_staged(&staged.path).unwrap();
     assert_eq!(count, 3);
     assert!(read(&store.export_state().unwrap(), 0) == read(&export, 0));
+}
+
+#[test]
+fn lost_payload_is_not_kept_as_an_empty_one() {
+    let mut stores = with_tasks(NEWEST, 2);
+    stores.apply(Kind::SetPayloadRetention(durable::PayloadRetention {
+        kept_ns: 9,
+    }));
+    lose(&mut stores, 1);
+    cancel(&mut stores, 0..2);
+    let kept = ["0", "1"].map(|name| {
+        stores
+            .memory
+            .archived(uuid_of(name))
+            .unwrap()
+            .unwrap()
+            .extras
+            .kept_since_ns
+            .is_some()
+    });
+    assert_eq!(kept, [true, false]);
+}
+
+#[test]
+fn payload_that_no_reachable_peer_has_is_repaired_after_the_snapshot() {
+    let (leader, follower) = (with_tasks(NEWEST, 1), with_tasks(NEWEST, 0));
+    let (export, store) = (leader.store().export_state().unwrap(), follower.store());
+    let path = store.incoming_snapshot_path(0);
+    fs::write(&path, read(&export.with_references(), 0)).unwrap();
+    let mut staging = store
+        .begin_staging(&path, leader.memory.header().position.index)
+        .unwrap();
+    while staging.advance(vec![Bytes::new()]).unwrap().is_some() {}
+    store
+        .install_staged(&staging.finish().unwrap().path)
+        .unwrap();
+    assert!(store.has_damage());
+    store
+        .repair_all(|wanted| copies_from(leader.store(), wanted))
+        .unwrap();
+    assert!(live(&follower, 0).payload.load().unwrap() == task(0).payload);
 }
