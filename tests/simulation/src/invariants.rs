@@ -73,13 +73,9 @@ impl Invariants {
             world.record_event("leader", &format!("{} in term {term}", host_name(id)));
         }
         // Such a state is not served. It must satisfy the following checks again as soon as it is.
-        if node.store().is_suspended() {
-            if self.suspended.insert(id) {
-                world.record_event("state suspended", &host_name(id));
-            }
+        if self.track_suspension(world, id, node.store().is_suspended()) {
             return;
         }
-        self.suspended.remove(&id);
         let (index, hash, clock) = {
             let state = node.store().lock();
             let header = state.header();
@@ -127,6 +123,16 @@ impl Invariants {
                 world.record_violation(what);
             }
         }
+    }
+
+    /// Records the start of a suspension, and returns `is_suspended`.
+    fn track_suspension(&mut self, world: &mut World, id: u64, is_suspended: bool) -> bool {
+        if !is_suspended {
+            self.suspended.remove(&id);
+        } else if self.suspended.insert(id) {
+            world.record_event("state suspended", &host_name(id));
+        }
+        is_suspended
     }
 
     /// Some node always has data, so the cluster id never changes. An incarnation that has lost its data never votes again.

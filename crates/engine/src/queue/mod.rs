@@ -147,6 +147,13 @@ fn is_limited_by_bytes(kind: &Kind) -> bool {
     )
 }
 
+fn count_submitted(kind: Option<&Kind>) -> usize {
+    match kind {
+        Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),
+        _ => 1,
+    }
+}
+
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
@@ -156,10 +163,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     let mut operations = Vec::new();
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
-    let submitted = match &kind {
-        Some(Kind::SubmitTasks(batch)) => batch.tasks.len(),
-        _ => 1,
-    };
+    let submitted = count_submitted(kind.as_ref());
     let step = match kind {
         Some(Kind::Submit(submit)) => tasks::submit::step(view, now, submit),
         Some(Kind::Claim(claim)) => tasks::claim::step(view, now, claim),

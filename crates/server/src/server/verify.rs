@@ -74,7 +74,7 @@ impl Advice {
             Self::NewNode => format!("a corrupt log is never truncated: {replace_hint}"),
             Self::RestoreAgain => "run the same `corndogs restore` again".to_owned(),
             Self::OtherBackup => "this backup cannot be restored; use another backup".to_owned(),
-            Self::RepairValue => "start the node, which repairs the value from a peer or from its log; if no copy exists, only this value is lost, and its task moves to the dead-letter queue".to_owned(),
+            Self::RepairValue => "start the node, which repairs the value from a peer or from its log; if no copy exists, only this value is lost, and a task that needs it moves to the dead-letter queue".to_owned(),
             Self::NewState => format!("do not continue with this state: {replace_hint}"),
             Self::NextSnapshot => format!(
                 "if the log and the checkpoint are intact, start the node and run `corndogs backup`, which writes a new snapshot; otherwise {replace_hint}"

@@ -89,7 +89,8 @@ impl Verify {
         let bad = |is_refused: bool, word: &str| {
             let parts = answer.parts.iter();
             let parts = parts.filter(|part| !part.ok && part.is_refused == is_refused);
-            let parts: Vec<_> = parts.map(|part| part.part).collect();
+            let mut parts: Vec<_> = parts.map(|part| part.part).collect();
+            parts.dedup();
             (!parts.is_empty()).then(|| format!("{word}: {}", parts.join(", ")))
         };
         let bad: Vec<_> = [bad(false, "damaged"), bad(true, "not checked")]

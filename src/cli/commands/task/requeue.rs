@@ -113,7 +113,7 @@ impl RequeueTask {
         let response = self.client.mutate(request, TaskService::requeue_tasks);
         if response.await?.changed == 0 {
             return Err(CommandError::Failed(
-                "the task was not requeued: it has changed meanwhile, or is blocked by dependencies\nhint: check it with `corndogs task get`".to_owned(),
+                "the task was not requeued: it has changed meanwhile, has lost its payload, or is blocked by dependencies\nhint: check it with `corndogs task get`".to_owned(),
             ));
         }
         if starts_early {

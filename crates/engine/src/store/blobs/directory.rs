@@ -153,6 +153,11 @@ impl BlobDirectory {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether any segment exists, even an empty one.
+    pub fn has_segments(&self) -> bool {
+        !self.sizes.lock().is_empty()
+    }
+
     /// A stored row with its blobs.
     pub fn resolve<'a>(&self, table: Table, key: &[u8], stored: &'a [u8]) -> Result<Cow<'a, [u8]>> {
         let Some(stub) = Stub::parse(table, key, stored)? else {

@@ -275,9 +275,9 @@ impl Staging {
                         self.blobs.reserve(id.blob)
                     }
                     _ => {
-                        return Err(self
-                            .reader
-                            .corruption_error("it refers to values of which no copy is available"));
+                        return Err(self.reader.corruption_error(
+                            "it refers to values of which no copy is available",
+                        ));
                     }
                 };
             }

@@ -105,7 +105,7 @@ fn for_each_stub(
 
 /// Reads the blobs of all rows, which marks the damaged segments.
 pub(super) fn read_blobs(store: &StoreInner, continues: &mut dyn FnMut() -> bool) -> Result<()> {
-    if store.blobs.bytes() == 0 {
+    if !store.blobs.has_segments() {
         return Ok(());
     }
     for_each_stub(store, continues, |_, _, _, stub| {

@@ -95,6 +95,17 @@ fn entries_neither_read_nor_hold_stored_payloads() {
     assert!(!stores.store().has_damage());
 }
 
+#[test]
+fn damage_is_found_if_all_segments_are_empty() {
+    let mut stores = with_tasks(NEWEST, 5);
+    for path in segments(stores.store()) {
+        fs::write(path, []).unwrap();
+    }
+    stores.restart();
+    let survey = stores.store().repair_all(|_| Default::default()).unwrap();
+    assert_eq!(survey.damaged.len(), 5);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 

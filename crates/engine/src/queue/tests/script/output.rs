@@ -65,17 +65,11 @@ pub fn print_task(task: &Task) -> Result<String> {
     write!(out, " {}>{}", task.current_state, task.auto_target_state)?;
     write!(out, " submitted={}", print_time(task.submit_time_ns))?;
     write!(out, " updated={}", print_time(task.update_time_ns))?;
+    let given = Some(task.given_timeout_s).filter(|given| *given != task.timeout_s);
     let numbers = [
         ("priority", task.priority),
         ("timeout", task.timeout_s),
-        (
-            "given",
-            if task.given_timeout_s == task.timeout_s {
-                0
-            } else {
-                task.given_timeout_s
-            },
-        ),
+        ("given", given.unwrap_or(0)),
         ("claim_timeout", task.claim_timeout_s),
         ("attempt", task.attempt),
         ("max_attempts", task.max_attempts),
@@ -125,11 +119,8 @@ pub fn print_task(task: &Task) -> Result<String> {
         write!(out, " start_by={}", print_time(start_by.wall_ns))?;
     }
     if !task.payload.is_empty() {
-        write!(
-            out,
-            " payload={}",
-            String::from_utf8_lossy(&task.payload.load()?)
-        )?;
+        let payload = task.payload.load()?;
+        write!(out, " payload={}", String::from_utf8_lossy(&payload))?;
     }
     Ok(out)
 }
