@@ -155,6 +155,14 @@ impl ServerSetup {
         (server.child.wait().unwrap().code(), server.stderr())
     }
 
+    /// Runs a server that a background check must stop, possibly after it was ready. Returns its exit code and its stderr.
+    pub async fn expect_exit(&self) -> (Option<i32>, String) {
+        let home = tempfile::tempdir().unwrap();
+        let mut server = Server::spawn(self.clone(), home, free_ports());
+        let status = wait_until("an exit", async || server.child.try_wait().unwrap()).await;
+        (status.code(), server.stderr())
+    }
+
     pub async fn start(self) -> Server {
         let home = tempfile::tempdir().unwrap();
         Server::start_in(self, home).await

@@ -150,7 +150,7 @@ async fn missing_payload_directory_costs_no_task_unless_the_operator_accepts_tha
     let dir = server.data_dir().join("group-0/payloads");
     let aside = dir.with_extension("aside");
     fs::rename(&dir, &aside).unwrap();
-    let (code, log) = server.setup().expect_start_failure();
+    let (code, log) = server.setup().expect_exit().await;
     assert!(
         code == Some(1) && log.contains("--accept-data-loss"),
         "{log}"
