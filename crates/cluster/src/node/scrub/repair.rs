@@ -410,18 +410,23 @@ impl Node {
         }
     }
 
+    /// Holds the state's lock, so that the disk watchdog handles a hung read like any other, and disconnects the caller.
+    fn read_payloads(&self, outcome: &mut Outcome) -> Result<(), StoreError> {
+        let _state = self.store.lock();
+        outcome.load_payloads()
+    }
+
     /// Loads the payloads of an outcome's tasks, and waits briefly for the repair of damaged ones.
     ///
     /// # Errors
     /// If any is still unreadable. The others are loaded.
     pub async fn load_payloads(&self, outcome: &mut Outcome) -> Result<(), NodeError> {
-        if outcome.load_payloads().is_ok() {
+        if !outcome.has_stored_payloads() || self.read_payloads(outcome).is_ok() {
             return Ok(());
         }
         // Boxed, to keep the future of every call small.
         Box::pin(self.wait_for_repair(CALL_TIMEOUT)).await;
-        outcome
-            .load_payloads()
+        self.read_payloads(outcome)
             .map_err(|error| NodeError::Unknown(format!("cannot return a task's payload: {error}")))
     }
 }
