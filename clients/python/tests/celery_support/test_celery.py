@@ -365,9 +365,11 @@ def test_eviction_spares_bindings_nested_chords_and_other_applications(start, cl
     backend, echo = shop.app.backend, shop.signature("echo")
     other.mark_as_done("oldest", 1)
     with shop.worker("solo"):
-        nested = shop.signature("echo", 1) | group([echo.clone(), echo.clone()], app=shop.app)
-        last = shop.signature("echo", 2).set(queue="later")
-        result = chord([nested, last], echo, app=shop.app).delay()
+        parts = [shop.signature("echo", 1), shop.signature("echo", 1), shop.signature("echo", 2).set(queue="later")]
+        result = chord(parts, echo, app=shop.app).delay()
+        # The header is nested here, because Celery 5.4 overwrites a chord's size when it starts a nested group.
+        *nested, last = result.parent.results
+        backend.apply_chord((result.parent.id, [shop.app.GroupResult("nested", nested), last]), echo)
         counter = backend._chord(result.parent.id)
         until(lambda: sum(each.entry.startswith("part/") for each in counter.entries()) == 2)
         backend.expires = None
