@@ -1,7 +1,7 @@
 // The dashboard's entry point: the layout around the page that the URL selects.
 import { render, useContext, useEffect, useLayoutEffect, useState } from "./vendor/preact-htm.js";
 import { PageContext, SLOW_POLL_MS, call, live, pause, usePolled } from "./core/api.js";
-import { link } from "./core/components.js";
+import { ErrorBanner, link } from "./core/components.js";
 import { clock, isUtc, sentence, showUtc, zone } from "./core/format.js";
 import { escapeControls, html } from "./core/html.js";
 import { navigate } from "./core/navigation.js";
@@ -20,18 +20,25 @@ import { DeadLetterQueue } from "./tasks/dead-letter.js";
 import { Task } from "./tasks/task.js";
 import { Tasks } from "./tasks/tasks.js";
 import { Run } from "./workflows/run.js";
-import { Runs } from "./workflows/runs.js";
-import { Schedules } from "./workflows/schedules.js";
+
+/** A page whose module is loaded on the first visit, which keeps the initial download small. */
+const onDemand = (path, name) => props => {
+  const [{ Page, error }, setState] = useState({});
+  useEffect(() => {
+    import(path).then(module => setState({ Page: module[name] }), () => setState({ error: new Error("This page could not be loaded. Reload it to try again.") }));
+  }, []);
+  return Page ? html`<${Page} ...${props} />` : html`<${ErrorBanner} error=${error} />`;
+};
 
 const PAGES = {
   "": ["Overview", Overview],
   tasks: ["Tasks", Tasks],
   functions: ["Functions", Functions],
-  runs: ["Runs", Runs],
+  runs: ["Runs", onDemand("./workflows/runs.js", "Runs")],
   dead: ["Dead-letter queue", DeadLetterQueue],
   limits: ["Limits", Limits],
   workers: ["Workers", Workers],
-  schedules: ["Schedules", Schedules],
+  schedules: ["Schedules", onDemand("./workflows/schedules.js", "Schedules")],
   cluster: ["Cluster", Cluster],
   audit: ["Audit log", Audit],
   // These have no tab of their own, and highlight the one that leads to them.

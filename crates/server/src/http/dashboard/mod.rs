@@ -110,13 +110,14 @@ mod tests {
 
     /// Otherwise a browser would request a script only after it has loaded the one that imports it.
     #[test]
-    fn index_preloads_every_module() {
+    fn index_preloads_every_module_that_is_not_loaded_on_demand() {
         let (_, _, index) = FILES[0];
         let scripts = FILES.iter().filter(|(_, kind, _)| *kind == SCRIPT);
         // The chart library is not a module, and is loaded on first use.
         for (path, ..) in scripts.filter(|(path, ..)| *path != "/vendor/uplot.js") {
             let name = format!("\"{}\"", &path[1..]);
-            assert!(index.contains(&name), "{name}");
+            let is_on_demand = include_str!("app.js").contains(&format!("onDemand(\".{path}\""));
+            assert_ne!(index.contains(&name), is_on_demand, "{name}");
         }
     }
 }
