@@ -92,6 +92,21 @@ async fn worker_gets_all_tasks_except_the_one_whose_payload_is_lost() {
             .stderr()
             .contains(&format!("the payload of task {}", dead.uuid))
     );
+
+    let overview = api
+        .client
+        .get_overview(GetOverviewRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!((overview.dead, overview.delayed), (2, 0));
+    let shown = run_corndogs(&["overview", "-a", &server.grpc.to_string()])
+        .await
+        .stdout;
+    assert!(
+        shown.contains("destroyed every copy of 2 values"),
+        "{shown}"
+    );
 }
 
 #[tokio::test]
@@ -128,10 +143,9 @@ async fn verify_and_offline_backup_name_the_damaged_tasks() {
     let verified =
         run_corndogs(&["verify", "--data-dir", server.data_dir().to_str().unwrap()]).await;
     assert_eq!(verified.code, Some(1));
-    for report in [
-        verified.stdout + &verified.stderr,
-        restore_offline_backup(&server).await,
-    ] {
+    let warnings = restore_offline_backup(&server).await;
+    assert_eq!(warnings.matches(&tasks[1].uuid).count(), 1, "{warnings}");
+    for report in [verified.stdout + &verified.stderr, warnings] {
         assert!(
             report.contains(&tasks[1].uuid) && report.contains(&tasks[2].uuid),
             "{report}"

@@ -229,7 +229,7 @@ impl Cascade {
             } else if let Some(ended) = self.children.pop_front() {
                 children::report_to_parent(&*store, ended)?
             } else if let Some(ended) = self.steps.pop_front() {
-                match self.has_capacity(budget) {
+                match self.has_capacity(budget) && discard::fits_in_entry(&*store) {
                     true => discard::delete_all(&*store, ended, budget)?,
                     false => vec![discard::defer(&*store, &ended)],
                 }

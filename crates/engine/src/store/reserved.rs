@@ -57,6 +57,8 @@ documents! {
     PAYLOAD_RETENTION = 42;
     /// The latest evictions of records, without a name: `queue::record_limit::evictions`.
     RECORD_EVICTIONS = 50;
+    /// The latest loss of damaged values, without a name: `queue::maintenance::lost_values`.
+    DATA_LOSS = 51;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and

@@ -344,7 +344,11 @@ pub trait View {
         let held_back = self.counts().blocked(queue) + self.counts().suspended(queue);
         let queue = self.counts().queue(queue);
         queue.map_or(0, |queue| {
-            let dead = if leaves_out_dead { queue.dead() } else { 0 };
+            let dead = match leaves_out_dead {
+                true if self.has(version::VALUE_REPAIR) => queue.dead(),
+                true => queue.dead_lane().claimable(),
+                false => 0,
+            };
             queue
                 .total
                 .saturating_sub(queue.in_flight + held_back + dead)

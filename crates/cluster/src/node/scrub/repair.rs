@@ -75,6 +75,9 @@ pub(super) async fn run(node: Node, accepts_data_loss: bool) {
             continue;
         }
         if let Err(error) = repair.round().await {
+            if matches!(node.health.get(), Health::Failed(_)) {
+                return;
+            }
             tracing::warn!("cannot repair damaged values yet: {error}; will retry");
         }
         damaged.set(repair.unrepaired as f64);

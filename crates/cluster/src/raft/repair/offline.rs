@@ -1,5 +1,6 @@
 //! Repairs a copy of a stopped node's state from its log, and gives up the values that remain damaged.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -54,7 +55,11 @@ pub fn replay_despite_damage(
 
     // The log may have finished a task, or moved its payload to another row.
     block_on(store.checkpoint_now())?;
-    values.extend(store.losses(&repair()?)?);
+    let mut remaining = store.losses(&repair()?)?;
+    // Without a new entry, the checkpoint still has the removed rows.
+    let removed: BTreeSet<_> = values.iter().map(|value| &value.key).collect();
+    remaining.retain(|value| !removed.contains(&value.key));
+    values.extend(remaining);
     if !values.is_empty() {
         discard(store, values.clone())?;
     }

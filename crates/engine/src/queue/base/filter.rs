@@ -35,7 +35,7 @@ pub fn matches(filter: &Filter, task: &Task, is_archived: bool) -> bool {
             task.update_time_ns,
         )
         && matches_condition(filter.is_in_flight.as_ref(), task.is_in_flight())
-        && matches_condition(filter.is_delayed.as_ref(), task.is_delayed)
+        && matches_condition(filter.is_delayed.as_ref(), task.has_delay())
         && matches_metadata(filter, task)
         && (filter.attempt == 0 || filter.attempt == task.attempt)
         && filter

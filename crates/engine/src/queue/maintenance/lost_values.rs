@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::proto::durable::{DiscardValues, EndedSteps, LostValue};
+use crate::proto::durable::{DataLoss, DiscardValues, EndedSteps, LostValue};
 use crate::queue::base::expiry_index::find_footprint;
 use crate::queue::base::step::amend;
 use crate::queue::base::{document, interned_names};
@@ -16,14 +16,42 @@ use crate::queue::rules::release::with_error;
 use crate::queue::rules::transition;
 use crate::queue::workflows::results;
 use crate::queue::{Outcome, cascade, steps};
-use crate::store::reserved::{ENDED_STEPS, SEPARATOR};
+use crate::store::reserved::{DATA_LOSS, ENDED_STEPS, SEPARATOR};
 use crate::store::rows::{
-    ExpiringKey, Expiry, HashedBytes, Name, StepFailure, StepRow, StepSource, StepValue, Task,
-    TransitionKind, ValueDetails,
+    ExpiringKey, Expiry, HashedBytes, Name, StepRow, StepValue, Task, TransitionKind, ValueDetails,
 };
 use crate::store::{Change, StoreError, View, ViewMut};
 
 const LOST: &str = "was lost to disk corruption";
+/// A period of losses ends after this long without one. Changing this requires a new cluster version.
+const QUIET_NS: u64 = 3_600_000_000_000;
+
+/// The last period in which values were lost, and whether it is ongoing at this time.
+///
+/// # Errors
+/// If its document is malformed.
+pub fn last_period(view: &dyn View, wall_ns: i64) -> Result<Option<(DataLoss, bool)>, StoreError> {
+    let period: Option<DataLoss> = document::read(view, DATA_LOSS, "")?;
+    Ok(period.map(|period| {
+        let is_ongoing = wall_ns.abs_diff(period.last_ns) < QUIET_NS;
+        (period, is_ongoing)
+    }))
+}
+
+fn count(view: &impl View, lost: &[&LostValue]) -> Result<Change, StoreError> {
+    let now_ns = view.header().now.wall_ns;
+    let mut period = match last_period(view, now_ns)? {
+        Some((period, true)) => period,
+        _ => DataLoss {
+            since_ns: now_ns,
+            example: lost.first().copied().cloned(),
+            ..DataLoss::default()
+        },
+    };
+    period.last_ns = now_ns;
+    period.values += lost.len() as u64;
+    Ok(document::write(view, DATA_LOSS, "", &period))
+}
 
 /// Names a value for operators.
 pub fn describe(value: &LostValue) -> String {
@@ -82,6 +110,9 @@ pub(crate) fn apply(
             let after = Arc::new(to_dead(store, &before, value));
             cascade::record_all(store, vec![Change::Amend { before, after }])?;
         }
+    }
+    if !lost.is_empty() {
+        store.record(count(store, &lost)?)?;
     }
     Ok(Outcome::Forgotten {
         answers: lost.len() as u64,
@@ -150,17 +181,11 @@ fn remove_row(store: &mut impl ViewMut, value: &LostValue) -> Result<bool, Store
 fn failed_step(key: &Name, name: &str, task: Option<&Task>) -> Result<Change, StoreError> {
     let totals = task.and_then(|task| task.extras.steps.as_ref());
     let known = totals.and_then(|totals| totals.timeline.iter().find(|step| *step.name == *name));
-    let failure = StepFailure {
-        error_type: "DataLoss".into(),
-        message: format!("the value {LOST}").as_str().into(),
-        count: 1,
-        has_policy: true,
-    };
     let step = StepValue {
         name: name.into(),
         number: known.map_or(0, |step| step.number),
         value: Bytes::new(),
-        source: StepSource::Failure(Box::new(failure)),
+        source: steps::recovery::lost_value(),
         at_ns: known.map_or(0, |step| step.at_ns),
         attempt: known.map_or(0, |step| step.attempt),
         child: known.and_then(|step| step.child),

@@ -81,11 +81,11 @@ impl StatusCounts {
 impl TaskCounts {
     pub(super) fn of(counts: &QueueCounts, held_back: u64, suspended: u64) -> Self {
         let dead = counts.dead();
-        let others = counts.in_flight + counts.delayed + dead;
+        let others = counts.in_flight + counts.reported_delayed() + dead;
         Self {
             waiting: counts.total.saturating_sub(others),
             in_flight: counts.in_flight,
-            delayed: counts.delayed.saturating_sub(suspended),
+            delayed: counts.reported_delayed().saturating_sub(suspended),
             suspended,
             held_back,
             dead,

@@ -89,7 +89,7 @@ pub fn lanes(
     for key in keys.into_iter().take(limit) {
         let (queue, state) = key;
         let oldest = oldest_submit_time(view, queue, state, &mut looks)?;
-        let counts = view.counts().lane(queue, state);
+        let counts = view.counts().lane(queue, state).reported(state);
         lines.push(LaneStats {
             queue: queue.clone(),
             state: state.clone(),

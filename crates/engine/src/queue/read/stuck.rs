@@ -229,7 +229,7 @@ pub fn find_run_blocker(
     for (_, state, count) in counts.lanes() {
         in_flight += count.in_flight;
         match *state == *DEAD {
-            true => dead += count.claimable(),
+            true => dead += count.reported(DEAD).claimable(),
             false => claimable += count.claimable(),
         }
     }

@@ -13,6 +13,16 @@ use crate::queue::rules::kept_payloads;
 use crate::store::reserved::ENDED_STEPS;
 use crate::store::rows::StepRow;
 use crate::store::{Change, StoreError, View};
+use crate::version;
+
+/// Changing this requires a new cluster version.
+const MAX_ENTRY_VALUE_BYTES: usize = 16 << 20;
+
+/// Whether the current log entry may move more values. They stay in memory until the next checkpoint, and each of an
+/// entry's commands has its own budget.
+pub(crate) fn fits_in_entry(view: &impl View) -> bool {
+    view.ledger().entry_value_bytes() < MAX_ENTRY_VALUE_BYTES || !view.has(version::ENTRY_BUDGETS)
+}
 
 /// Returns the steps to delete if a change archives a task that has some.
 pub(crate) fn ended_by(change: &Change) -> Option<EndedSteps> {

@@ -12,7 +12,9 @@ use super::editor::StepEditor;
 use super::rows;
 use crate::queue::TaskRow;
 use crate::queue::base::interned_names;
-use crate::store::rows::{Name, OpenWait, ParentLink, StepRow, StepSource, StepValue, Task};
+use crate::store::rows::{
+    Name, OpenWait, ParentLink, StepFailure, StepRow, StepSource, StepValue, Task,
+};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -118,13 +120,24 @@ fn retry_failures(view: &impl View, task: Arc<Task>) -> Result<Vec<Change>, Stor
     Ok(editor.finish().1)
 }
 
+/// The failure that replaces a value of which no intact copy exists.
+pub(crate) fn lost_value() -> StepSource {
+    StepSource::Failure(Box::new(StepFailure {
+        error_type: "DataLoss".into(),
+        message: "the value was lost to disk corruption".into(),
+        count: 1,
+        has_policy: true,
+    }))
+}
+
 /// Whether the handler has continued after a failure. For workers that don't report that, later work implies it.
 fn infer_handled(
     editor: &mut StepEditor,
     failure: &StepValue,
     rows: &[StepRow],
 ) -> Result<bool, StoreError> {
-    if failure.details.is_handled || editor.state.reports_caught {
+    let is_lost = editor.view.has(version::VALUE_REPAIR) && failure.source == lost_value();
+    if failure.details.is_handled || editor.state.reports_caught || is_lost {
         return Ok(failure.details.is_handled);
     }
     let is_handled = rows.iter().any(|row| follows(row, failure));

@@ -59,21 +59,30 @@ impl QueueCounts {
     pub fn with_status(&self, status: Status) -> u64 {
         match status {
             Status::Running => self.in_flight,
-            Status::Dead => self
-                .states
-                .get(DEAD)
-                .map_or(0, |(_, lane)| lane.live - lane.in_flight),
+            Status::Dead => self.dead(),
             Status::Waiting => self
                 .total
-                .saturating_sub(self.in_flight + self.delayed + self.dead()),
+                .saturating_sub(self.in_flight + self.reported_delayed() + self.dead()),
             _ => self.by_delay.get(status as usize).copied().unwrap_or(0),
         }
     }
 
-    /// The number of dead tasks: in the state `dead`, and neither delayed nor held by a worker.
+    /// The number of dead tasks: in the state `dead`, and not held by a worker.
     pub fn dead(&self) -> u64 {
-        let dead = self.states.get(DEAD);
-        dead.map_or(0, |(_, lane)| lane.claimable())
+        self.dead_lane().reported(DEAD).claimable()
+    }
+
+    /// The delayed tasks that are not dead.
+    pub fn reported_delayed(&self) -> u64 {
+        self.delayed - self.dead_lane().delayed
+    }
+
+    /// The counts of the state `dead`.
+    pub fn dead_lane(&self) -> LaneCount {
+        self.states
+            .get(DEAD)
+            .map(|(_, lane)| *lane)
+            .unwrap_or_default()
     }
 }
 
@@ -385,6 +394,8 @@ impl Counts {
 
 /// Takes the place of a unit in the counts of a group's suspended tasks. No unit contains a control character.
 pub(super) const SUSPENDED_UNIT: &str = "\u{18}";
+/// The same for tasks that have lost their payload. Their lane counts them as delayed, although they are dead.
+pub(super) const LOST_PAYLOAD_UNIT: &str = "\u{19}";
 
 /// A task's contributions to the counts by unit and group.
 fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
@@ -402,6 +413,10 @@ fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
     let retry = task.waits_for_retry().then_some(("", one));
     let suspended =
         (task.is_suspended() && task.group().is_some()).then_some((SUSPENDED_UNIT, one));
-    let all = costs.chain(retry).chain(suspended);
+    let lost = task
+        .extras
+        .has_lost_payload
+        .then_some((LOST_PAYLOAD_UNIT, one));
+    let all = costs.chain(retry).chain(suspended).chain(lost);
     all.map(|(unit, count)| (lane_name(&unit.into(), &task.extras.group), count))
 }

@@ -46,6 +46,7 @@ pub struct Ledger {
     queue_sizes: QueueSizes,
     /// The tasks that the current log entry has archived so far, by queue.
     archived: BTreeMap<Name, Bucket>,
+    entry_value_bytes: usize,
 }
 
 impl Ledger {
@@ -72,6 +73,7 @@ impl Ledger {
             history,
             queue_sizes,
             archived: BTreeMap::new(),
+            entry_value_bytes: 0,
         })
     }
 
@@ -108,6 +110,11 @@ impl Ledger {
     /// The bytes that each queue stores.
     pub fn queue_sizes(&self) -> &QueueSizes {
         &self.queue_sizes
+    }
+
+    /// The size of the expiring rows that the current log entry has written so far, without the payloads that they share.
+    pub fn entry_value_bytes(&self) -> usize {
+        self.entry_value_bytes
     }
 
     /// Subtracts a purged bucket from the size of the history. Only the store knows `oldest`, the queue's oldest remaining bucket.
@@ -194,7 +201,12 @@ impl Ledger {
                 self.add_to_bucket(task);
                 Ok(())
             }
-            Change::Remember { key, footprint, .. } => {
+            Change::Remember {
+                key,
+                row,
+                footprint,
+            } => {
+                self.entry_value_bytes += row.value.len();
                 self.history.add_expiring(key, *footprint);
                 self.add_hash(footprint.hash);
                 Ok(())
@@ -267,6 +279,7 @@ impl Ledger {
             )));
         }
         self.header.position = position;
+        self.entry_value_bytes = 0;
         let booked = self.figures.end_entry();
         self.add_hash(booked);
         let archived_ns = self.header.now.steady_ns;
@@ -307,6 +320,7 @@ impl Ledger {
             || (before.is_delayed && before.status(false) != after.status(false))
             || before.is_suspended() != after.is_suspended()
             || before.blocked_join().is_some() != after.blocked_join().is_some()
+            || before.extras.has_lost_payload != after.extras.has_lost_payload
             || before.extras.is_in_order != after.extras.is_in_order;
         if moved || LaneCount::of(before) != LaneCount::of(after) {
             self.uncount_task(before)?;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::controls::{Controls, UsageScope};
-use super::counts::{Counts, SUSPENDED_UNIT};
+use super::counts::{Counts, LOST_PAYLOAD_UNIT, SUSPENDED_UNIT};
 use super::keyed_limits::Limit;
 use crate::store::rows::{DEAD, LaneCount, Name, Task, TaskCondition, group_key};
 
@@ -39,7 +39,7 @@ impl KeyUsage {
                 _ => is_held.into(),
             },
             waiting: (condition == TaskCondition::Claimable).into(),
-            delayed: task.is_delayed.into(),
+            delayed: task.has_delay().into(),
             suspended: (task.is_suspended() && task.group().is_some()).into(),
             retries: task.waits_for_retry().into(),
             holders: (condition == TaskCondition::Claimable && task.is_in_holder_lane()).into(),
@@ -217,7 +217,7 @@ impl Usage {
                 sum.holders = sum.waiting;
             }
             in_groups.entry(state).or_default().add(sum);
-            if let Some(key) = group_key::prefix(group, depth) {
+            if let Some(key) = key_at(&measure, group, depth) {
                 self.add(measure.clone(), key, sum);
             }
         }
@@ -243,6 +243,13 @@ impl Usage {
                     suspended: count.live,
                     ..KeyUsage::default()
                 },
+                LOST_PAYLOAD_UNIT => {
+                    if let Some(sum) = self.0.get_mut(&measure).and_then(|keys| keys.get_mut(key)) {
+                        sum.delayed = sum.delayed.saturating_sub(count.live);
+                        sum.dead += count.live;
+                    }
+                    continue;
+                }
                 _ if of_unit == unit => KeyUsage {
                     reserved: count.in_flight,
                     ..KeyUsage::default()

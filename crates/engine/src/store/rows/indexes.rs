@@ -238,8 +238,7 @@ impl Task {
             _ => (Timer::Backoff, self.timed_from.steady_ns),
         };
         let seq = self.seq;
-        let can_end = self.is_delayed && !self.extras.has_lost_payload;
-        can_end.then_some((timer, Deadline { at_ns, seq }))
+        self.has_delay().then_some((timer, Deadline { at_ns, seq }))
     }
 
     /// When the task expires if it is still unclaimed; `None` if it may have been started, or may wait indefinitely.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::task::Task;
+use super::task::{DEAD, Task};
 
 /// The counts of one queue and state, or of one group in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,13 @@ impl LaneCount {
     /// The tasks that a claim may take.
     pub fn claimable(self) -> u64 {
         self.live.saturating_sub(self.delayed + self.in_flight)
+    }
+
+    /// The counts that users see. A dead task is reported as dead even if a delay hides it from claims.
+    #[must_use]
+    pub fn reported(self, state: &str) -> Self {
+        let delayed = if state == DEAD { 0 } else { self.delayed };
+        Self { delayed, ..self }
     }
 
     /// Adds other counts.

@@ -132,10 +132,15 @@ impl Task {
             _ if self.is_in_flight() => TaskCondition::InFlight,
             _ if self.blocked_join().is_some() => TaskCondition::HeldBack,
             _ if self.extras.behind.is_some() => TaskCondition::Behind,
-            _ if self.is_delayed && !self.extras.has_lost_payload => TaskCondition::Delayed,
+            _ if self.has_delay() => TaskCondition::Delayed,
             true => TaskCondition::Dead,
             false => TaskCondition::Claimable,
         }
+    }
+
+    /// Whether the task has a delay that can end. A task without its payload is delayed only so that no claim takes it.
+    pub fn has_delay(&self) -> bool {
+        self.is_delayed && !self.extras.has_lost_payload
     }
 
     /// Whether the task is dead, and so counts as finished for anything that waits for it. This applies as soon as it

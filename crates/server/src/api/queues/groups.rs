@@ -42,12 +42,13 @@ pub fn list_groups(
         listed.sort_unstable_by(order);
     }
     let listed = listed.into_iter().map(|(group, counts)| {
-        let others = counts.in_flight + count_dead(view, &request.queue, group);
+        let dead = dead_lane(view, &request.queue, group);
+        let others = counts.in_flight + dead.reported(DEAD).claimable();
         api::GroupFigures {
             group: group.to_owned(),
             waiting: saturating_i64(counts.live.saturating_sub(others)),
             in_flight: saturating_i64(counts.in_flight),
-            delayed: saturating_i64(counts.delayed),
+            delayed: saturating_i64(counts.delayed.saturating_sub(dead.delayed)),
         }
     });
     (listed.collect(), has_more)
@@ -73,15 +74,15 @@ fn group_of(key: &str) -> &str {
     group_key::prefix(key, 1).unwrap_or_default()
 }
 
-/// How many tasks of a group are dead.
-fn count_dead(view: &dyn View, queue: &str, group: &str) -> u64 {
-    let groups = view.counts().groups();
-    if view.counts().claimable(queue, DEAD) == 0 {
-        return 0;
+/// A group's counts in the state `dead`.
+fn dead_lane(view: &dyn View, queue: &str, group: &str) -> LaneCount {
+    let (groups, mut sum) = (view.counts().groups(), LaneCount::default());
+    if view.counts().live(queue, DEAD) == 0 {
+        return sum;
     }
     let keys = groups.queue(queue).into_iter();
     let below = keys.flat_map(|keys| keys.iter_after(group).map(|(key, _)| &**key));
     let all = iter::once(group).chain(below.take_while(|key| group_of(key) == group));
-    all.map(|key| groups.lane(queue, DEAD, key).claimable())
-        .sum()
+    all.for_each(|key| sum.increase(groups.lane(queue, DEAD, key)));
+    sum
 }

@@ -308,7 +308,7 @@ pub fn describe_queue(
         in_flight: saturating_i64(counts.map_or(0, |counts| counts.in_flight)),
         delayed: saturating_i64(
             counts
-                .map_or(0, |counts| counts.delayed)
+                .map_or(0, |counts| counts.reported_delayed())
                 .saturating_sub(view.counts().suspended(queue)),
         ),
         claims_used: saturating_i64(engine_limits::claims_used(view, queue, now)),

@@ -117,7 +117,7 @@ fn describe_task(row: &TaskRow, caller: &WaitingCaller) -> api::GetTaskResponse 
         previous_uuid: named(previous),
         next_uuid: named(row.extras.next_task),
         is_archived: row.is_archived(),
-        is_delayed: row.is_delayed,
+        is_delayed: row.has_delay(),
         is_in_flight: row.is_in_flight(),
         is_suspended: row.is_suspended(),
         status: row.status(row.is_archived()).name().to_owned(),

@@ -374,7 +374,7 @@ fn to_listed_task(row: &TaskRow, payload: bytes::Bytes) -> api::ListedTask {
         status: row.status(row.is_archived()).name().to_owned(),
         has_custom_state: !row.is_archived() && is_custom_state(&row.current_state),
         run_time_us: row.last_run_time_ns() / 1000,
-        is_delayed: row.is_delayed,
+        is_delayed: row.has_delay(),
         is_in_flight: row.is_in_flight(),
     }
 }

@@ -267,6 +267,7 @@ fn visible_lanes(
     let lines = lanes
         .filter(|(queue, ..)| may_see(queue))
         .map(|(queue, state, line)| {
+            let line = line.reported(state);
             let suspended = count_suspended(
                 view,
                 TaskList::Run { run },

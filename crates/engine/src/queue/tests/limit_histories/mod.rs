@@ -26,11 +26,13 @@ use crate::queue::read::claims::would_find_nothing;
 use crate::queue::read::limit_usage::{active_keys, spent_keys};
 use crate::store::View;
 use crate::store::rows::{ExpiringKey, Task};
-use crate::version::NEWEST;
+use crate::version::{NEWEST, VALUE_REPAIR};
 
 const S: i64 = 1_000_000_000;
 /// In cluster version 4, these cover a claim that arrives as a pause ends, and a limit that is resumed while a key is paused.
 const RELEASED_SEEDS: [u64; 2] = [86, 288];
+/// This covers a task that has no group, but is in a side lane of a queue that limits its groups.
+const SIDE_LANE_SEED: u64 = 196;
 
 struct History {
     both: TwoStores,
@@ -61,6 +63,14 @@ impl History {
             would_find_nothing(&*state, claim, self.both.now).unwrap()
         });
         let outcome = self.both.apply(kind);
+        for task in self
+            .both
+            .memory
+            .live_tasks()
+            .filter(|task| task.extras.has_lost_payload)
+        {
+            assert!(task.is_dead() && !task.is_claimable(), "{task:?}");
+        }
         let rows = match &outcome {
             Outcome::Task(task) if claim.is_some() => task.iter().collect(),
             Outcome::Tasks(tasks) => tasks.iter().collect(),
@@ -125,6 +135,10 @@ impl History {
                 both.restart();
                 self.idle.forget();
             }
+            13 if both.memory.has(VALUE_REPAIR) => {
+                let kind = operations::lose_payload(chance, &both.memory);
+                self.apply(kind);
+            }
             _ => {
                 self.named += 1;
                 let name = format!("t{}", self.named);
@@ -136,6 +150,9 @@ impl History {
 
     /// Relaxes the limits so that every task can eventually be claimed.
     fn loosen(&mut self) {
+        for cancel in operations::cancel_lost_tasks(&self.both.memory) {
+            self.apply(cancel);
+        }
         self.both.prepare();
         for queue in operations::QUEUES {
             self.apply(Kind::SetQueue(SetQueue {
@@ -264,7 +281,9 @@ fn run(seed: u64, steps: usize) {
 fn limits_hold_and_leave_nothing_behind_in_random_histories() {
     let seeds = std::env::var("CORNDOGS_LIMIT_SEEDS").unwrap_or_else(|_| "0..20".into());
     let (from, to) = seeds.split_once("..").unwrap();
-    let seeds = (from.parse().unwrap()..to.parse().unwrap()).chain(RELEASED_SEEDS);
+    let seeds = (from.parse().unwrap()..to.parse().unwrap())
+        .chain(RELEASED_SEEDS)
+        .chain([SIDE_LANE_SEED]);
     let failed = seeds.filter(|seed| {
         let steps = 100 + *seed as usize / 20 % 5 * 50;
         std::panic::catch_unwind(|| run(*seed, steps)).is_err()

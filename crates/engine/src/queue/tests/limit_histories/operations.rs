@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::rng::SeededRng;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
-    Bulk, Cancel, CancelAll, Claim, ClaimTasks, Complete, CompleteTasks, Fail, Filter, Forget,
-    OrderBy, PauseLimit, Release, ReleaseCause, Requeue, SetLimit, SetQueue, Submit, Target,
-    TimeOut, UniqueMode, Update, bulk,
+    Bulk, Cancel, CancelAll, Claim, ClaimTasks, Complete, CompleteTasks, DiscardValues, Fail,
+    Filter, Forget, LostValue, OrderBy, PauseLimit, Release, ReleaseCause, Requeue, SetLimit,
+    SetQueue, Submit, Target, TimeOut, UniqueMode, Update, bulk,
 };
 use crate::queue::tests::{bytes_of, submit};
 use crate::store::rows::Task;
@@ -141,6 +141,32 @@ pub fn decline(task: &Task, worker_id: u64, cause: ReleaseCause, message: &str) 
         worker_id,
         ..Release::default()
     })
+}
+
+/// Gives up the payload of a random task.
+pub fn lose_payload(chance: &mut SeededRng, store: &MemoryStore) -> Kind {
+    let value = some(chance, store, |_| true).map(|task| LostValue {
+        task: bytes_of(task.uuid),
+        hash: task.payload.hash(),
+        ..LostValue::default()
+    });
+    Kind::DiscardValues(DiscardValues {
+        values: Vec::from_iter(value),
+    })
+}
+
+/// Cancels the tasks that no claim can take.
+pub fn cancel_lost_tasks(store: &MemoryStore) -> Vec<Kind> {
+    let lost = store
+        .live_tasks()
+        .filter(|task| task.extras.has_lost_payload);
+    lost.map(|task| {
+        Kind::Cancel(Cancel {
+            target: target(task),
+            ..Cancel::default()
+        })
+    })
+    .collect()
 }
 
 /// A random worker or client command.

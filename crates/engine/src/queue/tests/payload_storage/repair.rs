@@ -68,6 +68,65 @@ fn requeue() -> Kind {
     bulk(durable::bulk::Act::Requeue(durable::Requeue::default()))
 }
 
+fn save_step(stores: &mut TwoStores, number: u8, name: &str, value: bytes::Bytes) {
+    stores.apply(Kind::SaveStep(durable::SaveStep {
+        target: target(number).map(|target| Target {
+            attempt: 1,
+            ..target
+        }),
+        name: name.into(),
+        value,
+        ..Default::default()
+    }));
+}
+
+#[test]
+fn entry_that_finishes_many_tasks_leaves_some_of_their_steps_to_later_entries() {
+    let mut stores = with_tasks(NEWEST, 8);
+    stores.apply(Kind::SetPayloadRetention(durable::PayloadRetention {
+        kept_ns: 9,
+    }));
+    for number in 0..8 {
+        stores.claim("default");
+        for step in 0..16 {
+            save_step(
+                &mut stores,
+                number,
+                &step.to_string(),
+                vec![step; 250_000].into(),
+            );
+        }
+    }
+    stores.restart();
+    let complete = |number| durable::Command {
+        kind: Some(Kind::Complete(durable::Complete {
+            target: target(number),
+            ..Default::default()
+        })),
+        ..Default::default()
+    };
+    let entry = durable::LogEntry {
+        commands: (0..8).map(complete).collect(),
+        ..Default::default()
+    };
+    let mut state = stores.store().lock();
+    let mut position = state.header().position.clone();
+    position.index += 1;
+    crate::queue::apply(&mut *state, entry, position).unwrap();
+    assert!(state.active_bytes() < 22 << 20, "{}", state.active_bytes());
+
+    for _ in 0..3 {
+        let last = state.archived(uuid_of("7")).unwrap().unwrap();
+        let steps = crate::queue::steps::rows::list_archived(&*state, stores.now, &last).unwrap();
+        assert_eq!(
+            steps.iter().map(|step| step.value.len()).sum::<usize>(),
+            4_000_000
+        );
+        apply_one(&mut *state, stores.now, None);
+    }
+    assert!(!crate::queue::cascade::has_pending(&*state));
+}
+
 #[test]
 fn entries_neither_read_nor_hold_stored_payloads() {
     let mut stores = with_tasks(NEWEST, 0);
@@ -158,6 +217,8 @@ fn task_without_its_payload_is_dead_and_unclaimable_until_it_gets_a_new_one() {
         stores.now = Now::from_ns(1 << 50);
         assert_eq!(stores.claim("default"), None);
         assert_eq!(stores.memory.claimable("default", "dead"), 0);
+        assert_eq!(stores.memory.waiting("default"), 0);
+        assert_eq!(stores.memory.counts().queue("default").unwrap().dead(), 1);
         let dead = live(&stores, 7);
         assert_eq!(dead.status(false), Status::Dead);
         assert!(dead.extras.last_error.starts_with("the payload was lost"));
@@ -185,19 +246,11 @@ fn loss_of_a_part_releases_its_join_and_loss_of_a_join_spares_its_parts() {
 
 #[test]
 fn task_that_loses_a_step_or_message_is_dead_and_can_be_retried() {
-    for (lost, steps, messages) in [(8, 0, 1), (9, 1, 0)] {
+    for (lost, steps, messages) in [(8, 1, 1), (9, 2, 0)] {
         let mut stores = with_tasks(NEWEST, 1);
         stores.claim("default");
-        let leased = target(0).map(|target| Target {
-            attempt: 1,
-            ..target
-        });
-        stores.apply(Kind::SaveStep(durable::SaveStep {
-            target: leased,
-            name: "a".into(),
-            value: task(8).payload,
-            ..Default::default()
-        }));
+        save_step(&mut stores, 0, "a", task(8).payload);
+        save_step(&mut stores, 0, "later", "1".into());
         stores.apply(Kind::SendMessage(durable::SendMessage {
             target: target(0),
             topic: "t".into(),

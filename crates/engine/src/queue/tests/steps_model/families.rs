@@ -130,6 +130,13 @@ fn client_command(id: &str, task: &Task, (kind, _, one, _, options): Choice) -> 
             undo: options > 8,
             ..Default::default()
         }),
+        13 if options < 80 => Kind::DiscardValues(durable::DiscardValues {
+            values: vec![durable::LostValue {
+                task: bytes_of(task.uuid),
+                hash: task.payload.hash(),
+                ..Default::default()
+            }],
+        }),
         14 if options < 128 => Kind::Submit(new_task(id, &task.extras.unique_key)),
         12..14 => bulk(selected, Act::Cancel(durable::CancelAll::default())),
         14..16 => bulk(None, Act::Requeue(durable::Requeue::default())),
@@ -158,6 +165,7 @@ fn client_command(id: &str, task: &Task, (kind, _, one, _, options): Choice) -> 
 
 /// The totals match the rows, and a suspended task waits only for things that can still happen.
 fn check_task(view: &impl View, task: &Task) {
+    assert!(!task.extras.has_lost_payload || task.is_dead() && !task.is_claimable());
     let totals = task.extras.steps.clone().unwrap_or_default();
     let (values, _) = rows::list(view, task).unwrap();
     assert_eq!(totals.values as usize, values.len());

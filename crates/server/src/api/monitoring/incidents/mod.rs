@@ -1,5 +1,6 @@
 //! Incidents: current problems and those of the last day, with one message for each group of related problems.
 
+mod data_loss;
 mod failing_labels;
 mod failure_message;
 mod failures;
@@ -109,14 +110,28 @@ pub async fn collect(
     let joins = joins.iter().filter(|(join, _)| sees(&join.queue));
     let joins = joins.map(|(join, part)| (&**join, &**part));
     incidents.extend(stalls::stuck_join_incidents(joins, &sees));
-    let records = records::incidents(&backend.node, &sees, now_ns - DAY_NS, now_ns);
-    incidents.extend(records.map_err(to_status)?);
+    incidents.extend(storage_incidents(backend, caller, now_ns)?);
     incidents.sort_by_key(rank);
     incidents.truncate(MAX_INCIDENTS);
     for incident in &mut incidents {
         incident.text = formatting::escape_bidi(&incident.text);
     }
     Ok((incidents, i32::try_from(percent).unwrap_or(100)))
+}
+
+fn storage_incidents(
+    backend: &Backend,
+    caller: &Caller,
+    now_ns: i64,
+) -> Result<Vec<Incident>, Status> {
+    let sees = |queue: &str| caller.has_role(READ, RoleScope::Queue(queue));
+    let (node, since_ns) = (&backend.node, now_ns - DAY_NS);
+    let mut incidents = records::incidents(node, &sees, since_ns, now_ns).map_err(to_status)?;
+    if caller.has_role(READ, RoleScope::AllQueues) {
+        let lost = node.read_local(|view| data_loss::incident(view, since_ns, now_ns));
+        incidents.extend(lost.map_err(to_status)?);
+    }
+    Ok(incidents)
 }
 
 async fn label_incidents(
