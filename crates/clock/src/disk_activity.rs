@@ -6,9 +6,10 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 static THREADS: Mutex<Vec<Weak<ThreadActivity>>> = Mutex::new(Vec::new());
+static CALL_READS: RwLock<()> = RwLock::new(());
 
 thread_local! {
     static CURRENT: Arc<ThreadActivity> = register();
@@ -54,6 +55,18 @@ pub struct DiskOperation(PhantomData<*const ()>);
 pub fn begin() -> DiskOperation {
     record(1);
     DiskOperation(PhantomData)
+}
+
+/// Runs a read on a thread that serves calls, outside the state's lock. It must not take that lock.
+pub fn read_for_call<T>(read: impl FnOnce() -> T) -> T {
+    let _reading = CALL_READS.read();
+    read()
+}
+
+/// Blocks until those reads have returned. A hung one thereby stops the node's thread, like a hung read of the state, so
+/// that the standby takes over and disconnects the callers.
+pub fn wait_for_call_reads() {
+    drop(CALL_READS.write());
 }
 
 /// Reports that a long operation is making progress.

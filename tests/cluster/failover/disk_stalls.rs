@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use corndogs::proto::v1alpha1::{GetNextTaskRequest, SubmitTaskRequest};
+use corndogs::proto::v1alpha1::{GetNextTaskRequest, SubmitTaskRequest, WorkRequest};
 use tonic::Code;
 
 use super::gaps;
 use crate::common::cluster::{Cluster, Node};
 use crate::common::history::History;
 use crate::common::hung_disk::{ALL_CALLS, FaultyDisk};
+use crate::common::worker_stream::{Worker, hello};
 use crate::common::workload::drain;
 use crate::common::{
     Api, Random, TEST_TIMEOUT, env_number, error_mentions, http_get, metric, wait_until,
@@ -134,11 +135,13 @@ async fn hung_disk_under_load_loses_nothing() {
     history.check_drained(&drain(&cluster.api(1)).await);
 }
 
-/// A read of the checkpoint holds the state's lock, and so blocks all threads that serve calls.
+/// A hung read blocks the node, whichever thread serves the call.
 #[tokio::test]
 #[ignore = "slow"]
 async fn hung_read_is_reported_although_it_blocks_the_node() {
-    for (io_threads, recovers) in [("0", true), ("1", false)] {
+    for (io_threads, recovers, uses_stream) in
+        [("0", true, false), ("1", false, false), ("1", true, true)]
+    {
         let (mut cluster, disks) = start(3, "", io_threads).await;
         submit_until_accepted(&cluster, 1, 100_000).await;
         cluster.assert_same_state().await;
@@ -156,7 +159,19 @@ async fn hung_read_is_reported_although_it_blocks_the_node() {
             queue: QUEUE.into(),
             ..Default::default()
         };
-        let error = cluster.api(1).claim(claim).await.unwrap_err();
+        let error = if uses_stream {
+            let mut hello = WorkRequest {
+                credit: 1,
+                ..hello("s", &[])
+            };
+            hello.hello.as_mut().unwrap().claim = Some(claim);
+            match Worker::try_open(&cluster.api(1), hello).await {
+                Ok(mut worker) => worker.wait_for_end().await,
+                Err(error) => error,
+            }
+        } else {
+            cluster.api(1).claim(claim).await.unwrap_err()
+        };
         assert!(!error.message().contains("Timeout expired"), "{error}");
         assert_others_take_over(&cluster, 1).await;
         submit_until_accepted(&cluster, 2, 0).await;

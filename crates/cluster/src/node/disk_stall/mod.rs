@@ -14,7 +14,7 @@ use futures::stream::FuturesUnordered;
 use super::Node;
 use crate::raft::pending_batches::BatchFailure;
 use crate::raft::quorum::ResponsiveMembers;
-use crate::{background, simulation};
+use crate::{background, disk_activity, simulation};
 pub use detector::{DiskStatus, SAMPLE_INTERVAL};
 pub use monitor::DiskMonitor;
 
@@ -31,6 +31,7 @@ pub(super) fn start(node: &Node) {
 
 async fn report(node: Node) {
     loop {
+        disk_activity::wait_for_call_reads();
         let (awaits_checkpoint, is_alone) =
             (!node.store.has_capacity(), node.status().is_only_voter());
         node.disk.report(|known| {

@@ -79,6 +79,8 @@ pub(super) async fn run(node: Node, accepts_data_loss: bool) {
                 return;
             }
             tracing::warn!("cannot repair damaged values yet: {error}; will retry");
+        } else if repair.unrepaired == 0 && !node.store.is_suspended() {
+            delay = POLL_INTERVAL;
         }
         damaged.set(repair.unrepaired as f64);
         (due, was_suspended) = (clock::monotonic() + delay, node.store.is_suspended());
@@ -248,7 +250,7 @@ impl Repair {
         replayed.map_err(|error| self.stop_node(format!("cannot reload the state: {error}")))
     }
 
-    async fn handle_unrepaired(&self, left: Survey) -> io::Result<()> {
+    async fn handle_unrepaired(&mut self, left: Survey) -> io::Result<()> {
         // A node that is behind may have values that the cluster has deleted.
         if !self.node.health.is_ready() && !self.node.raft.is_single_node() {
             return Ok(());
@@ -258,7 +260,9 @@ impl Repair {
         };
         let left = self.require_local_damage(left).await?;
         let losses = self.on_disk(move |store| store.losses(&left)).await?;
-        self.discard(&losses).await
+        let discarded = self.discard(&losses).await?;
+        self.unrepaired = self.unrepaired.saturating_sub(discarded);
+        Ok(())
     }
 
     async fn end_suspension(&mut self, mut left: Survey) -> io::Result<()> {
@@ -362,12 +366,14 @@ impl Repair {
         }
     }
 
-    async fn discard(&self, values: &[LostValue]) -> io::Result<()> {
+    /// Returns how many of the values were still in use.
+    async fn discard(&self, values: &[LostValue]) -> io::Result<usize> {
         if !self.node.has(version::VALUE_REPAIR) {
             return Err(io::Error::other(
                 "no copy is available, and giving up a value requires cluster version 7",
             ));
         }
+        let mut discarded = 0;
         for values in values.chunks(VALUES_PER_COMMAND) {
             let kind = Some(Kind::DiscardValues(DiscardValues {
                 values: values.to_vec(),
@@ -386,6 +392,7 @@ impl Repair {
             } = outcome.map_err(io::Error::other)?
             {
                 counter!("corndogs_lost_values_total").increment(lost);
+                discarded += lost as usize;
                 for value in values {
                     tracing::error!(
                         "data loss: {} is corrupt, and no intact copy exists",
@@ -394,7 +401,7 @@ impl Repair {
                 }
             }
         }
-        Ok(())
+        Ok(discarded)
     }
 }
 
@@ -413,23 +420,18 @@ impl Node {
         }
     }
 
-    /// Holds the state's lock, so that the disk watchdog handles a hung read like any other, and disconnects the caller.
-    fn read_payloads(&self, outcome: &mut Outcome) -> Result<(), StoreError> {
-        let _state = self.store.lock();
-        outcome.load_payloads()
-    }
-
     /// Loads the payloads of an outcome's tasks, and waits briefly for the repair of damaged ones.
     ///
     /// # Errors
     /// If any is still unreadable. The others are loaded.
     pub async fn load_payloads(&self, outcome: &mut Outcome) -> Result<(), NodeError> {
-        if !outcome.has_stored_payloads() || self.read_payloads(outcome).is_ok() {
+        if outcome.load_payloads().is_ok() {
             return Ok(());
         }
         // Boxed, to keep the future of every call small.
         Box::pin(self.wait_for_repair(CALL_TIMEOUT)).await;
-        self.read_payloads(outcome)
+        outcome
+            .load_payloads()
             .map_err(|error| NodeError::Unknown(format!("cannot return a task's payload: {error}")))
     }
 }

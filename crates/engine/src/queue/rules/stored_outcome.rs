@@ -118,12 +118,6 @@ impl Outcome {
         }
         result
     }
-
-    /// Whether [`Self::load_payloads`] would read the disk.
-    pub fn has_stored_payloads(&mut self) -> bool {
-        let tasks = live_tasks(self);
-        tasks.iter().any(|task| task.payload.blob().is_some())
-    }
 }
 
 /// The tasks of an outcome that can have payloads.

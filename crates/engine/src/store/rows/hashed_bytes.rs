@@ -122,12 +122,23 @@ impl HashedBytes {
         }
     }
 
+    /// Like [`Self::load`], on a thread that serves calls.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn load_for_call(&self) -> Result<Bytes> {
+        match self.contents {
+            Contents::Loaded(_) => self.load(),
+            Contents::Stored(_) => crate::disk_activity::read_for_call(|| self.load()),
+        }
+    }
+
     /// Keeps the bytes in memory from now on.
     ///
     /// # Errors
     /// As [`Self::load`].
     pub fn keep_loaded(&mut self) -> Result<()> {
-        self.contents = Contents::Loaded(self.load()?);
+        self.contents = Contents::Loaded(self.load_for_call()?);
         Ok(())
     }
 }

@@ -26,7 +26,7 @@ pub fn payload_of(task: &Task) -> Result<Bytes, Status> {
             task.uuid
         ))
     };
-    task.payload.load().map_err(unavailable)
+    task.payload.load_for_call().map_err(unavailable)
 }
 
 /// Converts a task to its public message.

@@ -43,7 +43,7 @@ pub fn payload_start(row: &TaskRow, bytes: usize) -> Result<bytes::Bytes, NodeEr
     }
     let payload = row
         .payload
-        .load()
+        .load_for_call()
         .map_err(|error| NodeError::Unavailable(error.to_string()))?;
     Ok(match payload.len() > bytes {
         // Truncating would keep the whole payload in memory.
