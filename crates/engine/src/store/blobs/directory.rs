@@ -177,6 +177,11 @@ impl BlobDirectory {
         segment::read(&segment_path(&self.path, blob.segment), blob)
     }
 
+    /// Reads a blob of which only the offset is damaged.
+    pub fn recover(&self, blob: &BlobRef) -> Option<Bytes> {
+        segment::recover(&segment_path(&self.path, blob.segment), blob)
+    }
+
     /// Whether a blob is present, and not known to be damaged.
     pub fn contains(&self, blob: &BlobRef) -> bool {
         let is_suspect = self.suspects.lock().contains(&blob.segment);

@@ -2,6 +2,9 @@
 //!
 //! A segment is a `block_file` with one block, followed by the blobs. The block has the file offset (u32) of each blob,
 //! and of the end. A deleted blob is empty. A blob's checksum is in its reference, which also detects a wrong file.
+//!
+//! The file ends with the offsets in reverse order, so that one bad sector at its start doesn't cost all blobs. Only
+//! repairs read them. Release 0.3.0 doesn't write them, and ignores them.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -28,7 +31,7 @@ pub const TARGET_BYTES: usize = 4 << 20;
 /// The limit on a segment's blobs, whose offsets remain as long as any of them does.
 pub const MAX_BLOBS: usize = 1024;
 /// The largest size of a segment without its blobs.
-pub const MAX_OVERHEAD_BYTES: u64 = offset_position(MAX_BLOBS + 1) as u64;
+pub const MAX_OVERHEAD_BYTES: u64 = offset_position(2 * (MAX_BLOBS + 1)) as u64;
 
 const fn offset_position(number: usize) -> usize {
     FIRST_BLOCK_OFFSET + number * OFFSET_BYTES
@@ -47,12 +50,18 @@ pub fn write(path: &Path, blobs: &[impl AsRef<[u8]>]) -> Result<u64> {
     for blob in blobs {
         file.write_raw(blob.as_ref())?;
     }
+    offsets.as_chunks_mut::<OFFSET_BYTES>().0.reverse();
+    file.write_raw(&offsets)?;
     file.finish()
 }
 
 fn read_offset(file: &File, number: usize) -> io::Result<u64> {
+    read_offset_at(file, offset_position(number) as u64)
+}
+
+fn read_offset_at(file: &File, position: u64) -> io::Result<u64> {
     let mut offset = [0; OFFSET_BYTES];
-    file.read_exact_at(&mut offset, offset_position(number) as u64)?;
+    file.read_exact_at(&mut offset, position)?;
     Ok(u32::from_le_bytes(offset).into())
 }
 
@@ -86,6 +95,21 @@ pub fn read(path: &Path, blob: &BlobRef) -> Result<Bytes> {
     };
     let path = path.to_owned();
     Err(StoreError::Unreadable { path, source })
+}
+
+/// Reads a blob by the second copy of its offset; `None` unless it is intact.
+pub fn recover(path: &Path, blob: &BlobRef) -> Option<Bytes> {
+    let _disk = disk_activity::begin();
+    let file = File::open(path).ok()?;
+    let from_end = (u64::from(blob.number) + 1) * OFFSET_BYTES as u64;
+    let position = file.metadata().ok()?.len().checked_sub(from_end)?;
+    let bytes = read_at(
+        &file,
+        read_offset_at(&file, position).ok()?,
+        blob.bytes as usize,
+    )
+    .ok()?;
+    blob.matches(&bytes).then_some(bytes)
 }
 
 /// Whether the segment still has the blob, judging only by its length.

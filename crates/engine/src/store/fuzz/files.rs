@@ -209,8 +209,10 @@ fn segment_seeds() -> Vec<Vec<u8>> {
     let path = scratch_dir().join("segment-seed");
     segment::write(&path, &BLOBS).unwrap();
     let file = fs::read(&path).unwrap();
-    let mut seeds = inputs_of(&file[..file.len() - BLOBS.concat().len()], SEGMENT_HEADER);
-    seeds[0].extend(BLOBS.concat());
+    let offsets_bytes = (BLOBS.len() + 1) * size_of::<u32>();
+    let (block, rest) = file.split_at(file.len() - BLOBS.concat().len() - offsets_bytes);
+    let mut seeds = inputs_of(block, SEGMENT_HEADER);
+    seeds[0].extend(rest);
     seeds
 }
 
@@ -227,6 +229,7 @@ fn segment_file_run(bytes: &[u8]) {
             bytes: blob.len() as u32,
             checksum: xxhash_rust::xxh3::xxh3_128(blob),
         };
+        assert!(segment::recover(&path, &reference).is_none_or(|read| read == blob));
         assert!(
             segment::read(&path, &reference)
                 .ok()

@@ -206,6 +206,15 @@ impl Store {
     /// # Errors
     /// If a segment can't be written.
     pub fn repair(&self, survey: &mut Survey, copies: &Copies) -> Result<Vec<DamagedValue>> {
+        let mut copies = copies.clone();
+        for BlobId { blob, .. } in survey.wanted(&copies) {
+            copies.extend(
+                self.inner
+                    .blobs
+                    .recover(&blob)
+                    .map(|bytes| (blob.fingerprint(), bytes)),
+            );
+        }
         let copy_of = |blob: &BlobRef| copies.get(&blob.fingerprint()).cloned();
         for (segment, used) in &survey.used {
             let mut damaged = survey.damaged.iter().map(|value| &value.id.blob);
@@ -235,7 +244,11 @@ impl Store {
         let reads = recent
             .iter()
             .map(HashedBytes::load)
-            .chain(stored.iter().map(|blob| blobs.read(blob)));
+            .chain(stored.iter().map(|blob| {
+                blobs
+                    .read(blob)
+                    .or_else(|error| blobs.recover(blob).ok_or(error))
+            }));
         let mut reads =
             reads.filter(|read| !read.as_ref().is_err_and(StoreError::is_destroyed_value));
         reads.next().transpose()

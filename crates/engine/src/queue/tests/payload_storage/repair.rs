@@ -155,6 +155,23 @@ fn entries_neither_read_nor_hold_stored_payloads() {
 }
 
 #[test]
+fn bad_first_sector_costs_only_the_payload_in_it() {
+    let stores = with_tasks(NEWEST, 30);
+    edit(&segments(stores.store())[0], |bytes| {
+        bytes[..512].fill(0xff)
+    });
+    let left = stores.store().repair_all(|_| Copies::new()).unwrap();
+    assert_eq!(left.damaged.len(), 1);
+    let is_intact = |number: &u8| {
+        live(&stores, *number)
+            .payload
+            .load()
+            .is_ok_and(|payload| payload == task(*number).payload)
+    };
+    assert_eq!((0..30).filter(is_intact).count(), 29);
+}
+
+#[test]
 fn damage_is_found_if_all_segments_are_empty() {
     let mut stores = with_tasks(NEWEST, 5);
     for path in segments(stores.store()) {
