@@ -49,6 +49,11 @@ impl FaultyDisk {
         }
     }
 
+    /// Reads at an offset fail with an I/O error.
+    pub fn fail_reads(&self) {
+        fs::write(self.path("read-error"), "").unwrap();
+    }
+
     /// Each sync takes this long.
     pub fn delay_syncs(&self, ms: usize) {
         fs::write(self.path("next"), vec![0; ms]).unwrap();
@@ -57,7 +62,7 @@ impl FaultyDisk {
 
     /// Ends all faults.
     pub fn recover(&self) {
-        for call in ALL_CALLS {
+        for call in ALL_CALLS.into_iter().chain(["read-error"]) {
             _ = fs::remove_file(self.path(call));
         }
     }

@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "[[ $labels.instance ]] has given up corrupt payloads of which no copy exists."
           runbook: >-
-            Search the node's log for `data loss`. The affected tasks are in the dead-letter queue.
+            Search the node's log for `data loss`. Affected live tasks are in the dead-letter queue.
       - alert: CorndogsRecordsEvicted
         expr: sum by (namespace, job) (increase(corndogs_history_evicted_total{kind="records"}[10m])) > 0
         labels:

@@ -8,7 +8,7 @@ use crate::common::large_values::{
     back_up, claim, claim_and_save, submit, wait_for_state, write_entries,
 };
 use crate::common::metric;
-use crate::common::worker_stream::complete_by_attempt;
+use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 
 /// Payloads 1 to 12, which no log has. The first task is in flight, with the step 101. Node 1 leads.
 async fn with_tasks() -> (Cluster, Vec<Task>) {
@@ -64,13 +64,20 @@ async fn value_is_lost_only_if_all_nodes_report_that_their_copies_are_damaged() 
         .node(1)
         .wait_for_message(&["cannot fetch values from node 3"])
         .await;
+    // The damaged task doesn't occupy a worker's only slot, and keeps its attempt.
+    let mut worker = Worker::open(&api, hello("s", &[])).await;
+    worker.send(credit(1)).await;
+    worker
+        .receive_until("an intact task", |worker| worker.tasks.len() == 1)
+        .await;
     cluster.node_mut(3).start();
-    assert_eq!(
-        wait_for_state(&mut api, &tasks[1], "submitted")
-            .await
-            .payload,
-        large_value(2)
-    );
+    wait_for_state(&mut api, &tasks[1], "submitted-working").await;
+    worker.send(credit(11)).await;
+    worker
+        .receive_until("all tasks", |worker| worker.tasks.len() == 11)
+        .await;
+    let is_repaired = |task: &Task| task.payload == large_value(2) && task.attempt == 1;
+    assert!(worker.tasks.iter().any(is_repaired));
 
     cluster.wait_all_ready().await;
     back_up(cluster.node(2).grpc).await;
@@ -78,7 +85,14 @@ async fn value_is_lost_only_if_all_nodes_report_that_their_copies_are_damaged() 
         corrupt_value(cluster.node(id).data_dir(), 3);
     }
     wait_for_state(&mut api, &tasks[2], "dead").await;
-    assert_eq!(api.claim_tasks(claim(), 100).await.unwrap().len(), 10);
+    for task in &tasks[3..] {
+        assert_eq!(
+            wait_for_state(&mut api, task, "submitted-working")
+                .await
+                .payload,
+            task.payload
+        );
+    }
     cluster.assert_same_state().await;
 }
 

@@ -189,6 +189,23 @@ async fn missing_payload_directory_costs_no_task_unless_the_operator_accepts_tha
     wait_for_state(&mut server.api().await, &tasks[11], "dead").await;
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn brief_read_errors_cost_nothing_although_the_log_has_only_one_of_the_payloads() {
+    let (mut server, tasks) = with_restored_tasks().await;
+    server.stop().await;
+    let disk = crate::common::hung_disk::FaultyDisk::new();
+    let setup = disk.apply_to(server.setup(), "group-0/payloads");
+    let server = server.restart_with(setup).await;
+    let mut api = server.api().await;
+    submit(&mut api, [3]).await;
+    disk.fail_reads();
+    api.get(&tasks[2].uuid).await.unwrap_err();
+    wait_until("a repair", async || server.stderr().find("damaged values")).await;
+    disk.recover();
+    assert_eq!(api.claim_tasks(claim(), 100).await.unwrap().len(), 11);
+}
+
 /// The procedure in docs/operations/capacity.md.
 #[tokio::test]
 async fn restore_into_an_empty_directory_erases_deleted_payloads() {

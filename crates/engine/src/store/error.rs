@@ -115,7 +115,13 @@ impl StoreError {
         matches!(
             source.kind(),
             io::ErrorKind::InvalidData | io::ErrorKind::NotFound
-        ) || source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+        ) || self.is_device_error()
+    }
+
+    /// Whether the device failed to read a value. That may be temporary.
+    pub fn is_device_error(&self) -> bool {
+        let code = Some(rustix::io::Errno::IO.raw_os_error());
+        matches!(self, Self::Unreadable { source, .. } if source.raw_os_error() == code)
     }
 
     /// Builds the error for corrupt data, or for a change that contradicts the stored state.

@@ -180,7 +180,7 @@ impl Repair {
         io::Error::other(why)
     }
 
-    /// Repairs the values of which a copy exists. Sets `asked` to an error if a member that may have one is unreachable.
+    /// Repairs the values of which a copy exists. Sets `asked` to an error if a member or file that may have one is unavailable.
     async fn restore_copies(
         &self,
         mut survey: Survey,
@@ -201,6 +201,17 @@ impl Repair {
             *asked = Err(why);
         }
         copies.extend(self.node.raft.log().search(survey.wanted(&copies)).await);
+        // Rewriting its segment would destroy such a value.
+        let may_return = survey.damaged.iter().find(|value| {
+            let since = self.failing_since.get(&value.id.blob.segment);
+            value.error.is_device_error()
+                && !copies.contains_key(&value.id.blob.fingerprint())
+                && since.is_none_or(|since| clock::monotonic() < *since + IO_ERROR_PATIENCE)
+        });
+        if let Some(value) = may_return {
+            *asked = Err(value.error.to_string());
+            return Ok(survey);
+        }
         let (repaired, survey) = self
             .on_disk(move |store| Ok((store.repair(&mut survey, &copies)?, survey)))
             .await?;

@@ -29,7 +29,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
     let after = Arc::new(Task {
         timeout_s: match extend.timeout_s {
             0 => before.timeout_s,
-            given if runs => given.max(0),
+            given if runs && !before.extras.has_lost_payload => given.max(0),
             _ => 0,
         },
         update_time_ns: now.wall_ns,

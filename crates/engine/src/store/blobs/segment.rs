@@ -59,6 +59,24 @@ fn read_offset(file: &File, number: usize) -> io::Result<u64> {
     read_offset_at(file, offset_position(number) as u64)
 }
 
+fn read_second_offset(file: &File, number: usize) -> io::Result<u64> {
+    let from_end = ((number + 1) * OFFSET_BYTES) as u64;
+    let position = file.metadata()?.len().checked_sub(from_end);
+    read_offset_at(file, position.ok_or(ErrorKind::UnexpectedEof)?)
+}
+
+/// Whether the first offsets are damaged, and the file ends with plausible ones.
+fn needs_second_offsets(file: &File, length: u64) -> bool {
+    let start = read_at(file, 0, length.min(MAX_OVERHEAD_BYTES) as usize).unwrap_or_default();
+    let is_plausible = |first: u64| {
+        let bytes = first.checked_sub(FIRST_BLOCK_OFFSET as u64)?;
+        let last = (bytes as usize / OFFSET_BYTES).checked_sub(1)?;
+        Some(read_second_offset(file, last).ok()? + bytes == length)
+    };
+    !matches!(first_block(&start, FORMAT), Ok(Some(_)))
+        && read_second_offset(file, 0).ok().and_then(is_plausible) == Some(true)
+}
+
 fn read_offset_at(file: &File, position: u64) -> io::Result<u64> {
     let mut offset = [0; OFFSET_BYTES];
     file.read_exact_at(&mut offset, position)?;
@@ -101,14 +119,8 @@ pub fn read(path: &Path, blob: &BlobRef) -> Result<Bytes> {
 pub fn recover(path: &Path, blob: &BlobRef) -> Option<Bytes> {
     let _disk = disk_activity::begin();
     let file = File::open(path).ok()?;
-    let from_end = (u64::from(blob.number) + 1) * OFFSET_BYTES as u64;
-    let position = file.metadata().ok()?.len().checked_sub(from_end)?;
-    let bytes = read_at(
-        &file,
-        read_offset_at(&file, position).ok()?,
-        blob.bytes as usize,
-    )
-    .ok()?;
+    let offset = read_second_offset(&file, blob.number.into()).ok()?;
+    let bytes = read_at(&file, offset, blob.bytes as usize).ok()?;
     blob.matches(&bytes).then_some(bytes)
 }
 
@@ -130,9 +142,12 @@ pub fn salvage(path: &Path) -> Vec<Bytes> {
         return blobs;
     };
     let (mut used, length) = (0, file.metadata().map_or(0, |file| file.len()));
+    let offset = match needs_second_offsets(&file, length) {
+        true => read_second_offset,
+        false => read_offset,
+    };
     for (number, blob) in blobs.iter_mut().enumerate() {
-        let (Ok(start), Ok(end)) = (read_offset(&file, number), read_offset(&file, number + 1))
-        else {
+        let (Ok(start), Ok(end)) = (offset(&file, number), offset(&file, number + 1)) else {
             break;
         };
         if [used, start, end, length].is_sorted() {

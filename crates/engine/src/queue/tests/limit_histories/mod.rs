@@ -69,7 +69,10 @@ impl History {
             .live_tasks()
             .filter(|task| task.extras.has_lost_payload)
         {
-            assert!(task.is_dead() && !task.is_claimable(), "{task:?}");
+            assert!(
+                task.is_dead() && !task.is_claimable() && task.timeout_s == 0,
+                "{task:?}"
+            );
         }
         let rows = match &outcome {
             Outcome::Task(task) if claim.is_some() => task.iter().collect(),
@@ -136,8 +139,9 @@ impl History {
                 self.idle.forget();
             }
             13 if both.memory.has(VALUE_REPAIR) => {
-                let kind = operations::lose_payload(chance, &both.memory);
-                self.apply(kind);
+                for kind in operations::lose_payload(chance, &both.memory) {
+                    self.apply(kind);
+                }
             }
             _ => {
                 self.named += 1;

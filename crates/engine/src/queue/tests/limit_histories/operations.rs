@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::rng::SeededRng;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
-    Bulk, Cancel, CancelAll, Claim, ClaimTasks, Complete, CompleteTasks, DiscardValues, Fail,
-    Filter, Forget, LostValue, OrderBy, PauseLimit, Release, ReleaseCause, Requeue, SetLimit,
+    Bulk, Cancel, CancelAll, Claim, ClaimTasks, Complete, CompleteTasks, DiscardValues, Extend,
+    Fail, Filter, Forget, LostValue, OrderBy, PauseLimit, Release, ReleaseCause, Requeue, SetLimit,
     SetQueue, Submit, Target, TimeOut, UniqueMode, Update, bulk,
 };
 use crate::queue::tests::{bytes_of, submit};
@@ -143,16 +143,25 @@ pub fn decline(task: &Task, worker_id: u64, cause: ReleaseCause, message: &str) 
     })
 }
 
-/// Gives up the payload of a random task.
-pub fn lose_payload(chance: &mut SeededRng, store: &MemoryStore) -> Kind {
-    let value = some(chance, store, |_| true).map(|task| LostValue {
+/// Gives up the payload of a random task, whose worker then sends a heartbeat.
+pub fn lose_payload(chance: &mut SeededRng, store: &MemoryStore) -> Vec<Kind> {
+    let Some(task) = some(chance, store, |_| true) else {
+        return Vec::new();
+    };
+    let values = vec![LostValue {
         task: bytes_of(task.uuid),
         hash: task.payload.hash(),
         ..LostValue::default()
-    });
-    Kind::DiscardValues(DiscardValues {
-        values: Vec::from_iter(value),
-    })
+    }];
+    let extend = Extend {
+        target: target(&task),
+        timeout_s: 1,
+        ..Extend::default()
+    };
+    vec![
+        Kind::DiscardValues(DiscardValues { values }),
+        Kind::Extend(extend),
+    ]
 }
 
 /// Cancels the tasks that no claim can take.

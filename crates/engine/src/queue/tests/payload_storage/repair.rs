@@ -156,7 +156,10 @@ fn entries_neither_read_nor_hold_stored_payloads() {
 
 #[test]
 fn bad_first_sector_costs_only_the_payload_in_it() {
-    let stores = with_tasks(NEWEST, 30);
+    let mut stores = with_tasks(NEWEST, 31);
+    // No row needs this payload, but a snapshot could.
+    cancel(&mut stores, [30]);
+    stores.restart();
     edit(&segments(stores.store())[0], |bytes| {
         bytes[..512].fill(0xff)
     });
@@ -169,6 +172,8 @@ fn bad_first_sector_costs_only_the_payload_in_it() {
             .is_ok_and(|payload| payload == task(*number).payload)
     };
     assert_eq!((0..30).filter(is_intact).count(), 29);
+    let file = fs::read(&segments(stores.store())[0]).unwrap();
+    assert!(file.windows(BYTES).any(|found| found == [30; BYTES]));
 }
 
 #[test]

@@ -14,6 +14,8 @@ use crate::store::rows::Task;
 
 /// The maximum number of tasks that a worker may request beyond those already delivered.
 const MAX_OUTSTANDING_CREDIT: u64 = 1_000_000;
+/// This many damaged tasks use no credit. Further ones do, so that a failing node doesn't claim the whole queue.
+const MAX_SKIPPED_TASKS: usize = 16;
 
 /// The maximum size of a response, in bytes. A larger task is sent alone.
 pub const MAX_RESPONSE_BYTES: u64 = (4 << 20) - 4096;
@@ -101,7 +103,8 @@ impl Leases {
     /// How many tasks to claim now.
     pub fn available_credit(&self) -> u64 {
         let open = self.credit - self.given;
-        open.saturating_sub((self.ready.len() + self.damaged.len()) as u64)
+        let blocking = self.damaged.len().saturating_sub(MAX_SKIPPED_TASKS);
+        open.saturating_sub((self.ready.len() + blocking) as u64)
     }
 
     /// Whether the session has no leases.
@@ -184,8 +187,14 @@ impl Leases {
         !self.damaged.is_empty()
     }
 
-    pub fn retry_damaged(&mut self) {
-        self.ready.extend(self.damaged.drain(..));
+    /// Makes the damaged tasks ready for which `reload` returns a readable row.
+    pub fn retry_damaged(&mut self, reload: impl Fn(&Task) -> Option<Arc<Task>>) {
+        for task in std::mem::take(&mut self.damaged) {
+            match reload(&task) {
+                Some(repaired) => self.ready.push_back(repaired),
+                None => self.damaged.push(task),
+            }
+        }
     }
 
     /// Whether the next task may be too large to share a response with operation results.
@@ -194,10 +203,12 @@ impl Leases {
         next.is_some_and(|task| response_bytes(task) > MAX_RESPONSE_BYTES - MAX_NON_TASK_BYTES)
     }
 
-    /// The claimed tasks for which the worker has no credit. Only a takeover leaves such tasks.
+    /// The claimed tasks that are damaged, or for which the worker has no credit after a takeover or repair.
     pub fn unwanted(&self) -> impl Iterator<Item = &Arc<Task>> {
         let undelivered = self.ready.iter().chain(&self.unloaded);
-        undelivered.skip((self.credit - self.given) as usize)
+        undelivered
+            .skip((self.credit - self.given) as usize)
+            .chain(&self.damaged)
     }
 
     /// Takes the claimed tasks that will never be delivered, because the worker has no credit left.

@@ -266,11 +266,23 @@ impl WorkerStream {
                     ends.set(sleep(CLOSE_TIMEOUT));
                 }
                 () = &mut repair, if self.leases.has_damaged() => {
-                    self.leases.retry_damaged();
+                    self.retry_damaged();
                     repair.set(sleep(REPAIR_RETRY_DELAY));
                 }
                 () = &mut silence => silence.set(sleep(self.check_keepalive())),
             }
+        }
+    }
+
+    /// Reads the rows again, since an operator may have replaced a payload.
+    fn retry_damaged(&mut self) {
+        self.leases.retry_damaged(|task| {
+            let current = session::leased_task(&self.backend, task.uuid, task.attempt).ok()?;
+            current.filter(|task| responses::payload_of(task).is_ok())
+        });
+        if self.leases.has_next_task() {
+            // A waiting claim counts on the credit that these tasks now use.
+            self.stop = None;
         }
     }
 
@@ -469,7 +481,7 @@ impl WorkerStream {
                 }
                 is_due
             };
-            response.is_drained = due(&mut self.drained);
+            response.is_drained = !self.leases.has_damaged() && due(&mut self.drained);
             response.is_leaving = due(&mut self.leaving);
         }
         (self.is_silent, self.spoke_at) = (false, clock::monotonic());
