@@ -342,11 +342,11 @@ pub trait View {
     fn waiting(&self, queue: &str) -> u64 {
         let leaves_out_dead = self.has(version::EXACT_WAITING_COUNTS);
         let held_back = self.counts().blocked(queue) + self.counts().suspended(queue);
+        let lost = self.counts().lost_payloads(queue);
         let queue = self.counts().queue(queue);
         queue.map_or(0, |queue| {
             let dead = match leaves_out_dead {
-                true if self.has(version::VALUE_REPAIR) => queue.dead(),
-                true => queue.dead_lane().claimable(),
+                true => queue.dead_lane().claimable() + lost,
                 false => 0,
             };
             queue

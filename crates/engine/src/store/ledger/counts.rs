@@ -283,6 +283,17 @@ impl Counts {
             })
     }
 
+    /// The dead tasks of a queue that have lost their payload. They also count as delayed.
+    pub fn lost_payloads(&self, queue: &str) -> u64 {
+        if self.lane(queue, DEAD).delayed == 0 {
+            return 0;
+        }
+        let lost = self
+            .units(queue)
+            .filter(|(unit, ..)| *unit == LOST_PAYLOAD_UNIT);
+        lost.map(|(.., count)| count.live).sum()
+    }
+
     /// The counts by run.
     pub fn runs(&self) -> &LiveRuns {
         &self.runs

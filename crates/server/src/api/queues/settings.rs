@@ -303,21 +303,20 @@ pub fn describe_queue(
     let kept = kept.map_or_else(Default::default, |control| control.settings.clone());
     let counts = view.counts().queue(queue);
     let bytes = view.ledger().queue_sizes().get(queue);
-    let figures = api::QueueFigures {
-        waiting: saturating_i64(view.waiting(queue)),
-        in_flight: saturating_i64(counts.map_or(0, |counts| counts.in_flight)),
-        delayed: saturating_i64(
-            counts
-                .map_or(0, |counts| counts.reported_delayed())
-                .saturating_sub(view.counts().suspended(queue)),
-        ),
-        claims_used: saturating_i64(engine_limits::claims_used(view, queue, now)),
-        paused_since: kept.paused_since_ns,
-        statuses: statuses::counts_to_proto(counts.map(StatusCounts::of).unwrap_or_default()),
-        regrouping: kept.regrouping.is_some(),
-        stored_bytes: stored_bytes::to_proto(bytes),
-        live_bytes: saturating_i64(bytes.live()),
-    };
+    let figures =
+        api::QueueFigures {
+            waiting: saturating_i64(view.waiting(queue)),
+            in_flight: saturating_i64(counts.map_or(0, |counts| counts.in_flight)),
+            delayed: saturating_i64(counts.map_or(0, |counts| counts.delayed).saturating_sub(
+                view.counts().suspended(queue) + view.counts().lost_payloads(queue),
+            )),
+            claims_used: saturating_i64(engine_limits::claims_used(view, queue, now)),
+            paused_since: kept.paused_since_ns,
+            statuses: statuses::counts_to_proto(counts.map(StatusCounts::of).unwrap_or_default()),
+            regrouping: kept.regrouping.is_some(),
+            stored_bytes: stored_bytes::to_proto(bytes),
+            live_bytes: saturating_i64(bytes.live()),
+        };
     let (groups, has_more_groups) = match kept.group_by.is_empty() {
         true => (Vec::new(), false),
         false => groups::list_groups(view, request),
