@@ -63,6 +63,7 @@ class Node(Cli):
 def node(start, clock):
     node = Node(start(clock=clock).port)
     until(lambda: node.json("cluster", "status")["cluster_version"] >= 5)
+    clock.start_minute()
     return node
 
 
@@ -173,13 +174,16 @@ def test_task_that_outlives_its_workers_is_named(node, clock):
     assert node.workers() == []
 
 
-def test_headline_names_shared_labels_and_counts_requeued_tasks_once(node):
+@pytest.mark.parametrize("in_first_minute", [3, 7, 12])
+def test_headline_names_shared_labels_and_counts_requeued_tasks_once(node, clock, in_first_minute):
     node.submit(
         "billing", 6, maxAttempts=1, metadata={"customer": "c042", "function": "render"}
     )
-    for _ in range(2):
-        for _ in range(6):
+    for failures in (range(1, 7), range(7, 13)):
+        for number in failures:
             node.fail("billing", "no vat\u202e")
+            if number == in_first_minute:
+                clock.start_minute()
         assert re.match(
             "6 tasks are failing .* all with customer c042, function render",
             node.incidents()["failing"]["text"],

@@ -92,6 +92,10 @@ class ServerClock:
         """The servers' equivalent of `time.time()`."""
         return time.time() + self._offset_ms / 1000
 
+    def start_minute(self):
+        """Statistics are kept by the minute, so a test's result can depend on where a minute ends."""
+        self.advance(60.1 - self.now() % 60)
+
     def advance(self, seconds):
         """Leases that end within this time expire."""
         offset_ms = self._offset_ms + round(seconds * 1000)

@@ -52,6 +52,8 @@ pub struct QueueIncident {
     pub since_ns: i64,
     /// The end of its last minute, or `None` while it is ongoing.
     pub until_ns: Option<i64>,
+    /// The end of the last minute that the following numbers include.
+    pub counted_until_ns: i64,
     /// The number of affected tasks.
     pub tasks: u64,
     /// The total to compare that with: the number of attempts, or of submitted and rejected tasks.
@@ -165,6 +167,8 @@ fn success_count(cell: &StatsCell) -> u64 {
     moved.max(cell.count(Event::Completed))
 }
 
+/// The first and last minute of an incident, and whether it is ongoing.
+type Minutes = (u32, u32, bool);
 type Slots = BTreeMap<u32, SlotCounts>;
 
 /// Detects the incidents of all queues, or of one.
@@ -320,12 +324,12 @@ fn failure_incidents(queue: &Name, slots: &Slots, now: u32) -> Vec<QueueIncident
     let ranges = incident_ranges(slots, now, |minute, _| bad.contains(&minute), goes_on);
     let told = ranges.into_iter().map(|(first, last, goes_on)| {
         let sum = sum_slots(slots, first, last);
-        failure_incident(queue, (first, (!goes_on).then_some(last)), &sum)
+        failure_incident(queue, (first, last, goes_on), &sum)
     });
     told.collect()
 }
 
-fn failure_incident(queue: &Name, range: (u32, Option<u32>), slot: &SlotCounts) -> QueueIncident {
+fn failure_incident(queue: &Name, range: Minutes, slot: &SlotCounts) -> QueueIncident {
     // Before cluster version 4, only failed attempts are counted, not tasks.
     let tasks = if slot.tasks == 0 {
         slot.failed
@@ -338,7 +342,7 @@ fn failure_incident(queue: &Name, range: (u32, Option<u32>), slot: &SlotCounts) 
     }
 }
 
-fn rejection_incident(queue: &Name, range: (u32, Option<u32>), slot: &SlotCounts) -> QueueIncident {
+fn rejection_incident(queue: &Name, range: Minutes, slot: &SlotCounts) -> QueueIncident {
     new_incident(queue, range, slot.refused, slot.submitted + slot.refused)
 }
 
@@ -355,7 +359,7 @@ fn rejection_incidents(queue: &Name, slots: &Slots, now: u32) -> Vec<QueueIncide
     let ranges = incident_ranges(slots, now, |_, slot| refuses(slot), refuses);
     let told = ranges.into_iter().map(|(first, last, goes_on)| {
         let sum = sum_slots(slots, first, last);
-        rejection_incident(queue, (first, (!goes_on).then_some(last)), &sum)
+        rejection_incident(queue, (first, last, goes_on), &sum)
     });
     told.collect()
 }
@@ -367,9 +371,9 @@ fn incident_ranges(
     now: u32,
     begins: impl Fn(u32, &SlotCounts) -> bool,
     goes_on: impl Fn(&SlotCounts) -> bool,
-) -> Vec<(u32, u32, bool)> {
+) -> Vec<Minutes> {
     let calm = u32::try_from(RECOVERY_MINUTES).unwrap_or(u32::MAX);
-    let mut ranges: Vec<(u32, u32, bool)> = Vec::new();
+    let mut ranges: Vec<Minutes> = Vec::new();
     for (minute, slot) in slots {
         let last = ranges.last_mut().map(|(_, last, _)| last);
         match last.filter(|last| minute - **last <= calm) {
@@ -400,11 +404,7 @@ fn hourly_failure_incidents(queue: &Name, slots: &Slots, in_all: &Slots) -> Vec<
 }
 
 /// Returns the range of minutes within an hour in which most of the given events occurred, across all queues.
-fn narrow_to_minutes(
-    in_all: &Slots,
-    hour: u32,
-    of: impl Fn(&SlotCounts) -> u64,
-) -> (u32, Option<u32>) {
+fn narrow_to_minutes(in_all: &Slots, hour: u32, of: impl Fn(&SlotCounts) -> u64) -> Minutes {
     let (first, last) = (hour * 60, hour * 60 + 59);
     let minutes = || in_all.range(first..=last);
     let most = minutes().map(|(_, slot)| of(slot)).max().unwrap_or(0);
@@ -413,20 +413,22 @@ fn narrow_to_minutes(
     let end = bad
         .last()
         .map_or(if most > 0 { begin } else { last }, |(minute, _)| *minute);
-    (begin, Some(end))
+    (begin, end, false)
 }
 
 fn new_incident(
     queue: &Name,
-    (first, last): (u32, Option<u32>),
+    (first, last, goes_on): Minutes,
     tasks: u64,
     of: u64,
 ) -> QueueIncident {
     let begin_ns = |minute: u32| i64::from(minute).saturating_mul(MINUTE_NS);
+    let counted_until_ns = begin_ns(last.saturating_add(1));
     QueueIncident {
         queue: queue.clone(),
         since_ns: begin_ns(first),
-        until_ns: last.map(|last| begin_ns(last.saturating_add(1))),
+        until_ns: (!goes_on).then_some(counted_until_ns),
+        counted_until_ns,
         tasks,
         of,
         dead: 0,
@@ -547,7 +549,7 @@ mod tests {
         };
         let in_all = Slots::from([(60, minute(3)), (99, minute(400)), (103, minute(50))]);
         let failed = |slot: &SlotCounts| slot.failed;
-        assert_eq!(narrow_to_minutes(&in_all, 1, failed), (99, Some(103)));
-        assert_eq!(narrow_to_minutes(&in_all, 2, failed), (120, Some(179)));
+        assert_eq!(narrow_to_minutes(&in_all, 1, failed), (99, 103, false));
+        assert_eq!(narrow_to_minutes(&in_all, 2, failed), (120, 179, false));
     }
 }

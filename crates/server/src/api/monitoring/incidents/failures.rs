@@ -139,7 +139,7 @@ impl<'a> FailureAnalysis<'a> {
     fn build_incident(&self, one: &IncidentGroup<'a>) -> Incident {
         let mut queues: BTreeMap<&str, u64> = BTreeMap::new();
         for episode in &one.episodes {
-            let until_ns = episode.until_ns.unwrap_or(i64::MAX);
+            let until_ns = episode.counted_until_ns;
             let repeats =
                 self.book
                     .repeats
