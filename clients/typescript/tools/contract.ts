@@ -71,6 +71,20 @@ async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 
+async function work(jobs: Job[], seconds: number, mode: string): Promise<void> {
+  let finished = false;
+  const write = (event: string) => {
+    for (const { task } of jobs) say({ event, task: task.uuid, attempt: task.attempt, at: Date.now() / 1000, finished });
+  };
+  write("start");
+  if (mode === "crash") process.kill(process.pid, "SIGKILL");
+  try {
+    finished = await sleep(seconds * 1000, true, mode === "cooperative" ? { signal: jobs[0]?.signal } : {});
+  } finally {
+    write("stop");
+  }
+}
+
 const prompts = new Map<number, (response: Loose) => void>();
 let lastPrompt = 0;
 
@@ -148,6 +162,7 @@ async function runInPlace({ function: name, steps, replay, inputs = [] }: Loose)
 }
 
 const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
+  work: ({ s, mode }, job) => work([job], s, mode),
   block: () => void Atomics.wait(go, 0, 0),
   spin: ({ s }) => {
     for (const end = performance.now() + s * 1000; performance.now() < end; );
@@ -234,9 +249,12 @@ async function doSteps({ steps }: { steps: Loose[] }, job: Job): Promise<unknown
   return result;
 }
 
-async function doBatch(items: readonly BatchItem<{ n: number; mode: string }>[], { signal }: Batch): Promise<(number | Error)[]> {
+async function doBatch(items: readonly BatchItem<{ n: number; mode: string }>[], batch: Batch): Promise<(number | Error)[]> {
   say({ event: "batch", items: items.map(({ args }) => args.n) });
-  while (items.some(({ args }) => args.mode === "wait") && !Atomics.load(go, 0)) await sleep(20, undefined, { signal });
+  while (items.some(({ args }) => args.mode === "wait") && !Atomics.load(go, 0))
+    await sleep(20, undefined, { signal: batch.signal });
+  const jobs = items.map(({ job }) => job);
+  if (items[0]?.args.mode === "work") await work(jobs, items[0].args.n / 1000, "stubborn");
   return items.map(({ args: { n, mode }, job }) => {
     job.used({ tokens: n });
     if (mode === "raise") throw new Error("bad batch");

@@ -20,6 +20,18 @@ def report(**fields: object) -> None:
         json.dump(fields, file)
 
 
+def work(seconds: float, mode: str) -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    emit("start", attempt=ATTEMPT, at=time.time())
+    end = time.monotonic() + seconds
+    if mode == "crash":
+        os.kill(os.getppid(), signal.SIGKILL)
+        sys.exit(9)
+    while time.monotonic() < end and not (signal.sigpending() and mode == "cooperative"):
+        time.sleep(0.02)
+    emit("stop", attempt=ATTEMPT, at=time.time(), finished=not signal.sigpending())
+
+
 def main() -> None:
     steps = json.load(sys.stdin)["steps"]
     result, tokens = None, 0
@@ -38,6 +50,8 @@ def main() -> None:
             # A program shares no thread with its worker, and has no progress reports.
             case "spin" | "report":
                 time.sleep(step["s"])
+            case "work":
+                work(step["s"], step["mode"])
             case "child":
                 emit("child", pid=os.spawnlp(os.P_NOWAIT, "sleep", "sleep", str(step["s"])))
             case "use":

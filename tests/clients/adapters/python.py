@@ -158,6 +158,25 @@ async def stay(_: dict[str, Any]) -> None:
             say(event="cancelled", task=current_job().task.uuid)
 
 
+async def work(step: dict[str, Any], jobs: Any = None) -> None:
+    def write(event: str) -> None:
+        for task in (job.task for job in jobs or [current_job()]):
+            say(event=event, task=task.uuid, attempt=task.attempt, at=time.time(), finished=not cancellation)
+
+    end, cancellation = time.monotonic() + step["s"], None
+    write("start")
+    if step["mode"] == "crash":
+        os._exit(9)
+    while time.monotonic() < end and not (cancellation and step["mode"] == "cooperative"):
+        try:
+            await asyncio.sleep(end - time.monotonic())
+        except asyncio.CancelledError as error:
+            cancellation = error
+    write("stop")
+    if cancellation:
+        raise cancellation
+
+
 async def child(step: dict[str, Any]) -> None:
     pid = os.fork()
     if pid == 0:
@@ -218,6 +237,8 @@ class Item:
 
 async def bulk(items: list[Item]) -> list[int | Exception]:
     say(event="batch", items=[item.n for item in items])
+    if items[0].mode == "work":
+        await work({"s": items[0].n / 1000, "mode": "stubborn"}, current_batch())
     results: list[int | Exception] = []
     for item, job in zip(items, current_batch(), strict=True):
         job.used(tokens=item.n)
@@ -231,6 +252,7 @@ async def bulk(items: list[Item]) -> list[int | Exception]:
 
 
 STEPS = {
+    "work": work,
     "block": block,
     "spin": spin,
     "wait": wait,

@@ -58,6 +58,10 @@ enum Step {
     },
     Wait,
     Stay,
+    Work {
+        s: f64,
+        mode: String,
+    },
     Child {
         s: f64,
     },
@@ -188,6 +192,7 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                     std::hint::spin_loop();
                 }
             }
+            Step::Work { s, mode } => crate::ledger::work(&[job], s, &mode).await?,
             Step::Wait => wait(job, false).await?,
             Step::Stay => wait(job, true).await?,
             Step::Child { s } => {
@@ -281,6 +286,10 @@ pub struct Item {
 pub async fn bulk(items: Vec<(Item, Job)>) -> Result<Vec<Outcome>, AnyError> {
     let numbers: Vec<u32> = items.iter().map(|(item, _)| item.n).collect();
     say(&json!({ "event": "batch", "items": numbers }));
+    if let Some((Item { n, .. }, _)) = items.first().filter(|(item, _)| item.mode == "work") {
+        let jobs: Vec<_> = items.iter().map(|(_, job)| job).collect();
+        crate::ledger::work(&jobs, f64::from(*n) / 1000.0, "stubborn").await?;
+    }
     let mut outcomes = Vec::new();
     for (Item { n, mode }, job) in items {
         job.used("tokens", n);

@@ -20,6 +20,7 @@ use lookups::Lookup;
 mod durable;
 mod events;
 mod functions;
+mod ledger;
 mod lookups;
 
 #[derive(Deserialize)]

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -53,6 +54,7 @@ type steps struct {
 
 type step struct {
 	Do     string          `json:"do"`
+	Mode   string          `json:"mode,omitempty"`
 	S      seconds         `json:"s,omitempty"`
 	Times  int             `json:"times,omitempty"`
 	Queue  string          `json:"queue,omitempty"`
@@ -93,7 +95,7 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 		switch step.Do {
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
-		case "block", "spin", "wait", "stay", "child", "report", "submit", "next", "use", "fail", "fail_first", "refuse":
+		case "work", "block", "spin", "wait", "stay", "child", "report", "submit", "next", "use", "fail", "fail_first", "refuse":
 			err = step.run(ctx)
 		default:
 			result, err = step.runDurable(ctx)
@@ -110,6 +112,8 @@ func (s step) run(ctx context.Context) (err error) {
 	job := corndogs.JobFrom(ctx)
 	isEarly := job.Task.Attempt <= s.Times
 	switch s.Do {
+	case "work":
+		return writeLedger(ctx, s.S.span(), s.Mode, job)
 	case "block":
 		<-gone
 	case "spin":
@@ -165,6 +169,31 @@ func wait(ctx context.Context, stays bool) error {
 	return nil
 }
 
+// writeLedger is the step work.
+func writeLedger(ctx context.Context, span time.Duration, mode string, jobs ...*corndogs.Job) (err error) {
+	write := func(event string) {
+		at := float64(time.Now().UnixMicro()) / 1e6
+		for _, job := range jobs {
+			say(object{"event": event, "task": job.Task.UUID, "attempt": job.Task.Attempt, "at": at, "finished": err == nil})
+		}
+	}
+	write("start")
+	var canceled <-chan struct{}
+	switch mode {
+	case "crash":
+		os.Exit(9)
+	case "cooperative":
+		canceled = ctx.Done()
+	}
+	select {
+	case <-canceled:
+		err = ctx.Err()
+	case <-time.After(span):
+	}
+	write("stop")
+	return err
+}
+
 type item struct {
 	N    int64  `json:"n"`
 	Mode string `json:"mode"`
@@ -176,6 +205,13 @@ func bulk(ctx context.Context, items []*corndogs.Item[item, int64]) error {
 		numbers = append(numbers, item.Args.N)
 	}
 	say(object{"event": "batch", "items": numbers})
+	if items[0].Args.Mode == "work" {
+		var jobs []*corndogs.Job
+		for _, item := range items {
+			jobs = append(jobs, item.Job)
+		}
+		return writeLedger(ctx, time.Duration(numbers[0])*time.Millisecond, "stubborn", jobs...)
+	}
 	for _, item := range items {
 		item.Job.Used("tokens", item.Args.N)
 		switch item.Result = 2 * item.Args.N; item.Args.Mode {

@@ -1,0 +1,124 @@
+"""One runtime's queue, workers and tasks during a seed."""
+
+import base64
+import json
+import math
+import time
+import urllib.error
+import urllib.request
+from contextlib import ExitStack
+from http.client import HTTPException
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+from harness import until
+from plan import CONCURRENCY_LIMIT, Plan
+from servers import Cluster
+from workers import Run, Worker
+
+Json = dict[str, Any]
+
+
+class Application(ExitStack):
+    def __init__(self, plan: Plan, cluster: Cluster, home: Path) -> None:
+        super().__init__()
+        self.plan, self.cluster, self.home = plan, cluster, home
+        self.queue = f"{plan.runtime}-{home.name}"
+        self.workers: list[Worker] = []
+        self.submitted: list[str] = []
+        self.scheduled: set[str] = set()
+        self.poison = ""
+        self.away = math.inf, math.inf
+        """When the victim of the fault could not know what had happened to its tasks."""
+        self.frozen: tuple[str, float] | None = None
+        """The name of a worker that was frozen before it had any task, and when it continued."""
+
+    def call(self, method: str, **request: Any) -> Json:
+        """Retries through any outage, with one idempotency key."""
+        headers = {"content-type": "application/json", "idempotency-key": uuid4().hex}
+
+        def try_nodes() -> list[Json]:
+            for port in self.cluster.http_ports:
+                url = f"http://127.0.0.1:{port}/corndogs.v1alpha1.CorndogsService/{method}"
+                try:
+                    with urllib.request.urlopen(urllib.request.Request(url, json.dumps(request).encode(), headers), timeout=10) as response:
+                        return [json.load(response)]
+                except urllib.error.HTTPError as error:
+                    assert error.code >= 500, f"{method}: {error.read()}"
+                except (OSError, HTTPException):
+                    pass
+            return []
+
+        return until(try_nodes, method, 120)[0]
+
+    def configure(self) -> None:
+        settings = {"concurrency": {"maxInFlight": CONCURRENCY_LIMIT}, "order": {"orderBy": ["key"]}}
+        limits = {"rate-limit": {"amount": 1000, "per": 3600}, "keyed-concurrency": {"amount": 1, "by": ["key"]}}
+        for feature in self.plan.features & set(settings):
+            self.call("SetQueue", queue=self.queue, **settings[feature])
+        for feature in self.plan.features & set(limits):
+            self.call("SetLimit", limit={"name": f"{self.queue}-{feature}", "queues": [self.queue], **limits[feature]})
+
+    def start_worker(self) -> Worker:
+        log = self.home / f"{self.plan.runtime}{len(self.workers)}.log"
+        self.workers.append(self.enter_context(Worker(self.plan, self.queue, self.cluster.ports, log)))
+        return self.workers[-1]
+
+    def connected(self) -> list[Json]:
+        return self.call("ListConnectedWorkers", queue=self.queue).get("workers", [])
+
+    def submit(self, seconds: float, mode: str, function: str = "", **fields: Any) -> str:
+        features, key = self.plan.features, f"k{len(self.submitted) % 3}"
+        known, payload = self._encode(seconds, mode)
+        if "unique" in features and not function and not fields:
+            fields = {"uniqueKey": key, "uniqueMode": "UNIQUE_MODE_REPLACE"}
+        task = {
+            "queue": self.queue,
+            "payload": base64.b64encode(json.dumps(payload).encode()).decode(),
+            "metadata": {"function": function or known, "key": function or key},
+            "maxAttempts": 1 if "one-attempt" in features else 2,
+            "retryBackoff": {"initial": 1},
+        }
+        self.submitted.append(self.call("SubmitTask", **task | fields)["task"]["uuid"])
+        return self.submitted[-1]
+
+    def _encode(self, seconds: float, mode: str) -> tuple[str, Json]:
+        """The function's name and the payload."""
+        steps = [{"do": "work", "s": seconds, "mode": mode}]
+        if "next" in self.plan.features:
+            steps.append({"do": "next", "queue": f"{self.queue}-next"})
+        if "batches" in self.plan.features:
+            return "bulk", {"n": round(seconds * 1000), "mode": "work"}
+        if self.plan.runtime == "django":
+            return "__main__.act", {"args": [steps]}
+        if self.plan.runtime != "celery":
+            return "act", {"steps": steps}
+        name = str(uuid4())
+        return "act", {
+            "body": json.dumps([[steps], {}, {}]),
+            "content-type": "application/json",
+            "content-encoding": "utf-8",
+            "headers": {"task": "act", "id": name},
+            "properties": {"correlation_id": name, "delivery_info": {"exchange": "", "routing_key": self.queue}},
+        }
+
+    def tasks(self, suffix: str = "") -> dict[str, Json]:
+        listed = self.call("ListTasks", filter={"queue": self.queue + suffix, "orArchived": True}, pageSize=1000)
+        return {each["task"]["uuid"]: each | each["task"] for each in listed.get("tasks", [])}
+
+    def runs(self) -> list[Run]:
+        return sorted((run for worker in self.workers for run in worker.runs()), key=lambda run: run.start)
+
+    def running(self) -> list[Run]:
+        return [run for run in self.runs() if run.stop == math.inf]
+
+    def operate(self, action: str) -> None:
+        if action == "pause-queue":
+            self.call("SetQueue", queue=self.queue, paused=True, pauseFor=1)
+        elif action == "run-now":
+            self.scheduled.add(self.submit(*self.plan.work(), notBefore=str(time.time_ns() + 3600 * 10**9)))
+            self.call("RequeueTasks", target={"filter": {"queue": self.queue, "statuses": ["scheduled"]}})
+        elif running := self.running():
+            target = {"filter": {"queue": self.queue, "uuids": [running[0].task]}, "includeInFlight": True}
+            self.call(f"{action.title()}Tasks", target=target)

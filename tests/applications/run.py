@@ -1,0 +1,87 @@
+"""The fault suite for applications. README.md describes it."""
+
+import argparse
+import itertools
+import json
+import shutil
+import sys
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# Appended, so that PYTHONPATH may name another version of the client.
+sys.path += [str(ROOT / path) for path in ("tests/clients", "tests/python/support", "clients/python")]
+
+import scenario  # noqa: E402
+from application import Application  # noqa: E402
+from checker import Checker  # noqa: E402
+from harness import until  # noqa: E402
+from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
+from servers import Cluster  # noqa: E402
+
+
+def run_application(app: Application, all_ready: threading.Barrier) -> list[str]:
+    try:
+        with app:
+            scenario.run(app, all_ready)
+            checker = Checker(app)
+    except Exception:
+        all_ready.abort()
+        return [traceback.format_exc()]
+    record = {"ledger": list(map(str, checker.runs)), "history": checker.history}
+    (app.home / f"{app.plan.runtime}.json").write_text(json.dumps(record, indent=1), encoding="utf-8")
+    return checker.violations()
+
+
+def run_seed(seed: int, runtimes: list[str], cluster: Cluster, home: Path) -> bool:
+    """Returns whether all checks passed. Otherwise, the logs stay in `home`."""
+    home.mkdir()
+    apps = [Application(make_plan(seed, runtime), cluster, home) for runtime in runtimes]
+    began, all_ready = time.monotonic(), threading.Barrier(len(apps) + 1)
+    with ThreadPoolExecutor(len(apps)) as pool:
+        results = [pool.submit(run_application, app, all_ready) for app in apps]
+        try:
+            all_ready.wait()
+            if fault := server_fault(seed):
+                scenario.disturb_cluster(cluster, fault)
+        except threading.BrokenBarrierError:
+            pass
+
+    lines = [f"  {app.plan}: {text}" for app, found in zip(apps, results, strict=True) for text in found.result()]
+    handlers = sum(len(app.runs()) for app in apps)
+    verdict = f"FAILED, see {home}" if lines else "ok"
+    print(f"seed {seed}: {handlers} handlers in {time.monotonic() - began:.0f} s: {verdict}", *lines, sep="\n", flush=True)
+    if not lines:
+        shutil.rmtree(home)
+    return not lines
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--time", type=float, default=0, help="start further seeds for this many seconds")
+    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=RUNTIMES)
+    parser.add_argument("--out", type=Path, default=ROOT / "target" / "applications", help="a directory for the logs")
+    options = parser.parse_args()
+    home = options.out / f"run-{time.time_ns()}"
+    home.mkdir(parents=True)
+
+    cluster, end, failures = Cluster(home), time.monotonic() + options.time, 0
+    try:
+        until(lambda: any("raising the cluster version" in cluster.stderr(node) for node in range(3)), "the upgrade")
+        for seed in itertools.count(options.seed):
+            failures += not run_seed(seed, options.runtimes, cluster, home / str(seed))
+            if time.monotonic() >= end:
+                break
+    finally:
+        cluster.stop()
+    if failures:
+        sys.exit(f"{failures} seeds failed")
+    shutil.rmtree(home)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,84 @@
+"""Worker processes behind their own proxies, and the ledger that their handlers write."""
+
+import math
+import os
+import signal
+import sys
+import threading
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from gate import Gate
+from harness import BY_CONNECT, HERE, WORKERS, Adapter
+from plan import Plan
+from proxy import Proxy
+
+FRAMEWORKS = {name: [sys.executable, str(HERE / "adapters" / "frameworks.py"), name] for name in ("celery", "django")}
+
+
+@dataclass
+class Run:
+    """One call of a handler, for one task."""
+
+    task: str
+    attempt: int
+    worker: "Worker"
+    start: float
+    stop: float
+    finished: bool = False
+    """Whether it had its effect: it ran to its end without noticing a cancellation."""
+
+    def __str__(self) -> str:
+        return f"{self.task}/{self.attempt} on {self.worker.name} from {self.start % 1000:.3f} to {self.stop % 1000:.3f}"
+
+
+def process_tree(pid: int) -> list[int]:
+    children = []
+    with suppress(OSError):
+        for path in Path(f"/proc/{pid}/task").glob("*/children"):
+            with suppress(OSError):
+                children += map(int, path.read_text().split())
+    return [pid, *(each for child in children for each in process_tree(child))]
+
+
+class Worker(ExitStack):
+    def __init__(self, plan: Plan, queue: str, ports: list[int], log: Path) -> None:
+        super().__init__()
+        self.name = log.stem
+        self.exited_at = math.inf
+        self.is_victim = False
+        if "polling" in plan.features:
+            gates = [self.enter_context(Gate(port, plan.runtime in BY_CONNECT)) for port in ports]
+            for gate in gates:
+                gate.reject_streams()
+            ports = [gate.port for gate in gates]
+        self.proxies = [self.enter_context(Proxy(port)) for port in plan.chance.sample(ports, len(ports))]
+        addresses = ",".join(proxy.address for proxy in self.proxies)
+        self.adapter = Adapter((WORKERS | FRAMEWORKS)[plan.runtime], addresses, log, {})
+        self.callback(self.signal, signal.SIGKILL)
+        threading.Thread(target=self._await_exit, daemon=True).start()
+        self.adapter.do("work", queue=queue, **plan.worker_options())
+
+    def _await_exit(self) -> None:
+        self.adapter.process.wait()
+        self.exited_at = time.time()
+
+    def signal(self, number: int) -> None:
+        """Signals the worker and its task processes, as a fault of their machine would."""
+        for pid in process_tree(self.adapter.process.pid) if self.exited_at == math.inf else ():
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def runs(self) -> list[Run]:
+        runs, running = [], {}
+        for event in list(self.adapter.events):
+            key = event.get("task"), event.get("attempt")
+            if event["event"] == "start":
+                runs.append(Run(*key, self, event["at"], self.exited_at))
+                running.setdefault(key, []).append(runs[-1])
+            elif event["event"] == "stop":
+                run = running[key].pop(0)
+                run.stop, run.finished = event["at"], event["finished"]
+        return runs
