@@ -140,6 +140,9 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         // The command line never prints these.
         .field_attribute("GetNextTaskResponse.capabilities", "#[serde(skip)]")
         .field_attribute("GetNextTasksResponse.capabilities", "#[serde(skip)]")
+        .field_attribute("CompleteTaskRequest.handler", "#[serde(skip)]")
+        .field_attribute("Task.reports_handler", "#[serde(skip)]")
+        .field_attribute("Task.is_reserved", "#[serde(skip)]")
         .field_attribute("CompleteTaskResponse.reason", "#[serde(skip)]")
         .field_attribute("UpdateTasksRequest.payload", "#[serde(skip)]")
         .compile_fds(public)?;
@@ -179,6 +182,7 @@ fn compile_durable() -> Result<(), Box<dyn Error>> {
         )
         // Outcomes contain these.
         .message_attribute(".corndogs.durable.v1.CancelMark", "#[derive(Eq)]")
+        .message_attribute(".corndogs.durable.v1.Hold", "#[derive(Eq)]")
         .message_attribute(".corndogs.durable.v1.Run", "#[derive(Eq)]")
         .message_attribute(".corndogs.durable.v1.QueueSettings", "#[derive(Eq)]")
         .message_attribute(".corndogs.durable.v1.Limit", "#[derive(Eq)]")

@@ -16,6 +16,7 @@ const CAPABILITIES: [&str; 8] = [
     "retry_fallback",
     "queue_weights",
     "step_recovery",
+    "handler_reports",
     "ordered_queues",
 ];
 

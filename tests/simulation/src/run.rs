@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use turmoil::{Builder, Sim};
 
-use crate::client::{Caller, ExplainClient, StreamWorker, with_history};
+use crate::client::{Caller, ExplainClient, HandlerWorker, StreamWorker, with_history};
 use crate::invariants::Invariants;
 use crate::joins::{self, Joins};
 use crate::lasting_fault::LastingFault;
@@ -140,6 +140,10 @@ fn add_clients(sim: &mut Sim<'_>, chance: &mut StdRng) {
         let (client, seed) = (format!("s{number}"), chance.random());
         sim.client(client.clone(), async move {
             StreamWorker::new(&client, seed).work().await
+        });
+        let client = format!("h{number}");
+        sim.client(client.clone(), async move {
+            HandlerWorker::new(&client, seed).work().await
         });
     }
     let seed = chance.random();

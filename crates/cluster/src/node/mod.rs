@@ -126,6 +126,7 @@ pub struct NodeInner {
     clocks: Mutex<clock_skew::SkewState>,
     /// Decides whether a schedule may submit its task. No schedule runs until this is set.
     may_tick: OnceLock<TickAuthorizer>,
+    uptime: Mutex<Option<timers::Uptime>>,
 }
 
 /// Decides whether a schedule may submit its task, given its name, author and queue.

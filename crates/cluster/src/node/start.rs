@@ -94,6 +94,7 @@ impl Node {
             makes_room: AtomicBool::default(),
             admission: super::disk_growth::Admission::default(),
             clocks: Mutex::default(),
+            uptime: Mutex::default(),
             may_tick: OnceLock::new(),
         }));
         scrub::restore_diverged_flag(&node);
@@ -115,6 +116,7 @@ impl Node {
         background::spawn(schedules::run(node.clone()));
         background::spawn(sweep::regroup(node.clone()));
         background::spawn(sweep::persist_time(node.clone()));
+        background::spawn(super::timers::end_holds(node.clone()));
         if let Some(interval) = options.timeout_sweep {
             background::spawn(sweep::enforce_timeouts(node.clone(), interval));
         }

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::base::document;
 use super::base::payloads::PayloadBudget;
+use super::handlers::holds;
 use super::limits::{consumption, group_review, ordering, paid_costs};
 use super::rules::{cancellation, kept_payloads, unique_keys};
 use super::schedule_outcomes;
@@ -179,9 +180,11 @@ impl Cascade {
         if let Some(outcomes) = schedule_outcomes::updated_by(&*store, &change)? {
             store.record(outcomes)?;
         }
+        let hold = holds::begun_by(&*store, &change);
         store.record(change)?;
         spent
             .into_iter()
+            .chain(hold)
             .chain(forgotten)
             .try_for_each(|change| store.record(change))
     }

@@ -8,6 +8,7 @@
 pub mod admin;
 pub mod base;
 mod cascade;
+pub mod handlers;
 pub mod limits;
 pub mod maintenance;
 pub mod read;
@@ -108,6 +109,9 @@ fn apply_command<S: ViewMut>(
         key,
         audit_record,
     } = command;
+    if let Some(change) = handlers::holds::reported_by(store, kind.as_ref()) {
+        store.record(change)?;
+    }
     let payloads = match (&key, &kind) {
         (Some(_), Some(kind)) => rules::stored_outcome::request_payloads(kind),
         _ => Vec::new(),

@@ -132,6 +132,17 @@ impl Change {
         }
     }
 
+    /// A task's rows before and after the change, if it ends a lease.
+    pub fn ended_lease(&self) -> Option<(&Task, &Task)> {
+        let (before, after) = match self {
+            Self::Complete { before, after, .. } | Self::Cancel { before, after } => {
+                (before, after)
+            }
+            _ => self.live_rows().0.zip(self.live_rows().1)?,
+        };
+        (before.is_in_flight() && !after.is_in_flight()).then_some((before, after))
+    }
+
     /// The live row that the change removes, and the one that it adds. Code that tracks live tasks uses this so that it
     /// covers every kind of change.
     pub fn live_rows(&self) -> (Option<&Arc<Task>>, Option<&Arc<Task>>) {

@@ -59,6 +59,8 @@ documents! {
     RECORD_EVICTIONS = 50;
     /// The latest loss of damaged values, without a name: `queue::maintenance::lost_values`.
     DATA_LOSS = 51;
+    /// Handlers that have outlived their attempts, by task and attempt: `queue::handlers::holds`.
+    HOLDS = 52;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and

@@ -18,6 +18,7 @@ use crate::payload;
 use crate::world::with_world;
 
 mod explain;
+mod handler_worker;
 mod history;
 mod joins;
 mod keyed_limits;
@@ -30,6 +31,7 @@ mod stream_worker;
 mod unique_keys;
 
 pub use explain::ExplainClient;
+pub use handler_worker::HandlerWorker;
 pub use history::with_history;
 use history::{
     LEASE_S, Lease, NAME_KEY, check_payload, check_payload_name, check_read, expected_result,

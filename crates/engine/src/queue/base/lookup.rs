@@ -178,7 +178,13 @@ pub(crate) fn find_already_ended(
     };
     let task = view.archived(uuid)?;
     let is_it = |task: &Arc<Task>| {
-        let has_ended = task.attempt == target.attempt && task.current_state == *state;
+        let was_late = target.handler.is_some()
+            && task
+                .extras
+                .lost_leases
+                .is_some_and(|lost| lost.attempt == target.attempt);
+        let has_ended =
+            (task.attempt == target.attempt || was_late) && task.current_state == *state;
         has_ended && is_authorized(view, target, task)
     };
     Ok(task.filter(is_it))

@@ -101,6 +101,7 @@ fn added_fields_len(task: &Task) -> usize {
         failures: _,
         steps: _,
         cancellation: _,
+        handler: _,
         // Not included in responses that list several tasks.
         group: _,
         error_details: _,
@@ -121,6 +122,8 @@ fn added_fields_len(task: &Task) -> usize {
         declined: _,
         charged_costs: _,
         schedule: _,
+        lost_leases: _,
+        charged_ns: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])
@@ -132,12 +135,14 @@ fn added_fields_len(task: &Task) -> usize {
         })
 }
 
-/// The encoded size of fields 27 to 29. No task has field 29 before cluster version 6.
+/// The encoded size of fields 27 to 31. No task has field 29 before cluster version 6, or the later ones before version 7.
 fn step_fields_len(task: &Task) -> usize {
     numbers_len(&[
         (27, task.extras.failures),
         (28, task.step_count().into()),
         (29, task.extras.cancellation.is_canceling().into()),
+        (30, task.reports_handler().into()),
+        (31, task.is_reserved().into()),
     ])
 }
 

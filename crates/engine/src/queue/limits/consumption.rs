@@ -9,7 +9,7 @@ use super::{fair_groups, uncounted};
 use crate::proto::durable::SpentUnits;
 use crate::store::keyed_limits::Limit;
 use crate::store::leaky_bucket::DrainRate;
-use crate::store::rows::{Costs, SharedExtras, Task, group_key};
+use crate::store::rows::{Costs, HandlerStage, SharedExtras, Task, group_key};
 use crate::store::{Change, StoreError, View, limit_capacity};
 use crate::version;
 
@@ -57,20 +57,18 @@ pub(crate) fn charge_attempt_end(
     if view.controls().limits().is_empty() {
         return Ok(Vec::new());
     }
-    let (before, after) = match change {
-        Change::Replace { before, after }
-        | Change::Amend { before, after }
-        | Change::TimeOut { before, after }
-        | Change::Fail { before, after }
-        | Change::Complete { before, after, .. }
-        | Change::Cancel { before, after } => (before, after),
-        _ => return Ok(Vec::new()),
-    };
     let mut changes = Vec::new();
-    if before.is_in_flight() && !after.is_in_flight() {
+    if let Some((before, after)) = change.ended_lease() {
+        let is_unstarted = after.extras.handler.stage == HandlerStage::Unstarted;
+        if is_unstarted {
+            changes = refund_claim(view, before)?;
+        }
         let has_succeeded =
             matches!(change, Change::Complete { .. }) || after.last_attempt_suspended();
-        let used = |unit: &str| reported_usage(after, unit, has_succeeded);
+        let used = |unit: &str| match is_unstarted {
+            true => Some(0),
+            false => reported_usage(after, unit, has_succeeded),
+        };
         for (limit, key) in
             applicable_limits(view, before).filter(|(limit, _)| limit.charges_on_end())
         {
@@ -89,6 +87,35 @@ pub(crate) fn charge_attempt_end(
             false => after,
         };
         changes.extend(fair_groups::charge_usage(view, declared_by, used)?);
+    }
+    Ok(changes)
+}
+
+/// Returns the changes that take a claim out of the rate limits whose period still contains it.
+fn refund_claim(view: &impl View, task: &Task) -> Result<Vec<Change>, StoreError> {
+    let (charged_ns, mut changes) = (task.extras.charged_ns, Vec::new());
+    for (limit, key) in applicable_limits(view, task).filter(|(limit, _)| limit.charges_on_claim())
+    {
+        let mut state = limit_capacity::load_key_state(view, limit, key)?;
+        let has_claim = |slot: &&mut SpentUnits| {
+            (0..limit.slot_ns()).contains(&charged_ns.saturating_sub(slot.begin_ns))
+        };
+        let Some(slot) = state
+            .spent
+            .iter_mut()
+            .rfind(has_claim)
+            .filter(|_| charged_ns > 0)
+        else {
+            continue;
+        };
+        slot.units = slot.units.saturating_sub(1);
+        state.spent.retain(|slot| slot.units > 0);
+        // After a later claim, the bucket contains that one instead.
+        let bucket = state.bucket.filter(|bucket| bucket.at_ns == charged_ns);
+        if let Some(rate) = bucket.and(DrainRate::of(limit, key)) {
+            state.bucket = Some(rate.adjust(bucket, charged_ns, 0, 1));
+        }
+        changes.extend(limit_capacity::save_key_state(view, limit, key, &state)?);
     }
     Ok(changes)
 }

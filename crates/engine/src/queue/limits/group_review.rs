@@ -35,7 +35,7 @@ pub(crate) fn start_reviews(view: &impl View, change: &Change) -> Result<Vec<Cha
             .queues()
             .filter(|(name, _)| change.covers(name))
             .collect(),
-        ControlChange::Limit(_) | ControlChange::None => Vec::new(),
+        ControlChange::Limit(_) | ControlChange::None | ControlChange::Hold { .. } => Vec::new(),
     };
     let sizes = queues
         .into_iter()

@@ -70,8 +70,23 @@ fn remaining_concurrency(view: &(impl View + ?Sized), queue: &str, control: &Que
     }
     match settings.max_in_flight {
         0 => u64::MAX,
-        limit => limit.saturating_sub(view.counts().in_flight(queue)),
+        limit => limit.saturating_sub(used_concurrency(view, queue)),
     }
+}
+
+fn used_concurrency(view: &(impl View + ?Sized), queue: &str) -> u64 {
+    view.counts().in_flight(queue) + view.controls().holds().count(queue)
+}
+
+/// Whether a task's attempts keep other tasks from running: by a concurrency limit, or by an ordering key.
+pub(crate) fn has_concurrency_limit(view: &impl View, task: &Task) -> bool {
+    let is_limited = |control: &QueueControl| {
+        control.settings.max_in_flight > 0
+            || (control.group_limit() < u64::MAX && task.group().is_some())
+    };
+    task.extras.is_in_order
+        || view.controls().get(&task.queue).is_some_and(is_limited)
+        || super::consumption::applicable_limits(view, task).any(|(limit, _)| limit.kept.per_s == 0)
 }
 
 /// Whether regrouping blocks claims. While tasks are being moved between groups, a group's in-flight count and its
@@ -92,7 +107,7 @@ pub(crate) fn blocking_settings(view: &dyn View, task: &Task, now: Now) -> Vec<&
         return Vec::new();
     };
     let settings = &control.settings;
-    let in_flight = view.counts().in_flight(&task.queue);
+    let in_flight = used_concurrency(view, &task.queue);
     let taken = |measure, depth| {
         let key = group_key::prefix(&task.extras.group, depth).filter(|_| depth > 0);
         key.map(|key| view.ledger().usage().get(&measure, key))

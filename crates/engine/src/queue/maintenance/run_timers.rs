@@ -9,6 +9,7 @@ use crate::now::Now;
 use crate::proto::durable::{Ripen, RunTimers};
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::limit_or_default;
+use crate::queue::handlers::holds;
 use crate::queue::limits::group_review;
 use crate::queue::{Outcome, cascade};
 use crate::store::{Change, StoreError, ViewMut};
@@ -91,12 +92,16 @@ pub(crate) fn apply_by_queue(
     for (done, queue) in run.queues.iter().enumerate() {
         let share = (limit.saturating_sub(progress.tasks) / (run.queues.len() - done)).max(1);
         if run.timeouts {
-            let due =
-                timeout::time_out_due(store, queue, now, (share, run.uses_up_timeout), budget)?;
+            let due = timeout::time_out_due(store, queue, now, (share, &run), budget)?;
             progress.record(store, due)?;
         } else {
             progress.promote_and_expire(store, Some(queue), now, share, budget)?;
         }
+    }
+    if run.ends_holds {
+        let ended = holds::end_expired(store, limit);
+        let more = ended.len() == limit;
+        progress.record(store, (ended, more))?;
     }
     if !run.timeouts {
         cascade::record_all(store, group_review::advance(store, limit)?)?;

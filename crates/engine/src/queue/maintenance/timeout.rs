@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use super::start_deadline;
 use crate::now::Now;
-use crate::proto::durable::TimeOut;
+use crate::proto::durable::{RunTimers, TimeOut};
 use crate::queue::Outcome;
 use crate::queue::base::lookup;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, due_timers, limit_or_default};
+use crate::queue::handlers::expiry;
 use crate::queue::rules::release::{Retry, to_released, with_error};
 use crate::store::rows::{Deadline, LEASE_EXPIRED, Task, Timer, TransitionKind};
 use crate::store::{Change, StoreError, TimerRange, View};
@@ -41,7 +43,7 @@ pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
         budget.charge(&before);
         last = Some(*deadline);
         if time_out.queue.is_empty() || *before.queue == *time_out.queue {
-            changes.extend(timeout_change(
+            changes.extend(timeout_changes(
                 view,
                 now,
                 at_time_ns,
@@ -62,7 +64,7 @@ pub(crate) fn time_out_due(
     view: &impl View,
     queue: &str,
     now: Now,
-    (limit, uses_up_timeout): (usize, bool),
+    (limit, run): (usize, &RunTimers),
     budget: &mut PayloadBudget,
 ) -> Result<(Vec<Change>, bool), StoreError> {
     let until_ns = last_due_ns(now, now.wall_ns);
@@ -74,13 +76,16 @@ pub(crate) fn time_out_due(
         }
         let before = lookup::load_indexed(view, "timers", uuid)?;
         budget.charge(&before);
-        changes.extend(timeout_change(
-            view,
-            now,
-            now.wall_ns,
-            before,
-            uses_up_timeout,
-        ));
+        match expiry::postpone(now, &before, run.recovered_ns) {
+            Some(postponed) => changes.push(postponed),
+            None => changes.extend(timeout_changes(
+                view,
+                now,
+                now.wall_ns,
+                before,
+                run.uses_up_timeout,
+            )),
+        }
     }
     Ok((changes, more))
 }
@@ -90,20 +95,29 @@ fn last_due_ns(now: Now, at_time_ns: i64) -> i64 {
     now.steady_at(at_time_ns).saturating_sub(1)
 }
 
-/// The change for a task whose deadline has passed by the steady time.
-fn timeout_change(
+/// The changes for a task whose deadline has passed by the steady time.
+fn timeout_changes(
     view: &impl View,
     now: Now,
     at_time_ns: i64,
     before: Arc<Task>,
     uses_up_timeout: bool,
-) -> Option<Change> {
+) -> Vec<Change> {
+    if before.reports_handler() {
+        let change = expiry::expire(view, now, before);
+        let overdue = change
+            .live_rows()
+            .1
+            .filter(|after| start_deadline::is_expired(after, now));
+        let expired = overdue.map(|after| start_deadline::expire(now, after.clone()));
+        return [change].into_iter().chain(expired).collect();
+    }
     // The wall time may reach `not_before` later than the steady time predicted: a task that is still delayed times
     // out only if its deadline has passed by the wall time, too.
     let is_over = before
         .expires_at_ns()
         .is_some_and(|at_ns| at_ns < at_time_ns);
-    (is_over || !before.is_delayed).then(|| {
+    Vec::from_iter((is_over || !before.is_delayed).then(|| {
         let mut after = to_timed_out(now, &before, uses_up_timeout);
         // A task that was claimed from `dead` for inspection has not failed again, and keeps its error.
         let has_failed = after.extras.failures > before.extras.failures;
@@ -112,7 +126,7 @@ fn timeout_change(
         }
         let after = Arc::new(after);
         Change::TimeOut { before, after }
-    })
+    }))
 }
 
 /// The row after its timeout. A lease that timed out counts as a failure, so the task's backoff applies.

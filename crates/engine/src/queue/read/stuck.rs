@@ -107,6 +107,7 @@ impl WorkerLiveness {
         });
         let advanced_ns = task
             .claimed_ns
+            .max(task.extras.handler.started_ns)
             .max(task.extras.advanced_ns)
             .max(step.map_or(0, |step| step.at_ns));
         Some((

@@ -11,7 +11,7 @@ use super::transition;
 use crate::proto::durable::Requeue;
 use crate::queue::base::interned_names;
 use crate::queue::base::step::amend;
-use crate::store::rows::{Task, TaskCondition, TransitionKind};
+use crate::store::rows::{Declined, Task, TaskCondition, TransitionKind};
 use crate::store::{Change, View};
 use crate::version;
 
@@ -112,7 +112,11 @@ fn has_unfinished_attempt(task: &Task) -> bool {
     use TransitionKind::{Canceling, Released, TimedOut, Updated};
     let mut kinds = task.history.newest_first().map(|one| one.kind);
     let last = kinds.find(|kind| !matches!(kind, Updated | Canceling));
-    let declined = task.extras.declined.as_ref();
+    let declined = task
+        .extras
+        .declined
+        .as_ref()
+        .filter(|it| it.class != Declined::SUSPECTS);
     let has_run = task.attempt > declined.map_or(0, |declined| declined.attempt);
     task.is_in_flight() || has_run && !task.is_dead() && matches!(last, Some(TimedOut | Released))
 }

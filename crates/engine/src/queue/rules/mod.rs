@@ -9,5 +9,6 @@ pub mod kept_payloads;
 pub mod release;
 pub(super) mod requeue;
 pub(super) mod stored_outcome;
+pub(crate) mod suspects;
 pub mod transition;
 pub(super) mod unique_keys;

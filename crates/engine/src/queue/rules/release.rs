@@ -5,7 +5,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{backoff, transition};
 use crate::now::Now;
 use crate::queue::base::interned_names;
-use crate::store::rows::{Backoff, CachedHash, Task, TransitionKind};
+use crate::queue::limits::consumption;
+use crate::store::View;
+use crate::store::rows::{Backoff, CachedHash, HandlerStage, Task, TransitionKind};
+use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -134,6 +137,21 @@ pub(crate) fn to_released_by(
         known_hash: CachedHash::default(),
         ..*before
     }
+}
+
+/// Returns the row after a lease whose handler never began. The attempt costs nothing, and the task can still expire.
+pub(crate) fn to_unstarted(view: &impl View, now: Now, before: &Task) -> Task {
+    let mut after = to_released(now, before, TransitionKind::Released, &Retry::Immediately);
+    after.extras = consumption::with_used_costs(&after.extras, zero_usage(before).collect());
+    after.extras.edit(|extras| {
+        if extras.unstarted_attempts == before.attempt - 1 && extras.start_by.is_some() {
+            extras.unstarted_attempts = before.attempt;
+        }
+        if view.has(version::HANDLER_REPORTS) {
+            extras.handler.stage = HandlerStage::Unstarted;
+        }
+    });
+    after
 }
 
 /// The maximum number of errors that a task keeps, and the maximum length of each in bytes. The last error is also kept

@@ -5,7 +5,7 @@ use crate::now::Now;
 use crate::proto::durable;
 use crate::queue::base::interned_names;
 use crate::store::View;
-use crate::store::rows::{CachedHash, Name, Task, TaskCondition, TransitionKind};
+use crate::store::rows::{CachedHash, LostLeases, Name, Task, TaskCondition, TransitionKind};
 
 /// The requeued row: claimable now, without a lease, and with no failures.
 ///
@@ -49,7 +49,10 @@ pub(crate) fn to_requeued(
         },
         queue: before.queue.clone(),
         history: transition::append(before, TransitionKind::Requeued, now.wall_ns),
-        extras: before.extras.with(|extras| extras.failures = 0),
+        extras: before.extras.with(|extras| {
+            extras.failures = 0;
+            extras.lost_leases = extras.lost_leases.map(|_| LostLeases::default());
+        }),
         payload: before.payload.clone(),
         worker: before.worker.clone(),
         known_hash: CachedHash::default(),

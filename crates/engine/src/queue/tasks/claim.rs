@@ -7,6 +7,7 @@ use crate::now::Now;
 use crate::proto::durable::Claim;
 use crate::queue::base::interned_names;
 use crate::queue::base::step::Step;
+use crate::queue::handlers::reports;
 use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, oversized, queue_limits};
@@ -144,14 +145,14 @@ fn claimed_extras(view: &impl View, claim: &Claim, before: &Task) -> SharedExtra
         && view.has(crate::version::LOST_ATTEMPT_REPORTS)
         && before.max_attempts > 0
         && (0..MAX_LOSS_REPORTS).contains(&(extras.failures - (before.max_attempts - 1)));
-    if extras.reports_loss != reports_loss {
-        extras = extras.with(|extras| extras.reports_loss = reports_loss);
-    }
-    if *extras.session == *claim.session {
-        return extras;
-    }
-    let session = interned_names::worker(&extras.session, &claim.session);
-    extras.with(|extras| extras.session = session)
+    extras.edit(|extras| {
+        extras.reports_loss = reports_loss;
+        if *extras.session != *claim.session {
+            extras.session = interned_names::worker(&extras.session, &claim.session);
+        }
+        reports::begin_attempt(view, claim, before, extras);
+    });
+    extras
 }
 
 /// Returns the lease duration in seconds; 0 means that the lease never expires. The first of these that sets a duration

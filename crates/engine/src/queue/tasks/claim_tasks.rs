@@ -9,10 +9,13 @@ use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::counted_bytes;
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, fair_queues, oversized, queue_limits};
-use crate::queue::rules::declined;
+use crate::queue::rules::{declined, suspects};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::Task;
 use crate::store::{Change, StoreError, ViewMut};
+
+/// A claim ends after it has skipped this many suspects.
+const MAX_SKIPPED: usize = 100;
 
 pub(crate) fn apply(
     store: &mut impl ViewMut,
@@ -28,9 +31,9 @@ pub(crate) fn apply(
     let mut next = Candidates::new(store, now, claim)?;
     let weights = QueueWeights::of(store, claim, claim::requested_queues(claim));
     let mut rows = Vec::new();
-    let mut bytes = 0;
+    let (mut bytes, mut skipped) = (0, 0);
     let version = store.header().version;
-    while rows.len() < max_tasks {
+    while rows.len() < max_tasks && skipped < MAX_SKIPPED {
         let candidates = next.firsts.values().cloned().collect();
         let selection = fair_queues::select(store, now, candidates, weights.as_ref())?;
         let Some(before) = selection.task else {
@@ -40,6 +43,12 @@ pub(crate) fn apply(
                 .try_for_each(|change| store.record(change))?;
             break;
         };
+        if !suspects::admits(store, claim, &before)? {
+            skipped += 1;
+            store.record(suspects::set_aside(now, before.clone()))?;
+            next.advance(&before, store, now)?;
+            continue;
+        }
         let (before, undelayed) = declined::end_delay(before);
         let after = Arc::new(claim::to_claimed(store, now, claim, &before));
         bytes += counted_bytes(version, &after);
@@ -49,6 +58,9 @@ pub(crate) fn apply(
         rows.push(TaskRow::Live(after.clone()));
         let spent = queue_limits::consume_token(store, &before.queue, now);
         let by_limits = consumption::charge_claim(store, &before)?;
+        for change in suspects::register(store, claim, &after)? {
+            store.record(change)?;
+        }
         undelayed.map_or(Ok(()), |change| store.record(change))?;
         store.record(Change::Replace {
             before: before.clone(),

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::submit_planner::SubmitPlanner;
 use crate::now::Now;
-use crate::proto::durable::{Complete, Submit};
+use crate::proto::durable::{Complete, Submit, Target};
 use crate::queue::base::lookup::{Lookup, find_already_ended, find_unsuspended};
 use crate::queue::base::outcome::Completion;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, lookup};
+use crate::queue::handlers::reports;
 use crate::queue::limits::consumption;
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::transition;
@@ -37,7 +38,7 @@ pub(crate) fn decide(
     now: Now,
     mut complete: Complete,
 ) -> Result<Decision, StoreError> {
-    let before = match find_unsuspended(view, complete.target.as_ref())? {
+    let before = match find_completable(view, complete.target.as_ref())? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok(Ok((previous_completion(view, &complete)?, Vec::new()))),
         Lookup::Refused(refusal) => return Ok(Err(refusal)),
@@ -91,6 +92,24 @@ pub(crate) fn decide(
     Ok(Ok((Completion { task, next_task }, changes)))
 }
 
+/// A reported completion also counts after its lease has expired, so that finished work is not repeated.
+fn find_completable(view: &impl View, target: Option<&Target>) -> Result<Lookup, StoreError> {
+    let found = find_unsuspended(view, target)?;
+    let is_late = !matches!(found, Lookup::Live(_)) && reports::of(view, target).is_some();
+    let Some(target) = target.filter(|_| is_late) else {
+        return Ok(found);
+    };
+    let any_attempt = Target {
+        current_state: String::new(),
+        attempt: 0,
+        ..target.clone()
+    };
+    Ok(match lookup::find_target(view, Some(&any_attempt))? {
+        Lookup::Live(task) if reports::may_complete(&task, target.attempt) => Lookup::Live(task),
+        _ => found,
+    })
+}
+
 /// Returns the archived row, and the changes that pass its unread messages and signals to `heir`.
 fn archive(
     view: &impl View,
@@ -104,6 +123,7 @@ fn archive(
         false => (TransitionKind::Completed, interned_names::completed()),
     };
     let mut after = to_archived(now, before, kind, state);
+    reports::end_attempt(&mut after, complete.target.as_ref());
     if view.has(version::LIMITS) {
         after.extras =
             consumption::with_used_costs(&after.extras, std::mem::take(&mut complete.used));

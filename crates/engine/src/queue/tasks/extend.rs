@@ -7,6 +7,7 @@ use crate::proto::durable::{self, Extend};
 use crate::queue::base::interned_names;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
+use crate::queue::handlers::reports;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Progress, Task};
 use crate::store::{Change, StoreError, View};
@@ -18,6 +19,27 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
+    let report = reports::of(view, extend.target.as_ref());
+    if report.is_some() && !before.is_in_flight() {
+        return Ok((Outcome::Task(None), Vec::new()));
+    }
+    let is_heartbeat = !extend.only_handler || !view.has(version::HANDLER_REPORTS);
+    let mut after = match is_heartbeat {
+        true => to_extended(view, now, extend, &before),
+        false => Task::clone(&before),
+    };
+    if let Some(report) = report {
+        reports::record(view, now, &mut after, report);
+    }
+    let after = Arc::new(after);
+    let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
+    Ok(match is_heartbeat {
+        true => (outcome, vec![Change::Replace { before, after }]),
+        false => (outcome, vec![Change::Amend { before, after }]),
+    })
+}
+
+fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Task {
     // A waiting task times out only if a client specified its auto target state.
     let runs = before.is_in_flight()
         || !interned_names::is_default_target_state(
@@ -26,7 +48,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         )
         || before.timeout_s > 0;
     let knows_progress = view.has(version::PROGRESS);
-    let after = Arc::new(Task {
+    Task {
         timeout_s: match extend.timeout_s {
             0 => before.timeout_s,
             given if runs && !before.extras.has_lost_payload => given.max(0),
@@ -43,10 +65,8 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
             }),
             None => before.extras.clone(),
         },
-        ..Task::clone(&before)
-    });
-    let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
-    Ok((outcome, vec![Change::Replace { before, after }]))
+        ..before.clone()
+    }
 }
 
 pub(super) fn to_progress(said: durable::Progress) -> Progress {

@@ -6,6 +6,7 @@ use crate::now::Now;
 use crate::proto::durable::Fail;
 use crate::queue::base::lookup::{Lookup, find_already_failed, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
+use crate::queue::handlers::reports;
 use crate::queue::limits::{consumption, pause_limit};
 use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error, zero_usage};
 use crate::queue::rules::transition;
@@ -35,6 +36,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     let policy = retry_policy(view, &before, &fail);
     let after = to_released_by(now, &before, TransitionKind::Failed, &retry, &policy);
     let mut after = with_error(after, &fail.message);
+    reports::end_attempt(&mut after, fail.target.as_ref());
     if let Some(details) = fail.error_details
         && view.has(version::FAILURE_CAUSES)
     {

@@ -6,10 +6,11 @@ use crate::now::Now;
 use crate::proto::durable::{Release, ReleaseCause};
 use crate::queue::base::lookup::{Lookup, find_already_released, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
+use crate::queue::handlers::reports;
 use crate::queue::limits::consumption;
 use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::declined::{Decline, decline};
-use crate::queue::rules::release::{Retry, to_released, with_error, worker_id, zero_usage};
+use crate::queue::rules::release::{Retry, to_released, to_unstarted, with_error, worker_id};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
@@ -23,7 +24,10 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
         }
         Lookup::Refused(rejection) => return Ok(reject(rejection)),
     };
-    let after = to_waiting(now, &before, &release);
+    if release.only_if_reserved && !before.is_reserved() {
+        return Ok((Outcome::Task(None), Vec::new()));
+    }
+    let after = to_waiting(view, now, &before, &release);
     let is_expired = start_deadline::is_expired(&after, now);
     if release.cause() != ReleaseCause::Unfinished && !is_expired {
         return decline_task(view, now, before, after, &release);
@@ -41,21 +45,13 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
     Ok((Outcome::Task(Some(row)), changes.collect()))
 }
 
-fn to_waiting(now: Now, before: &Task, release: &Release) -> Task {
-    let mut after = to_released(now, before, TransitionKind::Released, &Retry::Immediately);
-    let used = match release.has_begun {
-        true => release.used.clone(),
-        false => zero_usage(before).collect(),
-    };
-    after.extras = consumption::with_used_costs(&after.extras, used);
-
-    let was_never_started =
-        !release.has_begun && before.extras.unstarted_attempts == before.attempt - 1;
-    if was_never_started && before.extras.start_by.is_some() {
-        after.extras = after
-            .extras
-            .with(|extras| extras.unstarted_attempts = before.attempt);
+fn to_waiting(view: &impl View, now: Now, before: &Task, release: &Release) -> Task {
+    if !release.has_begun {
+        return to_unstarted(view, now, before);
     }
+    let mut after = to_released(now, before, TransitionKind::Released, &Retry::Immediately);
+    after.extras = consumption::with_used_costs(&after.extras, release.used.clone());
+    reports::end_attempt(&mut after, release.target.as_ref());
     after
 }
 

@@ -7,6 +7,7 @@ use crate::proto::durable::{Suspend, Wait};
 use crate::queue::base::lookup::find_target;
 use crate::queue::base::payloads;
 use crate::queue::base::step::Step;
+use crate::queue::handlers::reports;
 use crate::queue::limits::{consumption, paid_costs};
 use crate::queue::rules::release::{Retry, to_released};
 use crate::queue::steps::children::{ChildOperation, ChildOperationKind};
@@ -185,6 +186,7 @@ fn release(
         TransitionKind::Suspended,
         &Retry::Untried(0),
     );
+    reports::end_attempt(&mut editor.task, suspend.target.as_ref());
     editor.totals.suspended_attempt = editor.task.attempt;
     editor.totals.missing = if needs_all { waits.len() as u32 } else { 1 };
     editor.delay_until_first_deadline(&waits);

@@ -7,6 +7,7 @@ use crate::proto::durable::Update;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, payloads};
+use crate::queue::handlers::reports;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::{declined, transition, unique_keys};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -19,7 +20,10 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
-    let after = declined::reset_if_corrected(&before, to_updated(view, now, update, &before), now);
+    let target = update.target.clone().filter(|_| before.reports_handler());
+    let mut after =
+        declined::reset_if_corrected(&before, to_updated(view, now, update, &before), now);
+    reports::end_attempt(&mut after, target.as_ref());
     let after = lost_values::keep_dead_without_payload(&before, after);
     let (uuid, unique_key) = (after.uuid, after.extras.lost_key.clone());
     let after = match unique_keys::reclaim_key(view, after, &mut Vec::new())? {

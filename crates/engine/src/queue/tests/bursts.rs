@@ -34,6 +34,7 @@ fn run_timers(queues: &[&str], timeouts: bool) -> Kind {
         limit: 16,
         timeouts,
         uses_up_timeout: false,
+        ..Default::default()
     })
 }
 

@@ -65,6 +65,7 @@ fn a_uuid_of_another_length_is_refused() {
             target: target.clone(),
             timeout_s: 1,
             progress: None,
+            ..Default::default()
         };
         assert_malformed(command(Kind::Complete(complete)));
         assert_malformed(command(Kind::Extend(extend)));

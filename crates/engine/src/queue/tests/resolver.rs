@@ -51,6 +51,7 @@ impl Resolver {
                     target,
                     timeout_s,
                     progress: None,
+                    ..Default::default()
                 })
             }
             Operation::Fail(aim, retry_after_s, message) => Kind::Fail(Fail {

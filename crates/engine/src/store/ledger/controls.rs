@@ -6,10 +6,11 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::documents::Documents;
+use super::holds::Holds;
 use super::keyed_limits::{Limit, LimitChange, Limits};
-use crate::proto::durable::{Pace, QueueSettings};
+use crate::proto::durable::{Hold, Pace, QueueSettings};
 use crate::store::error::{Result, StoreError};
-use crate::store::reserved::{LIMITS, PACES, SETTINGS};
+use crate::store::reserved::{HOLDS, LIMITS, PACES, SETTINGS};
 use crate::store::rows::{DocumentKey, Name, group_key};
 
 /// The maximum number of weighted groups per queue.
@@ -64,6 +65,13 @@ pub enum ControlChange {
     Queue(Name),
     /// A limit changed.
     Limit(LimitChange),
+    /// A hold began or ended.
+    Hold {
+        /// The hold.
+        hold: Box<Hold>,
+        /// Whether it began.
+        is_new: bool,
+    },
 }
 
 /// The controls of all queues that have settings.
@@ -77,6 +85,7 @@ pub struct Controls {
     /// The queues with fair scheduling.
     fair: BTreeSet<Name>,
     limits: Limits,
+    holds: Holds,
 }
 
 impl Controls {
@@ -86,7 +95,7 @@ impl Controls {
     /// If one can't be decoded.
     pub fn read(documents: &Documents) -> Result<Self> {
         let mut controls = Self::default();
-        for kind in [SETTINGS, PACES, LIMITS] {
+        for kind in [SETTINGS, PACES, LIMITS, HOLDS] {
             for (name, value) in documents.of_kind(kind) {
                 let name = name.clone();
                 controls.apply(&DocumentKey { kind, name }, Some(value))?;
@@ -135,6 +144,11 @@ impl Controls {
     /// The steady time at which the next pause expires.
     pub fn next_pause_end(&self) -> Option<i64> {
         self.pauses.first().map(|(until_ns, _)| *until_ns)
+    }
+
+    /// The handlers that have outlived their attempts.
+    pub fn holds(&self) -> &Holds {
+        &self.holds
     }
 
     /// The limits.
@@ -232,6 +246,18 @@ impl Controls {
                 let limit = after.map(|value| decode(key, value)).transpose()?;
                 let change = self.limits.apply(&key.name, limit);
                 return Ok(change.map_or(ControlChange::None, ControlChange::Limit));
+            }
+            HOLDS => {
+                let after: Option<Hold> = after.map(|value| decode(key, value)).transpose()?;
+                let is_new = after.is_some();
+                if let Some(hold) = self
+                    .holds
+                    .replace(&key.name, after.clone())
+                    .xor(after)
+                    .map(Box::new)
+                {
+                    return Ok(ControlChange::Hold { hold, is_new });
+                }
             }
             _ => {}
         }

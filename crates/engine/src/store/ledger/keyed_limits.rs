@@ -97,6 +97,15 @@ impl Limit {
         }
     }
 
+    /// What a hold reserves. A limit with a period has already been charged for the attempt.
+    pub fn cost_of_hold(&self, hold: &crate::proto::durable::Hold) -> u64 {
+        match self.kept.unit.as_str() {
+            _ if self.kept.per_s > 0 => 0,
+            "" => 1,
+            unit => hold.costs.get(unit).copied().unwrap_or(0),
+        }
+    }
+
     /// Whether the claim itself spends a unit, regardless of the attempt's outcome.
     pub fn charges_on_claim(&self) -> bool {
         self.kept.per_s > 0 && self.kept.unit.is_empty() && !self.kept.counts_from_end

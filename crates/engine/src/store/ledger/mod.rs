@@ -7,6 +7,7 @@ pub mod cow_map;
 pub mod documents;
 pub mod group_counts;
 pub mod history_size;
+pub mod holds;
 pub mod keyed_limits;
 pub mod queue_sizes;
 pub mod run_counts;
@@ -248,6 +249,7 @@ impl Ledger {
         } = self;
         match change {
             ControlChange::None => {}
+            ControlChange::Hold { hold, is_new } => taken.count_hold(controls, hold, *is_new),
             ControlChange::Queue(queue) => taken.recompute_queue(controls, counts, queue),
             ControlChange::Limit(change) => {
                 if let (Some(before), Some(after)) = (&change.before, &change.after)
@@ -260,7 +262,7 @@ impl Ledger {
                     taken.remove_limit(before);
                 }
                 if let Some(after) = &change.after {
-                    taken.add_limit(counts, after);
+                    taken.add_limit(controls, counts, after);
                 }
             }
         }

@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use super::controls::{Controls, UsageScope};
 use super::counts::{Counts, LOST_PAYLOAD_UNIT, SUSPENDED_UNIT};
 use super::keyed_limits::Limit;
+use crate::proto::durable::Hold;
 use crate::store::rows::{DEAD, LaneCount, Name, Task, TaskCondition, group_key};
 
 /// The usage of one key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyUsage {
-    /// Tasks that workers hold.
+    /// Tasks that workers hold, and handlers that have outlived their attempts.
     pub in_flight: u64,
     /// The amount that in-flight tasks have reserved, in the limit's unit.
     pub reserved: u64,
@@ -44,6 +45,14 @@ impl KeyUsage {
             retries: task.waits_for_retry().into(),
             holders: (condition == TaskCondition::Claimable && task.is_in_holder_lane()).into(),
             dead: (condition == TaskCondition::Dead).into(),
+        }
+    }
+
+    fn of_hold(hold: &Hold, limit: Option<&Limit>) -> Self {
+        Self {
+            in_flight: 1,
+            reserved: limit.map_or(1, |limit| limit.cost_of_hold(hold)),
+            ..Self::default()
         }
     }
 
@@ -103,6 +112,7 @@ impl Usage {
                 }
             }
         }
+        taken.add_holds(controls, |_| true);
         taken
     }
 
@@ -140,21 +150,44 @@ impl Usage {
             return;
         }
         for (measure, depth, limit) in controls.measures(&task.queue) {
-            let Some(key) = key_at(&measure, &task.extras.group, depth) else {
-                continue;
-            };
-            let Some(keys) = self.0.get_mut(&measure) else {
-                continue;
-            };
-            if let Some(sum) = keys.get_mut(key) {
-                sum.subtract(KeyUsage::of_task(task, limit));
-                if *sum == KeyUsage::default() {
-                    keys.remove(key);
-                }
+            if let Some(key) = key_at(&measure, &task.extras.group, depth) {
+                self.subtract(&measure, key, KeyUsage::of_task(task, limit));
             }
-            if keys.is_empty() {
-                self.0.remove(&measure);
+        }
+    }
+
+    /// Adds or removes a hold.
+    pub fn count_hold(&mut self, controls: &Controls, hold: &Hold, is_new: bool) {
+        for (measure, key, usage) in usage_of_hold(controls, hold) {
+            match is_new {
+                true => self.add(measure, key, usage),
+                false => self.subtract(&measure, key, usage),
             }
+        }
+    }
+
+    fn add_holds(&mut self, controls: &Controls, is_selected: impl Fn(&UsageScope) -> bool) {
+        let all = controls
+            .holds()
+            .iter()
+            .flat_map(|(_, hold)| usage_of_hold(controls, hold));
+        for (measure, key, usage) in all.filter(|(measure, ..)| is_selected(measure)) {
+            self.add(measure, key, usage);
+        }
+    }
+
+    fn subtract(&mut self, measure: &UsageScope, key: &str, less: KeyUsage) {
+        let Some(keys) = self.0.get_mut(measure) else {
+            return;
+        };
+        if let Some(sum) = keys.get_mut(key) {
+            sum.subtract(less);
+            if *sum == KeyUsage::default() {
+                keys.remove(key);
+            }
+        }
+        if keys.is_empty() {
+            self.0.remove(measure);
         }
     }
 
@@ -162,6 +195,9 @@ impl Usage {
     pub fn recompute_queue(&mut self, controls: &Controls, counts: &Counts, queue: &Name) {
         self.0.remove(&UsageScope::Groups(queue.clone()));
         self.0.remove(&UsageScope::Order(queue.clone()));
+        self.add_holds(controls, |scope| {
+            matches!(scope, UsageScope::Groups(name) | UsageScope::Order(name) if name == queue)
+        });
         for (measure, depth, limit) in controls.measures(queue) {
             if limit.is_none() {
                 self.add_queue(counts, queue, (measure, depth, limit));
@@ -170,7 +206,10 @@ impl Usage {
     }
 
     /// Computes the usage of a new limit.
-    pub fn add_limit(&mut self, counts: &Counts, limit: &Limit) {
+    pub fn add_limit(&mut self, controls: &Controls, counts: &Counts, limit: &Limit) {
+        self.add_holds(controls, |scope| {
+            *scope == UsageScope::Limit(limit.kept.number)
+        });
         for (queue, _) in counts.queues().iter() {
             if limit.covers(queue) {
                 let measure = UsageScope::Limit(limit.kept.number);
@@ -259,6 +298,17 @@ impl Usage {
             self.add(measure.clone(), key, sum);
         }
     }
+}
+
+fn usage_of_hold<'a>(controls: &Controls, hold: &'a Hold) -> Vec<(UsageScope, &'a str, KeyUsage)> {
+    let queue = Name::from(hold.queue.as_str());
+    let counted = controls
+        .measures(&queue)
+        .filter_map(|(measure, depth, limit)| {
+            let key = key_at(&measure, &hold.group, depth)?;
+            Some((measure, key, KeyUsage::of_hold(hold, limit)))
+        });
+    counted.collect()
 }
 
 /// The key under which a usage scope counts a group.

@@ -210,11 +210,16 @@ impl Rules<'_> {
         let ours = || {
             self.live_matching(|other| *other.queue == *self.queue && has_key_prefix(other, key))
         };
+        let holds = self
+            .holds_at(depth, key)
+            .filter(|hold| *hold.queue == *self.queue)
+            .count() as u64;
         if depth == 1 && !settings.group_by.is_empty() && settings.max_in_flight_per_group > 0 {
-            let held = ours().filter(|other| other.is_in_flight()).count() as u64;
+            let held = ours().filter(|other| other.is_in_flight()).count() as u64 + holds;
             room = room.min(settings.max_in_flight_per_group.saturating_sub(held));
         }
-        if depth == settings.order_by.len() && ours().any(|other| waits_for(settings, task, other))
+        if depth == settings.order_by.len()
+            && (holds > 0 || ours().any(|other| waits_for(settings, task, other)))
         {
             return Ok(0);
         }
@@ -241,9 +246,22 @@ impl Rules<'_> {
             true => 0,
             false => held.map(|other| limit.cost_of(other.costs())).sum(),
         };
+        let holds = self
+            .holds_at(limit.depth(), key)
+            .filter(|hold| limit.covers(&hold.queue));
+        let reserved = reserved + holds.map(|hold| limit.cost_of_hold(hold)).sum::<u64>();
         let taken = reserved.saturating_add(limit_capacity::spent(limit, &kept, now_ns));
         let smoothed = limit_capacity::smoothed_capacity(limit, key, cost, (&kept, now_ns));
         Ok(smoothed.tasks.min(amount.saturating_sub(taken) / cost))
+    }
+
+    fn holds_at(
+        &self,
+        depth: usize,
+        key: &str,
+    ) -> impl Iterator<Item = &crate::proto::durable::Hold> {
+        let holds = self.store.controls().holds().iter().map(|(_, hold)| hold);
+        holds.filter(move |hold| group_key::prefix(&hold.group, depth).unwrap_or_default() == key)
     }
 
     fn live_matching(&self, is_meant: impl Fn(&Task) -> bool) -> impl Iterator<Item = &Arc<Task>> {
@@ -267,10 +285,13 @@ impl Rules<'_> {
         let held = self.live_matching(|other| {
             other.is_in_flight() && *other.queue == *self.queue && group(other) == ours
         });
+        let holds = self
+            .holds_at(1, &ours)
+            .filter(|hold| *hold.queue == *self.queue);
         let weight = settings.weights.get(&ours).copied().unwrap_or(1);
         let load = match shared_quota(self.store, self.queue) {
             Some(_) => 0,
-            None => held.count() as u64 / weight,
+            None => (held.count() + holds.count()) as u64 / weight,
         };
         let turn = VirtualClock::Group(self.queue, &ours)
             .load(self.store)?

@@ -76,12 +76,18 @@ impl FailedTask {
             .newest_first()
             .filter(|one| one.kind != TransitionKind::Claimed);
         ends.take_while(|one| one.kind == TransitionKind::TimedOut)
-            .take(usize::try_from(self.extras.failures).unwrap_or(0))
+            .take(usize::try_from(self.failures()).unwrap_or(0))
+    }
+
+    /// Includes a crash that used no attempt, because the handler's start was not reported.
+    fn failures(&self) -> i64 {
+        let crashes = self.extras.lost_leases.map_or(0, |lost| lost.crashes);
+        self.extras.failures.max(crashes.into())
     }
 
     /// Whether the task is being retried after a failure. False if it has since been updated to another state.
     pub fn is_retried(&self) -> bool {
-        if self.is_dead || self.extras.failures == 0 {
+        if self.is_dead || self.failures() == 0 {
             return false;
         }
         let mut to = &self.state;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::state::StoreState;
-use crate::proto::durable::GroupReview;
+use crate::proto::durable::{GroupReview, Hold};
 use crate::store::change::Change;
 use crate::store::error::Result;
 use crate::store::ledger::controls::ControlChange;
@@ -85,6 +85,7 @@ impl StoreState {
                     offers.review_all(look, |other| *other == queue)
                 });
             }
+            ControlChange::Hold { hold, .. } => return self.on_hold_change(&hold),
             ControlChange::Limit(change) => change,
         };
         for limit in change.versions() {
@@ -95,6 +96,15 @@ impl StoreState {
             AffectedKeys::All => offers.review_all(look, covers),
             AffectedKeys::Some(keys) => offers.review_keys(look, &keys, covers),
         })
+    }
+
+    fn on_hold_change(&mut self, hold: &Hold) -> Result<()> {
+        let queue = Name::from(hold.queue.as_str());
+        self.notes.wake_queue(&queue);
+        for limit in self.ledger.controls().limits().for_queue(&queue) {
+            self.notes.wake_limit_queues(limit);
+        }
+        self.update_offers(|offers, look| offers.evaluate_shared_keys(look, &queue, &hold.group))
     }
 
     /// Re-evaluates more of a queue's groups as its review progresses, and all remaining ones when it ends.

@@ -13,6 +13,7 @@ const VIRTUAL_TIME: &str = "\u{1f}\u{1c}";
 const STEP: &str = "\u{1f}\u{18}";
 const MESSAGE: &str = "\u{1f}\u{16}";
 const DECLINES: &str = "\u{1f}\u{17}";
+const SUSPECTS: &str = "\u{1f}\u{07}";
 const FENCE: &str = "\u{1f}\u{06}";
 /// Sorts late, because scans read the first rows of the table ahead, with their payloads.
 const KEPT: &str = "\u{7f}\u{7f}";
@@ -47,6 +48,8 @@ pub enum ExpiringKey<'a> {
     Message(u64, &'a str),
     /// The classes of tasks that a worker has declined, by worker and queue.
     Declines(u64, &'a str),
+    /// The tasks that may crash the worker with this id.
+    Suspects(u64),
     /// The fence of a worker's session.
     Fence(&'a str),
     /// An archived task's payload or step, by queue and position.
@@ -75,6 +78,7 @@ impl<'a> ExpiringKey<'a> {
     pub fn parse(name: &'a str) -> Option<Self> {
         Some(match name.split_at_checked(2) {
             Some((RESULT, uuid)) => Self::Result(uuid),
+            Some((SUSPECTS, worker)) => Self::Suspects(worker.parse().ok()?),
             Some((FENCE, session)) => Self::Fence(session),
             Some((RUN, rest)) => match rest.split_once(SEPARATOR) {
                 Some((run, queue)) => Self::RunQueue(run, queue),
@@ -154,6 +158,7 @@ impl fmt::Display for ExpiringKey<'_> {
             Self::Response(caller, key) => write!(f, "{caller}{SEPARATOR}{key}"),
             Self::GlobalResponse(key) => f.write_str(key),
             Self::Result(uuid) => write!(f, "{RESULT}{uuid}"),
+            Self::Suspects(worker) => write!(f, "{SUSPECTS}{worker}"),
             Self::Fence(session) => write!(f, "{FENCE}{session}"),
             Self::Run(run) => write!(f, "{RUN}{run}"),
             Self::RunQueue(run, queue) => write!(f, "{RUN}{run}{SEPARATOR}{queue}"),
@@ -206,6 +211,7 @@ mod tests {
             (Record("n", "k", ""), "\x1f\x10n\x1fk\x1f"),
             (Kept("q", "1a:s"), "\x7f\x7fq\x1f1a:s"),
             (Declines(26, "q:1"), "\x1f\x1726:q:1"),
+            (Suspects(26), "\x1f\x0726"),
             (Message(26, "t:1"), "\x1f\x16000000000000001a:t:1"),
             (Step(26, "s:1"), "\x1f\x18000000000000001a:s:1"),
         ] {

@@ -8,6 +8,7 @@ use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
+use super::handler::{Handler, LostLeases};
 use super::name::Name;
 use super::steps::{Cancellation, ParentLink, StepState, StepTotals};
 use crate::now::Now;
@@ -136,6 +137,12 @@ rare_fields! {
     KeptSince kept_since_ns: Option<i64>;
     /// Whether its payload was lost to corruption. Until it gets a new one, it is dead and delayed, so no claim takes it.
     LostPayload has_lost_payload: bool;
+    /// What its worker has reported about its handler.
+    Handler handler: Handler;
+    /// Set once such a worker's lease has expired.
+    LostLeases lost_leases: Option<LostLeases>;
+    /// When its last claim was charged to limits, steady time.
+    Charged charged_ns: i64;
 }
 
 impl Extras {
@@ -170,6 +177,15 @@ impl SharedExtras {
         let mut extras = Extras::clone(self);
         change(&mut extras);
         extras.into()
+    }
+
+    /// Like [`Self::with`], but avoids the copy if no other row shares the fields.
+    pub fn edit(&mut self, change: impl FnOnce(&mut Extras)) {
+        match self.0.as_mut().and_then(Arc::get_mut) {
+            Some(extras) => change(extras),
+            None => *self = self.with(change),
+        }
+        self.0.take_if(|extras| **extras == *NONE);
     }
 }
 
@@ -280,6 +296,8 @@ pub struct Declined {
 impl Declined {
     /// The number of classes.
     pub const CLASSES: u8 = 128;
+    /// The class of tasks that a claim has skipped, because they may crash a worker that runs others of their kind.
+    pub const SUSPECTS: u8 = Self::CLASSES / 2;
 }
 
 /// The exception behind a failed attempt.

@@ -16,6 +16,7 @@ mod expiring;
 mod expiring_key;
 mod extras;
 pub mod group_key;
+mod handler;
 mod hashed_bytes;
 mod header;
 mod history;
@@ -47,6 +48,7 @@ pub use extras::{
     Backoff, Costs, Declined, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress,
     SharedExtras,
 };
+pub use handler::{Handler, HandlerStage, LostLeases};
 pub(in crate::store) use hashed_bytes::BlobSource;
 pub use hashed_bytes::{BlobRef, HashedBytes, MIN_BLOB_BYTES};
 pub use header::{Header, Position, StoredHeader, Totals};

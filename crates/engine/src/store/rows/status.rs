@@ -133,7 +133,11 @@ impl Task {
                 _ => Status::Completed,
             };
         }
-        let has_failed = || self.extras.failures > 0 || self.declined_place().is_some();
+        let has_failed = || {
+            self.extras.failures > 0
+                || self.declined_place().is_some()
+                || self.extras.lost_leases.is_some_and(|lost| lost.crashes > 0)
+        };
         match self.condition() {
             TaskCondition::InFlight => Status::Running,
             TaskCondition::Claimable => Status::Waiting,
@@ -153,6 +157,9 @@ impl Task {
             let is_running = self.is_in_flight() && transition.attempt == self.attempt;
             match (transition.kind, end_ns) {
                 _ if is_running => {}
+                (TransitionKind::Claimed, Some(end_ns)) if transition.attempt == self.attempt => {
+                    return self.run_time_ns(transition.at_ns, end_ns).unwrap_or(0);
+                }
                 (TransitionKind::Claimed, Some(end_ns)) => {
                     return i64::saturating_sub(end_ns, transition.at_ns).max(0);
                 }

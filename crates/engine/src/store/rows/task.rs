@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::encoding::{HASH_BUFFER_BYTES, append};
 use super::extras::{Costs, Join, SharedExtras};
 use super::group_key;
+use super::handler::HandlerStage;
 use super::hashed_bytes::HashedBytes;
 use super::history::{History, Transition, TransitionKind};
 use super::name::Name;
@@ -353,6 +354,43 @@ impl Task {
     /// called.
     pub fn is_in_flight(&self) -> bool {
         self.claimed_ns != 0
+    }
+
+    /// Whether a worker that reports its handlers holds the task.
+    pub fn reports_handler(&self) -> bool {
+        self.is_in_flight() && self.extras.handler.stage != HandlerStage::Unknown
+    }
+
+    /// Whether a worker holds the task, but may not start it without a confirmation.
+    pub fn is_reserved(&self) -> bool {
+        self.is_in_flight() && self.extras.handler.stage == HandlerStage::Unstarted
+    }
+
+    /// The maximum attempts that apply when such a worker's lease expires; 0 means unlimited.
+    pub fn max_lost_attempts(&self) -> i64 {
+        match self.extras.handler.max_attempts {
+            0 => self.max_attempts,
+            declared => declared,
+        }
+    }
+
+    /// Whether one more expired lease would use up the task's attempts.
+    pub fn is_on_last_attempt(&self) -> bool {
+        (1..=self.extras.failures.saturating_add(1)).contains(&self.max_lost_attempts())
+    }
+
+    /// The run time of the attempt that has just ended, given the times of its lease. `None` if it never began.
+    pub fn run_time_ns(&self, claimed_ns: i64, ended_ns: i64) -> Option<i64> {
+        let handler = self.extras.handler;
+        match handler.run_time_ns {
+            _ if handler.stage == HandlerStage::Unstarted => None,
+            0 => Some(
+                ended_ns
+                    .saturating_sub(claimed_ns.max(handler.started_ns))
+                    .max(0),
+            ),
+            reported_ns => Some(reported_ns),
+        }
     }
 
     /// Whether the task is in its ready lane and can be claimed.

@@ -28,6 +28,8 @@ impl Stats {
         let (Some(before), after) = change.live_rows() else {
             return;
         };
+        let ended = change.ended_lease();
+        let run_time_ns = ended.and_then(|(_, after)| after.run_time_ns(before.claimed_ns, now_ns));
         let event = match change {
             Change::Complete { .. } => Some(Event::Completed),
             // A task that was only released has not run.
@@ -35,6 +37,7 @@ impl Stats {
             Change::Fail { .. } => Some(Event::Failed),
             _ if !before.is_in_flight() || after.is_none_or(|after| after.is_in_flight()) => return,
             Change::TimeOut { .. } => Some(Event::TimedOut),
+            _ if run_time_ns.is_none() => return,
             _ => None,
         };
         let function = before.extras.function();
@@ -48,8 +51,8 @@ impl Stats {
         if after.is_some_and(|after| after.is_dead()) {
             cell.add(Event::Dead);
         }
-        if before.is_in_flight() && event != Some(Event::TimedOut) {
-            cell.worked.record(us_between(before.claimed_ns, now_ns));
+        if let Some(run_time_ns) = run_time_ns.filter(|_| event != Some(Event::TimedOut)) {
+            cell.worked.record(us_between(0, run_time_ns));
         }
     }
 

@@ -34,20 +34,20 @@ pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64,
         {
             record_worker_activity(open, before, &before.worker, now_ns, None);
             if !after.is_in_flight() {
-                record_end(open, before, now_ns, None);
+                record_end(open, (before, after), now_ns, None);
             }
         }
         Change::Amend { before, after } if before.is_in_flight() && !after.is_in_flight() => {
-            record_end(open, before, now_ns, None);
+            record_end(open, (before, after), now_ns, None);
         }
         Change::TimeOut { before, after } => record_timeout(open, before, after),
         Change::Fail { before, after } if is_throttled(before, after, version) => {
-            record_end(open, before, now_ns, Some(Event::Throttled));
+            record_end(open, (before, after), now_ns, Some(Event::Throttled));
             record_worker_activity(open, before, &before.worker, now_ns, None);
         }
         Change::Fail { before, after } => record_failure(open, before, after, now_ns),
-        Change::Complete { before, .. } => {
-            record_end(open, before, now_ns, Some(Event::Completed));
+        Change::Complete { before, after, .. } => {
+            record_end(open, (before, after), now_ns, Some(Event::Completed));
             if before.is_in_flight() {
                 record_worker_activity(open, before, &before.worker, now_ns, Some(Event::Completed));
             }
@@ -57,7 +57,7 @@ pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64,
                 true => Event::Expired,
                 false => Event::Canceled,
             };
-            record_end(open, before, now_ns, Some(event));
+            record_end(open, (before, after), now_ns, Some(event));
         }
         Change::Refuse {
             queue,
@@ -173,7 +173,7 @@ fn record_timeout(open: &mut OpenMinute, before: &Task, after: &Task) {
 }
 
 fn record_failure(open: &mut OpenMinute, before: &Task, after: &Task, now_ns: i64) {
-    record_end(open, before, now_ns, Some(Event::Failed));
+    record_end(open, (before, after), now_ns, Some(Event::Failed));
     // After a failure, the task returns to its previous state unless it has no attempts left.
     if after.current_state != before.auto_target_state
         && let Some(cell) = open.cell_mut(lane_of(before))
@@ -186,13 +186,20 @@ fn record_failure(open: &mut OpenMinute, before: &Task, after: &Task, now_ns: i6
 }
 
 /// Records that a call, not a timeout, moved a task out of its state. If a worker held the task, its lease ended.
-fn record_end(open: &mut OpenMinute, task: &Task, now_ns: i64, event: Option<Event>) {
+fn record_end(
+    open: &mut OpenMinute,
+    (task, after): (&Task, &Task),
+    now_ns: i64,
+    event: Option<Event>,
+) {
     if let Some(cell) = open.cell_mut(lane_of(task)) {
         if let Some(event) = event {
             cell.add(event);
         }
-        if task.is_in_flight() {
-            cell.worked.record(us_between(task.claimed_ns, now_ns));
+        if task.is_in_flight()
+            && let Some(run_time_ns) = after.run_time_ns(task.claimed_ns, now_ns)
+        {
+            cell.worked.record(us_between(0, run_time_ns));
         }
     }
 }

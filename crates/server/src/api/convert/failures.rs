@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::limit_fields::{MAX_UNITS, validate_required_name};
 use super::steps::attempt_target;
 use super::submit::backoff_or_default;
-use super::translator::parse_target;
+use super::translator::{parse_target, with_report};
 use super::validate::{self, CheckResult, MAX_MESSAGE_BYTES};
 use crate::api::wire::entry_counts::{MAX_COSTS, MAX_QUEUES};
 use crate::proto::{durable, v1alpha1 as api};
@@ -38,7 +38,7 @@ pub fn translate_fail(
     validate::message("message", &request.message)?;
     validate::not_negative("fallback_max_attempts", request.fallback_max_attempts)?;
     Ok(durable::Fail {
-        target: Some(target),
+        target: Some(with_report(target, request.handler)?),
         retry_after_s,
         message: request.message,
         not_tried: request.not_tried,
@@ -73,7 +73,11 @@ pub fn translate_release(
     let mut message = request.message;
     message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
     Ok(durable::Release {
-        target: Some(attempt_target(request.uuid, request.attempt)?),
+        target: Some(with_report(
+            attempt_target(request.uuid, request.attempt)?,
+            request.handler,
+        )?),
+        only_if_reserved: false,
         has_begun: request.has_begun,
         used: valid_usage(request.used, warnings),
         // Both enums use the same numbers.

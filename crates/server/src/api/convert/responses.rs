@@ -95,6 +95,8 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         failed_attempts: extras.failures,
         step_count: task.step_count().into(),
         is_canceling: matches!(row, TaskRow::Live(_)) && extras.cancellation.is_canceling(),
+        reports_handler: task.reports_handler(),
+        is_reserved: task.is_reserved(),
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),

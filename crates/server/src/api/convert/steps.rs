@@ -6,7 +6,9 @@ use uuid::Uuid;
 
 use super::limit_fields::{parse_costs, validate_required_name};
 use super::submit::backoff_or_default;
-use super::translator::{Translator, or_default, parse_target, translate_progress, uuid_to_bytes};
+use super::translator::{
+    Translator, or_default, parse_target, translate_progress, uuid_to_bytes, with_report,
+};
 use super::validate::{self, CheckResult, MAX_MESSAGE_BYTES, MAX_NAME_BYTES, invalid};
 use crate::proto::{durable, v1alpha1 as api};
 use crate::queue::steps::MAX_VALUE_BYTES;
@@ -184,7 +186,10 @@ impl Translator {
         request: api::SuspendTaskRequest,
         new_uuid: impl Fn() -> Uuid,
     ) -> CheckResult<durable::Suspend> {
-        let target = Some(attempt_target(request.uuid, request.attempt)?);
+        let target = Some(with_report(
+            attempt_target(request.uuid, request.attempt)?,
+            request.handler,
+        )?);
         validate::batch("waits", request.waits.len())?;
         let mut names = BTreeSet::new();
         let waits = request.waits.into_iter().enumerate().map(|(number, wait)| {

@@ -111,6 +111,7 @@ impl Translator {
             queue_weights,
             session: String::new(),
             worker_id: 0,
+            reporting_slots: 0,
             reports_lost_attempts,
         })
     }
@@ -150,7 +151,10 @@ impl Translator {
         request: api::CompleteTaskRequest,
         new_uuid: impl Fn() -> Uuid,
     ) -> CheckResult<durable::Complete> {
-        let target = self.apply_legacy_matching(target!(request)?);
+        let target = with_report(
+            self.apply_legacy_matching(target!(request)?),
+            request.handler,
+        )?;
         let further_tasks = self.further_tasks(request.further_tasks, &new_uuid)?;
         let next_task = request
             .next_task
@@ -222,7 +226,10 @@ impl Translator {
 /// # Errors
 /// If a field is invalid.
 pub fn translate_extend(request: api::ExtendTaskRequest) -> CheckResult<durable::Extend> {
-    let target = target!(request)?;
+    let target = with_report(target!(request)?, request.handler)?;
+    if request.only_handler && (request.handler.is_none() || request.attempt == 0) {
+        return validate::invalid("only_handler", "requires handler and attempt");
+    }
     if request.only_progress {
         if request.timeout != 0 {
             return validate::invalid(
@@ -239,7 +246,41 @@ pub fn translate_extend(request: api::ExtendTaskRequest) -> CheckResult<durable:
         target: Some(target),
         timeout_s: request.timeout,
         progress,
+        only_handler: request.only_handler,
     })
+}
+
+/// Adds a worker's report about its handler to a target.
+pub(super) fn with_report(
+    mut target: durable::Target,
+    report: Option<api::HandlerReport>,
+) -> CheckResult<durable::Target> {
+    const MAX_RUN_TIME_US: i64 = 3650 * 86_400 * 1_000_000;
+    let Some(report) = report else {
+        return Ok(target);
+    };
+    if report.state != i32::from(report.state()) {
+        return validate::invalid("handler.state", "unknown enum value");
+    }
+    validate::range(
+        "handler.run_time_us",
+        0..=MAX_RUN_TIME_US,
+        report.run_time_us,
+    )?;
+    validate::not_negative(
+        "handler.fallback_max_attempts",
+        report.fallback_max_attempts,
+    )?;
+    validate::not_negative("handler.running_attempt", report.running_attempt)?;
+    target.handler = Some(durable::HandlerReport {
+        // Both enums use the same numbers.
+        state: report.state,
+        run_time_ns: report.run_time_us * 1000,
+        fallback_max_attempts: report.fallback_max_attempts,
+        at_most_once: report.at_most_once,
+        running_attempt: report.running_attempt,
+    });
+    Ok(target)
 }
 
 pub(super) fn translate_progress(said: api::Progress) -> CheckResult<durable::Progress> {

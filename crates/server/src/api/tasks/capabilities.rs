@@ -8,13 +8,14 @@ use crate::version::{self, Gate};
 /// The space that a claim's response reserves for the list.
 pub const MAX_CAPABILITY_BYTES: u64 = 256;
 
-const GATED: [(&str, Gate); 6] = [
+const GATED: [(&str, Gate); 7] = [
     ("further_tasks", version::FURTHER_TASKS),
     ("steps", version::STEPS),
     ("release", version::RELEASES),
     ("retry_fallback", version::RETRY_FALLBACKS),
     ("queue_weights", version::QUEUE_WEIGHTS),
     ("step_recovery", version::STEP_RECOVERY),
+    ("handler_reports", version::HANDLER_REPORTS),
 ];
 
 /// The facts that determine a worker's capabilities.

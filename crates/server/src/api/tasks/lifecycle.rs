@@ -108,7 +108,11 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         let asked = (wait_ms > 0).then(|| request.clone());
         let mut command = read(request)?;
         let _waits = pass.begin_claim(wait_ms)?;
+        let is_batch = matches!(command, Kind::ClaimTasks(_));
         let claim = claim_in(&mut command).ok_or_else(unexpected_outcome)?;
+        if is_batch {
+            claim.reporting_slots = worker_identity::reporting_slots(&origin);
+        }
         claim.worker_id = worker_identity::claimer_id(&origin, claim);
         let _connected = worker_identity::register(&backend.node, &origin, claim);
         let queues: Vec<String> = queues_of(claim).cloned().collect();

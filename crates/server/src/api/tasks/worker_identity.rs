@@ -39,6 +39,14 @@ pub fn prefetch(origin: &CallOrigin) -> u64 {
     header(origin, "corndogs-prefetch").parse().unwrap_or(0)
 }
 
+/// The slots of a worker that reports its handlers; otherwise 0. Earlier servers would reject a field instead of this header.
+pub fn reporting_slots(origin: &CallOrigin) -> u32 {
+    match header(origin, "corndogs-reports") {
+        "handlers" => header(origin, "corndogs-slots").parse().unwrap_or(1).max(1),
+        _ => 0,
+    }
+}
+
 /// Registers a worker until the result is dropped. This allocates only for a new worker.
 pub fn register(node: &Node, origin: &CallOrigin, claim: &Claim) -> WorkerRegistration {
     let header = |name| header(origin, name);

@@ -67,6 +67,8 @@ pub struct Reservation {
     pub ends_ms: u64,
     /// The least that it can have cost.
     pub used: i64,
+    /// Whether its end may have taken it out of rate limits.
+    pub is_refunded: bool,
 }
 
 /// What clients were told of limits.
@@ -99,6 +101,7 @@ impl LimitHistory {
                 told_ms,
                 ends_ms: asked_ms + LEASE_S as u64 * 1000,
                 used: cost(task),
+                is_refunded: false,
             };
             let key = (task.uuid.clone(), task.attempt);
             self.holds.insert(key, hold);
@@ -194,6 +197,7 @@ impl LimitSpec {
         let is_until = |end_ms: u64| hold.told_ms <= at_ms && at_ms + 2 < end_ms;
         match (self.unit, per_ms) {
             ("", 0) => i64::from(is_until(hold.ends_ms)),
+            ("", _) if hold.is_refunded && !is_until(hold.ends_ms) => 0,
             ("", _) => i64::from(is_until(hold.asked_ms + per_ms)),
             _ if is_until(hold.ends_ms) => cost(&hold.task),
             _ if is_until(hold.ends_ms + per_ms) => hold.used,

@@ -1,5 +1,6 @@
 //! Records the responses that clients received, and checks their consistency.
 
+pub(super) mod handlers;
 pub(super) mod joins;
 pub(super) mod keyed_limits;
 pub(super) mod messages;
@@ -42,6 +43,7 @@ pub struct ClientHistory {
     /// Tasks that a read has shown as expired, and when.
     pub(super) expired: BTreeMap<String, u64>,
     pub(super) newest: ReplaceHistory,
+    pub(super) handlers: handlers::HandlerHistory,
     pub(super) joined: JoinHistory,
     pub(super) limited: LimitHistory,
     pub(super) steps: StepHistory,
@@ -143,6 +145,13 @@ impl ClientHistory {
             .insert((task.uuid.clone(), task.attempt), now_ms());
         self.limited
             .record_possible_end(task, (!has_begun).then_some(0));
+        if let Some(hold) = self
+            .limited
+            .holds
+            .get_mut(&(task.uuid.clone(), task.attempt))
+        {
+            hold.is_refunded |= !has_begun;
+        }
     }
 
     pub(super) fn record_completion(&mut self, task: &Task, asked_ms: u64) {
@@ -174,6 +183,7 @@ impl ClientHistory {
     /// Checks the final state.
     pub fn check_final_state(&self, tasks: &[ListedTask]) {
         joins::check_final_state(tasks);
+        self.handlers.check(tasks);
         self.limited.check();
         self.messages.check();
         self.sagas.check(tasks);

@@ -129,6 +129,7 @@ fn tasks() -> Vec<Kind> {
                 total: 10,
                 text: "pages".into(),
             }),
+            ..Default::default()
         }),
         Kind::Fail(Fail {
             target: target("b", working),
@@ -150,6 +151,7 @@ fn tasks() -> Vec<Kind> {
             cause: 2,
             message: "why".into(),
             worker_id: 7,
+            ..Default::default()
         }),
         Kind::Update(Update {
             target: target("c", working),

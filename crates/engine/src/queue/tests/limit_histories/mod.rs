@@ -3,6 +3,7 @@
 
 mod declined;
 mod fairness;
+mod handlers;
 mod limit_options;
 mod operations;
 mod oracle;

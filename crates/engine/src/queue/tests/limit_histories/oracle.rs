@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::leaky_bucket::TOLERANCE_NS;
-use crate::store::rows::{Costs, DEAD, Task, TaskCondition, group_key};
+use crate::store::rows::{Costs, DEAD, HandlerStage, Task, TaskCondition, group_key};
 use crate::store::{MemoryStore, View};
 
 /// One attempt at a task.
@@ -20,6 +20,7 @@ struct Attempt {
     /// The number of the command that began or ended it.
     begun_by: u64,
     ended_by: u64,
+    is_unstarted: bool,
 }
 
 #[derive(Default)]
@@ -56,6 +57,7 @@ impl Oracle {
             let costs = row.costs().cloned().unwrap_or_default();
             self.attempts[at].end = Some((now_ns, costs));
             self.attempts[at].ended_by = command;
+            self.attempts[at].is_unstarted = row.extras.handler.stage == HandlerStage::Unstarted;
             self.held.remove(&uuid);
         }
         for task in claimed {
@@ -67,6 +69,7 @@ impl Oracle {
                 end: None,
                 begun_by: command,
                 ended_by: 0,
+                is_unstarted: false,
             });
         }
         for limit in store.controls().limits().iter() {
@@ -95,7 +98,7 @@ impl Oracle {
         let back_ns = |at_ns: i64| at_ns + per_ns + late_ns;
         let mut taken = 0;
         for attempt in &self.attempts {
-            if key_of(limit, &attempt.task).as_deref() != Some(key) {
+            if attempt.is_unstarted || key_of(limit, &attempt.task).as_deref() != Some(key) {
                 continue;
             }
             taken += match (&attempt.end, limit.kept.unit.as_str(), per_ns) {

@@ -31,6 +31,7 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         queues,
         queue_weights: take_pairs(args, "weights")?,
         reports_lost_attempts: false,
+        reporting_slots: read_number(args, "slots")?.try_into()?,
         worker_id: read_number(args, "worker_id")?.try_into()?,
     })
 }
@@ -221,4 +222,20 @@ pub fn read_queues(text: &str) -> durable::Queues {
         names: names.into_iter().map(str::to_owned).collect(),
         except: except.iter().map(|name| name[1..].to_owned()).collect(),
     }
+}
+
+/// `handler=running ran=2 declared=3 once=yes beside=1`
+pub fn read_report(args: &mut ArgumentConsumer) -> Result<Option<durable::HandlerReport>> {
+    let Some(state) = args.take_key("handler") else {
+        return Ok(None);
+    };
+    let state =
+        durable::HandlerState::from_str_name(&format!("HANDLER_STATE_{}", state.to_uppercase()));
+    Ok(Some(durable::HandlerReport {
+        state: state.ok_or("no such handler state")?.into(),
+        run_time_ns: args.take_key("ran").map_or(Ok(0), read_time)?,
+        fallback_max_attempts: read_number(args, "declared")?,
+        at_most_once: args.take_key("once") == Some("yes"),
+        running_attempt: read_number(args, "beside")?,
+    }))
 }

@@ -91,6 +91,10 @@ scripts!(
     figures_sums,
     figures_windows,
     figures_workers,
+    handlers_holds,
+    handlers_outages,
+    handlers_starts,
+    handlers_suspects,
     history,
     list,
     fail,
@@ -442,6 +446,7 @@ impl Script {
             "extend" => Kind::Extend(durable::Extend {
                 target: Some(self.read_target(args)?),
                 timeout_s: read_number(args, "timeout")?,
+                only_handler: args.take_key("only") == Some("handler"),
                 progress: args.take_key("progress").map(|text| durable::Progress {
                     text: text.into(),
                     ..durable::Progress::default()
@@ -462,6 +467,7 @@ impl Script {
             }),
             "release" => Kind::Release(durable::Release {
                 target: Some(self.read_target(args)?),
+                only_if_reserved: args.take_key("only") == Some("reserved"),
                 has_begun: args.take_key("begun") == Some("yes"),
                 used: take_pairs(args, "used")?,
                 cause: i32::from(match args.take_key("cause") {
@@ -529,6 +535,13 @@ impl Script {
                 limit: read_number(args, "limit")?.try_into()?,
                 already: read_number(args, "already")?.try_into()?,
                 uses_up_timeout: args.take_key("uses_up") == Some("yes"),
+            }),
+            "sweep" => Kind::RunTimers(durable::RunTimers {
+                queues: vec!["default".into()],
+                timeouts: true,
+                ends_holds: true,
+                recovered_ns: args.take_key("recovered").map_or(Ok(0), read_time)?,
+                ..durable::RunTimers::default()
             }),
             "cancel_run" => Kind::CancelRun(durable::CancelRun {
                 run: args.next_pos().ok_or("no run")?.into(),
@@ -647,6 +660,7 @@ impl Script {
                 .take_key("state")
                 .map_or_else(|| own(|task| &task.current_state), Into::into),
             attempt: read_number(args, "attempt")?,
+            handler: args::read_report(args)?,
         })
     }
 }

@@ -81,6 +81,9 @@ pub fn print_task(task: &Task) -> Result<String> {
     if !task.worker.is_empty() {
         write!(out, " worker={}", task.worker)?;
     }
+    if task.is_reserved() {
+        out.push_str(" reserved");
+    }
     if task.not_before_ns != 0 {
         write!(out, " not_before={}", print_time(task.not_before_ns))?;
     }

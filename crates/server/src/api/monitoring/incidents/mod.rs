@@ -103,6 +103,9 @@ pub async fn collect(
     missed.retain(|(task, _)| sees(&task.queue));
     incidents.extend(stalls::missing_worker_incidents(&missed));
     workers::add_hung(&mut incidents, roster, &sees);
+    let now = backend.node.clock().now();
+    let holds = |view: &dyn View| Ok(workers::hold_incidents(view, now, &sees));
+    incidents.extend(backend.node.read_local(holds).map_err(to_status)?);
     let joins = backend
         .node
         .read_local(|view| blocked_joins(view, &parts))

@@ -2,12 +2,52 @@
 
 use std::collections::BTreeMap;
 
+use corndogs_clock::durations;
+
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message;
 use crate::api::monitoring::formatting::{format_count, format_list};
 use crate::failure_counts::FailureEntry;
+use crate::now::Now;
+use crate::proto::durable::Hold;
 use crate::proto::v1alpha1::Incident;
+use crate::queue::handlers::holds;
+use crate::store::View;
 use crate::worker_roster::Roster;
+
+/// Handlers may take this long to clean up.
+const CLEAN_UP_NS: i64 = 10_000_000_000;
+
+/// One incident for each queue with handlers that block other tasks after their attempts have ended.
+pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) -> Vec<Incident> {
+    let mut queues: BTreeMap<&str, Vec<(&str, &Hold)>> = BTreeMap::new();
+    for (name, hold) in view.controls().holds().iter() {
+        if sees(&hold.queue) && now.steady_ns - hold.since_ns > CLEAN_UP_NS {
+            queues.entry(&hold.queue).or_default().push((name, hold));
+        }
+    }
+    let incidents = queues.into_iter().filter_map(|(queue, all)| {
+        let (name, oldest) = all.iter().min_by_key(|(_, hold)| hold.since_ns)?;
+        let age_ns = now.steady_ns - oldest.since_ns;
+        let text = format!(
+            "{queue}: the handler of task {} is still running on worker {}, {} after its attempt ended; it keeps its keys and limits for up to {} more",
+            holds::task_of(name),
+            oldest.worker,
+            durations::approximate(age_ns),
+            durations::approximate((holds::MAX_HOLD_NS - age_ns).max(0)),
+        );
+        Some(Incident {
+            kind: "hung".to_owned(),
+            text,
+            since: now.wall_ns - age_ns,
+            tasks: saturating_i64(all.len() as u64),
+            queues: vec![queue.to_owned()],
+            subject: oldest.worker.clone(),
+            ..Incident::default()
+        })
+    });
+    incidents.collect()
+}
 
 /// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause.
 pub fn add_hung(incidents: &mut Vec<Incident>, roster: &Roster, sees: &dyn Fn(&str) -> bool) {

@@ -1,6 +1,6 @@
 //! Lease tracking and flow control for a worker stream: the tasks that the worker holds, and its remaining credit.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use prost::Message;
@@ -29,7 +29,7 @@ pub struct Leases {
     credit: u64,
     /// The number of tasks delivered.
     given: u64,
-    held: HashMap<Uuid, WorkerLease>,
+    held: BTreeMap<Uuid, WorkerLease>,
     ready: VecDeque<Arc<Task>>,
     /// Claimed tasks whose payloads are being repaired.
     damaged: Vec<Arc<Task>>,
@@ -105,6 +105,11 @@ impl Leases {
         let open = self.credit - self.given;
         let blocking = self.damaged.len().saturating_sub(MAX_SKIPPED_TASKS);
         open.saturating_sub((self.ready.len() + blocking) as u64)
+    }
+
+    /// The tasks and attempts that have been delivered.
+    pub fn held(&self) -> impl Iterator<Item = (Uuid, i64)> {
+        self.held.iter().map(|(uuid, lease)| (*uuid, lease.attempt))
     }
 
     /// Whether the session has no leases.

@@ -26,6 +26,7 @@ mod fuzz;
 mod leases;
 mod operations;
 mod proposals;
+mod receipts;
 mod response_body;
 mod session;
 mod stream;

@@ -206,6 +206,15 @@ pub fn release_command(task: &Task) -> Command {
     }
 }
 
+/// Builds the command that takes a reserved task back, unless its start is committed first.
+pub fn revoke_command(task: &Task) -> Command {
+    let mut command = release_command(task);
+    if let Some(Kind::Release(release)) = &mut command.kind {
+        release.only_if_reserved = true;
+    }
+    command
+}
+
 /// Like [`release_command`], for cluster versions without releases.
 pub fn release_by_update_command(task: &Task) -> Command {
     let update = Update {
@@ -242,6 +251,7 @@ impl PendingOperation {
         let uuid = |row: Option<TaskRow>| row.map(|row| row.uuid.to_string()).unwrap_or_default();
         let id = self.id;
         let is_canceling = matches!(&outcome, Outcome::Task(Some(TaskRow::Live(task))) if task.extras.cancellation.is_canceling());
+        let is_reserved = matches!(&outcome, Outcome::Task(Some(task)) if task.is_reserved());
         let uuid = match outcome {
             Outcome::Task(None)
             | Outcome::Completed { task: None, .. }
@@ -285,6 +295,7 @@ impl PendingOperation {
             id,
             uuid,
             is_canceling,
+            is_reserved,
             ..Default::default()
         }
     }

@@ -5,17 +5,23 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
+use uuid::Uuid;
 
 use super::leases::MAX_RESPONSE_BYTES;
 use super::operations::{self, OperationTranslator, PendingOperation};
-use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, StopNotice, WorkerStream};
+use super::session;
+use super::stream::{
+    CLAIM_RETRY_DELAY, FinishedBatch, MAX_OPERATIONS_PER_BATCH, StopNotice, WorkerStream,
+};
 use crate::access::ResolvedCaller;
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::tasks::capabilities::queues_of;
+use crate::clock;
 use crate::node::STREAM_CLAIM_BYTES;
-use crate::proto::durable::{Claim, ClaimTasks, Command, command::Kind};
+use crate::proto::durable::{Claim, ClaimTasks, Command, HandlerState, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
 use crate::store::View;
+use crate::store::rows::HandlerStage;
 use crate::version;
 
 /// The maximum number of tasks per claim, so that other waiting claims are served in between.
@@ -55,6 +61,16 @@ impl WorkerStream {
             match translate.translate(act, || clock.task_uuid()) {
                 Ok((act, mut command)) => {
                     operations::bind(&mut command, caller, seen);
+                    if let Some(Kind::Extend(receipt)) =
+                        command.kind.take_if(|kind| is_receipt(kind))
+                    {
+                        self.receipts.defer_start(receipt, clock::monotonic());
+                        self.answers.push(WorkAnswer {
+                            id,
+                            ..WorkAnswer::default()
+                        });
+                        continue;
+                    }
                     if let Some(answer) = self.handle_progress(&act, &mut command) {
                         self.answers.push(answer);
                         continue;
@@ -84,10 +100,65 @@ impl WorkerStream {
         for answer in rejected {
             self.reject_later(answer);
         }
+        self.propose(begun, &commands);
+        self.record_starts(false);
+    }
+
+    /// `begun` is empty for the stream's own commands.
+    fn propose(&mut self, begun: Vec<PendingOperation>, commands: &[Command]) {
         if !commands.is_empty() {
-            let outcomes = self.backend.node.execute_all(&commands);
-            let act = async { (begun, outcomes.await) };
-            self.acting.push(Box::pin(act));
+            let outcomes = self.backend.node.execute_all(commands);
+            self.acting
+                .push(Box::pin(async { (begun, outcomes.await) }));
+        }
+    }
+
+    /// Stops claiming for an unresponsive worker, and takes its reserved tasks back. The others may be running.
+    pub(super) fn check_receipts(&mut self) {
+        self.record_starts(false);
+        self.receipts.check(clock::monotonic());
+        if !self.receipts.is_overdue() || !self.acting.is_empty() {
+            return;
+        }
+        self.stop = None;
+        let held = self.leases.held().filter_map(|(uuid, attempt)| {
+            session::leased_task(&self.backend, uuid, attempt).ok()?
+        });
+        let reserved = held
+            .filter(|task| task.is_reserved())
+            .take(MAX_OPERATIONS_PER_BATCH);
+        let commands: Vec<_> = reserved
+            .map(|task| operations::revoke_command(&task))
+            .collect();
+        self.propose(Vec::new(), &commands);
+    }
+
+    /// Writes the deferred starts that are due to the log, unless a heartbeat or an outcome has made that unnecessary.
+    pub(super) fn record_starts(&mut self, is_closing: bool) {
+        let mut commands = Vec::new();
+        while self.receipts.is_pending()
+            && let Some(start) = self.receipts.take_start(clock::monotonic(), is_closing)
+        {
+            let task = start.target.as_ref().and_then(|target| {
+                target
+                    .handler
+                    .filter(|report| report.state() == HandlerState::Running)?;
+                session::leased_task(
+                    &self.backend,
+                    Uuid::from_slice(&target.uuid).ok()?,
+                    target.attempt,
+                )
+                .ok()?
+            });
+            if task.is_some_and(|task| task.extras.handler.stage == HandlerStage::Unreported) {
+                commands.push(Command {
+                    kind: Some(Kind::Extend(start)),
+                    ..Command::default()
+                });
+            }
+        }
+        for commands in commands.chunks(MAX_OPERATIONS_PER_BATCH) {
+            self.propose(Vec::new(), commands);
         }
     }
 
@@ -167,7 +238,7 @@ impl WorkerStream {
         }
         let is_ending =
             self.is_closed || self.drained != StopNotice::No || self.leaving != StopNotice::No;
-        if is_ending || self.claiming.is_some() {
+        if is_ending || self.claiming.is_some() || self.receipts.is_overdue() {
             return;
         }
         let Some(claim) = &self.claim else {
@@ -275,11 +346,24 @@ impl WorkerStream {
                 false => operations::release_by_update_command,
             };
             let returned = unwanted.iter().map(|task| release(task));
-            let outcomes = self.backend.node.execute_all(&returned.collect::<Vec<_>>());
-            let act = async { (Vec::new(), outcomes.await) };
-            self.acting.push(Box::pin(act));
+            self.propose(Vec::new(), &returned.collect::<Vec<_>>());
         }
     }
+}
+
+/// Whether a command only reports that a task is waiting or has started.
+fn is_receipt(kind: &Kind) -> bool {
+    let Kind::Extend(extend) = kind else {
+        return false;
+    };
+    let report = extend.target.as_ref().and_then(|target| target.handler);
+    extend.only_handler
+        && report.is_some_and(|report| {
+            matches!(
+                report.state(),
+                HandlerState::Waiting | HandlerState::Running
+            )
+        })
 }
 
 fn is_rate_limited(view: &dyn View, queue: &str) -> bool {

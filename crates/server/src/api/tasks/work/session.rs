@@ -15,7 +15,7 @@ use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::WorkLease;
 use crate::store::lease_events::LeaseFeed;
 use crate::store::reserved::SEPARATOR;
-use crate::store::rows::{Name, Task};
+use crate::store::rows::{HandlerStage, Name, Task};
 use crate::version;
 
 /// The number of lookups after which the stream yields to other work on this thread.
@@ -66,7 +66,10 @@ pub async fn resume(
     }
     for task in held {
         let is_allowed = caller.has_role(WORK, RoleScope::Queue(&task.queue));
-        if is_allowed && !named.contains(&(task.uuid, task.attempt)) {
+        // The worker may have stopped the handler during an outage.
+        let has_had_its_start =
+            task.extras.handler.stage == HandlerStage::Running && task.max_lost_attempts() == 1;
+        if is_allowed && !has_had_its_start && !named.contains(&(task.uuid, task.attempt)) {
             leases.redeliver(task);
         }
     }

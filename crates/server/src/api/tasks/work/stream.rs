@@ -17,6 +17,7 @@ use tonic::{Status, Streaming};
 
 use super::leases::{Leases, MAX_RESPONSE_BYTES};
 use super::operations::PendingOperation;
+use super::receipts::Receipts;
 use super::response_body::Outgoing;
 use super::session;
 use crate::access::{ResolvedCaller, RoleScope};
@@ -40,7 +41,7 @@ use crate::store::rows::Task;
 use crate::version;
 
 /// The maximum number of operations that a stream adds to one log entry.
-const MAX_OPERATIONS_PER_BATCH: usize = 1000;
+pub(super) const MAX_OPERATIONS_PER_BATCH: usize = 1000;
 /// The maximum number of batches in progress. At this limit, the stream stops reading requests.
 const MAX_PENDING_BATCHES: usize = 16;
 /// The maximum number of buffered operation results. At this limit, they are sent even if more requests are arriving.
@@ -59,8 +60,8 @@ const MIN_LIFETIME: Duration = Duration::from_secs(600);
 const CREDENTIAL_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
 /// How long a worker has to close a stream after the server starts shutting it down.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a damaged payload is read again.
-const REPAIR_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How often receipts are checked, and a damaged payload is read again.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The sender for a stream's responses.
 pub type ResponseSender = mpsc::Sender<Outgoing>;
@@ -82,6 +83,7 @@ pub(super) struct WorkerStream {
     registration: Option<WorkerRegistration>,
     pub(super) news: LeaseFeed,
     pub(super) leases: Leases,
+    pub(super) receipts: Receipts,
     pub(super) acting: FuturesUnordered<StreamFuture<FinishedBatch>>,
     pub(super) answers: Vec<WorkAnswer>,
     /// The delayed results of operations that lacked disk space.
@@ -156,6 +158,7 @@ impl WorkerStream {
         if let Some(claim) = &mut claim {
             claim.session.clone_from(&session);
             claim.worker_id = worker_identity::claimer_id(&origin, claim);
+            claim.reporting_slots = worker_identity::reporting_slots(&origin);
         }
         let id = clock::random_u64();
         let (leases, news) = session::resume(&backend, &known.caller, (session, id), &held).await?;
@@ -172,6 +175,7 @@ impl WorkerStream {
             claim,
             news,
             leases,
+            receipts: Receipts::default(),
             acting: FuturesUnordered::new(),
             answers: Vec::new(),
             rejections: FuturesUnordered::new(),
@@ -208,7 +212,7 @@ impl WorkerStream {
         let mut rules = self.backend.permits.guard.clone();
         let mut silence = pin!(sleep(KEEPALIVE_INTERVAL));
         let mut ends = pin!(sleep(self.lifetime()));
-        let mut repair = pin!(sleep(REPAIR_RETRY_DELAY));
+        let mut check = pin!(sleep(CHECK_INTERVAL));
         let mut is_gone = pin!(responses.closed());
         loop {
             self.claim_more();
@@ -265,9 +269,10 @@ impl WorkerStream {
                     self.begin_shutdown();
                     ends.set(sleep(CLOSE_TIMEOUT));
                 }
-                () = &mut repair, if self.leases.has_damaged() => {
+                () = &mut check, if self.leases.has_damaged() || self.receipts.is_pending() => {
                     self.retry_damaged();
-                    repair.set(sleep(REPAIR_RETRY_DELAY));
+                    self.check_receipts();
+                    check.set(sleep(CHECK_INTERVAL));
                 }
                 () = &mut silence => silence.set(sleep(self.check_keepalive())),
             }
@@ -276,6 +281,9 @@ impl WorkerStream {
 
     /// Reads the rows again, since an operator may have replaced a payload.
     fn retry_damaged(&mut self) {
+        if !self.leases.has_damaged() {
+            return;
+        }
         self.leases.retry_damaged(|task| {
             let current = session::leased_task(&self.backend, task.uuid, task.attempt).ok()?;
             current.filter(|task| responses::payload_of(task).is_ok())
@@ -313,6 +321,7 @@ impl WorkerStream {
             let why = "hello: is allowed only in the first message";
             return Err(Status::invalid_argument(why));
         }
+        self.receipts.record_message(clock::monotonic());
         self.leases.grant_credit(request.credit)?;
         if request.drain && self.drained == StopNotice::No {
             self.drained = StopNotice::Due;
@@ -399,6 +408,8 @@ impl WorkerStream {
     pub async fn close(mut self) {
         (self.stop, self.registration) = (None, None);
         self.acting.clear();
+        self.record_starts(true);
+        _ = tokio::time::timeout(CLOSE_TIMEOUT, self.acting.by_ref().count()).await;
         let Some(claiming) = &mut self.claiming else {
             return;
         };
@@ -485,6 +496,9 @@ impl WorkerStream {
             response.is_leaving = due(&mut self.leaving);
         }
         (self.is_silent, self.spoke_at) = (false, clock::monotonic());
+        if response.tasks.iter().any(|task| task.reports_handler) {
+            self.receipts.record_delivery(self.spoke_at);
+        }
         let memory = match self.leases.has_next_task() {
             true => Vec::new(),
             false => std::mem::take(&mut self.unsent),

@@ -1,0 +1,99 @@
+//! Holds: a handler that outlives its attempt keeps its keys and its place in concurrency limits.
+//!
+//! A time limit, a cancellation or a requeue changes the task immediately, but cannot stop its code. The hold is a
+//! document, because the task may be archived or claimed again. It ends when the worker reports the handler's end, or
+//! stops renewing it. There is at most one for each attempt that was running.
+
+use uuid::Uuid;
+
+use crate::proto::durable::{HandlerState, Hold, command::Kind};
+use crate::queue::base::filter::matches_name;
+use crate::queue::base::{document, lookup};
+use crate::queue::limits::queue_limits;
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::reserved::HOLDS;
+use crate::store::rows::HandlerStage;
+use crate::store::{Change, View};
+
+/// A handler that never ends blocks other tasks for this long.
+pub const MAX_HOLD_NS: i64 = 600 * NS_PER_S;
+
+fn name(uuid: Uuid, attempt: i64) -> String {
+    format!("{uuid}/{attempt}")
+}
+
+/// The uuid of the task in a hold's name.
+pub fn task_of(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(uuid, _)| uuid)
+}
+
+/// The hold that a change makes necessary. After an expired lease, there is no worker to end one.
+pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
+    let (before, after) = change.ended_lease()?;
+    let may_run = matches!(
+        after.extras.handler.stage,
+        HandlerStage::Unreported | HandlerStage::Running
+    );
+    let is_exclusive =
+        || before.unique_key().is_some() || queue_limits::has_concurrency_limit(view, before);
+    if !may_run || matches!(change, Change::TimeOut { .. }) || !is_exclusive() {
+        return None;
+    }
+    let hold = Hold {
+        queue: before.queue.to_string(),
+        group: before.extras.group.to_string(),
+        unique_key: before.extras.unique_key.to_string(),
+        costs: before
+            .costs()
+            .map(|costs| costs.most.clone())
+            .unwrap_or_default(),
+        worker: before.worker.to_string(),
+        since_ns: view.header().now.steady_ns,
+        expires_ns: 0,
+        lease_ns: match before.timeout_s {
+            0 => MAX_HOLD_NS,
+            seconds => seconds.saturating_mul(NS_PER_S),
+        },
+    };
+    Some(renew(view, name(before.uuid, before.attempt), hold))
+}
+
+fn renew(view: &impl View, name: String, hold: Hold) -> Change {
+    let renewed_ns = view.header().now.steady_ns.saturating_add(hold.lease_ns);
+    let expires_ns = renewed_ns.min(hold.since_ns.saturating_add(MAX_HOLD_NS));
+    document::write(view, HOLDS, name, &Hold { expires_ns, ..hold })
+}
+
+/// Renews or ends the hold that a worker's command reports on. This applies although the command finds no lease.
+pub(crate) fn reported_by(view: &impl View, kind: Option<&Kind>) -> Option<Change> {
+    let holds = Some(view.controls().holds()).filter(|holds| !holds.is_empty())?;
+    let target = match kind? {
+        Kind::Extend(extend) => &extend.target,
+        Kind::Complete(complete) => &complete.target,
+        Kind::Fail(fail) => &fail.target,
+        Kind::Release(release) => &release.target,
+        _ => return None,
+    };
+    let (target, uuid) = lookup::parse_target(target.as_ref()).ok()?;
+    let name = name(uuid, target.attempt);
+    let hold = holds
+        .get(&name)
+        .filter(|hold| matches_name(&target.checked_queue, &hold.queue))?;
+    match target.handler?.state() {
+        HandlerState::Running => Some(renew(view, name, hold.clone())),
+        HandlerState::Ended => Some(document::replace(view, HOLDS, name, None)),
+        HandlerState::Waiting | HandlerState::Starting => None,
+    }
+}
+
+/// Ends up to `limit` expired holds.
+pub(crate) fn end_expired(view: &impl View, limit: usize) -> Vec<Change> {
+    let expired = view
+        .controls()
+        .holds()
+        .expired(view.header().now.steady_ns)
+        .take(limit);
+    expired
+        .map(|name| document::replace(view, HOLDS, name.clone(), None))
+        .collect()
+}

@@ -1,0 +1,128 @@
+//! Records a handler's progress in its task, from the claim to the outcome.
+
+use crate::now::Now;
+use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
+use crate::queue::limits::{consumption, queue_limits};
+use crate::queue::rules::release::RetryPolicy;
+use crate::store::View;
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::rows::{Extras, Handler, HandlerStage, LostLeases, Task, TransitionKind};
+use crate::version;
+
+/// How long an attempt waits for a handler of the same task that its worker has failed to stop. Time limits and requeues
+/// exist to retry hung handlers, and there may be no other worker.
+const MAX_WAIT_FOR_STOPPED_NS: i64 = 30 * NS_PER_S;
+
+/// Sets the fields of a new attempt. `before` is the claimable row.
+pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extras: &mut Extras) {
+    if !view.has(version::HANDLER_REPORTS) {
+        return;
+    }
+    let is_limited = consumption::applicable_limits(view, before)
+        .next()
+        .is_some();
+    extras.charged_ns = if is_limited {
+        view.header().now.steady_ns
+    } else {
+        0
+    };
+    if claim.reporting_slots == 0 {
+        (extras.handler, extras.lost_leases) = (Handler::default(), None);
+        return;
+    }
+
+    let is_reserved = is_limited
+        || before.is_on_last_attempt()
+        || extras.lost_leases.is_some()
+        || queue_limits::has_concurrency_limit(view, before)
+        || awaits_unique_key(view, before);
+    extras.handler = Handler {
+        stage: match is_reserved {
+            true => HandlerStage::Unstarted,
+            false => HandlerStage::Unreported,
+        },
+        max_attempts: extras.handler.max_attempts,
+        ..Handler::default()
+    };
+}
+
+fn awaits_unique_key(view: &impl View, task: &Task) -> bool {
+    view.controls()
+        .holds()
+        .has_unique_key(&task.queue, &task.extras.unique_key)
+}
+
+/// The report in a command, if it counts.
+pub(crate) fn of(view: &impl View, target: Option<&Target>) -> Option<HandlerReport> {
+    target
+        .filter(|target| target.attempt > 0 && view.has(version::HANDLER_REPORTS))?
+        .handler
+}
+
+/// Applies the report in a heartbeat.
+pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: HandlerReport) {
+    if !task.reports_handler() || task.extras.handler.stage == HandlerStage::Running {
+        return;
+    }
+    let stage = match report.state() {
+        HandlerState::Waiting | HandlerState::Ended => return,
+        HandlerState::Starting if must_wait(view, now, task, report.running_attempt) => {
+            HandlerStage::Unstarted
+        }
+        HandlerState::Starting | HandlerState::Running => HandlerStage::Running,
+    };
+    let max_attempts =
+        match RetryPolicy::with_fallback(task, None, report.fallback_max_attempts).max_attempts {
+            _ if report.at_most_once => 1,
+            own if own == task.max_attempts => 0,
+            declared => declared,
+        };
+    task.extras = task.extras.with(|extras| {
+        (extras.handler.stage, extras.handler.max_attempts) = (stage, max_attempts);
+        if stage == HandlerStage::Running {
+            extras.handler.started_ns = now.wall_ns.saturating_sub(report.run_time_ns);
+            if let Some(lost) = &mut extras.lost_leases {
+                (lost.attempt, lost.reservations) = (0, 0);
+            }
+        }
+    });
+}
+
+fn must_wait(view: &impl View, now: Now, task: &Task, running_attempt: i64) -> bool {
+    let is_recent = now.wall_ns.saturating_sub(task.claimed_ns) < MAX_WAIT_FOR_STOPPED_NS;
+    awaits_unique_key(view, task)
+        || (running_attempt > 0 && (is_recent || may_complete(task, running_attempt)))
+}
+
+/// Whether an attempt has lost only its lease: no later one has started, and no operator has changed the task since.
+pub(crate) fn may_complete(task: &Task, attempt: i64) -> bool {
+    use TransitionKind::{Claimed, Released, TimedOut};
+    let mut transitions = task.history.newest_first();
+    task.extras
+        .lost_leases
+        .is_some_and(|lost| lost.attempt == attempt)
+        && transitions
+            .find(|one| one.attempt == attempt || !matches!(one.kind, Claimed | Released))
+            .is_some_and(|one| one.kind == TimedOut)
+}
+
+/// Records the outcome with which a worker has ended its own attempt. A command without an attempt is an operator's.
+pub(crate) fn end_attempt(after: &mut Task, target: Option<&Target>) {
+    let Some(target) = target.filter(|target| target.attempt > 0) else {
+        return;
+    };
+    if after.extras.handler.stage == HandlerStage::Unknown || after.is_in_flight() {
+        return;
+    }
+    let report = target.handler.unwrap_or_default();
+    after.extras.edit(|extras| {
+        extras.handler.run_time_ns = report.run_time_ns;
+        extras.handler.stage = match report.state() {
+            HandlerState::Running => HandlerStage::Running,
+            _ => HandlerStage::Ended,
+        };
+        extras.lost_leases = extras
+            .lost_leases
+            .map(|lost| LostLeases { crashes: 0, ..lost });
+    });
+}
