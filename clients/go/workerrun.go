@@ -103,6 +103,10 @@ func (r *workerRun) batching(task *wire.Task) slots.Batching {
 // work processes the tasks of a slot, and reports their outcomes to the server.
 func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
 	known, err := r.handlerOf(tasks[0].Task)
+	if err == nil {
+		_, maxAttempts := known.settings.fallbacks()
+		link.ConfirmStarts(tasks, maxAttempts)
+	}
 	var jobs []*Job
 	var actions []func()
 	for _, held := range tasks {
@@ -115,6 +119,7 @@ func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
 		case state == link.Unstarted:
 			actions = append(actions, func() { r.releaseUnstarted(job) })
 		case err != nil:
+			held.HandlerEnded()
 			r.fail(job, declined(job.task, wire.UnknownFunction, err))
 		default:
 			job.fallbackBackoff, job.fallbackMaxAttempts = known.settings.fallbacks()
@@ -141,6 +146,7 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate)
 		case ended := <-done:
 			cancel(nil)
 			jobs[0].journal.AwaitRunning(cleanUpFor)
+			recordEnd(jobs)
 			r.reportOutcomes(known, jobs, ended, vacate)
 			return
 		case <-graceOver:
@@ -161,7 +167,7 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate)
 	}
 	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: context.Cause(ctx)}}, len(jobs)), vacate)
 	select {
-	case <-done:
+	case <-follow(jobs, done):
 		return
 	case <-overdue:
 	case <-r.abandoned.Done():
@@ -172,6 +178,26 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate)
 	if r.halted.Err() == nil {
 		jobs[0].Logger().Warn("handler is still running after its context ended; abandoning it")
 	}
+}
+
+func recordEnd(jobs []*Job) {
+	for _, job := range jobs {
+		job.held.HandlerEnded()
+	}
+}
+
+// follow reports on a handler that has outlived its attempt. The channel is closed once it has returned.
+func follow(jobs []*Job, done <-chan []outcome) <-chan struct{} {
+	for _, job := range jobs {
+		job.held.Follow(true)
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		<-done
+		recordEnd(jobs)
+	}()
+	return ended
 }
 
 // whileAnyIsHeld returns a context that ends when the leases of all jobs have ended.

@@ -171,6 +171,7 @@ impl Nodes {
             let client = concat!("rust/", env!("CARGO_PKG_VERSION"));
             let mut headers = MetadataMap::new();
             headers.insert("corndogs-client", MetadataValue::from_static(client));
+            headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
             headers.insert("corndogs-slots", slots.into());
             headers.insert("corndogs-instance", random_below(u64::MAX).into());
             headers

@@ -58,6 +58,8 @@ export interface Task extends Common {
   failedAttempts?: Int64;
   stepCount?: Int64;
   isCanceling?: boolean;
+  reportsHandler?: boolean;
+  isReserved?: boolean;
   worker?: string;
   lastError?: string;
   progress?: Progress;
@@ -225,6 +227,7 @@ export interface Answer {
   warnings?: string[];
   steps?: Step[];
   suspended?: boolean;
+  isReserved?: boolean;
   isCanceling?: boolean;
   /** The open waits, if the steps were loaded. */
   waits?: { name: string }[];

@@ -41,6 +41,7 @@ type HeldTask struct {
 	// Context ends with the lease.
 	Context context.Context
 
+	handlerRun
 	cancel    context.CancelCauseFunc
 	link      *Link
 	arrivedAt time.Time
@@ -50,6 +51,7 @@ type HeldTask struct {
 	confirmed sync.WaitGroup
 	// Whether the lease ran out on this process's clock before the server reported it as lost.
 	hasExpired  atomic.Bool
+	onExpiry    atomic.Pointer[context.CancelFunc]
 	isCanceling atomic.Bool
 	progress    atomic.Pointer[wire.Progress]
 
@@ -69,7 +71,8 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, arrivedAt time.Time
 		}
 		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt}
 		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-		l.held[task.Lease()] = h
+		h.ended = make(chan struct{})
+		l.held[task.Lease()], l.attempts[task.UUID] = h, append(l.attempts[task.UUID], h)
 		h.heartbeat(isLate)
 
 		batching := l.Batching(task)
@@ -94,6 +97,8 @@ func (l *Link) forget(tasks ...*HeldTask) {
 		h.keeper.Stop()
 		h.cancel(nil)
 		delete(l.held, h.Task.Lease())
+		h.isForgotten = true
+		h.prune()
 	}
 	if len(l.held) == 0 {
 		close(l.emptied)
@@ -123,9 +128,12 @@ func (h *HeldTask) Abandon() {
 }
 
 func (h *HeldTask) lose() {
+	h.mu.Lock()
 	h.cancel(ErrLost)
+	h.mu.Unlock()
+	// The caller may hold the link's lock.
+	go h.Follow(false)
 	if h.link.slots.Remove(h) {
-		// The caller may hold the link's lock.
 		go h.link.forget(h)
 	}
 }
@@ -141,13 +149,23 @@ func (h *HeldTask) Begin() State {
 	case h.link.draining.Err() != nil, startWithin > 0 && time.Since(h.arrivedAt) > startWithin:
 		return Unstarted
 	}
+	now := time.Now()
+	h.beganAt.Store(&now)
 	return Running
 }
 
 func (h *HeldTask) setExpiry(expiresAt time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.expiresAt = expiresAt
+	if expiresAt.After(h.expiresAt) {
+		h.expiresAt = expiresAt
+	}
+}
+
+func (h *HeldTask) expiry() time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.expiresAt
 }
 
 // IsLeaseLost reports whether an operation was rejected because this worker no longer holds the task.
@@ -168,26 +186,26 @@ func (h *HeldTask) heartbeat(isLate bool) {
 		h.confirmed.Add(1)
 	}
 	h.keeper = time.AfterFunc(first, func() {
-		if since = h.extend(since, length); isLate {
+		if h.extend(length); isLate {
 			h.confirmed.Done()
 		}
 		for h.Context.Err() == nil {
-			h.sleep(time.Until(since.Add(length / extensions)))
-			since = h.extend(since, length)
+			h.sleep(max(time.Until(h.expiry().Add(length/extensions-length)), length/100))
+			h.extend(length)
 		}
 	})
 }
 
-// extend retries the extension until the lease expires, and returns the start time of the new lease.
-func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
-	ctx, cancel := context.WithDeadline(h.Context, since.Add(length))
+// extend retries the extension until the lease expires.
+func (h *HeldTask) extend(length time.Duration) {
+	ctx, cancel := context.WithDeadline(h.Context, h.expiry())
 	defer cancel()
 	for ctx.Err() == nil {
 		requestedAt := time.Now()
-		err := h.sendExtend(ctx, wire.Extend{Timeout: h.link.Claim.OverrideTimeout})
+		err := h.sendExtend(ctx, wire.Extend{Timeout: h.link.Claim.OverrideTimeout, Handler: h.report(h.handlerState())})
 		if err == nil {
 			h.setExpiry(requestedAt.Add(length))
-			return requestedAt
+			return
 		}
 		if IsLeaseLost(err) {
 			break
@@ -197,11 +215,15 @@ func (h *HeldTask) extend(since time.Time, length time.Duration) time.Time {
 		case <-time.After(length / 10):
 		}
 	}
-	if h.Context.Err() == nil {
+	isRenewed := ctx.Err() != nil && (h.isConfirming.Load() || time.Now().Before(h.expiry()))
+	if h.Context.Err() == nil && !isRenewed {
+		interrupt := h.onExpiry.Load()
 		h.hasExpired.Store(ctx.Err() == context.DeadlineExceeded)
+		if interrupt != nil && h.hasExpired.Load() {
+			(*interrupt)()
+		}
 		h.lose()
 	}
-	return since
 }
 
 func (h *HeldTask) sendExtend(ctx context.Context, request wire.Extend) error {
@@ -237,7 +259,7 @@ func (h *HeldTask) reportProgress() {
 		}
 		err := h.sendExtend(h.Context, wire.Extend{Progress: progress, OnlyProgress: true})
 		if failed = nil; IsLeaseLost(err) {
-			h.cancel(ErrLost)
+			h.lose()
 		} else if wire.CodeOf(err).IsRetryable() {
 			failed = progress
 		}

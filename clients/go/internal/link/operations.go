@@ -18,32 +18,6 @@ type pendingOperation struct {
 	message json.RawMessage
 	// Closed if no stream is available for the operation.
 	answer chan wire.OperationResult
-	// A copy of the operation, if it is a completion.
-	completion *wire.Complete
-}
-
-func encodeOperation(id wire.Int, operation wire.Operation, message []byte) json.RawMessage {
-	field, _ := operation.Names()
-	return fmt.Appendf(nil, `{"id":"%d","%s":%s}`, id, field, message)
-}
-
-// dropStaleStates makes the pending completions depend only on their attempts. A lease begins before its task arrives,
-// so it may have timed out already, and a new stream would claim the task again. The caller must hold the lock.
-func (l *Link) dropStaleStates() {
-	for id, operation := range l.pending {
-		complete := operation.completion
-		if complete == nil || complete.CurrentState == "" {
-			continue
-		}
-		held := l.held[wire.Lease{UUID: complete.UUID, Attempt: complete.Attempt}]
-		if held == nil || context.Cause(held.Context) == ErrLost && !held.hasExpired.Load() {
-			continue
-		}
-		complete.CurrentState = ""
-		if message, err := json.Marshal(complete); err == nil {
-			operation.message = encodeOperation(id, complete, message)
-		}
-	}
 }
 
 // Response waits for the response to an operation. If no task matched, the error has the code NotFound.
@@ -59,6 +33,7 @@ func (l *Link) Together(send func()) {
 // Send queues an operation on the task. Its Response resends it while a queue or a disk is full.
 func (h *HeldTask) Send(operation wire.Operation) Response {
 	l := h.link
+	h.attachReport(operation)
 	response := l.send(operation)
 	return func(ctx context.Context) (wire.OperationResult, error) {
 		result, err := response(ctx)
@@ -91,7 +66,11 @@ func (h *HeldTask) Complete(complete wire.Complete) Response {
 	response := send()
 	return func(ctx context.Context) (wire.OperationResult, error) {
 		for ; ; response = send() {
-			result, err := response(ctx)
+			// The expiry ends the wait, or else a reconnect would resend the stale state and claim the task again.
+			waiting, cancel := context.WithCancel(ctx)
+			h.onExpiry.Store(&cancel)
+			result, err := response(waiting)
+			cancel()
 			isOutage := wire.CodeOf(err) == wire.Unavailable && !wire.IsFull(err) && wire.ReasonOf(err) != wire.Gateway
 			isStale := err != nil && h.hasExpired.Load() && complete.CurrentState != ""
 			if !isStale && (!isOutage || h.link.draining.Err() != nil) {
@@ -128,11 +107,8 @@ func (l *Link) send(operation wire.Operation) Response {
 	}
 	l.lastID++
 	id := l.lastID
-	waiting := &pendingOperation{message: encodeOperation(id, operation, message), answer: make(chan wire.OperationResult, 1)}
-	if complete, ok := operation.(*wire.Complete); ok {
-		completion := *complete
-		waiting.completion = &completion
-	}
+	field, _ := operation.Names()
+	waiting := &pendingOperation{fmt.Appendf(nil, `{"id":"%d","%s":%s}`, id, field, message), make(chan wire.OperationResult, 1)}
 	l.pending[id], l.unsent = waiting, append(l.unsent, id)
 	return func(ctx context.Context) (wire.OperationResult, error) {
 		timer := time.NewTimer(max(retryFor, l.nodes.RetryFor))
@@ -166,6 +142,7 @@ func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.Operati
 		response.Steps = []wire.Step{*response.Step}
 	} else if response.Task != nil {
 		response.State, response.IsCanceling = response.Task.CurrentState, response.Task.IsCanceling
+		response.IsReserved = response.Task.IsReserved
 	} else if err == nil {
 		err = wire.Errorf(wire.NotFound, "the task no longer exists")
 	}

@@ -73,6 +73,10 @@ type Link struct {
 
 	mu   sync.Mutex
 	held map[wire.Lease]*HeldTask
+	// By uuid: the held attempts, and those whose handlers are still running.
+	attempts map[string][]*HeldTask
+	// The context of Run.
+	running context.Context
 	// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
 	abandoned map[wire.Lease]bool
 	// Closed and replaced when the last task is freed.
@@ -91,9 +95,11 @@ func New(to *nodes.Nodes, options Options) *Link {
 		Options: options, nodes: to, claim: options.Claim, session: rand.Text(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(), abandoned: map[wire.Lease]bool{},
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
+		attempts: map[string][]*HeldTask{},
 	}
 	l.header = http.Header{
 		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(l.Concurrency)}, "Corndogs-Instance": {rand.Text()},
+		"Corndogs-Reports": {"handlers"},
 	}
 	l.slots = slots.Scheduler[*HeldTask]{Concurrency: l.Concurrency, Prefetch: l.Prefetch, Run: l.work, Changed: l.notify}
 	l.draining, l.drain = context.WithCancel(context.Background())
@@ -104,6 +110,7 @@ func New(to *nodes.Nodes, options Options) *Link {
 // Run receives tasks until the context ends, and then returns nil. It returns an error if the server rejects the worker
 // at startup, or if the client is closed. The tasks' contexts inherit the values of ctx.
 func (l *Link) Run(ctx context.Context) error {
+	l.running = ctx
 	defer l.setDrained()
 	defer l.useStream(false)
 	monitoring, stop := context.WithCancel(ctx)
@@ -185,7 +192,7 @@ func (l *Link) notify() {
 }
 
 // detectStalls detects that the process was suspended, as on a paused machine. Tasks that are read just after a stall
-// may already belong to another worker.
+// may already belong to another worker. Its ticks also send the receipts.
 func (l *Link) detectStalls(ctx context.Context) {
 	ticker := time.NewTicker(stallCheckInterval)
 	defer ticker.Stop()
@@ -196,6 +203,7 @@ func (l *Link) detectStalls(ctx context.Context) {
 		case <-ticker.C:
 			l.mu.Lock()
 			l.hasStalled()
+			l.sendReceipts()
 			l.mu.Unlock()
 		}
 	}

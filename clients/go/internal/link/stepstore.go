@@ -93,7 +93,9 @@ func (s StepStore) Suspend(request wire.Suspend) ([]wire.Step, error) {
 	if request.Lease, request.Used = s.Held.Task.Lease(), s.Used(); s.HasRecovery() {
 		request.Progress = s.Held.progress.Load()
 	}
+	s.Held.isSuspending.Store(!request.KeepsLease)
 	result, err := s.apply(&request)
+	s.Held.isSuspending.Store(result.Suspended)
 	if result.Suspended {
 		return nil, steps.ErrSuspended
 	}

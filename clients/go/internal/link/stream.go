@@ -101,7 +101,6 @@ func (l *Link) serve(ctx context.Context, stream *nodes.Stream, streamState *str
 func (l *Link) hello(streamState *streamState) *wire.WorkRequest {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.dropStaleStates()
 	l.unsent = slices.Sorted(maps.Keys(l.pending))
 	request := l.nextRequest(streamState)
 	held := slices.AppendSeq(slices.Collect(maps.Keys(l.held)), maps.Keys(l.abandoned))

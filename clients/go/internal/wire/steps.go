@@ -104,6 +104,7 @@ type Suspend struct {
 	Caught     []Caught       `json:"caught,omitempty"`
 	KeepsLease bool           `json:"keepsLease,omitempty"`
 	Progress   *Progress      `json:"progress,omitempty"`
+	Handler    *HandlerReport `json:"handler,omitempty"`
 }
 
 // Names implements Operation.

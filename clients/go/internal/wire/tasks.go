@@ -34,6 +34,8 @@ type Task struct {
 	FailedAttempts  Int               `json:"failedAttempts"`
 	StepCount       Int               `json:"stepCount"`
 	IsCanceling     bool              `json:"isCanceling"`
+	ReportsHandler  bool              `json:"reportsHandler"`
+	IsReserved      bool              `json:"isReserved"`
 }
 
 // Target identifies the task in a request that changes it.
@@ -217,6 +219,7 @@ type Complete struct {
 	ResultMissing string         `json:"resultMissing,omitempty"`
 	ReadSignals   *ReadSignals   `json:"readSignals,omitempty"`
 	Used          map[string]Int `json:"used,omitempty"`
+	Handler       *HandlerReport `json:"handler,omitempty"`
 }
 
 // Names implements Operation.
@@ -234,6 +237,7 @@ type Fail struct {
 	FallbackBackoff     *Backoff       `json:"fallbackBackoff,omitempty"`
 	FallbackMaxAttempts Int            `json:"fallbackMaxAttempts,omitempty"`
 	FailedStep          string         `json:"failedStep,omitempty"`
+	Handler             *HandlerReport `json:"handler,omitempty"`
 }
 
 // ErrorDetails describes the error behind a failed attempt.
@@ -249,9 +253,11 @@ func (*Fail) Names() (field, method string) { return "fail", "FailTask" }
 // Extend is ExtendTaskRequest.
 type Extend struct {
 	Target
-	Timeout      Int       `json:"timeout,omitempty"`
-	Progress     *Progress `json:"progress,omitempty"`
-	OnlyProgress bool      `json:"onlyProgress,omitempty"`
+	Timeout      Int            `json:"timeout,omitempty"`
+	Progress     *Progress      `json:"progress,omitempty"`
+	OnlyProgress bool           `json:"onlyProgress,omitempty"`
+	Handler      *HandlerReport `json:"handler,omitempty"`
+	OnlyHandler  bool           `json:"onlyHandler,omitempty"`
 }
 
 // Names implements Operation.
@@ -264,6 +270,7 @@ type Release struct {
 	Used     map[string]Int `json:"used,omitempty"`
 	Cause    string         `json:"cause,omitempty"`
 	Message  string         `json:"message,omitempty"`
+	Handler  *HandlerReport `json:"handler,omitempty"`
 }
 
 // The causes of a release.
@@ -332,6 +339,7 @@ type OperationResult struct {
 	Suspended   bool     `json:"suspended"`
 	IsCanceling bool     `json:"isCanceling"`
 	State       string   `json:"state"`
+	IsReserved  bool     `json:"isReserved"`
 }
 
 // Status is the gRPC code and message of one item in a response.

@@ -30,6 +30,13 @@ class ReleaseCause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     RELEASE_CAUSE_UNFINISHED: _ClassVar[ReleaseCause]
     RELEASE_CAUSE_UNKNOWN_FUNCTION: _ClassVar[ReleaseCause]
     RELEASE_CAUSE_INVALID_ARGUMENTS: _ClassVar[ReleaseCause]
+
+class HandlerState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    HANDLER_STATE_WAITING: _ClassVar[HandlerState]
+    HANDLER_STATE_STARTING: _ClassVar[HandlerState]
+    HANDLER_STATE_RUNNING: _ClassVar[HandlerState]
+    HANDLER_STATE_ENDED: _ClassVar[HandlerState]
 IF_PART_FAILS_RUN: IfPartFails
 IF_PART_FAILS_WAIT: IfPartFails
 IF_PART_FAILS_CANCEL: IfPartFails
@@ -39,9 +46,13 @@ UNIQUE_MODE_DEBOUNCE: UniqueMode
 RELEASE_CAUSE_UNFINISHED: ReleaseCause
 RELEASE_CAUSE_UNKNOWN_FUNCTION: ReleaseCause
 RELEASE_CAUSE_INVALID_ARGUMENTS: ReleaseCause
+HANDLER_STATE_WAITING: HandlerState
+HANDLER_STATE_STARTING: HandlerState
+HANDLER_STATE_RUNNING: HandlerState
+HANDLER_STATE_ENDED: HandlerState
 
 class Task(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -92,6 +103,8 @@ class Task(_message.Message):
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     STEP_COUNT_FIELD_NUMBER: _ClassVar[int]
     IS_CANCELING_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_HANDLER_FIELD_NUMBER: _ClassVar[int]
+    IS_RESERVED_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -121,7 +134,9 @@ class Task(_message.Message):
     failed_attempts: int
     step_count: int
     is_canceling: bool
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ...) -> None: ...
+    reports_handler: bool
+    is_reserved: bool
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ...) -> None: ...
 
 class Join(_message.Message):
     __slots__ = ("parts", "left", "is_held_back", "if_part_fails")
@@ -299,7 +314,7 @@ class UpdateTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used", "read_signals")
+    __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used", "read_signals", "handler")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -317,6 +332,7 @@ class CompleteTaskRequest(_message.Message):
     FURTHER_TASKS_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
     READ_SIGNALS_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -327,7 +343,8 @@ class CompleteTaskRequest(_message.Message):
     further_tasks: _containers.RepeatedCompositeFieldContainer[SubmitTaskRequest]
     used: _containers.ScalarMap[str, int]
     read_signals: _steps_pb2.ReadSignals
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ..., read_signals: _Optional[_Union[_steps_pb2.ReadSignals, _Mapping]] = ...) -> None: ...
+    handler: HandlerReport
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ..., read_signals: _Optional[_Union[_steps_pb2.ReadSignals, _Mapping]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskResponse(_message.Message):
     __slots__ = ("task", "next_task", "code", "message", "warnings", "reason")
@@ -468,7 +485,7 @@ class GetQueueAndStateCountsResponse(_message.Message):
     def __init__(self, queue_and_state_counts: _Optional[_Mapping[str, QueueAndStateCounts]] = ...) -> None: ...
 
 class ExtendTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt", "timeout", "progress", "only_progress")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "timeout", "progress", "only_progress", "handler", "only_handler")
     UUID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CURRENT_STATE_FIELD_NUMBER: _ClassVar[int]
@@ -476,6 +493,8 @@ class ExtendTaskRequest(_message.Message):
     TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     ONLY_PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
+    ONLY_HANDLER_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -483,7 +502,9 @@ class ExtendTaskRequest(_message.Message):
     timeout: int
     progress: Progress
     only_progress: bool
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., timeout: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., only_progress: bool = ...) -> None: ...
+    handler: HandlerReport
+    only_handler: bool
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., timeout: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., only_progress: bool = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ..., only_handler: bool = ...) -> None: ...
 
 class ExtendTaskResponse(_message.Message):
     __slots__ = ("task",)
@@ -566,7 +587,7 @@ class CompleteTasksResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CompleteTaskResponse, _Mapping]]] = ...) -> None: ...
 
 class FailTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts", "failed_step")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts", "failed_step", "handler")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -587,6 +608,7 @@ class FailTaskRequest(_message.Message):
     FALLBACK_BACKOFF_FIELD_NUMBER: _ClassVar[int]
     FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     FAILED_STEP_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -600,10 +622,11 @@ class FailTaskRequest(_message.Message):
     fallback_backoff: _queues_pb2.RetryBackoff
     fallback_max_attempts: int
     failed_step: str
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., failed_step: _Optional[str] = ...) -> None: ...
+    handler: HandlerReport
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., failed_step: _Optional[str] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
 
 class ReleaseTaskRequest(_message.Message):
-    __slots__ = ("uuid", "attempt", "has_begun", "used", "cause", "message")
+    __slots__ = ("uuid", "attempt", "has_begun", "used", "cause", "message", "handler")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -617,13 +640,15 @@ class ReleaseTaskRequest(_message.Message):
     USED_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
     has_begun: bool
     used: _containers.ScalarMap[str, int]
     cause: ReleaseCause
     message: str
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., has_begun: bool = ..., used: _Optional[_Mapping[str, int]] = ..., cause: _Optional[_Union[ReleaseCause, str]] = ..., message: _Optional[str] = ...) -> None: ...
+    handler: HandlerReport
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., has_begun: bool = ..., used: _Optional[_Mapping[str, int]] = ..., cause: _Optional[_Union[ReleaseCause, str]] = ..., message: _Optional[str] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
 
 class ReleaseTaskResponse(_message.Message):
     __slots__ = ("task", "warnings")
@@ -644,7 +669,7 @@ class ErrorDetails(_message.Message):
     def __init__(self, error_type: _Optional[str] = ..., location: _Optional[str] = ..., stack_trace: _Optional[str] = ...) -> None: ...
 
 class SuspendTaskRequest(_message.Message):
-    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used", "caught", "keeps_lease", "progress")
+    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used", "caught", "keeps_lease", "progress", "handler")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -660,6 +685,7 @@ class SuspendTaskRequest(_message.Message):
     CAUGHT_FIELD_NUMBER: _ClassVar[int]
     KEEPS_LEASE_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
     waits: _containers.RepeatedCompositeFieldContainer[Wait]
@@ -668,7 +694,8 @@ class SuspendTaskRequest(_message.Message):
     caught: _containers.RepeatedCompositeFieldContainer[_steps_pb2.CaughtError]
     keeps_lease: bool
     progress: Progress
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ..., caught: _Optional[_Iterable[_Union[_steps_pb2.CaughtError, _Mapping]]] = ..., keeps_lease: bool = ..., progress: _Optional[_Union[Progress, _Mapping]] = ...) -> None: ...
+    handler: HandlerReport
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ..., caught: _Optional[_Iterable[_Union[_steps_pb2.CaughtError, _Mapping]]] = ..., keeps_lease: bool = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
 
 class Wait(_message.Message):
     __slots__ = ("name", "timeout", "child", "is_sleep", "topic", "cancel_child", "on_cancel", "has_own_priority")
@@ -883,7 +910,7 @@ class WorkResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., answers: _Optional[_Iterable[_Union[WorkAnswer, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[WorkLease, _Mapping]]] = ..., is_drained: bool = ..., is_leaving: bool = ..., takes_further_tasks: bool = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkAnswer(_message.Message):
-    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended", "reason", "state", "is_canceling")
+    __slots__ = ("id", "code", "message", "uuid", "warnings", "steps", "suspended", "reason", "state", "is_canceling", "is_reserved")
     ID_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -894,6 +921,7 @@ class WorkAnswer(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     IS_CANCELING_FIELD_NUMBER: _ClassVar[int]
+    IS_RESERVED_FIELD_NUMBER: _ClassVar[int]
     id: int
     code: int
     message: str
@@ -904,4 +932,19 @@ class WorkAnswer(_message.Message):
     reason: str
     state: str
     is_canceling: bool
-    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ..., reason: _Optional[str] = ..., state: _Optional[str] = ..., is_canceling: bool = ...) -> None: ...
+    is_reserved: bool
+    def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ..., reason: _Optional[str] = ..., state: _Optional[str] = ..., is_canceling: bool = ..., is_reserved: bool = ...) -> None: ...
+
+class HandlerReport(_message.Message):
+    __slots__ = ("state", "run_time_us", "fallback_max_attempts", "at_most_once", "running_attempt")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
+    FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    AT_MOST_ONCE_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    state: HandlerState
+    run_time_us: int
+    fallback_max_attempts: int
+    at_most_once: bool
+    running_attempt: int
+    def __init__(self, state: _Optional[_Union[HandlerState, str]] = ..., run_time_us: _Optional[int] = ..., fallback_max_attempts: _Optional[int] = ..., at_most_once: bool = ..., running_attempt: _Optional[int] = ...) -> None: ...

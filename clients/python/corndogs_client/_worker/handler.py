@@ -216,7 +216,7 @@ class Handler(Generic[T]):
         """
         if not held.is_coroutine:
             self._threads.max_threads += 1
-        held.end(None)
+        held.end(None, is_running=True)
 
     def close(self) -> None:
         """Stops starting functions. Threads that are still running are not interrupted."""

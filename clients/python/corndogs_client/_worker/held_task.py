@@ -27,6 +27,7 @@ class State(Enum):
 
     LOADING = auto()  # Its steps are being read, or its lease confirmed.
     WAITING = auto()  # For a slot, or for its batch to fill.
+    CONFIRMING = auto()  # Its start may be committed without a response, so its lease cannot expire locally.
     STARTING = auto()
     RUNNING = auto()
     REPORTING = auto()
@@ -67,6 +68,15 @@ class HeldTask:
     latest_progress: Progress | None = None
     forward_notices: Callable[[], None] | None = None
     """Passes the effect of `notify` to the process that runs its function."""
+    ended = 0.0
+    """When its function ended, which may be after its attempt."""
+    end_event: asyncio.Event | None = None
+    """Present while its function is followed beyond its lease."""
+    receipt = -1
+    """The last state of its function that was reported before a heartbeat."""
+    is_suspending = False
+    """A suspended function only unwinds, so the next attempt doesn't wait for it."""
+    is_forgotten = False
 
     def __init__(
         self, message: pb.Task, policy: Callable[[Task], Policy], owner: Owner, until: float = math.inf
@@ -114,6 +124,22 @@ class HeldTask:
         """Whether its function runs in the application's event loop."""
         return self.policy.is_coroutine or self.running is not None
 
+    @property
+    def handler_state(self) -> "pb.HandlerState":
+        if self.ended:
+            return pb.HANDLER_STATE_ENDED
+        return pb.HANDLER_STATE_RUNNING if self.began else pb.HANDLER_STATE_WAITING
+
+    def describe(self, report: pb.HandlerReport, state: "pb.HandlerState") -> None:
+        """Fills in the report about its function, if the server takes one."""
+        if self.message.reports_handler:
+            report.state = state
+            if self.began:
+                report.run_time_us = math.ceil(((self.ended or event_loops.now()) - self.began) * 1e6)
+            if state != pb.HANDLER_STATE_ENDED:
+                report.fallback_max_attempts = max(self.policy.max_attempts, 0)
+                report.at_most_once = self.policy.at_most_once
+
     def begin(self) -> bool:
         """Returns whether the function may run. Must be called just before it starts."""
         with self._lock:
@@ -132,17 +158,19 @@ class HeldTask:
         self.end(None)
         return True
 
-    def end(self, how: pb.WorkAct | None) -> None:
+    def end(self, how: pb.WorkAct | None, is_running: bool = False) -> None:
         """Ends the work with the operation to send, or with None to release the task. Only the first call counts."""
+        if not is_running and not self.ended:
+            self.ended = event_loops.now()
+            if self.end_event is not None:
+                self.end_event.set()
         if self.state not in _ENDED:
             self.state = State.REPORTING
             self._owner.ended(self, how)
 
-    def drop_stale_guard(self, act: pb.WorkAct, reconnects: bool = False) -> bool:
+    def drop_stale_guard(self, act: pb.WorkAct) -> bool:
         """Makes a completion depend only on its attempt once a timeout may have changed the task's state."""
-        # The lease began before the task arrived, so it can time out unnoticed while there is no stream.
-        is_uncertain = reconnects or event_loops.now() >= self.until
-        is_expired = self.lease is Lease.EXPIRED or (self.lease is not Lease.LOST and is_uncertain)
+        is_expired = self.lease is Lease.EXPIRED or (self.lease is not Lease.LOST and event_loops.now() >= self.until)
         if not is_expired or not act.complete.current_state:
             return False
         act.complete.queue = act.complete.current_state = ""

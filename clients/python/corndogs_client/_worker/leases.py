@@ -20,6 +20,7 @@ from ..job import Retry
 from ..messaging import load_steps
 from . import outcomes, steps
 from .handler import Handler
+from .handler_reports import HandlerReports
 from .held_task import HeldTask, Lease, State
 from .reporter import Reporter
 from .session import Session
@@ -77,6 +78,7 @@ class Leases:
         self.jobs: set[asyncio.Task[None]] = set()
         self.checked_at = event_loops.now()
         self.tick_s = min(_TICK_S, claim.override_timeout / _TICKS_PER_LEASE)
+        self._reports = HandlerReports(self.session, claim.override_timeout)
         self._client = client
         self._lease_s = claim.override_timeout
         self._policy = handler.policy
@@ -117,6 +119,12 @@ class Leases:
             log.warning("task %s: lease lost; abandoning the attempt", uuid)
             if held.state is State.RUNNING:
                 self.runner.cancel(held)
+        self._follow(held)
+
+    def _follow(self, held: HeldTask) -> None:
+        if held.message.reports_handler and held.end_event is None:
+            held.end_event = asyncio.Event()
+            self._spawn(self._reports.follow(held, held.end_event))
 
     def store(self, held: HeldTask) -> Store:
         """Returns the storage of a task's durable steps."""
@@ -149,8 +157,30 @@ class Leases:
         self.slots.add(held, _ORDERED_LINGER_S if "ordered_queues" in self.session.server.capabilities else math.inf)
 
     def _run(self, tasks: list[HeldTask]) -> None:
+        reserved = [held for held in tasks if self._reports.needs_confirmation(held)]
+        if not reserved or self.is_stopping:
+            return self._start(tasks)
+        for held in reserved:
+            held.state = State.CONFIRMING
+        self._spawn(self._start_when_confirmed(tasks, reserved))
+
+    async def _start_when_confirmed(self, tasks: list[HeldTask], reserved: list[HeldTask]) -> None:
+        await asyncio.gather(*map(self._confirm_start, reserved))
+        self._start([held for held in tasks if held.state is State.WAITING])
+
+    async def _confirm_start(self, held: HeldTask) -> None:
+        asked = await self._reports.confirm_start(held)
+        if held.state is not State.CONFIRMING:
+            return
+        if asked is None:
+            self.lose(held.task.uuid, held.task.attempt)
+        else:
+            held.state, held.until = State.WAITING, self._expiry(asked)
+
+    def _start(self, tasks: list[HeldTask]) -> None:
         now = event_loops.now()
         for held in tasks:
+            self._reports.record_start(held)
             held.state, held.since = State.STARTING, now
             if self.is_stopping or now > held.start_by:
                 held.withdraw()
@@ -169,6 +199,7 @@ class Leases:
         is_plain = is_plain and held.lease is Lease.HELD
         if act is not None and is_plain and not held.used() and not self.session.stream.closed:
             # The usual case avoids the cost of an asyncio task.
+            held.describe(act.complete.handler, pb.HANDLER_STATE_ENDED)
             sent = self.session.stream.act(held, act, self._client._nodes.retry_for_s)
             sent.add_done_callback(partial(self._confirm, held, act))
         else:
@@ -198,6 +229,10 @@ class Leases:
         del self._held[held.task.uuid, held.task.attempt]
         if held.began and held.lease is Lease.EXPIRED:
             self.session.stream.abandon(held)
+        if held.lease is Lease.SETTLED and not held.is_suspending and held.timeout_report is None:
+            self._follow(held)
+        held.is_forgotten = True
+        self._reports.forget(held)
         self.slots.remove(held)
         self.session.notify_free()
 
@@ -209,7 +244,8 @@ class Leases:
         for held in self.held():
             if held.state is State.RUNNING:
                 self._check_time_limit(held, now)
-            if held.lease in (Lease.HELD, Lease.SUSPENDING) and held.state is not State.REPORTING:
+            if held.lease in (Lease.HELD, Lease.SUSPENDING) and held.state not in (State.CONFIRMING, State.REPORTING):
+                self._reports.send_receipt(held, now)
                 self._check_lease(held, now)
             if now > held.start_by:
                 held.withdraw()
@@ -240,6 +276,7 @@ class Leases:
             if not self.runner.can_kill and not held.is_lost:
                 held.lease = Lease.SETTLED
                 held.timeout_report = self._spawn(self.reporter.report(held, held.timeout_failure))
+                self._follow(held)
             held.unwind()
             self.runner.cancel(held)
 
@@ -261,10 +298,10 @@ class Leases:
 
     async def _extend(self, held: HeldTask) -> None:
         asked = event_loops.now()
-        request = pb.ExtendTaskRequest(**wire.target(held.task), timeout=self._lease_s)
+        request = self._reports.heartbeat(held, held.handler_state).extend
         held.is_extending = True
         if await self._heartbeat(held, request):
-            held.until = self._expiry(asked)
+            held.until = max(held.until, self._expiry(asked))
         held.is_extending = False
 
     async def _report_progress(self, held: HeldTask) -> None:

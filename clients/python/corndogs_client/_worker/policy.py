@@ -34,6 +34,8 @@ class Policy:
     batch: BatchPolicy | None = None
     on_dead: DeadHook | None = None
     handles_cancel: bool = False
+    at_most_once: bool = False
+    """Whether a task must not be delivered again after its lease has expired."""
 
 
 class Dispatcher(ABC):

@@ -111,7 +111,7 @@ class Poller:
         if is_step:
             return pb.WorkAnswer(steps=[answer.step])
         if what == "extend":
-            return pb.WorkAnswer(is_canceling=answer.task.is_canceling)
+            return pb.WorkAnswer(is_canceling=answer.task.is_canceling, is_reserved=answer.task.is_reserved)
         if what == "suspend":
             return pb.WorkAnswer(steps=answer.steps, suspended=answer.suspended)
         return pb.WorkAnswer(warnings=getattr(answer, "warnings", ()), state=answer.task.current_state)

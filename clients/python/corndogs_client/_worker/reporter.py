@@ -80,8 +80,9 @@ class Reporter:
             act = pb.WorkAct(
                 release=pb.ReleaseTaskRequest(uuid=name, attempt=held.task.attempt, has_begun=held.began > 0)
             )
-        if used := held.used():
-            getattr(act, act.WhichOneof("act") or "").used.update(used)
+        request = getattr(act, act.WhichOneof("act") or "")
+        request.used.update(held.used())
+        held.describe(request.handler, held.handler_state)
 
         try:
             answer = await self.deliver(held, act, sent)

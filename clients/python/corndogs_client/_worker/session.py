@@ -23,7 +23,12 @@ class Session:
     """Delivers tasks to the holder, and sends its operations. Runs in the I/O loop."""
 
     def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int) -> None:
-        headers = (("corndogs-client", _CLIENT), ("corndogs-slots", str(slots)), ("corndogs-instance", uuid4().hex))
+        headers = (
+            ("corndogs-client", _CLIENT),
+            ("corndogs-slots", str(slots)),
+            ("corndogs-instance", uuid4().hex),
+            ("corndogs-reports", "handlers"),
+        )
         self.server = Server(nodes, claim)
         self.stream = Stream(self.server, holder, (*headers, ("corndogs-prefetch", str(prefetch))))
         self.freed = asyncio.Event()

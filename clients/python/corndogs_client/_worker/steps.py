@@ -57,9 +57,12 @@ class ServerStore:
 
         if self._held.lease is Lease.HELD:
             self._held.lease = Lease.SUSPENDING
+        self._held.describe(request.handler, pb.HANDLER_STATE_ENDED)
+        self._held.is_suspending, answer = True, pb.WorkAnswer()
         try:
             answer = await self._send(name, pb.WorkAct(suspend=request))
         finally:
+            self._held.is_suspending = answer.suspended
             if self._held.lease is Lease.SUSPENDING:
                 self._held.lease = Lease.HELD
         if answer.suspended:

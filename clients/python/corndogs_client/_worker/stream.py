@@ -185,7 +185,6 @@ class Stream:
         self._last_received_at = event_loops.now()
         self._unsent, self._untranslated = [], []
         for pending in self._pending.values():
-            pending.held.drop_stale_guard(pending.act, reconnects=True)
             self._enqueue(pending)
         self._credit, self._received = self._holder.free(), 0
         await connection.write(self._hello())

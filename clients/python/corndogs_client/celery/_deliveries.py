@@ -37,6 +37,8 @@ class Capacity:
     name: str = field(default_factory=lambda: f"{socket.gethostname()}-{os.getpid()}")
     reports_lost_attempts: bool = False
     """Whether it fails a delivery that `is_exhausted`."""
+    acknowledges_early: Callable[[str], bool] = field(default=lambda _: False)
+    """Whether it acknowledges the tasks of a function as they start, so that they never repeat."""
 
 
 def claim(prefix: str, queues: Sequence[str], worker: Capacity, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
@@ -63,6 +65,8 @@ class Delivery:
         self.is_settled = False
         self.is_revoked = False
         self.failure: pb.FailTaskRequest | None = None
+        self.occupy_slots: Callable[[int], object] = lambda _: None
+        """Takes or returns a slot, for a task that runs after its acknowledgment."""
         self._send = send
 
     @property
@@ -103,6 +107,11 @@ class Delivery:
             self._send(None if self.is_revoked else act)
 
 
+def _release_undelivered(held: HeldTask) -> None:
+    held.began = 0.0
+    held.end(None)
+
+
 class Deliveries:
     """The session for one set of queues. Prefetched tasks stay here until a slot is free, so they can still be canceled
     or released. `deliver` runs in the draining thread, and returns whether the task occupies a slot.
@@ -125,6 +134,9 @@ class Deliveries:
         self._parked: set[HeldTask] = set()
         """Tasks that wait inside Celery, for example for its own rate limit. They count as prefetched."""
         handler = Handler(lambda _: None, RAW, RAW, 1, Policy())
+        policies = Policy(), Policy(at_most_once=True)
+        handler.policy = lambda task: policies[capacity.acknowledges_early(task.metadata.get(wire.FUNCTION, ""))]
+        self._occupied = 0
         self._leases = Leases(background, request, capacity.slots, capacity.prefetch, handler)
         self._leases.runner = self
         self._link = Link(self._leases, handler, _GRACE)
@@ -146,12 +158,19 @@ class Deliveries:
         if not self._undelivered.pop(held, False):
             return False
         if held.is_lost or self._leases.is_stopping:
-            post(partial(held.end, None))
+            post(partial(_release_undelivered, held))
             return False
         delivery = Delivery(held.message, lambda act: post(partial(self._end, held, act)))
+        if held.message.reports_handler:
+            delivery.occupy_slots = lambda count: post(partial(self._occupy, count))
         if not self._deliver(delivery) and not delivery.is_settled:
             post(partial(self._park, held))
         return True
+
+    def _occupy(self, count: int) -> None:
+        """Without this, the next task would have its start confirmed while it still waits for the pool."""
+        self._occupied += count
+        self._resize(self._slots)
 
     def _park(self, held: HeldTask) -> None:
         if held.state is State.RUNNING:
@@ -184,7 +203,7 @@ class Deliveries:
         self._slots, parked = slots, min(len(self._parked), self._prefetch)
         if not self._leases.session.stream.closed:
             self._leases.slots.prefetch = self._prefetch - parked
-        self._link.resize(slots + parked)
+        self._link.resize(max(slots + parked - self._occupied, 0))
 
     def cancel(self, held: HeldTask) -> None:
         """A running task continues without its lease. Only a closing channel releases it."""
@@ -206,7 +225,7 @@ class Deliveries:
         self._link.stop()
         for held in list(self._undelivered):
             if self._undelivered.pop(held, False):
-                held.end(None)
+                _release_undelivered(held)
 
     def finish(self) -> None:
         """Releases all tasks, and waits until the server has confirmed the outcomes."""

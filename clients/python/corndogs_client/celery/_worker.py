@@ -1,6 +1,7 @@
 """Adapts a Celery worker: late acknowledgment by default, the pool's size, and the cause of each failure."""
 
 import functools
+import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -71,7 +72,11 @@ def _capacity(c: Any) -> Capacity:
         slots = c.pool.limit
     multiplier = 1 if c.app.conf.get("worker_disable_prefetch") else c.prefetch_multiplier
     prefetch = min(slots * (multiplier - 1), MAX_PREFETCH) if multiplier else MAX_PREFETCH
-    return Capacity(slots, prefetch, c.hostname, reports_lost_attempts=True)
+
+    def acknowledges_early(name: str) -> bool:
+        return not getattr(c.app.tasks.get(name), "acks_late", True)
+
+    return Capacity(slots, prefetch, c.hostname, reports_lost_attempts=True, acknowledges_early=acknowledges_early)
 
 
 def _is_in_pool(message: Any) -> bool:
@@ -122,6 +127,7 @@ class Request(request.Request):
         on_success = cls.on_success
 
         def on_return(self: Request, outcome: Any, **options: Any) -> Any:
+            self._free_slot()
             # Pools without processes report a BaseException this way. Celery can't unpack it, and never frees the slot.
             if isinstance(outcome, ExceptionInfo):
                 return self.on_failure(outcome)
@@ -132,9 +138,17 @@ class Request(request.Request):
     def __init__(self, message: Any, *args: Any, **kwargs: Any) -> None:
         super().__init__(message, *args, **kwargs)
         self._delivery: Delivery | None = getattr(message, "delivery", None)
+        self._free_slot: Callable[[], object] = lambda: None
         self._outcome: Callable[[], object] | None = None
         if self._delivery is not None:
             self._on_ack, self._on_reject = message.ack_log_error, message.reject_log_error
+
+    def on_accepted(self, *args: Any, **kwargs: Any) -> Any:
+        if self._delivery is not None and not self.task.acks_late and not self.acknowledged:
+            self._delivery.occupy_slots(1)
+            # This runs only once, at the latest when Celery drops the request.
+            self._free_slot = weakref.finalize(self, self._delivery.occupy_slots, -1)
+        return super().on_accepted(*args, **kwargs)
 
     def revoked(self) -> bool:
         """Celery asks this before it runs a task, and skips the task if it is true."""
@@ -188,6 +202,7 @@ class Request(request.Request):
                 outcome()
 
     def on_failure(self, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
+        self._free_slot()
         error = exc_info.exception
         error = error.exc if isinstance(error, ExceptionWithTraceback) else error
         is_requeue = isinstance(error, Reject) and error.requeue
@@ -205,6 +220,7 @@ class Request(request.Request):
     def on_timeout(self, soft: bool, timeout: float) -> Any:
         if soft:
             return super().on_timeout(soft, timeout)
+        self._free_slot()
         with self._failing(TimeLimitExceeded(timeout), None):
             return super().on_timeout(soft, timeout)
 
@@ -223,4 +239,5 @@ class Request(request.Request):
     def _announce_revoked(self, *args: Any, **kwargs: Any) -> None:
         if self._delivery is not None:
             self._delivery.is_revoked = True
+        self._free_slot()
         super()._announce_revoked(*args, **kwargs)

@@ -11,6 +11,7 @@ use crate::{Claim, Client, Error};
 use handler::Handler;
 
 mod handler;
+mod handler_run;
 mod job;
 mod leases;
 mod session;

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::handler::{AbortOnDrop, CLEAN_UP_TIMEOUT, Fault, Handler, sleep_if_set};
+use super::handler_run::EndOnDrop;
 use super::leases::HeldTask;
 use super::session::{Arrival, Session};
 use super::summary::TaskEnd;
@@ -57,7 +59,12 @@ impl Slots {
     /// Queues a task for a slot, and holds it until its outcome is reported.
     pub async fn process(self: Arc<Self>, number: u64, arrival: Arrival) -> TaskEnd {
         let (session, settings) = (&self.session, &self.session.settings);
-        let held = Arc::new(HeldTask::new(session.clone(), arrival.task, arrival.lost));
+        let held = Arc::new(HeldTask::new(
+            session.clone(),
+            arrival.task,
+            arrival.lost,
+            arrival.run,
+        ));
         if arrival.is_late {
             held.confirm_lease().await;
         }
@@ -139,11 +146,17 @@ impl Slots {
 
     /// Runs the handler on those tasks that may still start. Returns when the slot is free again.
     async fn run(&self, batch: Vec<Arc<HeldTask>>) {
+        let reserved = batch.iter().filter(|task| task.needs_confirmation());
+        let confirmations: JoinSet<()> = reserved.cloned().map(HeldTask::confirm_start).collect();
+        confirmations.join_all().await;
+
         let (handler, tasks) = (self.handler.clone(), batch.clone());
         let (starting, mut started) = oneshot::channel::<()>();
         let mut running = AbortOnDrop(self.runtime.spawn(async move {
             let begun = tasks.into_iter().filter(|task| task.begin());
-            let jobs = begun.map(|task| task.job.clone()).collect();
+            let (jobs, _ends): (_, Vec<_>) = begun
+                .map(|task| (task.job.clone(), EndOnDrop(task.run.clone())))
+                .unzip();
             drop(starting);
             handler(jobs).await
         }));

@@ -2,16 +2,18 @@
 
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use prost::Message;
 use tokio::sync::watch;
 
+use super::handler_run::HandlerRun;
 use super::job::Usage;
 use super::session::{MAX_REQUEST_BYTES, Session};
 use crate::proto::work_act::Act;
 use crate::proto::{
-    BeginStepRequest, GetStepsResponse, GetTaskRequest, SaveStepRequest, Step, SuspendTaskRequest,
-    WorkAnswer,
+    BeginStepRequest, GetStepsResponse, GetTaskRequest, HandlerState, SaveStepRequest, Step,
+    SuspendTaskRequest, WorkAnswer,
 };
 use crate::retry::NodeClient;
 use crate::steps::{Pending, Store};
@@ -20,6 +22,7 @@ use crate::{Error, Progress, Task};
 pub struct ServerStore {
     pub session: Arc<Session>,
     pub task: Arc<Task>,
+    pub run: Arc<HandlerRun>,
     pub used: Usage,
     pub progress: Arc<watch::Sender<Option<Progress>>>,
 }
@@ -83,6 +86,7 @@ impl Store for ServerStore {
 
     fn suspend(&self, mut request: SuspendTaskRequest) -> Pending<'_, Vec<Step>> {
         (request.uuid, request.attempt) = self.lease();
+        request.handler = self.run.report(HandlerState::Ended);
         request.used = self.used.totals();
         if self.has_recovery() {
             request.progress = self.progress.borrow().clone().map(Into::into);
@@ -95,7 +99,15 @@ impl Store for ServerStore {
                 );
                 return Err(Error::Invalid(why));
             }
-            match self.send(Act::Suspend(request)).await? {
+            self.run
+                .is_suspending
+                .store(!request.keeps_lease, Ordering::Relaxed);
+            let answer = self.send(Act::Suspend(request)).await;
+            let is_suspended = answer.as_ref().is_ok_and(|answer| answer.suspended);
+            self.run
+                .is_suspending
+                .store(is_suspended, Ordering::Relaxed);
+            match answer? {
                 answer if answer.suspended => Err(Error::Suspended),
                 answer => Ok(answer.steps),
             }

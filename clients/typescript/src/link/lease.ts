@@ -7,6 +7,7 @@ import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
 import { loadSteps } from "../task-values.js";
 import * as wire from "../wire.js";
+import { ENDED, HandlerRun, isLeaseLost } from "./handler-run.js";
 import { type Cell, nameOf, now, type Outcome, type Setup, type StepOperation, type ToProgram, take } from "./messages.js";
 import type { Session } from "./session.js";
 import type { Reply } from "./stream.js";
@@ -37,12 +38,10 @@ export interface LeaseOwner {
   readonly phase: "running" | "stopping" | "halted";
   send(message: ToProgram): void;
   forget(id: number): void;
+  /** Keeps track of a handler beyond its lease. */
+  follow(lease: Lease): void;
   /** Logs at most one warning per minute about a topic. */
   remind(topic: string, message: string): void;
-}
-
-function isLeaseLost(error: CorndogsError | undefined): boolean {
-  return error?.code === "not_found" || (error?.code === "failed_precondition" && error.reason !== "cluster_version");
 }
 
 function isFull({ code, reason }: CorndogsError): boolean {
@@ -55,6 +54,8 @@ export class Lease {
   /** The progress that the handler has reported, but that has not been sent to the server yet. */
   progress: wire.Progress | undefined;
   used: wire.Amounts | undefined;
+  /** Set if the server takes reports about the handler. */
+  readonly run: HandlerRun | undefined;
   readonly #owner: LeaseOwner;
   readonly #cell: Cell | undefined;
   readonly #startBy: number;
@@ -83,6 +84,9 @@ export class Lease {
     this.#until = time + leaseMs;
     this.#extendAt = time + leaseMs / 3;
     if (!cell) return;
+    const timeout = owner.setup.leaseS;
+    if (task.reportsHandler)
+      this.run = new HandlerRun(cell, timeout, (fields, until) => this.#heartbeat({ timeout, ...fields }, until));
     cell.cells[cell.index] = this.#deadline();
     this.#enter("held");
   }
@@ -110,7 +114,8 @@ export class Lease {
 
   /** Runs the periodic checks. The lease is considered lost if it would expire before the `next` check. */
   tick(time: number, next: number): void {
-    if (this.#isLost) return;
+    if (this.#isLost || this.run?.isConfirming) return;
+    if (this.#owner.session.stream.isRunning) this.run?.sendReceipt(time);
     this.#hasExpired = next >= this.#until;
     this.#dropStaleState();
     if (this.#state === "completing" || (time >= this.#startBy && this.withdraw())) return;
@@ -124,14 +129,10 @@ export class Lease {
     if (this.#hasExpired && this.#completion) this.#completion.currentState = "";
   }
 
-  /** The lease began before the task arrived, so it may have timed out already, and the new stream would claim the task again. */
-  onReconnect(): void {
-    if (!this.#isLost && this.#completion) this.#completion.currentState = "";
-  }
-
   /** Releases the task unless it has started. Returns whether it did. */
   withdraw(): boolean {
     if (!this.#cell || !take(this.#cell)) return false;
+    this.run?.end();
     this.#owner.send({ kind: "abort", id: this.id, why: "the task was released" });
     void this.end({ release: {} });
     return true;
@@ -140,6 +141,7 @@ export class Lease {
   lose(why: string): void {
     if (this.#isLost) return;
     this.#isLost = true;
+    queueMicrotask(() => this.#owner.follow(this));
     if (this.#state !== "held") return;
     this.#owner.log.warn(`${this}: ${why}`);
     if (!this.withdraw()) this.#owner.send({ kind: "abort", id: this.id, why });
@@ -149,6 +151,7 @@ export class Lease {
   limit(limitMs: number, fallback: wire.Fallback | undefined): void {
     this.#timeLimit = setTimeout(() => {
       this.#isOverdue = true;
+      if (this.run) this.run.isOverdue = true;
       const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
       if (!this.#isLost) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
       this.#owner.send({ kind: "abort", id: this.id, why: message, name: "TimeoutError" });
@@ -160,27 +163,40 @@ export class Lease {
   async extend(): Promise<boolean> {
     const [asked, leaseMs] = [now(), this.#owner.setup.leaseS * 1000];
     this.#extendAt = Infinity;
-    const error = await this.#heartbeat({ timeout: this.#owner.setup.leaseS }, this.#until);
+    const { error } = await this.#heartbeat({ timeout: this.#owner.setup.leaseS, handler: this.run?.report() }, this.#until);
     this.#extendAt = error ? now() + leaseMs / 10 : asked + leaseMs / 3;
-    if (!error) {
-      const earlier = this.#deadline();
-      this.#until = asked + leaseMs;
-      if (this.#cell) Atomics.compareExchange(this.#cell.cells, this.#cell.index, earlier, this.#deadline());
-    } else if (isLeaseLost(error)) this.lose(LOST);
+    if (!error) this.#renew(asked);
+    else if (isLeaseLost(error)) this.lose(LOST);
     else if (error.code !== "unavailable") this.#owner.log.warn(`${this}: cannot extend the lease: ${error.message}`);
     return !error;
   }
 
-  async #heartbeat(fields: object, until: number): Promise<CorndogsError | undefined> {
-    const { error, isCanceling } = await this.#send("extend", fields, until);
-    if (isCanceling) this.#owner.send({ kind: "canceling", id: this.id });
-    return error;
+  #renew(since: number): void {
+    const earlier = this.#deadline();
+    this.#until = Math.max(this.#until, since + this.#owner.setup.leaseS * 1000);
+    if (this.#cell) Atomics.compareExchange(this.#cell.cells, this.#cell.index, earlier, this.#deadline());
+  }
+
+  /** Returns once the task may start, or has been withdrawn. */
+  async confirmStart(maxAttempts: number, runningAttempt: () => number): Promise<void> {
+    if (!this.run) return;
+    this.run.isConfirming = true;
+    const asked = await this.run.confirmStart(maxAttempts, runningAttempt);
+    this.run.isConfirming = false;
+    if (asked) this.#renew(asked);
+    else if (this.isActive) this.lose(LOST);
+  }
+
+  async #heartbeat(fields: object, until: number): Promise<Reply> {
+    const reply = await this.#send("extend", fields, until);
+    if (reply.isCanceling) this.#owner.send({ kind: "canceling", id: this.id });
+    return reply;
   }
 
   async #reportProgress(progress: wire.Progress): Promise<void> {
     this.progress = undefined;
     this.#reportAt = now() + PROGRESS_INTERVAL_MS;
-    const error = await this.#heartbeat({ progress, onlyProgress: true }, this.#reportAt);
+    const { error } = await this.#heartbeat({ progress, onlyProgress: true }, this.#reportAt);
     if (isLeaseLost(error)) this.lose(LOST);
     else if (error?.code === "unavailable") this.progress ??= progress;
   }
@@ -189,7 +205,12 @@ export class Lease {
   async step({ kind, ...fields }: StepOperation): Promise<wire.Answer> {
     if (kind === "load") return this.#loadSteps();
     if (kind === "suspend" && !(fields as wire.Suspend).keepsLease && this.isActive) this.#enter("suspending");
-    const { error, ...answer } = await this.#sendUntilItFits(kind, kind === "suspend" ? { ...fields, used: this.used } : fields);
+    if (this.run && this.#state === "suspending") this.run.isSuspending = true;
+    const { error, ...answer } = await this.#sendUntilItFits(
+      kind,
+      kind === "suspend" ? { ...fields, used: this.used, handler: this.run?.report(ENDED) } : fields,
+    );
+    if (this.run && kind === "suspend") this.run.isSuspending = Boolean(answer.suspended);
     if (this.#state === "suspending") this.#enter(answer.suspended ? "over" : "held");
     if (this.#isLost && !answer.suspended) this.#owner.send({ kind: "abort", id: this.id, why: LOST });
 
@@ -222,13 +243,14 @@ export class Lease {
     if (complete) error = await this.#complete(complete, fallback);
     else if (!this.#isLost) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
     if (this.#isOverdue && (error || this.#isLost)) this.#owner.session.stream.abandon(this.task);
+    if (this.#isOverdue) this.#owner.follow(this);
     this.#enter("over");
     if (error && (!this.#isLost || isFull(error)))
       this.#owner.log.warn(`${this}: the server did not confirm the outcome; the task may be delivered again: ${error.message}`);
   }
 
   async #complete(complete: wire.Complete, fallback: wire.Fallback | undefined): Promise<CorndogsError | undefined> {
-    const error = await this.#sendCompletion({ ...complete, used: this.used });
+    const error = await this.#sendCompletion({ ...complete, used: this.used, handler: this.run?.report() });
     if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
     if (!error || error.code === "unavailable" || error.code === "not_found" || error.reason === "lease_lost") return error;
 
@@ -255,7 +277,7 @@ export class Lease {
   }
 
   async #report(kind: "fail" | "release", fields: wire.Fail | wire.Release): Promise<CorndogsError | undefined> {
-    const { error, state } = await this.#sendUntilItFits(kind, { ...fields, used: this.used });
+    const { error, state } = await this.#sendUntilItFits(kind, { ...fields, used: this.used, handler: this.run?.report() });
     if (state === "dead") {
       const failedAttempts = Number(this.task.failedAttempts ?? 0) + 1;
       this.#owner.send({ kind: "dead", task: { ...this.task, currentState: state, lastError: fields.message, failedAttempts } });

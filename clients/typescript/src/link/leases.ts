@@ -5,7 +5,7 @@ import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { Lease, type LeaseOwner, LOST } from "./lease.js";
-import { type Cell, CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
+import { CELL_LENGTH, type Cell, CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
 import { Session } from "./session.js";
 import type { Holder } from "./stream.js";
 
@@ -27,6 +27,8 @@ export class Leases implements Holder, LeaseOwner {
   readonly counts = { held: 0, suspending: 0, reporting: 0, completing: 0, over: 0 };
   phase: LeaseOwner["phase"] = "running";
   readonly #byId = new Map<number, Lease>();
+  /** The leases whose handlers may be running although the attempt has ended. */
+  readonly #followed = new Map<number, Lease>();
   readonly #remindedAt = new Map<string, number>();
   /** The number of tasks since the start, which is also the next id. */
   #accepted = 0;
@@ -59,15 +61,18 @@ export class Leases implements Holder, LeaseOwner {
     return [...new Map([...this.#byId.values()].map(({ task: { uuid, attempt } }) => [uuid, { uuid, attempt }])).values()];
   }
 
-  onReconnect(): void {
-    for (const lease of this.#byId.values()) lease.onReconnect();
-  }
-
   async accept(tasks: wire.Task[], isLate: boolean): Promise<void> {
-    if (this.#freeCell.index + tasks.length > this.#freeCell.cells.length)
-      this.#freeCell = { cells: new BigInt64Array(new SharedArrayBuffer(8 * (tasks.length + SPARE_CELLS))), index: 0 };
+    if (this.#freeCell.index + CELL_LENGTH * tasks.length > this.#freeCell.cells.length)
+      this.#freeCell = {
+        cells: new BigInt64Array(new SharedArrayBuffer(8 * CELL_LENGTH * (tasks.length + SPARE_CELLS))),
+        index: 0,
+      };
     const [firstId, { cells, index: firstIndex }] = [this.#accepted, this.#freeCell];
-    const leases = tasks.map((task) => new Lease(this, this.#accepted++, task, { cells, index: this.#freeCell.index++ }));
+    const leases = tasks.map(
+      (task, at) => new Lease(this, this.#accepted++, task, { cells, index: firstIndex + CELL_LENGTH * at }),
+    );
+    this.#freeCell.index += CELL_LENGTH * tasks.length;
+    for (const task of tasks) if (this.#runningAttempt(task)) task.isReserved = true;
     for (const lease of leases) this.#byId.set(lease.id, lease);
 
     const { capabilities, legacy, nodes } = this.session;
@@ -80,6 +85,23 @@ export class Leases implements Holder, LeaseOwner {
     this.#sentCells = cells;
     const [isOrdered, hasRecovery] = [capabilities.includes("ordered_queues"), capabilities.includes("step_recovery")];
     this.send({ kind: "tasks", tasks, ...positions, countsFailures, isOrdered, hasRecovery });
+  }
+
+  /** An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0. */
+  #runningAttempt({ uuid, attempt, reportsHandler }: wire.Task): number {
+    if (!reportsHandler || Number(attempt) === 1) return 0;
+    for (const leases of [this.#byId, this.#followed])
+      for (const { task, run } of leases.values())
+        if (task.uuid === uuid && run?.beganAt && !run.isSuspending) return Number(task.attempt);
+    return 0;
+  }
+
+  follow(lease: Lease): void {
+    if (!lease.run || this.#followed.has(lease.id)) return;
+    // A suspended task is forgotten before its handler ends, so that end would never arrive here.
+    if (!this.#byId.has(lease.id)) lease.run.end();
+    this.#followed.set(lease.id, lease);
+    void lease.run.follow().then(() => this.#followed.delete(lease.id));
   }
 
   lose({ uuid, attempt }: wire.Lease): void {
@@ -100,7 +122,11 @@ export class Leases implements Holder, LeaseOwner {
 
   onMessage(message: ToLink): void {
     if (message.kind === "end") {
-      for (const outcome of message.outcomes) void this.#byId.get(outcome.id)?.end(outcome, message.fallback);
+      for (const outcome of message.outcomes) {
+        const lease = this.#byId.get(outcome.id) ?? this.#followed.get(outcome.id);
+        lease?.run?.end();
+        void lease?.end(outcome, message.fallback);
+      }
       this.#demand = message.demand ?? this.#demand;
       this.session.wake();
     } else if (message.kind === "limit") {
@@ -108,6 +134,13 @@ export class Leases implements Holder, LeaseOwner {
     } else if (message.kind === "report") Object.assign(this.#byId.get(message.id) ?? {}, message.report);
     else if (message.kind === "pong") this.#pingedAt = undefined;
     else if (message.kind === "step") void this.#step(message);
+    else if (message.kind === "start") void this.#confirmStarts(message);
+  }
+
+  async #confirmStarts({ ids, call, maxAttempts }: Extract<ToLink, { kind: "start" }>): Promise<void> {
+    const leases = ids.flatMap((id) => this.#byId.get(id) ?? []);
+    await Promise.all(leases.map((lease) => lease.confirmStart(maxAttempts, () => this.#runningAttempt(lease.task))));
+    this.send({ kind: "answer", call, answer: {} });
   }
 
   async #step({ id, call, task, operation }: Extract<ToLink, { kind: "step" }>): Promise<void> {

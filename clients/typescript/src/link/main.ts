@@ -29,6 +29,7 @@ const { settings } = setup;
 const headers = {
   "corndogs-client": `typescript/${VERSION}`,
   "corndogs-slots": String(setup.concurrency),
+  "corndogs-reports": "handlers",
   "corndogs-instance": setup.instance,
 };
 const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });

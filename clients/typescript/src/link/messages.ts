@@ -26,11 +26,14 @@ export interface Setup {
 /**
  * A task's place in memory that both threads share. It contains the deadline for starting, on the clock of {@link now}.
  * The first thread to reset it to 0 wins: the application starts the task, or the link withdraws it.
+ * The next two numbers are the handler's start time in microseconds, and its function's maximum attempts.
  */
 export interface Cell {
   cells: BigInt64Array;
   index: number;
 }
+
+export const CELL_LENGTH = 3;
 
 export interface HeldTask extends Cell {
   id: number;
@@ -92,6 +95,7 @@ export type ToLink =
   | { kind: "end"; outcomes: (Outcome & { id: number })[]; fallback?: wire.Fallback; demand?: number }
   | { kind: "limit"; ids: number[]; limitMs: number; fallback?: wire.Fallback }
   | { kind: "report"; id: number; report: { progress: wire.Progress } | { used: wire.Amounts } }
+  | { kind: "start"; ids: number[]; call: number; maxAttempts: number }
   | { kind: "pong" }
   | { kind: "step"; id: number; call: number; task: wire.Task; operation: StepOperation }
   | { kind: "stop"; hurry: boolean }
@@ -117,6 +121,12 @@ export function now(): number {
 /** Takes a task atomically. Returns its deadline, or 0 if it was already taken. */
 export function take({ cells, index }: Cell): number {
   return Number(Atomics.exchange(cells, index, 0n));
+}
+
+/** Tells the link thread that a handler starts, without a message. */
+export function recordStart({ cells, index }: Cell, maxAttempts = 0): void {
+  Atomics.store(cells, index + 2, BigInt(maxAttempts));
+  Atomics.store(cells, index + 1, BigInt(Math.floor(now() * 1000)));
 }
 
 export function nameOf({ metadata, uuid }: wire.Task): string {

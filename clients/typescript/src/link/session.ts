@@ -112,7 +112,9 @@ export class Session implements StreamOwner {
       const policy = { signal, idempotencyKey: key, failsIfDiskFull: true };
       const { task, step, ...fields } = await this.nodes.call<Response>(METHODS[kind], request, policy);
       if (!task && !step) return { error: errorOf("not_found", "the task is no longer held") };
-      return step ? { steps: [step] } : { ...fields, state: task?.currentState, isCanceling: task?.isCanceling };
+      return step
+        ? { steps: [step] }
+        : { ...fields, state: task?.currentState, isCanceling: task?.isCanceling, isReserved: task?.isReserved };
     } catch (error) {
       return { error: error instanceof CorndogsError ? error : errorOf("unavailable", "timed out waiting for a response") };
     }

@@ -31,8 +31,6 @@ export interface Holder {
   capacity(prefetch: number): number;
   /** Returns the leases that the server may attribute to this worker. */
   held(): wire.Lease[];
-  /** Called before the unacknowledged operations are resent. */
-  onReconnect(): void;
   /** `isLate` means that the leases may have started long ago. */
   accept(tasks: wire.Task[], isLate: boolean): void;
   lose(lease: wire.Lease): void;
@@ -98,6 +96,11 @@ export class Stream {
     }
   }
 
+  /** False while the worker polls. */
+  get isRunning(): boolean {
+    return this.#isRunning;
+  }
+
   #fallBackToCalls(): void {
     for (const id of this.#unanswered.keys()) this.#settle(id, undefined);
   }
@@ -143,7 +146,6 @@ export class Stream {
       this.#onMessage(response);
     });
     this.#announceBy = Infinity;
-    this.#owner.holder.onReconnect();
     this.#unsent = [...this.#unanswered.keys()];
     this.#brought = 0;
     this.#credit = this.#owner.holder.capacity(this.#prefetch);

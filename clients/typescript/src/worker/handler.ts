@@ -3,7 +3,16 @@
 import type { Client } from "../client.js";
 import { seconds } from "../duration.js";
 import { Dead, describe, InvalidValue, RetryAfter, StepFailed, Suspended } from "../errors.js";
-import { type HeldTask, nameOf, now, type Outcome, type StepOperation, type ToLink, take } from "../link/messages.js";
+import {
+  type HeldTask,
+  nameOf,
+  now,
+  type Outcome,
+  recordStart,
+  type StepOperation,
+  type ToLink,
+  take,
+} from "../link/messages.js";
 import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
 import * as wire from "../wire.js";
@@ -22,6 +31,7 @@ export interface WorkerContext {
   readonly log: Logger;
   readonly stopping: AbortSignal;
   send(message: ToLink): void;
+  confirmStarts(ids: number[], maxAttempts: number): Promise<void>;
   step(id: number, task: wire.Task, operation: StepOperation): Promise<wire.Answer>;
 }
 
@@ -139,7 +149,10 @@ class TaskRunner implements Listener, Item {
   /** Returns whether the task may start. Otherwise releases it, unless the link already has. */
   begin(): boolean {
     const deadline = take(this.#held);
-    if (this.registration && now() < deadline) return true;
+    if (this.registration && now() < deadline) {
+      recordStart(this.#held, this.registration.fallback?.fallbackMaxAttempts);
+      return true;
+    }
     if (deadline) this.#context.send({ kind: "end", outcomes: [{ release: {}, ...this.outcome }] });
     return false;
   }

@@ -98,6 +98,13 @@ export class LinkThread implements WorkerContext {
     return answer;
   }
 
+  async confirmStarts(ids: number[], maxAttempts: number): Promise<void> {
+    const call = ++this.#lastCall;
+    this.send({ kind: "start", ids, call, maxAttempts });
+    await new Promise<StepAnswer>((resolve) => this.#stepCalls.set(call, resolve));
+    this.#stepCalls.delete(call);
+  }
+
   #notifyDead(task: wire.Task): void {
     const hook: Promise<void> = this.handlers.notifyDead(task, this.log).then(() => void this.#hooks.delete(hook));
     this.#hooks.add(hook);

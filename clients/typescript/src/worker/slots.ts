@@ -4,7 +4,7 @@
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-import { CLEAN_UP_MS, type Delivery, type HeldTask, nameOf } from "../link/messages.js";
+import { CELL_LENGTH, CLEAN_UP_MS, type Delivery, type HeldTask, nameOf } from "../link/messages.js";
 import { HandlerCall, type WorkerContext } from "./handler.js";
 import type { BatchRule } from "./registry.js";
 
@@ -63,7 +63,7 @@ export class Slots {
     this.#received += tasks.length;
     this.#cells = cells;
     for (const [offset, task] of tasks.entries()) {
-      const [id, index] = [firstId + offset, firstIndex + offset];
+      const [id, index] = [firstId + offset, firstIndex + CELL_LENGTH * offset];
       if (!Atomics.load(cells, index)) continue;
       // A task that has failed before runs alone, so that it can't fail its neighbors again.
       const hasFailed = Number(countsFailures ? task.failedAttempts : Number(task.attempt) - 1) > 0;
@@ -145,7 +145,21 @@ export class Slots {
     this.#context.send({ kind: "end", outcomes: ended?.outcomes ?? [], fallback: ended?.fallback, demand });
   }
 
+  /** The link thread withdraws the tasks that may not start. */
+  #confirmStarts(tasks: HeldTask[]): Promise<void> | undefined {
+    const maxAttempts = (tasks[0] && this.#context.handlers.lookUp(tasks[0].task)?.fallback?.fallbackMaxAttempts) ?? 0;
+    const reserved = tasks.filter(
+      ({ task }) => task.isReserved || (task.reportsHandler && maxAttempts === 1 && !task.maxAttempts),
+    );
+    if (reserved.length === 0) return undefined;
+    const ids = reserved.map(({ id }) => id);
+    return this.#context.confirmStarts(ids, maxAttempts);
+  }
+
   async #run(batch: Batch): Promise<void> {
+    const confirming = this.#confirmStarts(batch.tasks);
+    if (confirming) await confirming;
+    if (this.isClosed) return;
     batch.call = new HandlerCall(this.#context, batch.tasks);
     this.calls.add(batch.call);
     await batch.call.run();

@@ -43,7 +43,7 @@ export interface WorkerOptions {
   concurrency?: number;
   /**
    * The number of tasks that it claims beyond its free slots, up to 10,000, which speeds up short tasks. They wait
-   * behind slow handlers, count as running, and each use an attempt if the process crashes. Default: 0.
+   * behind slow handlers, and count as running. Default: 0.
    */
   prefetch?: number;
   /** Default: the queues of the definitions that it handles. */

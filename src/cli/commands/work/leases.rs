@@ -11,9 +11,12 @@ use tonic::{Code, Status};
 
 use super::handler::stderr::failure_message;
 use super::handler::{Interrupt, failure, log};
-use crate::cli::flags::task_ref::TaskRef;
+use super::reports::{self, RECEIPT_DELAY, report};
+use crate::clock;
 use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{ExtendTaskRequest, FailTaskRequest, Task, WorkAnswer, WorkLease};
+use crate::proto::v1alpha1::{
+    FailTaskRequest, HandlerReport, HandlerState, Task, WorkAnswer, WorkLease,
+};
 
 /// The maximum interval between calls of `maintain`. The shortest lease is one second.
 pub const TICK: Duration = Duration::from_millis(100);
@@ -22,7 +25,7 @@ const RESEND_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum State {
-    /// The lease may be old, so the task starts only after a heartbeat.
+    /// The task is reserved, or its lease may be old, so it starts only after a heartbeat.
     Unconfirmed,
     Ready,
     Running,
@@ -41,6 +44,9 @@ struct Lease {
     expires_at: Duration,
     /// `None` while a heartbeat is unacknowledged.
     heartbeat_at: Option<Duration>,
+    /// When to report a start that was not confirmed.
+    receipt_at: Option<Duration>,
+    began_at: Option<Duration>,
 }
 
 pub struct Operation {
@@ -58,6 +64,7 @@ pub struct Leases {
     held: BTreeMap<(String, i64), Lease>,
     operations: BTreeMap<i64, Box<Operation>>,
     last_id: i64,
+    pub is_streaming: bool,
     pub completed: u64,
     pub failed: u64,
     pub untried: u64,
@@ -76,11 +83,15 @@ impl Leases {
     }
 
     pub fn hold(&mut self, task: Task, now: Duration, may_be_old: bool) {
-        let (state, heartbeat_at) = match may_be_old {
-            true => (State::Unconfirmed, Some(now)),
-            false => (State::Ready, Some(now + self.duration / 3)),
-        };
+        let (state, heartbeat_at) =
+            match may_be_old || task.is_reserved || self.running_attempt(&task) > 0 {
+                true => (State::Unconfirmed, Some(now)),
+                false => (State::Ready, Some(now + self.duration / 3)),
+            };
         self.held.entry(key(&task)).or_insert(Lease {
+            receipt_at: (state == State::Ready && task.reports_handler)
+                .then_some(now + RECEIPT_DELAY),
+            began_at: None,
             task: Rc::new(task),
             state,
             interrupt: None,
@@ -89,10 +100,27 @@ impl Leases {
         });
     }
 
+    /// An earlier attempt that has begun, and whose outcome is not acknowledged; otherwise 0.
+    fn running_attempt(&self, task: &Task) -> i64 {
+        let mut earlier = self.held.range((task.uuid.clone(), i64::MIN)..key(task));
+        let running = earlier.rfind(|(_, lease)| lease.began_at.is_some() && task.reports_handler);
+        running.map_or(0, |((_, attempt), _)| *attempt)
+    }
+
+    /// The tasks that wait for the confirmation of their start.
+    pub fn unconfirmed(&self) -> Vec<Rc<Task>> {
+        let leases = self
+            .held
+            .values()
+            .filter(|lease| lease.state == State::Unconfirmed);
+        leases.map(|lease| lease.task.clone()).collect()
+    }
+
     pub fn start_ready(&mut self) -> Vec<(Rc<Task>, Interrupt)> {
         let start = |lease: &mut Lease| {
             let (sender, interrupt) = oneshot::channel();
             (lease.state, lease.interrupt) = (State::Running, Some(sender));
+            lease.began_at = Some(clock::monotonic());
             (lease.task.clone(), interrupt)
         };
         let leases = self.held.values_mut();
@@ -103,13 +131,31 @@ impl Leases {
     }
 
     /// Queues the operation that ends an attempt, unless its lease is lost.
-    pub fn finish(&mut self, task: &Rc<Task>, act: Act) {
+    pub fn finish(&mut self, task: &Rc<Task>, mut act: Act) {
         match self.held.get_mut(&key(task)) {
             Some(lease) if lease.state != State::Lost => {
                 lease.state = State::Reporting;
+                reports::attach(&mut act, report(task, HandlerState::Ended, lease.began_at));
                 self.queue(task.clone(), act, Duration::ZERO);
             }
-            _ => drop(self.held.remove(&key(task))),
+            _ => self.forget(&key(task)),
+        }
+    }
+
+    /// Drops a task without an outcome. The server may be holding its keys and limits for its handler.
+    fn forget(&mut self, key: &(String, i64)) {
+        if let Some(Lease { task, .. }) = self
+            .held
+            .remove(key)
+            .filter(|lease| lease.task.reports_handler)
+        {
+            let act = reports::heartbeat(
+                &task,
+                self.duration,
+                report(&task, HandlerState::Ended, None),
+                true,
+            );
+            self.queue(task, act, Duration::ZERO);
         }
     }
 
@@ -125,7 +171,7 @@ impl Leases {
             return;
         };
         match lease.state {
-            State::Unconfirmed | State::Ready => drop(self.held.remove(key)),
+            State::Unconfirmed | State::Ready => self.forget(key),
             State::Running => {
                 let text = "the task was canceled or its lease was lost; aborting the attempt";
                 log(&lease.task, text);
@@ -151,22 +197,51 @@ impl Leases {
     pub fn maintain(&mut self, now: Duration) {
         let (mut due, mut expired) = (Vec::new(), Vec::new());
         for (key, lease) in &mut self.held {
-            if lease.expires_at <= now + TICK && lease.state != State::Reporting {
+            let can_expire = match lease.state {
+                // The start may have been committed, which only its response can tell.
+                State::Unconfirmed => !lease.task.reports_handler,
+                State::Ready | State::Running => true,
+                State::Lost | State::Reporting => false,
+            };
+            let is_due = |time: &mut Option<Duration>| time.take_if(|at| *at <= now).is_some();
+            if lease.expires_at <= now + TICK && can_expire {
                 expired.push(key.clone());
-            } else if lease.state != State::Lost
-                && lease.heartbeat_at.take_if(|at| *at <= now).is_some()
+            } else if (lease.state != State::Lost || lease.task.reports_handler)
+                && is_due(&mut lease.heartbeat_at)
             {
-                due.push(lease.task.clone());
+                due.push((key.clone(), false));
+            } else if lease.state == State::Running
+                && is_due(&mut lease.receipt_at)
+                && self.is_streaming
+            {
+                due.push((key.clone(), true));
             }
         }
         expired.iter().for_each(|key| self.lose(key));
-        for task in due {
-            let extend = ExtendTaskRequest {
-                timeout: self.duration.as_secs().cast_signed(),
-                ..TaskRef::from(&*task).into()
-            };
-            self.queue(task, Act::Extend(extend), now);
+        for (key, is_receipt) in due {
+            if let Some(lease) = self.held.get(&key) {
+                let act = reports::heartbeat(
+                    &lease.task,
+                    self.duration,
+                    self.report_of(lease),
+                    is_receipt,
+                );
+                self.queue(lease.task.clone(), act, now);
+            }
         }
+    }
+
+    fn report_of(&self, lease: &Lease) -> Option<HandlerReport> {
+        let state = match lease.state {
+            State::Unconfirmed => HandlerState::Starting,
+            State::Ready => HandlerState::Waiting,
+            State::Running | State::Lost => HandlerState::Running,
+            State::Reporting => HandlerState::Ended,
+        };
+        Some(HandlerReport {
+            running_attempt: self.running_attempt(&lease.task),
+            ..report(&lease.task, state, lease.began_at)?
+        })
     }
 
     /// Applies the server's response to an operation.
@@ -178,8 +253,13 @@ impl Leases {
         let error = || format_status(&Status::new(code, answer.message.as_str()));
         match (code, operation.act) {
             (_, act) if is_postponed(answer) => return self.queue(task, act, now + RESEND_DELAY),
-            (Code::Ok, Act::Extend(_)) => return self.renew(&task, operation.send_at),
-            (_, Act::Extend(_)) => return self.lose(&key(&task)),
+            (_, Act::Extend(extend)) if extend.only_handler => return,
+            (_, Act::Extend(_)) => {
+                if code != Code::Ok {
+                    self.lose(&key(&task));
+                }
+                return self.renew(&task, (operation.send_at, now), answer.is_reserved);
+            }
             (Code::Ok, Act::Complete(_)) => self.completed += 1,
             (Code::Ok, Act::Fail(fail)) if fail.not_tried => self.untried += 1,
             (Code::Ok, Act::Fail(_)) => self.failed += 1,
@@ -198,11 +278,15 @@ impl Leases {
         self.held.remove(&key(&task));
     }
 
-    fn renew(&mut self, task: &Task, since: Duration) {
+    fn renew(&mut self, task: &Task, (since, now): (Duration, Duration), is_reserved: bool) {
         if let Some(lease) = self.held.get_mut(&key(task)) {
             lease.expires_at = since + self.duration;
             lease.heartbeat_at = Some(since + self.duration / 3);
-            if lease.state == State::Unconfirmed {
+            if is_reserved {
+                lease.heartbeat_at = Some(since + RESEND_DELAY / 3);
+            } else if lease.state == State::Unconfirmed
+                && now + self.duration / 3 < lease.expires_at
+            {
                 lease.state = State::Ready;
             }
         }
@@ -222,11 +306,7 @@ impl Leases {
     pub fn restart(&mut self) -> Vec<WorkLease> {
         self.operations.retain(|_, operation| {
             operation.is_resent |= std::mem::take(&mut operation.is_sent);
-            if let Act::Complete(complete) = &mut operation.act {
-                // A timeout may have changed the task's state, and the new stream would claim the task again.
-                complete.current_state.clear();
-            }
-            !matches!(operation.act, Act::Extend(_))
+            !matches!(&operation.act, Act::Extend(extend) if !extend.only_handler)
         });
         let list = |lease: &mut Lease| {
             lease.heartbeat_at = Some(Duration::ZERO);

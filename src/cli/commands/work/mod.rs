@@ -3,6 +3,7 @@
 mod handler;
 mod leases;
 mod legacy;
+mod reports;
 mod session;
 mod shutdown;
 mod slots;

@@ -36,6 +36,11 @@ impl<'a, H: Handler> Slots<'a, H> {
     /// Starts the tasks that are ready, releases those without a slot, and returns the number of tasks to request.
     pub fn fill(&mut self, leases: &mut Leases) -> usize {
         let (handler, capacity) = (self.handler, self.count.min(self.handler.capacity()));
+        if self.count == 0 {
+            for task in leases.unconfirmed() {
+                leases.finish(&task, Act::Release(release(&task, false)));
+            }
+        }
         for (task, interrupt) in leases.start_ready() {
             if self.running.len() < capacity {
                 let attempt = async move { (task.clone(), handler.run(&task, interrupt).await) };

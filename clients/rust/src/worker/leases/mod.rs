@@ -10,16 +10,18 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::handler::{CLEAN_UP_TIMEOUT, HandlerResult, sleep_if_set};
+use super::handler_run::HandlerRun;
 use super::job::{Job, Outcome, Usage};
 use super::session::Session;
 use super::step_store::ServerStore;
 use super::summary::TaskEnd;
 use crate::proto::work_act::Act;
 use crate::steps::{Halt, Journal, StepOptions};
-use crate::task_requests::{extend_request, progress_request};
+use crate::task_requests::progress_request;
 use crate::{Error, Task};
 
 mod outcomes;
+mod reports;
 
 /// The minimum interval between progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,6 +40,9 @@ pub struct HeldTask {
     pub job: Job,
     /// A handler is aborted once this is cancelled for all of its tasks.
     pub abandoned: CancellationToken,
+    pub run: Arc<HandlerRun>,
+    is_confirming: AtomicBool,
+    is_followed: AtomicBool,
     session: Arc<Session>,
     task: Arc<Task>,
     state: watch::Sender<State>,
@@ -56,10 +61,16 @@ impl Drop for HeldTask {
 }
 
 impl HeldTask {
-    pub fn new(session: Arc<Session>, task: Task, lost: CancellationToken) -> Self {
+    pub fn new(
+        session: Arc<Session>,
+        task: Task,
+        lost: CancellationToken,
+        run: Arc<HandlerRun>,
+    ) -> Self {
         let store = ServerStore {
             session: session.clone(),
             task: Arc::new(task),
+            run: run.clone(),
             used: Usage::default(),
             progress: Arc::default(),
         };
@@ -76,6 +87,9 @@ impl HeldTask {
                 journal: Arc::new(Journal::new(store, task.clone(), session.stopping.clone())),
             },
             abandoned: CancellationToken::new(),
+            run,
+            is_confirming: AtomicBool::new(false),
+            is_followed: AtomicBool::new(false),
             session,
             task,
             state: watch::Sender::new(State::Waiting),
@@ -110,6 +124,9 @@ impl HeldTask {
         self.state.send_if_modified(|state| {
             was_waiting = matches!(state, State::Waiting);
             if was_waiting {
+                if matches!(next, State::Running) {
+                    self.run.began.get_or_init(Instant::now);
+                }
                 *state = next;
             }
             // Tasks that the handler's thread wakes run later than others, which would split a batch's completions.
@@ -152,6 +169,8 @@ impl HeldTask {
                 () = self.lost.cancelled() => {}
             }
             self.lost.cancel();
+            self.withdraw();
+            self.follow_handler();
             pending().await
         };
         let withdraw_when_due = async {
@@ -161,12 +180,21 @@ impl HeldTask {
             pending().await
         };
         let _abandon = self.abandoned.clone().drop_guard();
-        tokio::select! {
+        let send_receipts = async {
+            self.send_receipts().await;
+            pending().await
+        };
+        let end = tokio::select! {
             biased;
             end = self.supervise() => end,
             never = keep_lease => never,
             never = withdraw_when_due => never,
+            never = send_receipts => never,
+        };
+        if matches!(end, TaskEnd::Lost) || self.run.has_outlived.load(Ordering::Relaxed) {
+            self.follow_handler();
         }
+        end
     }
 
     async fn supervise(&self) -> TaskEnd {
@@ -248,7 +276,10 @@ impl HeldTask {
         loop {
             let end = *self.lease_start() + lease;
             sleep_until(next.min(end)).await;
-            let left = end.saturating_duration_since(Instant::now());
+            while self.is_confirming.load(Ordering::Relaxed) {
+                sleep(lease / 10).await;
+            }
+            let left = lease.saturating_sub(self.lease_start().elapsed());
             if left.is_zero() {
                 self.has_expired.store(true, Ordering::Relaxed);
                 self.session.expire(&self.task);
@@ -268,11 +299,21 @@ impl HeldTask {
     /// Tries to extend the lease, for at most `within`. The new lease is measured from before the request.
     async fn extend_lease(&self, within: Duration) -> Result<(), Error> {
         let begin = Instant::now();
-        let act = Act::Extend(extend_request(&self.task, self.session.settings.lease));
+        let act = reports::heartbeat(
+            &self.session,
+            &self.task,
+            self.run.report(self.run.state()),
+            false,
+        );
         let answer = self.session.send(&self.task, &act, within).await?;
         self.job.journal.update_canceling(answer.is_canceling);
-        *self.lease_start() = begin;
+        self.renew(begin);
         Ok(())
+    }
+
+    fn renew(&self, since: Instant) {
+        let mut start = self.lease_start();
+        *start = since.max(*start);
     }
 
     /// Forwards the handler's progress reports, and returns once the lease is lost.

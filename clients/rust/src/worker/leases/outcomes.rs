@@ -95,6 +95,7 @@ impl HeldTask {
         let mut next = next.collect::<Result<Vec<_>, _>>()?;
         let mut request = complete_request(&self.task, next.pop(), result);
         (request.further_tasks, request.used) = (next, self.job.used.totals());
+        request.handler = self.run.final_report();
         request.read_signals = self.job.journal.read_signals(count > 0);
 
         let bytes = request.encoded_len();
@@ -176,6 +177,7 @@ impl HeldTask {
         }
         let reported = self.job.used.totals().into_iter();
         request.used = reported.chain(request.used).collect();
+        request.handler = self.run.final_report();
         request.fallback_max_attempts = self.job.options.fallback_max_attempts;
         request.fallback_backoff = match fallback_delay.or(self.session.settings.retry_delay) {
             _ if request.retry_after != 0 => None,
@@ -221,6 +223,7 @@ impl HeldTask {
             uuid: self.task.uuid.to_string(),
             attempt: self.task.attempt,
             used: self.job.used.totals(),
+            handler: self.run.final_report(),
             ..Default::default()
         }
     }

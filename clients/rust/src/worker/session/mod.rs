@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tonic::Code;
 use uuid::Uuid;
 
 use super::Settings;
+use super::handler_run::HandlerRun;
 use crate::log_throttle::LogThrottle;
 use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
@@ -32,6 +34,7 @@ const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// A claimed task. It uses the worker's capacity until [`Session::forget`].
 pub struct Arrival {
     pub task: Task,
+    pub run: Arc<HandlerRun>,
     /// Cancelled when the lease is lost.
     pub lost: CancellationToken,
     /// Whether the claim may have taken effect well before its response arrived.
@@ -73,6 +76,8 @@ struct State {
     takes_further_tasks: bool,
     /// By uuid and attempt, because a task's next attempt can arrive before the previous one has ended.
     held: HashMap<(Uuid, i64), CancellationToken>,
+    /// The handlers of those tasks, and the others that are still running.
+    runs: BTreeMap<(Uuid, i64), Arc<HandlerRun>>,
     /// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
     abandoned: HashSet<(Uuid, i64)>,
     /// The stream's operations, by id. One that is removed without a response continues as a unary call.
@@ -139,13 +144,16 @@ impl Session {
 
     fn receive(&self, tasks: Vec<proto::Task>, is_late: bool) {
         for task in tasks {
+            let run = Arc::new(HandlerRun::new(&task, self.settings.max_attempts.into()));
             let Ok(task) = Task::try_from(task) else {
                 tracing::warn!("the server sent a task without a valid uuid");
                 continue;
             };
             let (key, lost) = ((task.uuid, task.attempt), CancellationToken::new());
             self.state().held.insert(key, lost.clone());
+            self.state().runs.insert(key, run.clone());
             let _ = self.arrivals.send(Arrival {
+                run,
                 task,
                 lost,
                 is_late,
@@ -155,8 +163,41 @@ impl Session {
 
     /// Frees the capacity that a task has used.
     pub fn forget(&self, task: &Task) {
-        self.state().held.remove(&(task.uuid, task.attempt));
+        let (mut state, key) = (self.state(), (task.uuid, task.attempt));
+        state.held.remove(&key);
+        let is_running = |run: &Arc<HandlerRun>| {
+            run.is_reported
+                && run.state() == proto::HandlerState::Running
+                && !run.is_suspending.load(Ordering::Relaxed)
+        };
+        if !state.runs.get(&key).is_some_and(is_running) {
+            state.runs.remove(&key);
+        }
         self.changed.notify_one();
+    }
+
+    /// Forgets a handler that has outlived its task.
+    pub fn forget_run(&self, task: &Task) {
+        let (mut state, key) = (self.state(), (task.uuid, task.attempt));
+        if !state.held.contains_key(&key) {
+            state.runs.remove(&key);
+        }
+    }
+
+    /// An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0.
+    pub fn running_attempt(&self, task: &Task) -> i64 {
+        let state = self.state();
+        let mut earlier = state
+            .runs
+            .range((task.uuid, i64::MIN)..(task.uuid, task.attempt));
+        let running = earlier.rfind(|(_, run)| {
+            run.began.get().is_some() && !run.is_suspending.load(Ordering::Relaxed)
+        });
+        running.map_or(0, |((_, attempt), _)| *attempt)
+    }
+
+    pub fn is_polling(&self) -> bool {
+        self.state().transport == Transport::Polling
     }
 
     /// Keeps the server from delivering this attempt again after a reconnect.

@@ -10,7 +10,7 @@ use crate::Error;
 use crate::error::retry_after;
 use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
-use crate::retry::{NodeClient, jittered};
+use crate::retry::{CallPolicy, NodeClient, jittered};
 use crate::worker::MAX_CLAIMED;
 
 /// How long a claim waits at the server before it is sent again.
@@ -77,10 +77,14 @@ impl Session {
         match act {
             Act::Complete(request) => _ = client.send_completion(request).await?,
             Act::Extend(request) => {
-                answer.is_canceling = client
-                    .extend_with_timeout(request, within)
-                    .await?
-                    .is_canceling
+                let call =
+                    CallPolicy::write().with_timeout(within.min(client.nodes.options().retry_for));
+                let response = client
+                    .nodes
+                    .call(&call, request, NodeClient::extend_task)
+                    .await?;
+                let task = response.message.task.ok_or(Error::NotFound)?;
+                (answer.is_canceling, answer.is_reserved) = (task.is_canceling, task.is_reserved);
             }
             Act::Fail(request) => answer.state = client.send_failure(request).await?.state,
             Act::Update(request) => {

@@ -93,7 +93,6 @@ impl Session {
     async fn exchange_messages(&self, node: usize) -> Result<Infallible, Status> {
         let (nodes, mut position) = (&self.client.nodes, Position::default());
         let (requests, outgoing) = mpsc::unbounded_channel();
-        self.drop_stale_states();
         // Errors in sending are ignored, because the responses show why a stream has ended.
         let _ = requests.send(WorkRequest {
             hello: Some(self.hello()),
@@ -126,21 +125,6 @@ impl Session {
                         let _ = requests.send(request);
                     }
                 }
-            }
-        }
-    }
-
-    /// Makes the pending completions depend only on their attempts. A lease begins before its task arrives, so it may
-    /// have timed out already, and a new stream would claim the task again.
-    fn drop_stale_states(&self) {
-        let state = &mut *self.state();
-        for (act, _) in state.pending.values_mut() {
-            if let Act::Complete(request) = act
-                && let Ok(uuid) = Uuid::try_parse(&request.uuid)
-                && let Some(lost) = state.held.get(&(uuid, request.attempt))
-                && !lost.is_cancelled()
-            {
-                request.current_state.clear();
             }
         }
     }

@@ -39,6 +39,7 @@ impl Client {
         let mut headers = MetadataMap::new();
         let version = concat!("cli/", env!("CARGO_PKG_VERSION"));
         headers.insert("corndogs-client", MetadataValue::from_static(version));
+        headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
         headers.insert("corndogs-slots", slots.into());
         headers.insert("corndogs-instance", clock::random_u64().into());
         Ok(Self {
@@ -93,7 +94,7 @@ impl Client {
             ..WorkAnswer::default()
         };
         match self.call_operation(act).await {
-            Ok(Some(warnings)) => answer.warnings = warnings,
+            Ok(Some(found)) => (answer.is_reserved, answer.warnings) = found,
             Ok(None) => {
                 (answer.code, answer.message) = (Code::NotFound.into(), "no matching task".into())
             }
@@ -109,8 +110,8 @@ impl Client {
         })
     }
 
-    /// Returns the server's warnings, or `None` if no task matched.
-    async fn call_operation(self, act: Act) -> Result<Option<Vec<String>>, Status> {
+    /// Returns whether the task is still reserved, and the server's warnings, or `None` if no task matched.
+    async fn call_operation(self, act: Act) -> Result<Option<(bool, Vec<String>)>, Status> {
         let (task, warnings) = match act {
             Act::Complete(act) => {
                 let response = self.call(act, TaskService::complete_task).await?;
@@ -128,7 +129,7 @@ impl Client {
             Act::Update(act) => (self.call(act, TaskService::update_task).await?.task, vec![]),
             _ => return Err(Status::internal("unexpected worker operation")),
         };
-        Ok(task.map(|_| warnings))
+        Ok(task.map(|task| (task.is_reserved, warnings)))
     }
 
     async fn call<Q, R>(

@@ -141,6 +141,7 @@ impl Session {
                 self.link.deliveries.push(responses);
             }
         }
+        leases.is_streaming = self.link.stream.is_some();
         self.add_operations(&mut request, leases, now);
         self.adjust_credit(&mut request, wanted, now);
         if let Some(stream) = &self.link.stream

@@ -1,0 +1,104 @@
+"""Tells the server when a function starts, and when one ends that has outlived its attempt."""
+
+import asyncio
+import math
+from contextlib import suppress
+
+from .. import errors
+from .._proto import corndogs_pb2 as pb
+from .._protocol import wire
+from .._runtime import event_loops
+from .._runtime.event_loops import wait_first
+from .held_task import HeldTask, Lease, State
+from .session import Session
+
+# A task that waits or runs for longer is reported before its first heartbeat.
+_RECEIPT_S = 0.5
+_FIRST_PAUSE_S = 0.05
+_MAX_PAUSE_S = 2.0
+# The server holds a function's keys for at most this long after its attempt.
+_MAX_HOLD_S = 600.0
+
+
+class HandlerReports:
+    """Runs in the I/O loop."""
+
+    def __init__(self, session: Session, lease_s: int) -> None:
+        self._session = session
+        self._lease_s = lease_s
+        self._started: dict[str, HeldTask] = {}
+        """By uuid, until the function has ended and its outcome is acknowledged."""
+
+    def heartbeat(self, held: HeldTask, state: "pb.HandlerState", only_handler: bool = False) -> pb.WorkAct:
+        act = pb.WorkAct(extend=pb.ExtendTaskRequest(**wire.target(held.task), timeout=self._lease_s))
+        act.extend.only_handler = only_handler
+        held.describe(act.extend.handler, state)
+        return act
+
+    def record_start(self, held: HeldTask) -> None:
+        self._started[held.task.uuid] = held
+
+    def forget(self, held: HeldTask) -> None:
+        if held.is_forgotten and held.end_event is None and self._started.get(held.task.uuid) is held:
+            del self._started[held.task.uuid]
+
+    def _running_attempt(self, held: HeldTask) -> int:
+        earlier = self._started.get(held.task.uuid)
+        return earlier.task.attempt if earlier and earlier.began and not earlier.is_suspending else 0
+
+    def needs_confirmation(self, held: HeldTask) -> bool:
+        message, policy = held.message, held.policy
+        is_single = policy.at_most_once or (policy.max_attempts == 1 and not message.max_attempts)
+        return message.reports_handler and (message.is_reserved or is_single or self._running_attempt(held) > 0)
+
+    async def confirm_start(self, held: HeldTask) -> float | None:
+        """Returns the time from which the lease counts, or None if the task is lost or withdrawn."""
+        pause_s, held.receipt = _FIRST_PAUSE_S, pb.HANDLER_STATE_RUNNING
+        while held.state is State.CONFIRMING:
+            asked, act = event_loops.now(), self.heartbeat(held, pb.HANDLER_STATE_STARTING)
+            act.extend.handler.running_attempt = self._running_attempt(held)
+            with suppress(errors.CorndogsError):
+                if (answer := await self._send(held, act)) is None:
+                    break
+                if not answer.is_reserved and event_loops.now() - asked < self._lease_s * 2 / 3:
+                    held.notify(is_task_canceling=answer.is_canceling)
+                    return asked
+            await asyncio.sleep(min(pause_s, self._lease_s / 3))
+            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+        return None
+
+    def send_receipt(self, held: HeldTask, now: float) -> None:
+        """Reports once that a task has arrived, and once that it has started."""
+        state, stream = held.handler_state, self._session.stream
+        is_due = held.receipt < state < pb.HANDLER_STATE_ENDED and now - (held.began or held.since) > _RECEIPT_S
+        if is_due and held.message.reports_handler and not stream.closed:
+            held.receipt = state
+            sent = stream.act(held, self.heartbeat(held, state, only_handler=True), self._lease_s)
+            sent.add_done_callback(lambda done: done.exception())
+
+    async def follow(self, held: HeldTask, ended: asyncio.Event) -> None:
+        """Keeps the lease, or the keys that the server holds instead, until the function has ended."""
+        give_up_at = math.inf
+        while held.handler_state == pb.HANDLER_STATE_RUNNING and (asked := event_loops.now()) < give_up_at:
+            with suppress(errors.CorndogsError):
+                answer = await self._send(held, self.heartbeat(held, pb.HANDLER_STATE_RUNNING))
+                if answer is None or held.timeout_failure is not None:
+                    give_up_at = min(give_up_at, asked + _MAX_HOLD_S)
+                elif held.lease is Lease.EXPIRED and held.state is State.RUNNING and not held.cancelled.is_requested:
+                    # Nothing has interrupted the function, so any outcome counts again.
+                    held.lease, held.until, held.end_event = Lease.HELD, asked + self._lease_s, None
+                    return
+            await wait_first(ended.wait(), asyncio.sleep(asked + self._lease_s / 3 - event_loops.now()))
+
+        if held.timeout_report is not None:
+            # That failure begins the hold.
+            await asyncio.wait({held.timeout_report})
+        held.end_event = None
+        self.forget(held)
+        with suppress(errors.CorndogsError):
+            await self._session.send(held, self.heartbeat(held, pb.HANDLER_STATE_ENDED, only_handler=True))
+
+    async def _send(self, held: HeldTask, act: pb.WorkAct) -> pb.WorkAnswer | None:
+        with suppress(errors.LeaseLost):
+            return await self._session.send(held, act, self._lease_s)
+        return None

@@ -1,0 +1,76 @@
+//! The start and the end of a task's handler, as they are reported to the server.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::proto::{self, HandlerReport, HandlerState};
+
+#[derive(Default)]
+pub struct HandlerRun {
+    /// Whether the server takes reports for this task.
+    pub is_reported: bool,
+    /// Whether the handler may start only after a confirmation.
+    pub is_reserved: bool,
+    pub began: OnceLock<Instant>,
+    pub has_ended: CancellationToken,
+    /// A suspended handler only unwinds, so the next attempt doesn't wait for it.
+    pub is_suspending: AtomicBool,
+    /// Whether an outcome was reported while the handler was running.
+    pub has_outlived: AtomicBool,
+    ended: OnceLock<Instant>,
+    max_attempts: i64,
+}
+
+impl HandlerRun {
+    pub fn new(task: &proto::Task, max_attempts: i64) -> Self {
+        Self {
+            is_reported: task.reports_handler,
+            is_reserved: task.is_reserved || (max_attempts == 1 && task.max_attempts == 0),
+            max_attempts,
+            ..Self::default()
+        }
+    }
+
+    pub fn state(&self) -> HandlerState {
+        match (self.began.get(), self.ended.get()) {
+            (None, _) => HandlerState::Waiting,
+            (_, None) => HandlerState::Running,
+            _ => HandlerState::Ended,
+        }
+    }
+
+    pub fn report(&self, state: HandlerState) -> Option<HandlerReport> {
+        let ended = self.ended.get().copied().unwrap_or_else(Instant::now);
+        self.is_reported.then(|| HandlerReport {
+            state: state.into(),
+            run_time_us: self
+                .began
+                .get()
+                .map_or(0, |began| (ended - *began).as_micros().max(1) as i64),
+            fallback_max_attempts: self.max_attempts,
+            ..HandlerReport::default()
+        })
+    }
+
+    /// The report for the operation that ends the attempt.
+    pub fn final_report(&self) -> Option<HandlerReport> {
+        if self.state() != HandlerState::Running {
+            return self.report(HandlerState::Ended);
+        }
+        self.has_outlived.store(true, Ordering::Relaxed);
+        self.report(HandlerState::Running)
+    }
+}
+
+/// Records the end of a handler, even if it panics or is aborted.
+pub struct EndOnDrop(pub Arc<HandlerRun>);
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.ended.get_or_init(Instant::now);
+        self.0.has_ended.cancel();
+    }
+}
