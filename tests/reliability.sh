@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The full tests of the guarantees in docs/design/guarantees.md; takes hours. tests/run.sh runs a short version.
-#   tests/reliability.sh [simulation|jepsen-lite|power|fuzz|planted|kubernetes|busy]… [compatibility [ARGUMENT]…]
+#   tests/reliability.sh [simulation|jepsen-lite|applications|power|fuzz|planted|kubernetes|busy]… [compatibility [ARGUMENT]…]
 # Some nemeses need root, strace, faketime, xfsprogs or loop devices; jepsen-lite reports those that it skips.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,6 +12,9 @@ simulation() {
 }
 jepsen-lite() {
     cargo run --package jepsen-lite -- --nemesis all --time "${SECONDS_OF_FAULTS:-7200}" --seed "${SEED:-1}"
+}
+applications() {
+    CORNDOGS_APPLICATION_SECONDS=${SECONDS_OF_FAULTS:-3600} CORNDOGS_SEED=${SEED:-0} tests/run.sh applications
 }
 power() {
     cargo run --package jepsen-lite -- --nemesis power-all --time 450 --seed "${SEED:-1}"
@@ -55,11 +58,11 @@ compatibility() {
     PATH=$path "$venv/bin/python" tests/compatibility/run.py "$@"
 }
 
-[ $# -gt 0 ] || set -- simulation jepsen-lite power fuzz planted kubernetes busy compatibility
+[ $# -gt 0 ] || set -- simulation jepsen-lite applications power fuzz planted kubernetes busy compatibility
 while [ $# -gt 0 ]; do
     printf '\n== %s\n' "$1"
     case $1 in
-    simulation | jepsen-lite | power | fuzz | planted | kubernetes | busy) "$1" ;;
+    simulation | jepsen-lite | applications | power | fuzz | planted | kubernetes | busy) "$1" ;;
     compatibility)
         shift
         compatibility "$@"

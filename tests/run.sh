@@ -5,7 +5,7 @@
 # --full runs every test. A part builds and runs only its own tests:
 #   Rust:    engine unit e2e cluster rust
 #   pytest:  python clients alerts backups cli dashboard docs kubernetes languages packages postgres protocol
-#   others:  lowest-versions simulation jepsen-lite
+#   others:  lowest-versions simulation jepsen-lite applications
 # docs/design/testing.md describes them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -62,6 +62,7 @@ full_tier() {
     part "Lowest versions" clients/python/test_lowest.sh
     # Only if a cluster is named: starting a control plane doesn't fit the time budget.
     [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
+    part "Applications" applications
     part "jepsen-lite" jepsen_lite
     part "Simulation" simulation
     printf '\n== the 30 slowest tests\n'
@@ -91,6 +92,11 @@ single_part() {
     jepsen-lite)
         prerequisite "Build" build --bin corndogs --bin jepsen-lite
         part "$1" jepsen_lite
+        ;;
+    applications)
+        prerequisite "Packages" tests/install.sh "$venv" --full
+        prerequisite "Build" build --bin corndogs --example contract
+        part "$1" applications
         ;;
     python) pytest_part "$1" clients/python/tests ;;
     clients) pytest_part "$1" tests/clients ;;
@@ -164,6 +170,12 @@ python_tests() {
 jepsen_lite() {
     "$target/debug/jepsen-lite" --binary "$CORNDOGS_BIN" --out "$target/jepsen-lite" \
         --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-90}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
+}
+
+applications() {
+    PATH=$(tests/languages.sh)
+    PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" tests/applications/run.py --out "$target/applications" \
+        --time "${CORNDOGS_APPLICATION_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
 }
 
 simulation() {
