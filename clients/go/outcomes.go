@@ -67,6 +67,8 @@ func (r *workerRun) releaseUnstarted(job *Job) {
 func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 	switch {
 	case ended.cause == ErrSuspended:
+	case errors.Is(ended.err, ErrTimeLimit) && job.held.MayBeKept():
+		r.fail(job, ended)
 	case ended.cause == ErrLeaseLost, job.held.Context.Err() != nil:
 		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
 		job.held.Follow(false)

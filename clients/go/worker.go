@@ -57,8 +57,8 @@ func Concurrency(slots int) WorkerOption {
 }
 
 // Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, which speeds up short
-// tasks. The default is 0. Prefetched tasks count as running: they hold concurrency limits, wait behind slow handlers,
-// and lose an attempt if the worker crashes. A shutdown releases them immediately, without using an attempt.
+// tasks. The default is 0. Prefetched tasks count as running: they hold concurrency limits, and wait behind slow handlers.
+// A shutdown releases them immediately, without using an attempt.
 // Prefetch requires a stream, and doesn't apply to rate-limited queues.
 func Prefetch(tasks int) WorkerOption {
 	return func(w *Worker) { w.prefetch = tasks }

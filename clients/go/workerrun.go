@@ -78,6 +78,7 @@ func (r *workerRun) shutDown() {
 	r.abandoned.begin()
 	<-drained
 	r.waitForTasks(time.After(releaseFor), nil)
+	r.link.FlushReports()
 	if tasks, _ := r.link.Holds(); tasks > 0 {
 		r.client.log().Warn("cannot report the outcome of some tasks to the server; they will be delivered again", "tasks", tasks)
 	}
@@ -165,7 +166,11 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate)
 		}
 		break
 	}
-	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: context.Cause(ctx)}}, len(jobs)), vacate)
+	cause := context.Cause(ctx)
+	if r.abandoned.Err() == nil && jobs[0].held.MayBeKept() {
+		cause = ErrTimeLimit
+	}
+	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: cause}}, len(jobs)), vacate)
 	select {
 	case <-follow(jobs, done):
 		return

@@ -28,6 +28,8 @@ def run_application(app: Application, all_ready: threading.Barrier) -> list[str]
         with app:
             scenario.run(app, all_ready)
             checker = Checker(app)
+    except threading.BrokenBarrierError:
+        return []
     except Exception:
         all_ready.abort()
         return [traceback.format_exc()]

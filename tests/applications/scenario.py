@@ -22,10 +22,10 @@ def run(app: Application, all_ready: threading.Barrier) -> None:
     """Returns once all tasks and handlers have ended."""
     app.configure()
     victim = app.start_worker()
-    name = until(app.connected, "the first worker", 120)[0]["name"]
+    name = until(app.connected, "the first worker", 60)[0]["name"]
     if app.plan.fault != "poison":
         app.start_worker()
-        until(lambda: len({each["name"] for each in app.connected()}) == 2, "the second worker", 120)
+        until(lambda: len({each["name"] for each in app.connected()}) == 2, "the second worker", 60)
     all_ready.wait()
 
     if app.plan.fault == "poison":

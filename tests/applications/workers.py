@@ -1,5 +1,6 @@
 """Worker processes behind their own proxies, and the ledger that their handlers write."""
 
+import itertools
 import math
 import os
 import signal
@@ -43,6 +44,17 @@ def process_tree(pid: int) -> list[int]:
     return [pid, *(each for child in children for each in process_tree(child))]
 
 
+class Balancer(Proxy):
+    """One address for all nodes, as `corndogs work` needs it."""
+
+    def __init__(self, ports: list[int]) -> None:
+        self._ports = itertools.cycle(ports)
+        super().__init__(ports[0])
+
+    def next_port(self) -> int:
+        return next(self._ports)
+
+
 class Worker(ExitStack):
     def __init__(self, plan: Plan, queue: str, ports: list[int], log: Path) -> None:
         super().__init__()
@@ -54,7 +66,9 @@ class Worker(ExitStack):
             for gate in gates:
                 gate.reject_streams()
             ports = [gate.port for gate in gates]
-        self.proxies = [self.enter_context(Proxy(port)) for port in plan.chance.sample(ports, len(ports))]
+        ports = plan.chance.sample(ports, len(ports))
+        proxies = [Balancer(ports)] if plan.runtime == "cli" else map(Proxy, ports)
+        self.proxies = list(map(self.enter_context, proxies))
         addresses = ",".join(proxy.address for proxy in self.proxies)
         self.adapter = Adapter((WORKERS | FRAMEWORKS)[plan.runtime], addresses, log, {})
         self.callback(self.signal, signal.SIGKILL)

@@ -19,9 +19,10 @@ import h2.events
 import h2.exceptions
 from google.protobuf import json_format, message_factory
 
-from corndogs_client._proto import corndogs_pb2
+from corndogs_client._proto import corndogs_pb2, records_pb2
 
-_METHODS = corndogs_pb2.DESCRIPTOR.services_by_name["CorndogsService"].methods_by_name
+_SERVICES = [service for module in (corndogs_pb2, records_pb2) for service in module.DESCRIPTOR.services_by_name.values()]
+_METHODS = {method.name: method for service in _SERVICES for method in service.methods}
 _PREFIX = struct.Struct(">BI")
 _END = 2
 _JSON = "application/json"

@@ -30,13 +30,16 @@ class Proxy:
         self.address = f"127.0.0.1:{self._reserved.getsockname()[1]}"
         self.reopen()
 
+    def next_port(self):
+        return self.port
+
     def _accept(self, listening):
         with contextlib.suppress(OSError):
             while True:
                 client = listening.accept()[0]
                 self.links += 1
                 try:
-                    server = socket.create_connection(("127.0.0.1", self.port))
+                    server = socket.create_connection(("127.0.0.1", self.next_port()))
                 except OSError:
                     _abort(client)
                     continue

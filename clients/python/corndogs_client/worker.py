@@ -55,7 +55,7 @@ class Worker(Generic[T]):
 
     With `prefetch`, the worker claims up to that many tasks beyond its free slots, which speeds up short handlers. They
     start in order, keep their leases while they wait, and are released at the start of a shutdown. The server counts
-    them as running, so a crash uses an attempt of each. A worker that long-polls doesn't prefetch.
+    them as running, so they hold concurrency limits. A worker that long-polls doesn't prefetch.
 
     Delivery is at-least-once: a handler may run twice for one task, for example after a crash between its side effect
     and the completion. Handlers should therefore be idempotent.

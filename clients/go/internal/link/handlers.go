@@ -16,6 +16,7 @@ const (
 	// A task that waits or runs for longer is reported before its first heartbeat.
 	receiptAfter    = 500 * time.Millisecond
 	firstStartPause = 50 * time.Millisecond
+	flushFor        = time.Second
 	maxStartPause   = 2 * time.Second
 	// The server holds a handler's keys for at most this long after its attempt.
 	maxHold = 10 * time.Minute
@@ -124,7 +125,7 @@ func (h *HeldTask) confirmStart() {
 			if !result.IsReserved && time.Since(requestedAt) < length-length/extensions {
 				return
 			}
-		} else if IsLeaseLost(err) {
+		} else if IsLeaseLost(err) || wire.CodeOf(err) == wire.PermissionDenied {
 			h.lose()
 		}
 		select {
@@ -186,8 +187,34 @@ func (h *HeldTask) Follow(isOverdue bool) {
 	defer h.link.mu.Unlock()
 	if h.Task.ReportsHandler && !h.isFollowed {
 		h.isFollowed = true
-		go h.follow(h.link.running)
+		done := make(chan struct{})
+		h.link.followers.Store(done, h)
+		go func(ctx context.Context) {
+			defer close(done)
+			defer h.link.followers.Delete(done)
+			h.follow(ctx)
+		}(h.link.running)
 	}
+}
+
+// FlushReports waits briefly until the ends of handlers are reported, which frees their keys.
+func (l *Link) FlushReports() {
+	timeout := time.After(flushFor)
+	for done, h := range l.followers.Range {
+		if h.(*HeldTask).handlerState() == wire.HandlerRunning {
+			continue
+		}
+		select {
+		case <-done.(chan struct{}):
+		case <-timeout:
+			return
+		}
+	}
+}
+
+// MayBeKept reports whether the lease has expired only in this process. The server keeps it after an outage.
+func (h *HeldTask) MayBeKept() bool {
+	return h.Task.ReportsHandler && h.hasExpired.Load()
 }
 
 func (h *HeldTask) follow(ctx context.Context) {

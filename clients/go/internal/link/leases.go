@@ -69,6 +69,12 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, arrivedAt time.Time
 		if task == nil || l.held[task.Lease()] != nil {
 			continue
 		}
+		// A polling worker can receive the next attempt before it learns that it has lost a lease.
+		for _, earlier := range l.attempts[task.UUID] {
+			if earlier.handlerState() == wire.HandlerWaiting && earlier.Task.Attempt < task.Attempt && task.ReportsHandler {
+				earlier.lose()
+			}
+		}
 		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt}
 		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 		h.ended = make(chan struct{})

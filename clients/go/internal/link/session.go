@@ -75,6 +75,8 @@ type Link struct {
 	held map[wire.Lease]*HeldTask
 	// By uuid: the held attempts, and those whose handlers are still running.
 	attempts map[string][]*HeldTask
+	// The tasks whose handlers are followed, by a channel that is closed after the last report.
+	followers sync.Map
 	// The context of Run.
 	running context.Context
 	// Attempts whose handlers outlived their slots, until the server reports their leases as lost.

@@ -26,7 +26,7 @@ class HandlerReports:
     def __init__(self, session: Session, lease_s: int) -> None:
         self._session = session
         self._lease_s = lease_s
-        self._started: dict[str, HeldTask] = {}
+        self._attempts: dict[str, list[HeldTask]] = {}
         """By uuid, until the function has ended and its outcome is acknowledged."""
 
     def heartbeat(self, held: HeldTask, state: "pb.HandlerState", only_handler: bool = False) -> pb.WorkAct:
@@ -35,16 +35,22 @@ class HandlerReports:
         held.describe(act.extend.handler, state)
         return act
 
-    def record_start(self, held: HeldTask) -> None:
-        self._started[held.task.uuid] = held
+    def add(self, held: HeldTask) -> list[HeldTask]:
+        """Returns the earlier attempts of its task."""
+        earlier = self._attempts.get(held.task.uuid, [])
+        self._attempts[held.task.uuid] = [*earlier, held]
+        return earlier
 
     def forget(self, held: HeldTask) -> None:
-        if held.is_forgotten and held.end_event is None and self._started.get(held.task.uuid) is held:
-            del self._started[held.task.uuid]
+        is_over, uuid = held.is_forgotten and held.end_event is None, held.task.uuid
+        if is_over and (others := [each for each in self._attempts.pop(uuid, ()) if each is not held]):
+            self._attempts[uuid] = others
 
     def _running_attempt(self, held: HeldTask) -> int:
-        earlier = self._started.get(held.task.uuid)
-        return earlier.task.attempt if earlier and earlier.began and not earlier.is_suspending else 0
+        for other in reversed(self._attempts.get(held.task.uuid, ())):
+            if other.began and not other.is_suspending:
+                return other.task.attempt
+        return 0
 
     def needs_confirmation(self, held: HeldTask) -> bool:
         message, policy = held.message, held.policy
@@ -99,6 +105,6 @@ class HandlerReports:
             await self._session.send(held, self.heartbeat(held, pb.HANDLER_STATE_ENDED, only_handler=True))
 
     async def _send(self, held: HeldTask, act: pb.WorkAct) -> pb.WorkAnswer | None:
-        with suppress(errors.LeaseLost):
+        with suppress(errors.LeaseLost, errors.PermissionDenied):
             return await self._session.send(held, act, self._lease_s)
         return None

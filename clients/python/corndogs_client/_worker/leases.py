@@ -41,6 +41,7 @@ _PROGRESS_INTERVAL_S = 1.0
 _AFTER_STALL_S = 1.0
 # On an ordered queue, a lingering batch blocks the next tasks of its keys.
 _ORDERED_LINGER_S = 0.05
+_FLUSH_S = 1.0
 
 
 class Runner(Protocol):
@@ -83,6 +84,7 @@ class Leases:
         self._lease_s = claim.override_timeout
         self._policy = handler.policy
         self._held: dict[tuple[str, int], HeldTask] = {}
+        self._followed: dict[asyncio.Task[None], HeldTask] = {}
         self._doubt_leases_until = 0.0
 
     def held(self) -> list[HeldTask]:
@@ -98,6 +100,10 @@ class Leases:
         # The task may have arrived at any time since the last check.
         held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))
         self._held[held.task.uuid, held.task.attempt] = held
+        # A polling worker can receive the next attempt before it learns that it has lost a lease.
+        for earlier in self._reports.add(held):
+            if not earlier.began and earlier.task.attempt < held.task.attempt:
+                earlier.withdraw()
         held.has_recovery = "step_recovery" in self.session.server.capabilities
         is_late = is_late or held.since < self._doubt_leases_until
         if is_late or held.task.step_count or _legacy.may_omit_failures(message, self.session.server.capabilities):
@@ -124,7 +130,19 @@ class Leases:
     def _follow(self, held: HeldTask) -> None:
         if held.message.reports_handler and held.end_event is None:
             held.end_event = asyncio.Event()
-            self._spawn(self._reports.follow(held, held.end_event))
+            job = self._spawn(self._reports.follow(held, held.end_event))
+            self._followed[job] = held
+            job.add_done_callback(self._followed.pop)
+
+    def _follow_if_settled(self, held: HeldTask) -> None:
+        """A step can be the first to learn that the lease is lost."""
+        if held.lease is Lease.SETTLED and not held.is_suspending and held.timeout_report is None:
+            self._follow(held)
+
+    async def flush_reports(self) -> None:
+        """Waits briefly until the ends of functions are reported, which frees their keys."""
+        if jobs := [job for job, held in self._followed.items() if held.ended]:
+            await asyncio.wait(jobs, timeout=_FLUSH_S)
 
     def store(self, held: HeldTask) -> Store:
         """Returns the storage of a task's durable steps."""
@@ -180,7 +198,6 @@ class Leases:
     def _start(self, tasks: list[HeldTask]) -> None:
         now = event_loops.now()
         for held in tasks:
-            self._reports.record_start(held)
             held.state, held.since = State.STARTING, now
             if self.is_stopping or now > held.start_by:
                 held.withdraw()
@@ -229,8 +246,7 @@ class Leases:
         del self._held[held.task.uuid, held.task.attempt]
         if held.began and held.lease is Lease.EXPIRED:
             self.session.stream.abandon(held)
-        if held.lease is Lease.SETTLED and not held.is_suspending and held.timeout_report is None:
-            self._follow(held)
+        self._follow_if_settled(held)
         held.is_forgotten = True
         self._reports.forget(held)
         self.slots.remove(held)
@@ -244,6 +260,7 @@ class Leases:
         for held in self.held():
             if held.state is State.RUNNING:
                 self._check_time_limit(held, now)
+                self._follow_if_settled(held)
             if held.lease in (Lease.HELD, Lease.SUSPENDING) and held.state not in (State.CONFIRMING, State.REPORTING):
                 self._reports.send_receipt(held, now)
                 self._check_lease(held, now)
@@ -273,7 +290,9 @@ class Leases:
             held.timeout_failure = outcomes.failed(
                 held, TimeoutError(f"the attempt exceeded its time limit of {limit}")
             )
-            if not self.runner.can_kill and not held.is_lost:
+            # After an outage, the server has kept a lease that has expired here.
+            may_be_held = not held.is_lost or (held.lease is Lease.EXPIRED and held.message.reports_handler)
+            if not self.runner.can_kill and may_be_held:
                 held.lease = Lease.SETTLED
                 held.timeout_report = self._spawn(self.reporter.report(held, held.timeout_failure))
                 self._follow(held)

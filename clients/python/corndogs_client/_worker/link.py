@@ -154,6 +154,7 @@ class Link:
             log.warning(
                 "task %s: cannot report the outcome to the server; the task will be delivered again", held.task.uuid
             )
+        await self.leases.flush_reports()
         for job in self.leases.jobs:
             job.cancel()
 

@@ -208,10 +208,10 @@ class Deliveries:
     def cancel(self, held: HeldTask) -> None:
         """A running task continues without its lease. Only a closing channel releases it."""
         if not held.is_lost:
-            held.end(None)
+            self.abandon(held)
 
     def abandon(self, held: HeldTask) -> None:
-        held.end(None)
+        held.end(None, is_running=True)
 
     def close(self) -> None:
         pass

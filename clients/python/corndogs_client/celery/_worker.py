@@ -74,7 +74,9 @@ def _capacity(c: Any) -> Capacity:
     prefetch = min(slots * (multiplier - 1), MAX_PREFETCH) if multiplier else MAX_PREFETCH
 
     def acknowledges_early(name: str) -> bool:
-        return not getattr(c.app.tasks.get(name), "acks_late", True)
+        # Under Celery's rate limit, a task may wait for long after its start was confirmed.
+        task = c.app.tasks.get(name)
+        return task is not None and not task.acks_late and not task.rate_limit
 
     return Capacity(slots, prefetch, c.hostname, reports_lost_attempts=True, acknowledges_early=acknowledges_early)
 

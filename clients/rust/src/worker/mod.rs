@@ -132,8 +132,8 @@ impl Worker {
     }
 
     /// Holds up to this many tasks (at most 10,000) beyond the free slots, which speeds up short tasks. The default is
-    /// 0. Prefetched tasks count as running: they hold concurrency limits, wait behind slow handlers, and lose an
-    /// attempt if the worker crashes. A shutdown releases them immediately, without using an attempt. A worker that
+    /// 0. Prefetched tasks count as running: they hold concurrency limits, and wait behind slow handlers.
+    /// A shutdown releases them immediately, without using an attempt. A worker that
     /// uses long polling does not prefetch.
     pub fn prefetch(mut self, tasks: u32) -> Self {
         self.settings.prefetch = tasks.min(MAX_HELD);

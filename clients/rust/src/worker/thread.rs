@@ -89,7 +89,9 @@ async fn work(
             }
             Some(end) = held.join_next() => summary.add(end),
             error = &mut rejected => return Err(error.unwrap_or_else(panicked)),
-            () = session.drained.cancelled(), if held.is_empty() && arrivals.is_empty() => return Ok(summary),
+            () = session.drained.cancelled(), if held.is_empty() && arrivals.is_empty() => break,
         }
     }
+    session.flush_reports().await;
+    Ok(summary)
 }

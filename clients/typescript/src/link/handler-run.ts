@@ -69,7 +69,7 @@ export class HandlerRun {
     for (let pauseMs = FIRST_PAUSE_MS; !this.#endedAt; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS, this.#leaseMs / 3)) {
       const [asked, handler] = [now(), { state: STARTING, fallbackMaxAttempts, runningAttempt: runningAttempt() }];
       const { error, isReserved } = await this.#extend({ handler }, asked + this.#leaseMs);
-      if (isLeaseLost(error)) break;
+      if (isLeaseLost(error) || error?.code === "permission_denied") break;
       if (!error && !isReserved && now() - asked < (this.#leaseMs * 2) / 3) return asked;
       await sleep(pauseMs);
     }
@@ -93,6 +93,6 @@ export class HandlerRun {
       if (isLeaseLost(error) || this.isOverdue) giveUpAt = Math.min(giveUpAt, now() + MAX_HOLD_MS);
       await Promise.race([next, this.#ended.promise]);
     }
-    void this.#extend({ handler: this.report(ENDED), onlyHandler: true }, now() + END_RETRY_MS);
+    await this.#extend({ handler: this.report(ENDED), onlyHandler: true }, now() + END_RETRY_MS);
   }
 }

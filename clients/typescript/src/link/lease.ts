@@ -239,9 +239,11 @@ export class Lease {
   async end({ complete, fail, release = { hasBegun: true } }: Outcome, fallback?: wire.Fallback): Promise<void> {
     if (!this.isActive) return;
     this.#enter(complete && !complete.nextTask ? "completing" : "reporting");
+    // After an outage, the server has kept a lease that has expired here.
+    const mayBeHeld = !this.#isLost || (this.#hasExpired && this.run?.isOverdue);
     let error: CorndogsError | undefined;
     if (complete) error = await this.#complete(complete, fallback);
-    else if (!this.#isLost) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
+    else if (mayBeHeld) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
     if (this.#isOverdue && (error || this.#isLost)) this.#owner.session.stream.abandon(this.task);
     if (this.#isOverdue) this.#owner.follow(this);
     this.#enter("over");

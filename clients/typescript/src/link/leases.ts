@@ -4,6 +4,7 @@ import { Latch, sleep } from "../abort.js";
 import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
+import { ENDED } from "./handler-run.js";
 import { Lease, type LeaseOwner, LOST } from "./lease.js";
 import { CELL_LENGTH, type Cell, CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
 import { Session } from "./session.js";
@@ -13,6 +14,7 @@ import type { Holder } from "./stream.js";
 const BLOCKED_MS = 2000;
 /** How long releasing tasks may take at the end of a shutdown. */
 const LAST_MS = 10_000;
+const FLUSH_MS = 1000;
 /** For this long after the process was suspended, arriving tasks may have been sent before the suspension. */
 const AFTER_STALL_MS = 1000;
 const REMIND_MS = 60_000;
@@ -28,7 +30,9 @@ export class Leases implements Holder, LeaseOwner {
   phase: LeaseOwner["phase"] = "running";
   readonly #byId = new Map<number, Lease>();
   /** The leases whose handlers may be running although the attempt has ended. */
-  readonly #followed = new Map<number, Lease>();
+  readonly #followed = new Map<number, { lease: Lease; done: Promise<void> }>();
+  /** The leases of both maps, by uuid. */
+  readonly #attempts = new Map<string, Lease[]>();
   readonly #remindedAt = new Map<string, number>();
   /** The number of tasks since the start, which is also the next id. */
   #accepted = 0;
@@ -72,8 +76,7 @@ export class Leases implements Holder, LeaseOwner {
       (task, at) => new Lease(this, this.#accepted++, task, { cells, index: firstIndex + CELL_LENGTH * at }),
     );
     this.#freeCell.index += CELL_LENGTH * tasks.length;
-    for (const task of tasks) if (this.#runningAttempt(task)) task.isReserved = true;
-    for (const lease of leases) this.#byId.set(lease.id, lease);
+    for (const lease of leases) this.#add(lease);
 
     const { capabilities, legacy, nodes } = this.session;
     if (this.phase !== "running") for (const lease of leases) lease.withdraw();
@@ -87,21 +90,37 @@ export class Leases implements Holder, LeaseOwner {
     this.send({ kind: "tasks", tasks, ...positions, countsFailures, isOrdered, hasRecovery });
   }
 
+  #add(lease: Lease): void {
+    const { task } = lease;
+    // A polling worker can receive the next attempt before it learns that it has lost a lease.
+    for (const earlier of this.#attempts.get(task.uuid) ?? [])
+      if (Number(earlier.task.attempt) < Number(task.attempt)) earlier.withdraw();
+    if (this.#runningAttempt(task)) task.isReserved = true;
+    this.#attempts.set(task.uuid, [...(this.#attempts.get(task.uuid) ?? []), lease]);
+    this.#byId.set(lease.id, lease);
+  }
+
+  #prune(uuid = ""): void {
+    const rest = this.#attempts.get(uuid)?.filter(({ id }) => this.#byId.has(id) || this.#followed.has(id));
+    if (rest?.length) this.#attempts.set(uuid, rest);
+    else this.#attempts.delete(uuid);
+  }
+
   /** An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0. */
-  #runningAttempt({ uuid, attempt, reportsHandler }: wire.Task): number {
-    if (!reportsHandler || Number(attempt) === 1) return 0;
-    for (const leases of [this.#byId, this.#followed])
-      for (const { task, run } of leases.values())
-        if (task.uuid === uuid && run?.beganAt && !run.isSuspending) return Number(task.attempt);
-    return 0;
+  #runningAttempt({ uuid }: wire.Task): number {
+    const running = this.#attempts.get(uuid)?.filter(({ run }) => run?.beganAt && !run.isSuspending);
+    return Number(running?.at(-1)?.task.attempt ?? 0);
   }
 
   follow(lease: Lease): void {
     if (!lease.run || this.#followed.has(lease.id)) return;
     // A suspended task is forgotten before its handler ends, so that end would never arrive here.
     if (!this.#byId.has(lease.id)) lease.run.end();
-    this.#followed.set(lease.id, lease);
-    void lease.run.follow().then(() => this.#followed.delete(lease.id));
+    const done = lease.run.follow().then(() => {
+      this.#followed.delete(lease.id);
+      this.#prune(lease.task.uuid);
+    });
+    this.#followed.set(lease.id, { lease, done });
   }
 
   lose({ uuid, attempt }: wire.Lease): void {
@@ -109,7 +128,9 @@ export class Leases implements Holder, LeaseOwner {
   }
 
   forget(id: number): void {
+    const uuid = this.#byId.get(id)?.task.uuid;
     this.#byId.delete(id);
+    this.#prune(uuid);
     this.session.wake();
     if (this.phase !== "running" && this.#byId.size === 0) this.#idle.set();
   }
@@ -123,7 +144,7 @@ export class Leases implements Holder, LeaseOwner {
   onMessage(message: ToLink): void {
     if (message.kind === "end") {
       for (const outcome of message.outcomes) {
-        const lease = this.#byId.get(outcome.id) ?? this.#followed.get(outcome.id);
+        const lease = this.#byId.get(outcome.id) ?? this.#followed.get(outcome.id)?.lease;
         lease?.run?.end();
         void lease?.end(outcome, message.fallback);
       }
@@ -193,6 +214,9 @@ export class Leases implements Holder, LeaseOwner {
     }
 
     await this.#untilIdleOr(sleep(LAST_MS));
+    // These reports free the handlers' keys.
+    const ended = [...this.#followed.values()].filter(({ lease }) => lease.run?.state === ENDED);
+    await Promise.race([Promise.all(ended.map(({ done }) => done)), sleep(FLUSH_MS)]);
     for (const lease of this.#byId.values())
       this.log.warn(`${lease}: cannot report the outcome to the server; the task will be delivered again`);
   }

@@ -57,6 +57,7 @@ impl Node {
                         limit,
                         already,
                         uses_up_timeout: self.as_original,
+                        recovered_ns: self.recovered_ns(),
                     })
                 };
                 let outcome = steps.execute(self, envelope.clone(), step).await;

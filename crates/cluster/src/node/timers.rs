@@ -59,7 +59,7 @@ struct RoundResult {
 
 impl Node {
     /// The steady time since which workers could extend their leases through this leader without an interruption.
-    fn recovered_ns(&self) -> i64 {
+    pub(super) fn recovered_ns(&self) -> i64 {
         let (is_serving, checked_at) = (self.is_ready_leader(), Instant::now());
         let now_ns = self.clock.now().steady_ns;
         let mut uptime = self.uptime.lock();

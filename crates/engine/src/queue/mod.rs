@@ -161,7 +161,7 @@ fn count_submitted(kind: Option<&Kind>) -> usize {
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
-        tasks::claim::set_aside_oversized(store, now, claim)?;
+        tasks::claim::set_aside(store, now, claim)?;
     }
     let view = &*store;
     let mut operations = Vec::new();

@@ -322,6 +322,18 @@ impl Leases {
         leases.map(|lease| lease.task.uuid.as_str())
     }
 
+    /// Whether any held task has started.
+    pub fn has_begun(&self) -> bool {
+        self.held.values().any(|lease| lease.began_at.is_some())
+    }
+
+    /// Whether the server has acknowledged all outcomes, and the ends of all handlers.
+    pub fn is_settled(&self) -> bool {
+        let mut acts = self.operations.values().map(|operation| &operation.act);
+        self.is_empty()
+            && !acts.any(|act| matches!(act, Act::Extend(extend) if extend.only_handler))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }

@@ -58,9 +58,9 @@ pub async fn run(
         session.send(leases, (!is_stopping).then_some(wanted));
 
         // Only a forced shutdown gives up on outcomes that the server has not acknowledged.
-        if is_stopping && slots.is_idle() && (is_forced || leases.is_empty()) {
+        if is_stopping && slots.is_idle() && (is_forced || !leases.has_begun()) {
             let is_overdue = now > *exit_at.get_or_insert(now + FINAL_REPORT_TIMEOUT);
-            if is_overdue || (leases.is_empty() && !session.expects_tasks()) {
+            if is_overdue || (leases.is_settled() && !session.expects_tasks()) {
                 break;
             }
         }

@@ -61,13 +61,14 @@ impl HandlerWorker {
         let opened = timeout(CALL_TIMEOUT, self.caller.nodes[node].work(request)).await;
         let mut responses = opened.ok()?.ok()?.into_inner();
 
-        while !with_world(|world| world.is_over) && !self.caller.chance.random_bool(0.02) {
-            if let Ok(response) = timeout(Duration::from_millis(100), responses.message()).await {
+        while !with_world(|world| world.is_over) && !self.caller.chance.random_bool(0.01) {
+            let known = self.reserved.len();
+            if let Ok(response) = timeout(Duration::from_millis(50), responses.message()).await {
                 self.handle_response(response.ok()??);
             }
-            if !self.reserved.is_empty() && self.caller.chance.random_bool(0.05) {
+            if self.reserved.len() > known && self.caller.chance.random_bool(0.2) {
                 // The stream takes reserved tasks back at about this time.
-                self.caller.pause(2900..3700).await;
+                self.caller.pause(3000..4200).await;
             }
             let acts = self.next_operations();
             requests

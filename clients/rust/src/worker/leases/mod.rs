@@ -252,7 +252,12 @@ impl HeldTask {
             result = self.result() => result,
             () = abort => None,
         };
-        result.filter(|result| result.is_ok() && !self.job.journal.is_watched())
+        // After an outage, the server has kept a lease that has expired here.
+        let may_be_kept = self.run.is_reported && self.has_expired.load(Ordering::Relaxed);
+        result.filter(|result| match result {
+            Ok(_) => !self.job.journal.is_watched(),
+            Err(fault) => fault.is_time_limit() && may_be_kept,
+        })
     }
 
     fn lease_start(&self) -> MutexGuard<'_, Instant> {

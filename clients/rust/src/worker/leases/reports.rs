@@ -67,7 +67,7 @@ impl HeldTask {
                     self.job.journal.update_canceling(answer.is_canceling);
                     return self.renew(asked);
                 }
-                Err(error) if error.is_lost() => return self.lost.cancel(),
+                Err(error) if error.is_lost() || error.is_permanent() => return self.lost.cancel(),
                 _ => sleep(pause.min(lease / 3)).await,
             }
             pause = START_RETRY_RANGE.1.min(2 * pause);
@@ -97,7 +97,7 @@ impl HeldTask {
     /// Keeps the lease, or the keys that the server holds instead, until the handler has ended.
     pub(super) fn follow_handler(&self) {
         if self.run.is_reported && !self.is_followed.swap(true, Ordering::Relaxed) {
-            tokio::spawn(follow(
+            self.session.follow(follow(
                 self.session.clone(),
                 self.task.clone(),
                 self.run.clone(),

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -30,6 +31,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A claimed task. It uses the worker's capacity until [`Session::forget`].
 pub struct Arrival {
@@ -78,6 +80,7 @@ struct State {
     held: HashMap<(Uuid, i64), CancellationToken>,
     /// The handlers of those tasks, and the others that are still running.
     runs: BTreeMap<(Uuid, i64), Arc<HandlerRun>>,
+    followers: JoinSet<()>,
     /// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
     abandoned: HashSet<(Uuid, i64)>,
     /// The stream's operations, by id. One that is removed without a response continues as a unary call.
@@ -150,6 +153,7 @@ impl Session {
                 continue;
             };
             let (key, lost) = ((task.uuid, task.attempt), CancellationToken::new());
+            self.withdraw_earlier(&task);
             self.state().held.insert(key, lost.clone());
             self.state().runs.insert(key, run.clone());
             let _ = self.arrivals.send(Arrival {
@@ -159,6 +163,18 @@ impl Session {
                 is_late,
             });
         }
+    }
+
+    /// A polling worker can receive the next attempt before it learns that it has lost a lease.
+    fn withdraw_earlier(&self, task: &Task) {
+        let state = self.state();
+        let earlier = state
+            .runs
+            .range((task.uuid, i64::MIN)..(task.uuid, task.attempt));
+        let unstarted = earlier.filter(|(_, run)| run.began.get().is_none());
+        unstarted
+            .filter_map(|(key, _)| state.held.get(key))
+            .for_each(CancellationToken::cancel);
     }
 
     /// Frees the capacity that a task has used.
@@ -174,6 +190,19 @@ impl Session {
             state.runs.remove(&key);
         }
         self.changed.notify_one();
+    }
+
+    /// Runs the reports about a handler that has outlived its attempt.
+    pub fn follow(&self, reports: impl Future<Output = ()> + Send + 'static) {
+        let followers = &mut self.state().followers;
+        while followers.try_join_next().is_some() {}
+        followers.spawn(reports);
+    }
+
+    /// Waits briefly until the ends of handlers are reported, which frees their keys.
+    pub async fn flush_reports(&self) {
+        let followers = std::mem::take(&mut self.state().followers);
+        _ = timeout(FLUSH_TIMEOUT, followers.join_all()).await;
     }
 
     /// Forgets a handler that has outlived its task.

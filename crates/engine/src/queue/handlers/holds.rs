@@ -6,7 +6,7 @@
 
 use uuid::Uuid;
 
-use crate::proto::durable::{HandlerState, Hold, command::Kind};
+use crate::proto::durable::{HandlerState, Hold, Target, command::Kind};
 use crate::queue::base::filter::matches_name;
 use crate::queue::base::{document, lookup};
 use crate::queue::limits::queue_limits;
@@ -25,6 +25,12 @@ fn name(uuid: Uuid, attempt: i64) -> String {
 /// The uuid of the task in a hold's name.
 pub fn task_of(name: &str) -> &str {
     name.split_once('/').map_or(name, |(uuid, _)| uuid)
+}
+
+/// The queue of a task that has a hold. The task itself may have been purged.
+pub fn queue_of(view: &dyn View, uuid: Uuid) -> Option<String> {
+    let hold = view.controls().holds().find(&format!("{uuid}/"))?;
+    Some(hold.queue.clone())
 }
 
 /// The hold that a change makes necessary. After an expired lease, there is no worker to end one.
@@ -55,7 +61,13 @@ pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
             seconds => seconds.saturating_mul(NS_PER_S),
         },
     };
-    Some(renew(view, name(before.uuid, before.attempt), hold))
+    // A client may reuse the uuid of a task that was purged during its hold.
+    let name = name(before.uuid, before.attempt);
+    view.controls()
+        .holds()
+        .get(&name)
+        .is_none()
+        .then(|| renew(view, name, hold))
 }
 
 fn renew(view: &impl View, name: String, hold: Hold) -> Change {
@@ -66,15 +78,21 @@ fn renew(view: &impl View, name: String, hold: Hold) -> Change {
 
 /// Renews or ends the hold that a worker's command reports on. This applies although the command finds no lease.
 pub(crate) fn reported_by(view: &impl View, kind: Option<&Kind>) -> Option<Change> {
-    let holds = Some(view.controls().holds()).filter(|holds| !holds.is_empty())?;
     let target = match kind? {
         Kind::Extend(extend) => &extend.target,
         Kind::Complete(complete) => &complete.target,
         Kind::Fail(fail) => &fail.target,
         Kind::Release(release) => &release.target,
+        Kind::Suspend(suspend) => &suspend.target,
         _ => return None,
     };
-    let (target, uuid) = lookup::parse_target(target.as_ref()).ok()?;
+    reported_in(view, target.as_ref())
+}
+
+/// Like [`reported_by`], for one item of a batch.
+pub(crate) fn reported_in(view: &impl View, target: Option<&Target>) -> Option<Change> {
+    let holds = Some(view.controls().holds()).filter(|holds| !holds.is_empty())?;
+    let (target, uuid) = lookup::parse_target(target).ok()?;
     let name = name(uuid, target.attempt);
     let hold = holds
         .get(&name)

@@ -34,8 +34,7 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
     let is_reserved = is_limited
         || before.is_on_last_attempt()
         || extras.lost_leases.is_some()
-        || queue_limits::has_concurrency_limit(view, before)
-        || awaits_unique_key(view, before);
+        || queue_limits::has_concurrency_limit(view, before);
     extras.handler = Handler {
         stage: match is_reserved {
             true => HandlerStage::Unstarted,
@@ -46,12 +45,6 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
     };
 }
 
-fn awaits_unique_key(view: &impl View, task: &Task) -> bool {
-    view.controls()
-        .holds()
-        .has_unique_key(&task.queue, &task.extras.unique_key)
-}
-
 /// The report in a command, if it counts.
 pub(crate) fn of(view: &impl View, target: Option<&Target>) -> Option<HandlerReport> {
     target
@@ -60,13 +53,13 @@ pub(crate) fn of(view: &impl View, target: Option<&Target>) -> Option<HandlerRep
 }
 
 /// Applies the report in a heartbeat.
-pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: HandlerReport) {
+pub(crate) fn record(now: Now, task: &mut Task, report: HandlerReport) {
     if !task.reports_handler() || task.extras.handler.stage == HandlerStage::Running {
         return;
     }
     let stage = match report.state() {
         HandlerState::Waiting | HandlerState::Ended => return,
-        HandlerState::Starting if must_wait(view, now, task, report.running_attempt) => {
+        HandlerState::Starting if must_wait(now, task, report.running_attempt) => {
             HandlerStage::Unstarted
         }
         HandlerState::Starting | HandlerState::Running => HandlerStage::Running,
@@ -88,10 +81,9 @@ pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: Handle
     });
 }
 
-fn must_wait(view: &impl View, now: Now, task: &Task, running_attempt: i64) -> bool {
+fn must_wait(now: Now, task: &Task, running_attempt: i64) -> bool {
     let is_recent = now.wall_ns.saturating_sub(task.claimed_ns) < MAX_WAIT_FOR_STOPPED_NS;
-    awaits_unique_key(view, task)
-        || (running_attempt > 0 && (is_recent || may_complete(task, running_attempt)))
+    running_attempt > 0 && (is_recent || may_complete(task, running_attempt))
 }
 
 /// Whether an attempt has lost only its lease: no later one has started, and no operator has changed the task since.

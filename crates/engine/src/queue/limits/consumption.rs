@@ -59,7 +59,14 @@ pub(crate) fn charge_attempt_end(
     }
     let mut changes = Vec::new();
     if let Some((before, after)) = change.ended_lease() {
-        let is_unstarted = after.extras.handler.stage == HandlerStage::Unstarted;
+        // The completion of an earlier attempt also ends a reservation.
+        let is_overtaken = before.is_reserved()
+            && matches!(change, Change::Complete { .. })
+            && before
+                .extras
+                .lost_leases
+                .is_some_and(|lost| lost.attempt > 0);
+        let is_unstarted = is_overtaken || after.extras.handler.stage == HandlerStage::Unstarted;
         if is_unstarted {
             changes = refund_claim(view, before)?;
         }

@@ -32,7 +32,7 @@ pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
         limit,
     };
     let due = view.timers(Timer::Timeout, range)?;
-    let mut changes = Vec::new();
+    let (mut changes, mut tasks) = (Vec::new(), time_out.already);
     let (mut budget, mut last) = (PayloadBudget::for_step(view), None);
     for (deadline, uuid) in &due {
         if budget.is_spent() {
@@ -42,18 +42,23 @@ pub(crate) fn step(view: &impl View, now: Now, time_out: TimeOut) -> Result<Step
         let before = lookup::load_indexed(view, "timers", *uuid)?;
         budget.charge(&before);
         last = Some(*deadline);
-        if time_out.queue.is_empty() || *before.queue == *time_out.queue {
-            changes.extend(timeout_changes(
-                view,
-                now,
-                at_time_ns,
-                before,
-                time_out.uses_up_timeout,
-            ));
+        if !time_out.queue.is_empty() && *before.queue != *time_out.queue {
+            continue;
         }
+        let at = Now {
+            wall_ns: at_time_ns,
+            steady_ns: now.steady_at(at_time_ns),
+        };
+        if let Some(postponed) = expiry::postpone(at, &before, time_out.recovered_ns) {
+            changes.push(postponed);
+            continue;
+        }
+        let timed_out = timeout_changes(view, now, at_time_ns, before, time_out.uses_up_timeout);
+        tasks = tasks.saturating_add((!timed_out.is_empty()).into());
+        changes.extend(timed_out);
     }
     let outcome = Outcome::TimedOut {
-        tasks: time_out.already.saturating_add(changes.len() as u64),
+        tasks,
         resume: last.filter(|_| due.len() == limit || budget.is_spent()),
     };
     Ok((outcome, changes))

@@ -116,7 +116,7 @@ fn has_unfinished_attempt(task: &Task) -> bool {
         .extras
         .declined
         .as_ref()
-        .filter(|it| it.class != Declined::SUSPECTS);
+        .filter(|it| it.class != Declined::SKIPPED);
     let has_run = task.attempt > declined.map_or(0, |declined| declined.attempt);
     task.is_in_flight() || has_run && !task.is_dead() && matches!(last, Some(TimedOut | Released))
 }

@@ -181,7 +181,7 @@ pub(crate) fn find_for(
                         .start_deadline()
                         .is_none_or(|due| due.at_ns > now.steady_ns)
                     && limit_capacity::admits_early(view, &task, now.steady_ns)?
-                    && super::suspects::admits(view, claim, &task)?
+                    && super::skipped::admits(view, claim, &task)?
                 {
                     return Ok(Some(task));
                 }
@@ -228,8 +228,8 @@ pub(crate) fn with_claimer(extras: SharedExtras, attempt: i64, worker_id: u64) -
         return extras;
     }
     extras.with(|extras| match &mut extras.declined {
-        Some(declined) if declined.attempt == attempt && declined.class != Declined::SUSPECTS => {
-            declined.claimed_by = worker_id
+        Some(declined) if declined.attempt == attempt && declined.class != Declined::SKIPPED => {
+            declined.claimed_by = worker_id;
         }
         declined => *declined = None,
     })

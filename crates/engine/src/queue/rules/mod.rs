@@ -8,6 +8,7 @@ pub mod idempotency_records;
 pub mod kept_payloads;
 pub mod release;
 pub(super) mod requeue;
+pub(crate) mod skipped;
 pub(super) mod stored_outcome;
 pub(crate) mod suspects;
 pub mod transition;

@@ -1,16 +1,14 @@
 //! Runs tasks apart that may be crashing their workers, so that only the culprit uses up its attempts.
 //!
-//! A claim skips a suspect if its worker runs too many others. The task then waits like a declined one, which any worker
-//! with fewer suspects takes early.
+//! A claim skips a suspect if its worker runs too many others.
 
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::now::Now;
 use crate::proto::durable::{Claim, Suspect, Suspects};
 use crate::store::keyed_limits::NS_PER_S;
-use crate::store::rows::{Declined, ExpiringKey, Task};
+use crate::store::rows::{ExpiringKey, Task};
 use crate::store::{Change, StoreError, View, limit_capacity};
 
 /// Each crash from the second on divides the number of suspects in a worker by this. Running all of them alone would
@@ -18,7 +16,6 @@ use crate::store::{Change, StoreError, View, limit_capacity};
 const SPLIT: u32 = 8;
 /// Bounds the rows that a claim reads.
 const MAX_TOGETHER: u32 = 32;
-const DELAY_NS: i64 = 60 * NS_PER_S;
 const RETENTION_NS: i64 = 86_400 * NS_PER_S;
 
 /// The most suspects that a worker may run while it runs this one; `None` if the task is no suspect.
@@ -30,7 +27,8 @@ fn allowance(task: &Task, claim: &Claim) -> Option<usize> {
     match lost.crashes {
         0 => None,
         _ if task.is_on_last_attempt() => Some(1),
-        1 => None,
+        // It only stays away from the tasks that one more crash would make dead.
+        1 => Some(usize::MAX),
         crashes => Some(
             (claim.reporting_slots / SPLIT.saturating_pow(crashes - 1)).clamp(1, MAX_TOGETHER)
                 as usize,
@@ -74,6 +72,7 @@ pub(crate) fn register(
     }
     let tasks = running(view, claim)?
         .into_iter()
+        .take(MAX_TOGETHER as usize)
         .chain([task.clone()])
         .map(|task| Suspect {
             uuid: task.uuid.as_bytes().to_vec().into(),
@@ -89,24 +88,4 @@ pub(crate) fn register(
             tasks: tasks.collect(),
         },
     )
-}
-
-/// Moves a suspect out of a claim's way.
-pub(crate) fn set_aside(now: Now, before: Arc<Task>) -> Change {
-    let declined = Declined {
-        attempt: before.attempt,
-        class: Declined::SUSPECTS,
-        at_ns: now.steady_ns,
-        delay_ns: DELAY_NS,
-        ..Declined::default()
-    };
-    let mut after = Task::clone(&before);
-    after.delay(now, now.wall_ns.saturating_add(DELAY_NS));
-    after
-        .extras
-        .edit(|extras| extras.declined = Some(Box::new(declined)));
-    Change::Amend {
-        before,
-        after: Arc::new(after),
-    }
 }

@@ -12,7 +12,7 @@ use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, oversized, queue_limits};
 use crate::queue::maintenance::start_deadline;
-use crate::queue::rules::{declined, transition};
+use crate::queue::rules::{declined, skipped, transition};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -22,6 +22,9 @@ pub(crate) fn step(view: &impl View, now: Now, claim: Claim) -> Result<Step, Sto
     let Some(before) = selection.task else {
         return Ok((Outcome::Task(None), selection.changes));
     };
+    if !skipped::admits(view, &claim, &before)? {
+        return Ok((Outcome::Task(None), Vec::new()));
+    }
     let (before, undelayed) = declined::end_delay(before);
     let after = Arc::new(to_claimed(view, now, &claim, &before));
     let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
@@ -44,16 +47,28 @@ pub(crate) fn requested_queues(claim: &Claim) -> impl Iterator<Item = &str> {
         .chain(claim.queues.iter().map(String::as_str))
 }
 
-/// Moves oversized tasks out of a claim's way. Precedes [`step`], which must see the result.
-pub(crate) fn set_aside_oversized(
+/// Moves oversized and skipped tasks out of a claim's way. Precedes [`step`], which must see the result.
+pub(crate) fn set_aside(
     store: &mut impl ViewMut,
     now: Now,
     claim: &Claim,
 ) -> Result<(), StoreError> {
     let mut budget = oversized::MoveBudget::new(store);
-    requested_queues(claim).try_for_each(|queue| {
-        oversized::set_aside(store, (queue, &claim.current_state), now, &mut budget)
-    })
+    let mut skips = match store.controls().holds().is_empty() {
+        true => 0,
+        false => skipped::MAX_SKIPPED,
+    };
+    for queue in requested_queues(claim) {
+        oversized::set_aside(store, (queue, &claim.current_state), now, &mut budget)?;
+        while skips > 0
+            && let Some(task) = candidate_in(store, now, claim, queue)?
+            && !skipped::admits(store, claim, &task)?
+        {
+            skips -= 1;
+            store.record(skipped::set_aside(store, now, task))?;
+        }
+    }
+    Ok(())
 }
 
 /// Selects the next task across all requested queues that currently allow a claim.

@@ -9,13 +9,10 @@ use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::counted_bytes;
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, fair_queues, oversized, queue_limits};
-use crate::queue::rules::{declined, suspects};
+use crate::queue::rules::{declined, skipped, suspects};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::Task;
 use crate::store::{Change, StoreError, ViewMut};
-
-/// A claim ends after it has skipped this many suspects.
-const MAX_SKIPPED: usize = 100;
 
 pub(crate) fn apply(
     store: &mut impl ViewMut,
@@ -33,7 +30,7 @@ pub(crate) fn apply(
     let mut rows = Vec::new();
     let (mut bytes, mut skipped) = (0, 0);
     let version = store.header().version;
-    while rows.len() < max_tasks && skipped < MAX_SKIPPED {
+    while rows.len() < max_tasks && skipped < skipped::MAX_SKIPPED {
         let candidates = next.firsts.values().cloned().collect();
         let selection = fair_queues::select(store, now, candidates, weights.as_ref())?;
         let Some(before) = selection.task else {
@@ -43,9 +40,9 @@ pub(crate) fn apply(
                 .try_for_each(|change| store.record(change))?;
             break;
         };
-        if !suspects::admits(store, claim, &before)? {
+        if !skipped::admits(store, claim, &before)? {
             skipped += 1;
-            store.record(suspects::set_aside(now, before.clone()))?;
+            store.record(skipped::set_aside(store, now, before.clone()))?;
             next.advance(&before, store, now)?;
             continue;
         }

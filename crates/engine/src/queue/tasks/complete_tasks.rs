@@ -9,6 +9,7 @@ use crate::queue::base::lookup;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::parse_uuid;
 use crate::queue::cascade::record_within;
+use crate::queue::handlers::holds;
 use crate::queue::{Outcome, Rejection};
 use crate::store::{StoreError, ViewMut};
 use crate::version;
@@ -29,6 +30,9 @@ pub(crate) fn apply(
     let mut made = BTreeSet::new();
     let mut budget = PayloadBudget::for_step(store);
     for mut complete in batch.tasks {
+        if let Some(change) = holds::reported_in(store, complete.target.as_ref()) {
+            store.record(change)?;
+        }
         // The API doesn't accept further tasks in a batch.
         complete.further_tasks.clear();
         let next = complete.next_task.as_mut().filter(|_| knows_made);

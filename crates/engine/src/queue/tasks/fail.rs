@@ -36,7 +36,9 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     let policy = retry_policy(view, &before, &fail);
     let after = to_released_by(now, &before, TransitionKind::Failed, &retry, &policy);
     let mut after = with_error(after, &fail.message);
-    reports::end_attempt(&mut after, fail.target.as_ref());
+    if !before.is_reserved() {
+        reports::end_attempt(&mut after, fail.target.as_ref());
+    }
     if let Some(details) = fail.error_details
         && view.has(version::FAILURE_CAUSES)
     {

@@ -99,8 +99,7 @@ impl Resolver {
                 after: self.resume.filter(|_| resume),
                 limit,
                 already,
-                uses_up_timeout: already == 1,
-            }),
+                uses_up_timeout: already == 1, ..Default::default() }),
             Operation::Expire {
                 age_s,
                 limit,

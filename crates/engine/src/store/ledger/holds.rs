@@ -25,6 +25,12 @@ impl Holds {
         self.all.get(name)
     }
 
+    /// A hold whose name has this prefix.
+    pub fn find(&self, prefix: &str) -> Option<&Hold> {
+        let (name, hold) = self.all.range(Name::from(prefix)..).next()?;
+        name.starts_with(prefix).then_some(hold)
+    }
+
     /// All holds.
     pub fn iter(&self) -> impl Iterator<Item = (&Name, &Hold)> {
         self.all.iter()

@@ -296,8 +296,8 @@ pub struct Declined {
 impl Declined {
     /// The number of classes.
     pub const CLASSES: u8 = 128;
-    /// The class of tasks that a claim has skipped, because they may crash a worker that runs others of their kind.
-    pub const SUSPECTS: u8 = Self::CLASSES / 2;
+    /// The class of tasks that a claim has skipped.
+    pub const SKIPPED: u8 = Self::CLASSES / 2;
 }
 
 /// The exception behind a failed attempt.

@@ -431,6 +431,5 @@ fn release() -> ReleaseTaskRequest {
         has_begun: true,
         used: fail().used,
         cause: 1,
-        message: "why".into(),
-    }
+        message: "why".into(), ..Default::default() }
 }

@@ -15,6 +15,7 @@ use crate::api::wire::status::to_status;
 use crate::node::Node;
 use crate::proto::v1alpha1::{Act, BulkTarget};
 use crate::queue::base::lookup;
+use crate::queue::handlers::holds;
 use crate::store::{StoreError, View};
 
 /// Any role on a queue allows reading its counts, its settings and its tasks by uuid.
@@ -394,5 +395,6 @@ impl Authorizer {
 
 fn queue_of(view: &dyn View, uuid: Uuid) -> Result<Option<String>, StoreError> {
     let task = lookup::find_by_uuid(view, uuid)?;
-    Ok(task.map(|task| task.queue.to_string()))
+    let queue = task.map(|task| task.queue.to_string());
+    Ok(queue.or_else(|| holds::queue_of(view, uuid)))
 }

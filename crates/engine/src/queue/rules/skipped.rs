@@ -1,0 +1,57 @@
+//! Tasks that a claim skips: suspects, and those whose unique key an earlier handler still holds.
+//!
+//! A skipped task is delayed like a declined one, so it blocks no other task, and the first claim that admits it takes
+//! it early.
+
+use std::sync::Arc;
+
+use super::suspects;
+use crate::now::Now;
+use crate::proto::durable::Claim;
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::rows::{Declined, Task};
+use crate::store::{Change, StoreError, View};
+
+/// A claim skips at most this many tasks.
+pub(crate) const MAX_SKIPPED: usize = 100;
+const SUSPECT_DELAY_NS: i64 = 60 * NS_PER_S;
+/// Holds end in any order, and claims examine only the first few delayed tasks.
+const HELD_KEY_DELAY_NS: i64 = 5 * NS_PER_S;
+
+fn is_key_held(view: &(impl View + ?Sized), task: &Task) -> bool {
+    let holds = view.controls().holds();
+    holds.has_unique_key(&task.queue, &task.extras.unique_key)
+}
+
+/// Whether a claim may take this task.
+pub(crate) fn admits(
+    view: &(impl View + ?Sized),
+    claim: &Claim,
+    task: &Task,
+) -> Result<bool, StoreError> {
+    Ok(!is_key_held(view, task) && suspects::admits(view, claim, task)?)
+}
+
+/// Moves a task out of a claim's way.
+pub(crate) fn set_aside(view: &impl View, now: Now, before: Arc<Task>) -> Change {
+    let delay_ns = match is_key_held(view, &before) {
+        true => HELD_KEY_DELAY_NS,
+        false => SUSPECT_DELAY_NS,
+    };
+    let declined = Declined {
+        attempt: before.attempt,
+        class: Declined::SKIPPED,
+        at_ns: now.steady_ns,
+        delay_ns,
+        ..Declined::default()
+    };
+    let mut after = Task::clone(&before);
+    after.delay(now, now.wall_ns.saturating_add(delay_ns));
+    after
+        .extras
+        .edit(|extras| extras.declined = Some(Box::new(declined)));
+    Change::Amend {
+        before,
+        after: Arc::new(after),
+    }
+}
