@@ -4,10 +4,11 @@ import os
 from collections.abc import Callable
 
 FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
-CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses"}
+CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses", "handler_reports"}
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
+MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The client libraries have all features.
 _WORKER_FEATURES = {
     "cli": FEATURES - {"library"},

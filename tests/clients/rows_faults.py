@@ -58,8 +58,13 @@ def row_35_an_abandoned_attempt_is_not_delivered_again(trial):
             request.hello.claim.override_timeout = 600
         return request
 
+    def take_no_reports(response):
+        for task in response.tasks:
+            task.reports_handler = False
+        return response
+
     gate = trial.gate()
-    gate.ask = extend_only_on_the_server
+    gate.ask, gate.answer = extend_only_on_the_server, take_no_reports
     between = trial.proxy(gate.port)
     worker = trial.worker(between.address, lease_s=2, time_limit_s=3, grace_s=600)
     uuid = trial.submit({"do": "stay"})
@@ -69,6 +74,23 @@ def row_35_an_abandoned_attempt_is_not_delivered_again(trial):
     between.cut()
     until(lambda: len(gate.streams()) > before, "the next hello")
     assert uuid in [lease.uuid for lease in gate.streams()[before].hello.held]
+
+
+@needs("library", "handler_reports")
+def row_35_a_time_limit_ends_a_lease_that_only_the_worker_considers_expired(trial):
+    def drop_heartbeats(request):
+        kept = [act for act in request.acts if not act.HasField("extend")]
+        request.ClearField("acts")
+        request.acts.extend(kept)
+        if request.HasField("hello"):
+            request.hello.claim.override_timeout = 600
+        return request
+
+    gate = trial.gate()
+    gate.ask = drop_heartbeats
+    trial.worker(gate.address, lease_s=2, time_limit_s=3, grace_s=600)
+    uuid = trial.submit({"do": "stay"})
+    until(lambda: "time limit" in trial.task(uuid)["task"].get("lastError", ""), "the failure")
 
 
 @needs("lifecycle")
@@ -137,7 +159,7 @@ def row_40_a_result_outlasts_an_outage_longer_than_its_lease(trial):
     assert len(worker.of("begun")) == 1
 
 
-@needs("stream")
+@needs("stream", "handler_reports")
 def row_40_a_resent_result_outlasts_a_timeout_that_the_worker_has_not_noticed(trial):
     gate = trial.gate()
     gate.ask = lambda request: None if any(act.HasField("complete") for act in gate.acts()) else request

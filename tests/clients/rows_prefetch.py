@@ -121,6 +121,14 @@ def never_starts(trial, worker, uuid):
     assert not worker.of("begun", uuid)
 
 
+def prefetched_without_reservation(trial):
+    """Only the worker can keep this task from starting. Its backoff outlasts the test."""
+    uuid = trial.submit(retryBackoff={"initial": 600})
+    await_claim(trial, uuid)
+    await_heartbeat(trial, uuid)
+    return uuid
+
+
 def busy_worker_with_short_leases(trial, address=None):
     """On a busy machine, the running task may lose its lease, and then takes one of the places in the buffer."""
     return busy_worker(trial, address, STAY, prefetch=2, lease_s=2)[0]
@@ -139,8 +147,7 @@ def row_59_a_canceled_prefetched_task_never_starts(trial):
 def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
     gate = trial.gate()
     worker = busy_worker_with_short_leases(trial, gate.address)
-    [expired] = prefetched(trial, 1)
-    await_heartbeat(trial, expired)
+    expired = prefetched_without_reservation(trial)
 
     def drop_heartbeats(request):
         kept = [act for act in request.acts if act.extend.uuid != expired]
@@ -153,7 +160,7 @@ def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
         return response
 
     gate.ask, gate.answer = drop_heartbeats, hide_losses
-    trial.ends(expired, "dead")
+    trial.ends(expired, "submitted")
     worker.do("go")
     never_starts(trial, worker, expired)
 
@@ -161,10 +168,9 @@ def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
 def row_59_a_prefetched_task_never_starts_after_a_pause_longer_than_its_lease(trial):
     """When the process continues, the free slot races with the lease's timer."""
     worker = busy_worker_with_short_leases(trial)
-    [expired] = prefetched(trial, 1)
-    await_heartbeat(trial, expired)
+    expired = prefetched_without_reservation(trial)
     worker.process.send_signal(signal.SIGSTOP)
-    trial.ends(expired, "dead")
+    trial.ends(expired, "submitted")
     worker.begin("go")
     worker.process.send_signal(signal.SIGCONT)
     never_starts(trial, worker, expired)

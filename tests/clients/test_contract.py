@@ -16,7 +16,7 @@ import rows_step_recovery
 import rows_steps
 import rows_streams
 import rows_tasks
-from features import CAPABILITIES, IS_RELEASED_SERVER, applies, needs_of
+from features import MISSING_CAPABILITIES, applies, needs_of
 from harness import WORKERS
 
 MODULES = [
@@ -96,7 +96,7 @@ def parameter(row, client, polls):
     marks = []
     if polls or client not in QUICK_CLIENTS or row in SLOW_ROWS:
         marks.append(pytest.mark.slow)
-    if IS_RELEASED_SERVER and (missing := needs_of(row) & CAPABILITIES):
+    if missing := needs_of(row) & MISSING_CAPABILITIES:
         marks.append(pytest.mark.skip(f"optional: a released server lacks {sorted(missing)}"))
     # A known failure that passes fails the suite: its line has to go.
     if reason := KNOWN.pop((client, name), None):

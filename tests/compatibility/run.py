@@ -87,6 +87,7 @@ def old_server(release: Release, results: Results) -> None:
     CURRENT.build_adapters()
     protocol = (release.tree.root / "proto/corndogs/v1alpha1/corndogs.proto").read_text(encoding="utf-8")
     variables = {"CORNDOGS_TEST_SERVER": "" if "string capabilities" in protocol else "released"}
+    variables["CORNDOGS_TEST_SERVER_LACKS"] = "" if "HandlerReport" in protocol else "handler_reports"
     run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)
 
 

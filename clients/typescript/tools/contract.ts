@@ -71,7 +71,7 @@ async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 
-async function work(jobs: Job[], seconds: number, mode: string): Promise<void> {
+async function work(jobs: Pick<Job, "task" | "signal">[], seconds: number, mode: string): Promise<void> {
   let finished = false;
   const write = (event: string) => {
     for (const { task } of jobs) say({ event, task: task.uuid, attempt: task.attempt, at: Date.now() / 1000, finished });

@@ -41,6 +41,8 @@ class Driver:
         self.latest = {}
         """The last `begun` event of each task."""
         self._served = set()
+        self._read = {}
+        """The number of each worker's events that were handled."""
 
     def execute(self):
         for queue in {self.trial.queue, self.child_queue}:
@@ -51,7 +53,8 @@ class Driver:
         if self.drive(lambda: all(run.state or run in self.held for run in self.runs)):
             self.interrupt_all()
             self.drive(lambda: all(run.state for run in self.runs))
-        self.worker.kill()
+        for worker in self._read:
+            worker.kill()
         for run in self.runs:
             if not run.state:
                 task = self.trial.task(run.uuid)
@@ -92,7 +95,7 @@ class Driver:
     def start_worker(self):
         options = {"functions": sorted(self.functions()), **self.worker_options}
         self.worker = self.trial.worker(concurrency=2 * len(self.runs) + 8, lease_s=600, **options)
-        self._read = 0
+        self._read[self.worker] = 0
 
     def drive(self, is_done):
         """Returns false if nothing happens any more."""
@@ -110,14 +113,17 @@ class Driver:
         return is_done()
 
     def read_events(self):
-        events = self.worker.events[self._read :]
-        self._read += len(events)
+        return [event for worker in self._read for event in self.read_events_of(worker)]
+
+    def read_events_of(self, worker):
+        events = worker.events[self._read[worker] :]
+        self._read[worker] += len(events)
         for event in events:
             if event["event"] == "begun":
                 self.on_begun(event)
             elif event["event"] == "prompt":
                 number, tag = event["tag"].split(":")
-                self.on_prompt(self.runs[int(number)], {**event, "tag": tag, "worker": self.worker})
+                self.on_prompt(self.runs[int(number)], {**event, "tag": tag, "worker": worker})
         return events
 
     def on_begun(self, event):

@@ -14,18 +14,26 @@ class Interruption(Driver):
         run.interrupted.add(attempt_of(prompt))
 
 
-class LostLease(Interruption):
-    """The handler continues after its task was delivered again."""
+class Overlap(Interruption):
+    """The handler continues after its task has started again, which takes another worker."""
 
+    worker_options = {"grace_s": 600}
+
+    def interrupt_all(self):
+        self.worker.process.terminate()
+        self.start_worker()
+
+
+class LostLease(Overlap):
     def strike(self, run, prompt):
         super().strike(run, prompt)
         self.expire_lease(self.trial.task(prompt["task"])["task"])
 
 
-class TimeLimit(Interruption):
+class TimeLimit(Overlap):
     def __init__(self, trial, runs, limit_s=3):
         super().__init__(trial, runs)
-        self.worker_options = {"time_limit_s": limit_s}
+        self.worker_options = {**self.worker_options, "time_limit_s": limit_s}
 
     def strike(self, run, prompt):
         super().strike(run, prompt)

@@ -99,7 +99,9 @@ impl Resolver {
                 after: self.resume.filter(|_| resume),
                 limit,
                 already,
-                uses_up_timeout: already == 1, ..Default::default() }),
+                uses_up_timeout: already == 1,
+                ..Default::default()
+            }),
             Operation::Expire {
                 age_s,
                 limit,

@@ -431,5 +431,7 @@ fn release() -> ReleaseTaskRequest {
         has_begun: true,
         used: fail().used,
         cause: 1,
-        message: "why".into(), ..Default::default() }
+        message: "why".into(),
+        ..Default::default()
+    }
 }

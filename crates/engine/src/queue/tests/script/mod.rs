@@ -534,7 +534,9 @@ impl Script {
                 after: args.take_key("after").map(read_deadline).transpose()?,
                 limit: read_number(args, "limit")?.try_into()?,
                 already: read_number(args, "already")?.try_into()?,
-                uses_up_timeout: args.take_key("uses_up") == Some("yes"), ..Default::default() }),
+                uses_up_timeout: args.take_key("uses_up") == Some("yes"),
+                ..Default::default()
+            }),
             "sweep" => Kind::RunTimers(durable::RunTimers {
                 queues: vec!["default".into()],
                 timeouts: true,
