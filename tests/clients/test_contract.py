@@ -6,6 +6,7 @@ import pytest
 import rows_batches
 import rows_calls
 import rows_faults
+import rows_handlers
 import rows_limits
 import rows_lookups
 import rows_policy
@@ -33,6 +34,7 @@ MODULES = [
     rows_policy,
     rows_step_recovery,
     rows_lookups,
+    rows_handlers,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.

@@ -63,7 +63,6 @@ class Node(Cli):
 def node(start, clock):
     node = Node(start(clock=clock).port)
     until(lambda: node.json("cluster", "status")["cluster_version"] >= 5)
-    clock.start_minute()
     return node
 
 
@@ -176,6 +175,7 @@ def test_task_that_outlives_its_workers_is_named(node, clock):
 
 @pytest.mark.parametrize("in_first_minute", [3, 7, 12])
 def test_headline_names_shared_labels_and_counts_requeued_tasks_once(node, clock, in_first_minute):
+    clock.start_minute()
     node.submit(
         "billing", 6, maxAttempts=1, metadata={"customer": "c042", "function": "render"}
     )

@@ -8,9 +8,11 @@ from contextvars import ContextVar
 from typing import Any
 
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
+from billiard.pool import SIG_SOFT_TIMEOUT
 from celery import bootsteps
 from celery.concurrency import prefork
 from celery.exceptions import Ignore, NotRegistered, Reject, Retry, Terminated, TimeLimitExceeded, WorkerLostError
+from celery.platforms import signals
 from celery.utils.imports import symbol_by_name
 from celery.worker import consumer, request, state
 
@@ -166,6 +168,16 @@ class Request(request.Request):
         self.acknowledge()
         return True
 
+    def terminate(self, pool: Any, signal: Any = None) -> None:
+        """SIGUSR1 only raises an exception in the task, which therefore keeps its lease until it returns."""
+        self._is_deferring = self._delivery is not None and signals.signum(signal or "TERM") == SIG_SOFT_TIMEOUT
+        try:
+            super().terminate(pool, signal)
+        finally:
+            if self._outcome is not None and not self.acknowledged:
+                self._free_slot = self._outcome
+            self._outcome, self._is_deferring = None, False
+
     def cancel(self, pool: Any, *args: Any, **kwargs: Any) -> None:
         self._is_interrupted = pool.is_green
         super().cancel(pool, *args, **kwargs)
@@ -241,5 +253,6 @@ class Request(request.Request):
     def _announce_revoked(self, *args: Any, **kwargs: Any) -> None:
         if self._delivery is not None:
             self._delivery.is_revoked = True
-        self._free_slot()
+        if not self._is_deferring:
+            self._free_slot()
         super()._announce_revoked(*args, **kwargs)

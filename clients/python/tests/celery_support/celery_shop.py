@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 from celery import Celery, chord, signals
-from celery.exceptions import Reject
+from celery.exceptions import Reject, SoftTimeLimitExceeded
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
@@ -61,6 +61,15 @@ def block(self, path):
 
 app.task(block, name="block", bind=True)
 app.task(block, name="block_early", bind=True, acks_late=False)
+
+
+@app.task(name="clean_up", bind=True)
+def clean_up(self, path):
+    try:
+        block(self, "/missing")
+    except SoftTimeLimitExceeded:
+        while not Path(path).exists():
+            time.sleep(0.02)
 
 
 @app.task(name="hourly", rate_limit="1/h")

@@ -168,6 +168,20 @@ def test_acknowledgment_is_late_unless_the_task_disables_that(shop, tmp_path, na
     assert result.get(PATIENCE, on_message=lambda _: (tmp_path / "go").touch()) is False
 
 
+def test_task_that_survives_its_revocation_keeps_its_lease_until_it_returns(shared_server, tmp_path):
+    shop = Shop(shared_server)
+    with shop.worker("prefork"):
+        result = shop.send("clean_up", str(tmp_path / "go"))
+        until(lambda: result.state == "BLOCKED")
+        assert shop.send("echo", 1).get(PATIENCE) == 1
+        result.revoke(terminate=True, signal="USR1")
+        until(lambda: result.state == "REVOKED")
+        assert shop.send("echo", 1).get(PATIENCE) == 1
+        shop.task(result, "submitted-working")
+        (tmp_path / "go").touch()
+        shop.task(result, "canceled")
+
+
 def test_tasks_behind_celerys_rate_limit_leave_the_slots_free(shop):
     group([shop.signature("hourly") for _ in range(3)], app=shop.app).delay()
     assert shop.send("echo", 1).get(PATIENCE) == 1

@@ -4,10 +4,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use super::{Envelope, Node, NodeError};
+use crate::clock;
 use crate::proto::durable::{RunTimers, command::Kind};
 use crate::queue::Outcome;
 use crate::store::rows::{Name, Timer};
@@ -22,7 +21,7 @@ const RECONNECT_NS: i64 = 10_000_000_000;
 #[derive(Clone, Copy)]
 pub(super) struct Uptime {
     since_ns: i64,
-    checked_at: Instant,
+    checked_at: Duration,
 }
 
 /// Ends expired holds while this node is the leader. Its regular checks also keep [`Node::recovered_ns`] current.
@@ -60,11 +59,12 @@ struct RoundResult {
 impl Node {
     /// The steady time since which workers could extend their leases through this leader without an interruption.
     pub(super) fn recovered_ns(&self) -> i64 {
-        let (is_serving, checked_at) = (self.is_ready_leader(), Instant::now());
+        let (is_serving, checked_at) = (self.is_ready_leader(), clock::monotonic());
         let now_ns = self.clock.now().steady_ns;
         let mut uptime = self.uptime.lock();
-        let current =
-            uptime.filter(|uptime| is_serving && checked_at - uptime.checked_at < MAX_CHECK_GAP);
+        let current = uptime.filter(|uptime| {
+            is_serving && checked_at.saturating_sub(uptime.checked_at) < MAX_CHECK_GAP
+        });
         let since_ns = current.map_or(now_ns, |uptime| uptime.since_ns);
         *uptime = is_serving.then_some(Uptime {
             since_ns,

@@ -130,10 +130,11 @@ impl Leases {
             .collect()
     }
 
-    /// Queues the operation that ends an attempt, unless its lease is lost.
+    /// Queues the operation that ends an attempt, unless its lease is lost. The server decides about finished work.
     pub fn finish(&mut self, task: &Rc<Task>, mut act: Act) {
+        let is_done = task.reports_handler && matches!(act, Act::Complete(_));
         match self.held.get_mut(&key(task)) {
-            Some(lease) if lease.state != State::Lost => {
+            Some(lease) if lease.state != State::Lost || is_done => {
                 lease.state = State::Reporting;
                 reports::attach(&mut act, report(task, HandlerState::Ended, lease.began_at));
                 self.queue(task.clone(), act, Duration::ZERO);

@@ -78,6 +78,10 @@ impl Handler for Program {
                 ("the program exceeded its time limit".to_owned(), String::new())
             }
             _ = interrupt => {
+                // A worker that was paused can notice the end of the lease before that of the program.
+                if let Ok(Some(_)) = process.child.try_wait() && process.wait().await.is_ok_and(|status| status.success()) {
+                    return Ok(process.completion(task).await);
+                }
                 process.terminate(self.grace).await;
                 let used = process.read_report(task).used;
                 return Ok(Act::Release(ReleaseTaskRequest { used, ..release(task, true) }));

@@ -1,5 +1,6 @@
 //! The commands that a worker stream proposes: the worker's operations, and claims.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -9,19 +10,22 @@ use uuid::Uuid;
 
 use super::leases::MAX_RESPONSE_BYTES;
 use super::operations::{self, OperationTranslator, PendingOperation};
+use super::receipts::Receipts;
 use super::session;
 use super::stream::{
     CLAIM_RETRY_DELAY, FinishedBatch, MAX_OPERATIONS_PER_BATCH, StopNotice, WorkerStream,
 };
 use crate::access::ResolvedCaller;
 use crate::api::convert::limit_warnings::limit_warnings;
+use crate::api::request::backend::Backend;
 use crate::api::tasks::capabilities::queues_of;
 use crate::clock;
 use crate::node::STREAM_CLAIM_BYTES;
-use crate::proto::durable::{Claim, ClaimTasks, Command, HandlerState, command::Kind};
+use crate::proto::durable::{Claim, ClaimTasks, Command, Extend, HandlerState, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
 use crate::store::View;
-use crate::store::rows::HandlerStage;
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::rows::{HandlerStage, Task};
 use crate::version;
 
 /// The maximum number of tasks per claim, so that other waiting claims are served in between.
@@ -61,10 +65,7 @@ impl WorkerStream {
             match translate.translate(act, || clock.task_uuid()) {
                 Ok((act, mut command)) => {
                     operations::bind(&mut command, caller, seen);
-                    if let Some(Kind::Extend(receipt)) =
-                        command.kind.take_if(|kind| is_receipt(kind))
-                    {
-                        self.receipts.defer_start(receipt, clock::monotonic());
+                    if defer_receipt(&self.backend, &mut self.receipts, &mut command) {
                         self.answers.push(WorkAnswer {
                             id,
                             ..WorkAnswer::default()
@@ -139,18 +140,11 @@ impl WorkerStream {
         while self.receipts.is_pending()
             && let Some(start) = self.receipts.take_start(clock::monotonic(), is_closing)
         {
-            let task = start.target.as_ref().and_then(|target| {
-                target
-                    .handler
-                    .filter(|report| report.state() == HandlerState::Running)?;
-                session::leased_task(
-                    &self.backend,
-                    Uuid::from_slice(&target.uuid).ok()?,
-                    target.attempt,
-                )
-                .ok()?
-            });
-            if task.is_some_and(|task| task.extras.handler.stage == HandlerStage::Unreported) {
+            let is_running = state_in(&start) == Some(HandlerState::Running);
+            if is_running
+                && task_of(&self.backend, &start)
+                    .is_some_and(|task| task.extras.handler.stage == HandlerStage::Unreported)
+            {
                 commands.push(Command {
                     kind: Some(Kind::Extend(start)),
                     ..Command::default()
@@ -351,19 +345,43 @@ impl WorkerStream {
     }
 }
 
-/// Whether a command only reports that a task is waiting or has started.
-fn is_receipt(kind: &Kind) -> bool {
-    let Kind::Extend(extend) = kind else {
+fn state_in(extend: &Extend) -> Option<HandlerState> {
+    Some(extend.target.as_ref()?.handler?.state())
+}
+
+fn task_of(backend: &Backend, extend: &Extend) -> Option<Arc<Task>> {
+    let target = extend.target.as_ref()?;
+    session::leased_task(
+        backend,
+        Uuid::from_slice(&target.uuid).ok()?,
+        target.attempt,
+    )
+    .ok()?
+}
+
+/// Keeps a command out of the log if it only reports that a task is waiting or has started, and returns whether it did.
+fn defer_receipt(backend: &Backend, receipts: &mut Receipts, command: &mut Command) -> bool {
+    let Some(Kind::Extend(extend)) = &mut command.kind else {
         return false;
     };
-    let report = extend.target.as_ref().and_then(|target| target.handler);
-    extend.only_handler
-        && report.is_some_and(|report| {
-            matches!(
-                report.state(),
-                HandlerState::Waiting | HandlerState::Running
-            )
-        })
+    if !extend.only_handler
+        || !matches!(
+            state_in(extend),
+            Some(HandlerState::Waiting | HandlerState::Running)
+        )
+    {
+        return false;
+    }
+    // A worker counts a lease from the task's arrival, so after a slow delivery, its first heartbeat would be too late.
+    let now_ns = backend.node.clock().now().steady_ns;
+    let age_ns =
+        task_of(backend, extend).map_or(0, |task| now_ns.saturating_sub(task.timed_from.steady_ns));
+    if extend.timeout_s > 0 && age_ns > extend.timeout_s.saturating_mul(NS_PER_S / 2) {
+        extend.only_handler = false;
+        return false;
+    }
+    receipts.defer_start(std::mem::take(extend), clock::monotonic());
+    true
 }
 
 fn is_rate_limited(view: &dyn View, queue: &str) -> bool {

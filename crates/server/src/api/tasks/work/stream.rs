@@ -249,9 +249,7 @@ impl WorkerStream {
                     }
                 }
                 changed = health.changed() => {
-                    if changed.is_err() {
-                        return Err(reconnect_error());
-                    }
+                    changed.map_err(|_| reconnect_error())?;
                     let now = health.borrow_and_update().clone();
                     match now {
                         Health::Ready | Health::Tight(_) => {}
