@@ -46,7 +46,8 @@ class Checker:
     def unstarted_tasks(self) -> Violations:
         surplus = {uuid: int(task.get("failedAttempts", 0)) - len(self.runs_of[uuid]) for uuid, task in self.tasks.items()}
         charged = {uuid: attempts for uuid, attempts in surplus.items() if attempts > 0}
-        if sum(charged.values()) > self.lost_starts:
+        killed = self.interrupted_starts("failed") if self.plan.runtime == "cli" else 0
+        if sum(charged.values()) > self.lost_starts + killed:
             yield f"attempts were used without a start: {charged}"
         if "rate-limit" in self.plan.features:
             uses = self.app.call("GetLimits", name=f"{self.app.queue}-rate-limit").get("uses", [])
@@ -55,11 +56,12 @@ class Checker:
             if not attempts <= spent <= attempts + self.lost_starts + self.interrupted_starts():
                 yield f"{attempts} attempts started, but the rate limit counts {spent}"
 
-    def interrupted_starts(self) -> int:
-        """The leases that an operator has ended before their handlers wrote to the ledger."""
+    def interrupted_starts(self, *kinds: str) -> int:
+        """The leases that ended before their handlers wrote to the ledger. A program can be killed while it loads."""
+        kinds = kinds or ("canceled", "requeued", *["failed"] * (self.plan.runtime == "cli"))
         started = {(run.task, run.attempt) for run in self.runs}
         return sum(
-            each["kind"] in ("canceled", "requeued") and "worker" in each and (uuid, int(each["attempt"])) not in started
+            each["kind"] in kinds and "worker" in each and (uuid, int(each["attempt"])) not in started
             for uuid, transitions in self.history.items()
             for each in transitions
         )

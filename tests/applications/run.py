@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-# Appended, so that PYTHONPATH may name another version of the client.
 sys.path += [str(ROOT / path) for path in ("tests/clients", "tests/python/support", "clients/python")]
 
 import scenario  # noqa: E402
@@ -22,12 +21,17 @@ from harness import until  # noqa: E402
 from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
 from servers import Cluster  # noqa: E402
 
+SETTLE_S = 3
+
 
 def run_application(app: Application, all_ready: threading.Barrier) -> list[str]:
     try:
         with app:
             scenario.run(app, all_ready)
-            checker = Checker(app)
+            if violations := (checker := Checker(app)).violations():
+                # A late completion may still be on its way to a task that seems dead.
+                time.sleep(SETTLE_S)
+                violations = (checker := Checker(app)).violations()
     except threading.BrokenBarrierError:
         return []
     except Exception:
@@ -35,7 +39,7 @@ def run_application(app: Application, all_ready: threading.Barrier) -> list[str]
         return [traceback.format_exc()]
     record = {"ledger": list(map(str, checker.runs)), "history": checker.history}
     (app.home / f"{app.plan.runtime}.json").write_text(json.dumps(record, indent=1), encoding="utf-8")
-    return checker.violations()
+    return violations
 
 
 def run_seed(seed: int, runtimes: list[str], cluster: Cluster, home: Path) -> bool:

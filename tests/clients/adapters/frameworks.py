@@ -8,9 +8,13 @@ import time
 from datetime import timedelta
 from typing import Any
 
+# Celery prints messages to stdout.
+EVENTS = os.dup(1)
+os.dup2(2, 1)
+
 
 def say(**fields: Any) -> None:
-    os.write(1, json.dumps(fields).encode() + b"\n")
+    os.write(EVENTS, json.dumps(fields).encode() + b"\n")
 
 
 def work(step: dict[str, Any], uuid: str, attempt: int) -> None:
