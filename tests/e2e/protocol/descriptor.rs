@@ -350,6 +350,14 @@ Schedule: recent 15 repeated ScheduleOutcome, last_success 16 int64, consecutive
 CheckScheduleRequest: schedule 1 PutScheduleRequest
 CheckScheduleResponse: schedule 1 Schedule
 ScheduleOutcome: time 1 int64, is_manual 2 bool, task_uuid 3, status 4, run_time_us 5 int64, last_error 6
+HandlerReport: state 1 HandlerState, run_time_us 2 int64, fallback_max_attempts 3 int64, at_most_once 4 bool, running_attempt 5 int64
+Task: reports_handler 30 bool, is_reserved 31 bool
+CompleteTaskRequest: handler 11 HandlerReport
+ExtendTaskRequest: handler 8 HandlerReport, only_handler 9 bool
+FailTaskRequest: handler 14 HandlerReport
+ReleaseTaskRequest: handler 7 HandlerReport
+SuspendTaskRequest: handler 9 HandlerReport
+WorkAnswer: is_reserved 11 bool
 ";
 
 const SCHEDULE_CALLS: &str =

@@ -85,7 +85,7 @@ async fn capabilities_come_with_tasks_and_after_changes() {
     worker
         .send_operations(vec![Some(Act::Release(release(&tasks[1])))])
         .await;
-    assert_eq!(worker.capabilities, [&CAPABILITIES[..7], &CAPABILITIES[..]]);
+    assert_eq!(worker.capabilities, [&CAPABILITIES[..8], &CAPABILITIES[..]]);
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});
     assert_eq!(

@@ -24,6 +24,8 @@ pub enum Event {
     Claimed,
     /// Updated or extended.
     Updated,
+    /// A release of a task that never began, which has no run time.
+    Unstarted,
     /// Changed by a bulk operation.
     Managed,
     Completed,

@@ -48,6 +48,7 @@ impl Recount {
                 return;
             }
             What::Updated | What::Managed => {}
+            What::Unstarted => return,
             What::Throttled => self.totals.throttled += 1,
             What::Refused => self.totals.refused += 1,
             What::Completed => self.totals.completed += 1,

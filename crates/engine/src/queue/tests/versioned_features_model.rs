@@ -230,6 +230,9 @@ impl Model {
         let start_by = row.start_by.filter(|_| is_unstarted);
         row.unstarted += i64::from(start_by.is_some());
         self.note_held(at, "released", &before);
+        if self.version >= 7 && !release.has_begun {
+            self.happened.last_mut().unwrap().what = Event::Unstarted;
+        }
         if start_by.is_some_and(|start_by| start_by[1] <= self.steady) {
             return ModelResponse::Task(Some(self.archive(at, "expired")));
         }
