@@ -175,7 +175,7 @@ jepsen_lite() {
 applications() {
     PATH=$(tests/languages.sh)
     PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" tests/applications/run.py --out "$target/applications" \
-        --time "${CORNDOGS_APPLICATION_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
+        --time "${CORNDOGS_TEST_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
 }
 
 simulation() {

@@ -9,8 +9,8 @@ from workers import Run
 
 # JavaScript's clock has whole milliseconds.
 CLOCK_S = 0.002
-# A handler's run time includes the start of its process or framework.
-OVERHEAD_S = 1.0
+# A run time includes the framework's work, or the start of a program.
+OVERHEAD_S, PROGRAM_OVERHEAD_S = 1.0, 4.0
 UNRESPONSIVE_S = 6.0
 Violations = Iterator[str]
 
@@ -162,7 +162,8 @@ class Checker:
             yield f"{len(self.runs)} handlers started, but the server has {timed} run times"
         # A process can be frozen between its own measurement and the ledger's.
         is_exact = "acks-early" not in self.plan.features and self.plan.fault not in ("pause", "long-freeze")
+        overhead_s = PROGRAM_OVERHEAD_S if self.plan.runtime == "cli" else OVERHEAD_S
         for uuid in self.completed() if is_exact else ():
             reported = int(self.tasks[uuid].get("runTimeUs", 0)) / 1e6
-            if not any(-0.1 < reported - (run.stop - run.start) < OVERHEAD_S for run in self.runs_of[uuid]):
+            if not any(-0.1 < reported - (run.stop - run.start) < overhead_s for run in self.runs_of[uuid]):
                 yield f"the run time is {reported:.2f} s for {'; '.join(map(str, self.runs_of[uuid]))}"

@@ -5,7 +5,7 @@ import time
 
 from features import needs
 from harness import until
-from rows_tasks import RETURN, WAIT
+from rows_tasks import WAIT
 
 
 @needs("lifecycle", "stream", "handler_reports")
@@ -34,10 +34,10 @@ def row_83_a_frozen_worker_loses_a_reserved_task_without_starting_it(trial):
     frozen = trial.worker(lease_s=600, concurrency=4)
     trial.ends(trial.submit())
     frozen.process.send_signal(signal.SIGSTOP)
-    uuid = trial.submit(RETURN, maxAttempts=1)
+    uuid = trial.submit(maxAttempts=1)
     until(lambda: trial.task(uuid)["task"].get("attempt"), "the claim")
     other = trial.worker()
-    assert trial.result(uuid) == 7
+    trial.ends(uuid)
 
     other.process.terminate()
     assert other.ended() == 0

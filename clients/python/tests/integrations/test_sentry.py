@@ -75,7 +75,7 @@ def test_celery_task_runs_threads_and_its_failure_is_one_event(app, shared_serve
     with worker(f"celery -A monitored_celery worker -c1 -P {pool}", address(shared_server), app.name):
         Celery(broker=f"corndogs://{address(shared_server)}/{app.name}").send_task("first")
         # The event precedes the task's end, which would otherwise race with the shutdown of Celery's pool.
-        eventually(lambda: events and app.client.queue_counts(app.name).states == {"dead": 1})
+        eventually(lambda: events and app.client.queue_counts(f"{app.name}.celery").states == {"dead": 1})
     assert events == [("second", "KeyError", None)]
 
 

@@ -3,7 +3,7 @@
 
 use uuid::Uuid;
 
-use super::model::{Entry, Model};
+use super::model::{Entry, Event, Model};
 use super::model_types::{ModelResponse, Row};
 use crate::proto::durable::{Complete, Filter, Release, Submit, UniqueMode};
 

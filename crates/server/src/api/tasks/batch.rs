@@ -364,7 +364,11 @@ mod tests {
                 });
                 extras.lost_key = "lost".into();
             });
-            for task in [task, held_back, behind] {
+            let reserved = Task {
+                claimed_ns: 1,
+                ..with(&|extras| extras.handler.stage = crate::store::rows::HandlerStage::Unstarted)
+            };
+            for task in [task, held_back, behind, reserved] {
                 assert_size(task, &mut set);
             }
         }

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 25] = [
+    const NON_TIME_FIELDS: [&str; 27] = [
         "after_revision",
         "amount",
         "attempt",
@@ -166,6 +166,9 @@ mod tests {
         "max_waiting",
         "max_waiting_per_group",
         "priority",
+        // Only workers send this time, so it takes no unit.
+        "run_time_us",
+        "running_attempt",
         "total",
         "value",
     ];
