@@ -64,6 +64,8 @@ class Delivery:
         self.task = task
         self.is_settled = False
         self.is_revoked = False
+        self.awaits_pool = False
+        """Whether a Celery worker has it, but has not started it."""
         self.failure: pb.FailTaskRequest | None = None
         self.occupy_slots: Callable[[int], object] = lambda _: None
         """Takes or returns a slot, for a task that runs after its acknowledgment."""
@@ -95,7 +97,9 @@ class Delivery:
     def reject(self, requeue: bool) -> None:
         """A requeue uses an attempt only after a recorded error."""
         if requeue and self.failure is None:
-            release = pb.ReleaseTaskRequest(uuid=self.task.uuid, attempt=self.task.attempt, has_begun=True)
+            release = pb.ReleaseTaskRequest(
+                uuid=self.task.uuid, attempt=self.task.attempt, has_begun=not self.awaits_pool
+            )
             return self._settle(pb.WorkAct(release=release))
         failure = self.failure or pb.FailTaskRequest(message="the consumer rejected the message")
         failure.uuid, failure.attempt, failure.retry_after = self.task.uuid, self.task.attempt, 1 if requeue else -1
@@ -107,7 +111,7 @@ class Delivery:
             self._send(None if self.is_revoked else act)
 
 
-def _release_undelivered(held: HeldTask) -> None:
+def _release_unstarted(held: HeldTask) -> None:
     held.began = 0.0
     held.end(None)
 
@@ -131,6 +135,7 @@ class Deliveries:
         self._slots, self._prefetch = capacity.slots, capacity.prefetch
         self._undelivered: dict[HeldTask, bool] = {}
         """Tasks in the inbox. The thread that removes one is responsible for it."""
+        self._delivered: dict[HeldTask, Delivery] = {}
         self._parked: set[HeldTask] = set()
         """Tasks that wait inside Celery, for example for its own rate limit. They count as prefetched."""
         handler = Handler(lambda _: None, RAW, RAW, 1, Policy())
@@ -158,9 +163,10 @@ class Deliveries:
         if not self._undelivered.pop(held, False):
             return False
         if held.is_lost or self._leases.is_stopping:
-            post(partial(_release_undelivered, held))
+            post(partial(_release_unstarted, held))
             return False
         delivery = Delivery(held.message, lambda act: post(partial(self._end, held, act)))
+        self._delivered[held] = delivery
         if held.message.reports_handler:
             delivery.occupy_slots = lambda count: post(partial(self._occupy, count))
         if not self._deliver(delivery) and not delivery.is_settled:
@@ -178,6 +184,7 @@ class Deliveries:
             self._resize(self._slots)
 
     def _end(self, held: HeldTask, act: pb.WorkAct | None) -> None:
+        self._delivered.pop(held, None)
         if held in self._parked:
             self._parked.remove(held)
             self._resize(self._slots)
@@ -211,7 +218,11 @@ class Deliveries:
             self.abandon(held)
 
     def abandon(self, held: HeldTask) -> None:
-        held.end(None, is_running=True)
+        delivery = self._delivered.pop(held, None)
+        if delivery is not None and delivery.awaits_pool:
+            _release_unstarted(held)
+        else:
+            held.end(None, is_running=True)
 
     def close(self) -> None:
         pass
@@ -225,7 +236,7 @@ class Deliveries:
         self._link.stop()
         for held in list(self._undelivered):
             if self._undelivered.pop(held, False):
-                _release_undelivered(held)
+                _release_unstarted(held)
 
     def finish(self) -> None:
         """Releases all tasks, and waits until the server has confirmed the outcomes."""

@@ -145,9 +145,12 @@ class Request(request.Request):
         self._free_slot: Callable[[], object] = lambda: None
         self._outcome: Callable[[], object] | None = None
         if self._delivery is not None:
+            self._delivery.awaits_pool = True
             self._on_ack, self._on_reject = message.ack_log_error, message.reject_log_error
 
     def on_accepted(self, *args: Any, **kwargs: Any) -> Any:
+        if self._delivery is not None:
+            self._delivery.awaits_pool = False
         if self._delivery is not None and not self.task.acks_late and not self.acknowledged:
             self._delivery.occupy_slots(1)
             # This runs only once, at the latest when Celery drops the request.

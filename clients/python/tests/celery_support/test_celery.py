@@ -168,6 +168,7 @@ def test_acknowledgment_is_late_unless_the_task_disables_that(shop, tmp_path, na
     assert result.get(PATIENCE, on_message=lambda _: (tmp_path / "go").touch()) is False
 
 
+@pytest.mark.slow
 def test_task_that_survives_its_revocation_keeps_its_lease_until_it_returns(shared_server, tmp_path):
     shop = Shop(shared_server)
     with shop.worker("prefork"):
@@ -180,6 +181,20 @@ def test_task_that_survives_its_revocation_keeps_its_lease_until_it_returns(shar
         shop.task(result, "submitted-working")
         (tmp_path / "go").touch()
         shop.task(result, "canceled")
+
+
+@pytest.mark.slow
+def test_task_that_never_reached_the_pool_has_no_run_time_after_a_shutdown(shared_server):
+    shop = Shop(shared_server)
+    with shop.worker("prefork") as process:
+        shop.send("hourly").get(PATIENCE)
+        waiting = shop.send("hourly")
+        assert shop.send("echo", 1).get(PATIENCE) == 1
+        process.terminate()
+        process.wait(PATIENCE)
+    wanted = TaskFilter(metadata={"celery_id": waiting.id})
+    [listed] = shop.client.tasks.list(wanted)
+    assert not listed.run_time
 
 
 def test_tasks_behind_celerys_rate_limit_leave_the_slots_free(shop):
