@@ -109,8 +109,7 @@ struct Wanted {
 struct Work {
     queue: String,
     concurrency: u32,
-    #[serde(default)]
-    prefetch: u32,
+    prefetch: Option<u32>,
     #[serde(default)]
     queue_weights: BTreeMap<String, u32>,
     #[serde(default)]
@@ -357,7 +356,6 @@ async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
 async fn work(client: Client, wanted: Work) -> i32 {
     let mut worker = Worker::new(client.clone(), wanted.queue)
         .concurrency(wanted.concurrency)
-        .prefetch(wanted.prefetch)
         .queue_weights(wanted.queue_weights)
         .max_attempts(wanted.max_attempts)
         .lease(Duration::from_secs_f64(wanted.lease_s))
@@ -369,6 +367,9 @@ async fn work(client: Client, wanted: Work) -> i32 {
         let name = name.filter(|name| functions.contains(name)).cloned();
         handle(client.clone(), job, name)
     };
+    if let Some(tasks) = wanted.prefetch {
+        worker = worker.prefetch(tasks);
+    }
     if let Some(limit_s) = wanted.time_limit_s {
         worker = worker.time_limit(Duration::from_secs_f64(limit_s));
     }

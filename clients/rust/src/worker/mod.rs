@@ -40,7 +40,8 @@ const MAX_CLAIMED: u32 = 1000;
 struct Settings {
     claim: Claim,
     concurrency: u32,
-    prefetch: u32,
+    /// `None` selects automatic prefetch.
+    prefetch: Option<u32>,
     batch_size: u32,
     linger: Duration,
     lease: Duration,
@@ -71,8 +72,8 @@ impl Settings {
 
 /// Claims tasks, runs a handler on each, and applies the handler's outcome.
 ///
-/// Without [`Self::prefetch`], a worker never claims more tasks than it has free slots. It does not poll: a stream from
-/// the server delivers each task as soon as it is available, and reports a lost lease immediately. If the server does
+/// A worker claims tasks for its free slots, and [prefetches](Self::prefetch) short ones. It does not poll: a stream
+/// from the server delivers each task as soon as it is available, and reports a lost lease immediately. If the server does
 /// not support streams, the worker uses long polling. While a handler runs, the worker extends the lease whenever a
 /// third of it has elapsed. If the lease is lost anyway, [`Job::cancelled`] signals this, and a handler that
 /// continues beyond the grace period is aborted. If a handler fails or panics, its task is released with the error as
@@ -131,12 +132,14 @@ impl Worker {
         self
     }
 
-    /// Holds up to this many tasks (at most 10,000) beyond the free slots, which speeds up short tasks. The default is
-    /// 0. Prefetched tasks count as running: they hold concurrency limits, and wait behind slow handlers.
-    /// A shutdown releases them immediately, without using an attempt. A worker that
-    /// uses long polling does not prefetch.
+    /// Holds up to this many tasks (at most 10,000) beyond the free slots, even behind slow handlers; 0 disables
+    /// prefetch. By default, the server sizes the prefetch automatically, unless the worker uses [`Self::batches`], and
+    /// the worker releases a prefetched task that gets no slot within half a second.
+    ///
+    /// A shutdown releases prefetched tasks immediately, without using an attempt. A worker that uses long polling does
+    /// not prefetch.
     pub fn prefetch(mut self, tasks: u32) -> Self {
-        self.settings.prefetch = tasks.min(MAX_HELD);
+        self.settings.prefetch = Some(tasks.min(MAX_HELD));
         self
     }
 
@@ -187,6 +190,7 @@ impl Worker {
     pub fn batches(mut self, size: u32, linger: Duration) -> BatchWorker {
         self.settings.batch_size = size.clamp(1, MAX_CLAIMED);
         self.settings.linger = linger.min(MAX_LINGER);
+        self.settings.prefetch.get_or_insert(0);
         BatchWorker(self)
     }
 

@@ -4,6 +4,7 @@
 //! completions share a message.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -39,6 +40,17 @@ struct Waiting {
     is_alone: bool,
     /// When the task stops waiting for a full batch.
     due: Instant,
+    slot_deadline: Option<Instant>,
+}
+
+impl Waiting {
+    /// Reads the clock, because timers are late after a stall.
+    fn take_slot(self) -> Arc<HeldTask> {
+        if self.slot_deadline.is_some_and(|at| at <= Instant::now()) {
+            self.task.withdraw();
+        }
+        self.task
+    }
 }
 
 impl Slots {
@@ -77,13 +89,29 @@ impl Slots {
             task: held.clone(),
             is_alone: settings.batch_size == 1 || session.has_failed(held.job.task()).await,
             due: Instant::now() + linger,
+            slot_deadline: arrival.slot_deadline,
         };
         self.waiting().insert(number, waiting);
         self.arrived.notify_one();
 
-        let end = held.hold().await;
+        let end = tokio::select! {
+            biased;
+            never = self.withdraw_at(number, arrival.slot_deadline) => match never {},
+            end = held.hold() => end,
+        };
         self.waiting().remove(&number);
         end
+    }
+
+    /// Withdraws a task that has no slot at its deadline.
+    async fn withdraw_at(&self, number: u64, deadline: Option<Instant>) -> Infallible {
+        if let Some(deadline) = deadline {
+            sleep_until(deadline).await;
+            if let Some(waiting) = self.waiting().remove(&number) {
+                waiting.task.withdraw();
+            }
+        }
+        pending().await
     }
 
     /// Starts a batch whenever one is ready and a slot is free.
@@ -126,7 +154,7 @@ impl Slots {
             false => vec![numbers(true).next().ok_or(Some(linger))?],
         };
         let batch = chosen.iter().filter_map(|number| waiting.remove(number));
-        Ok(batch.map(|each| each.task).collect())
+        Ok(batch.map(Waiting::take_slot).collect())
     }
 
     /// Returns the time limit once it has elapsed without a saved step.

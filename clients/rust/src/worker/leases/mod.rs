@@ -139,6 +139,10 @@ impl HeldTask {
         matches!(*self.state.borrow(), State::Running)
     }
 
+    fn is_withdrawn(&self) -> bool {
+        matches!(*self.state.borrow(), State::Withdrawn)
+    }
+
     pub fn end(&self, result: HandlerResult) {
         self.state.send_replace(State::Ended(result));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{HeldTask, State};
+use super::HeldTask;
 use crate::convert::{to_s, truncate_utf8};
 use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
@@ -203,7 +203,7 @@ impl HeldTask {
             self.session.drained.cancelled().await;
         }
         let mut request = self.release_request();
-        request.has_begun = !matches!(*self.state.borrow(), State::Withdrawn);
+        request.has_begun = !self.is_withdrawn();
         self.end_lease(Act::Release(request), TaskEnd::Released)
             .await
     }

@@ -82,6 +82,7 @@ impl HeldTask {
             let state = self.run.state();
             if reported.replace(state) != Some(state)
                 && state != HandlerState::Ended
+                && !self.is_withdrawn()
                 && !self.session.is_polling()
             {
                 let act = heartbeat(&self.session, &self.task, self.run.report(state), true);

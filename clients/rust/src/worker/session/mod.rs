@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use uuid::Uuid;
@@ -32,6 +32,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long an automatically prefetched task may wait for a slot.
+const MAX_PREFETCH_WAIT: Duration = Duration::from_millis(500);
 
 /// A claimed task. It uses the worker's capacity until [`Session::forget`].
 pub struct Arrival {
@@ -41,6 +43,8 @@ pub struct Arrival {
     pub lost: CancellationToken,
     /// Whether the claim may have taken effect well before its response arrived.
     pub is_late: bool,
+    /// When an automatically prefetched task is released, unless it has a slot.
+    pub slot_deadline: Option<Instant>,
 }
 
 pub struct Session {
@@ -76,6 +80,8 @@ struct State {
     was_accepted: bool,
     capabilities: Vec<String>,
     takes_further_tasks: bool,
+    /// Whether an automatically prefetched task has arrived.
+    has_prefetched: bool,
     /// By uuid and attempt, because a task's next attempt can arrive before the previous one has ended.
     held: HashMap<(Uuid, i64), CancellationToken>,
     /// The handlers of those tasks, and the others that are still running.
@@ -145,8 +151,11 @@ impl Session {
         self.drained.cancel();
     }
 
-    fn receive(&self, tasks: Vec<proto::Task>, is_late: bool) {
-        for task in tasks {
+    /// The tasks beyond `unused_credit` are prefetched.
+    fn receive(&self, tasks: Vec<proto::Task>, unused_credit: usize, is_late: bool) {
+        for (index, task) in tasks.into_iter().enumerate() {
+            let is_prefetched = self.settings.prefetch.is_none() && index >= unused_credit;
+            self.state().has_prefetched |= is_prefetched;
             let run = Arc::new(HandlerRun::new(&task, self.settings.max_attempts.into()));
             let Ok(task) = Task::try_from(task) else {
                 tracing::warn!("the server sent a task without a valid uuid");
@@ -161,6 +170,7 @@ impl Session {
                 task,
                 lost,
                 is_late,
+                slot_deadline: is_prefetched.then(|| Instant::now() + MAX_PREFETCH_WAIT),
             });
         }
     }

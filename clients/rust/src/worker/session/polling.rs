@@ -62,7 +62,7 @@ impl Session {
             (self.state().was_accepted, wait) = (true, CLAIM_WAIT);
             if !response.message.tasks.is_empty() {
                 self.set_capabilities(response.message.capabilities);
-                self.receive(response.message.tasks, response.tries > 1);
+                self.receive(response.message.tasks, usize::MAX, response.tries > 1);
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -23,6 +24,8 @@ use crate::proto::{WorkAct, WorkAnswer, WorkHello, WorkLease, WorkRequest, WorkR
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OPERATIONS_PER_REQUEST: usize = 1000;
+/// The maximum number of tasks that the server delivers beyond the credit.
+const MAX_AUTO_PREFETCH: usize = 1000;
 
 /// What one stream has carried so far.
 #[derive(Default)]
@@ -99,7 +102,10 @@ impl Session {
             ..self.next_request(&mut position)
         });
         let mut request = nodes.request(UnboundedReceiverStream::new(outgoing));
-        let prefetch = self.settings.prefetch.into();
+        let prefetch = match self.settings.prefetch {
+            Some(tasks) => AsciiMetadataValue::from(tasks),
+            None => AsciiMetadataValue::from_static("auto"),
+        };
         request.metadata_mut().insert("corndogs-prefetch", prefetch);
         let mut service = nodes.client(node);
         let opened = nodes.try_once(node, OPEN_TIMEOUT, service.work(request));
@@ -114,8 +120,9 @@ impl Session {
                     let response = response.map_err(|_| no_response())??.ok_or_else(closed)?;
                     nodes.record_success(node);
                     deadline = Instant::now() + IDLE_TIMEOUT;
+                    let unused_credit = position.credit.saturating_sub(position.delivered);
                     position.delivered += response.tasks.len();
-                    if !self.handle_response(response) {
+                    if !self.handle_response(response, unused_credit) {
                         return Err(closed());
                     }
                 }
@@ -159,10 +166,16 @@ impl Session {
         // excludes completions with a next task, which may have to wait for queue capacity.
         let is_final = |act: &Act| matches!(act, Act::Complete(done) if done.next_task.is_none());
         let completing = state.pending.values().filter(|(act, _)| is_final(act));
-        let capacity = (self.settings.capacity() + self.settings.prefetch) as usize;
-        let free = (capacity + completing.count().min(capacity)).saturating_sub(state.held.len());
-        if position.delivered + free > position.credit {
-            position.credit = position.delivered + free;
+        let capacity = (self.settings.capacity() + self.settings.prefetch.unwrap_or(0)) as usize;
+        let allowance = match state.has_prefetched {
+            true => capacity + MAX_AUTO_PREFETCH,
+            false => capacity,
+        };
+        // The subtraction comes last, because prefetched tasks can exceed the capacity.
+        let credit = (position.delivered + capacity + completing.count().min(allowance))
+            .saturating_sub(state.held.len());
+        if credit > position.credit {
+            position.credit = credit;
             request.credit = position.credit as i64;
         }
         request.drain = self.stopping.is_cancelled();
@@ -170,11 +183,11 @@ impl Session {
     }
 
     /// Returns false if the worker must reconnect.
-    fn handle_response(&self, response: WorkResponse) -> bool {
+    fn handle_response(&self, response: WorkResponse, unused_credit: usize) -> bool {
         if self.state().transport != Transport::Streaming || !response.capabilities.is_empty() {
             self.set_capabilities(response.capabilities);
         }
-        self.receive(response.tasks, false);
+        self.receive(response.tasks, unused_credit, false);
         if response.is_drained {
             self.drained.cancel();
         }
