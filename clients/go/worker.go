@@ -22,22 +22,23 @@ const maxPrefetch = 10_000
 
 // Worker claims tasks and runs the handler of each in a goroutine. [Task.Handle] and [Func.Handle] register handlers.
 //
-// Without [Prefetch], it never claims more tasks than it has free slots. It extends the leases of the tasks that it
+// It claims tasks for its free slots, and may [Prefetch] further ones. It extends the leases of the tasks that it
 // holds. A task with an unknown function or invalid arguments is released for another worker, which doesn't count as an
 // attempt.
 type Worker struct {
-	client       *Client
-	concurrency  int
-	prefetch     int
-	lease, grace time.Duration
-	name         string
-	queues       []string
-	weights      map[string]int
-	around       []func(context.Context, func(context.Context) error) error
-	halted       context.Context
-	halt         context.CancelFunc
-	aroundStep   func(context.Context, string, func(context.Context) error) error
-	onDead       func(context.Context, TaskInfo, error)
+	client        *Client
+	concurrency   int
+	prefetch      int
+	isPrefetchSet bool
+	lease, grace  time.Duration
+	name          string
+	queues        []string
+	weights       map[string]int
+	around        []func(context.Context, func(context.Context) error) error
+	halted        context.Context
+	halt          context.CancelFunc
+	aroundStep    func(context.Context, string, func(context.Context) error) error
+	onDead        func(context.Context, TaskInfo, error)
 	// Only for tasks that run in place.
 	signals []wire.Step
 	replays bool
@@ -56,12 +57,14 @@ func Concurrency(slots int) WorkerOption {
 	return func(w *Worker) { w.concurrency = slots }
 }
 
-// Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, which speeds up short
-// tasks. The default is 0. Prefetched tasks count as running: they hold concurrency limits, and wait behind slow handlers.
-// A shutdown releases them immediately, without using an attempt.
+// Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, even behind slow handlers;
+// 0 disables prefetch. By default, the server sizes the prefetch automatically, unless the worker has a batch handler,
+// and the worker releases a prefetched task that gets no slot within half a second.
+//
+// A shutdown releases prefetched tasks immediately, without using an attempt.
 // Prefetch requires a stream, and doesn't apply to rate-limited queues.
 func Prefetch(tasks int) WorkerOption {
-	return func(w *Worker) { w.prefetch = tasks }
+	return func(w *Worker) { w.prefetch, w.isPrefetchSet = tasks, true }
 }
 
 // Grace sets how long handlers may continue after a graceful shutdown begins. The default is 20 seconds.

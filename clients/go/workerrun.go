@@ -42,8 +42,10 @@ func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim) *worker
 	for _, each := range []*phase{&r.stopping, &r.graceOver, &r.abandoned, &r.over} {
 		each.Context, each.begin = context.WithCancel(context.WithoutCancel(ctx))
 	}
+	hasBatches := slices.ContainsFunc(r.handlers, func(known *handler) bool { return known.batch.Size > 0 })
 	r.link = link.New(worker.client.nodes, link.Options{
-		Claim: claim, Concurrency: r.concurrency, Prefetch: r.prefetch, Batching: r.batching, Work: r.work, GraceOver: r.graceOver.Done(),
+		Claim: claim, Concurrency: r.concurrency, Prefetch: r.prefetch, AutoPrefetch: !r.isPrefetchSet && !hasBatches,
+		Batching: r.batching, Work: r.work, GraceOver: r.graceOver.Done(),
 	})
 	return r
 }

@@ -96,7 +96,7 @@ func ConfirmStarts(tasks []*HeldTask, fallbackMaxAttempts wire.Int) {
 	for _, h := range tasks {
 		h.maxAttempts.Store(int64(max(fallbackMaxAttempts, 0)))
 		isSingle := fallbackMaxAttempts == 1 && h.Task.MaxAttempts == 0
-		if h.Task.ReportsHandler && (h.Task.IsReserved || isSingle || h.runningAttempt() > 0) {
+		if h.Task.ReportsHandler && !h.hasMissedSlot.Load() && (h.Task.IsReserved || isSingle || h.runningAttempt() > 0) {
 			all.Add(1)
 			go func() {
 				defer all.Done()
@@ -164,7 +164,7 @@ func (l *Link) sendReceipts() {
 			since = *began
 		}
 		isDue := h.receipt.Load() <= int32(state) && state != wire.HandlerEnded && time.Since(since) > receiptAfter
-		if isDue && h.Task.ReportsHandler && !l.hasNoStream {
+		if isDue && h.Task.ReportsHandler && !l.hasNoStream && !h.hasMissedSlot.Load() {
 			h.receipt.Store(int32(state) + 1)
 			go func() {
 				_, _ = h.sendReport(h.Context, retryFor, wire.Extend{Handler: h.report(state), OnlyHandler: true})

@@ -17,12 +17,16 @@ const (
 	tellEvery  = time.Second
 	// On an ordered queue, a lingering batch blocks the next tasks of its keys.
 	maxOrderedLinger = 50 * time.Millisecond
+	// How long an automatically prefetched task may wait for a slot.
+	maxPrefetchWait = 500 * time.Millisecond
+	// The maximum number of tasks that the server delivers beyond the credit.
+	maxAutoPrefetch = 1000
 )
 
 // State is what becomes of a task when it gets a slot.
 type State int
 
-// A task is Unstarted, and must be released, if it has expired or the worker is stopping.
+// A task is Unstarted, and must be released, if it has expired, it got no slot in time, or the worker is stopping.
 const (
 	Running State = iota
 	Unstarted
@@ -55,17 +59,22 @@ type HeldTask struct {
 	isCanceling atomic.Bool
 	progress    atomic.Pointer[wire.Progress]
 
+	// Only for automatic prefetch. The timer is guarded by the link's lock.
+	isPrefetched  bool
+	slotTimer     *time.Timer
+	hasMissedSlot atomic.Bool
+
 	mu        sync.Mutex
 	expiresAt time.Time
 	untold    *wire.Progress
 	isTelling bool
 }
 
-// take holds and schedules the tasks. The caller must hold the lock.
-func (l *Link) take(ctx context.Context, tasks []*wire.Task, arrivedAt time.Time, isLate bool) {
+// take holds and schedules the tasks. Those beyond the unused credit are prefetched. The caller must hold the lock.
+func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, arrivedAt time.Time, isLate bool) {
 	isLate = l.hasStalled() || isLate
 	capabilities := l.capabilities.Load()
-	for _, task := range tasks {
+	for at, task := range tasks {
 		if task == nil || l.held[task.Lease()] != nil {
 			continue
 		}
@@ -75,7 +84,7 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, arrivedAt time.Time
 				earlier.lose()
 			}
 		}
-		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt}
+		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt, isPrefetched: l.AutoPrefetch && at >= unusedCredit}
 		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 		h.ended = make(chan struct{})
 		l.held[task.Lease()], l.attempts[task.UUID] = h, append(l.attempts[task.UUID], h)
@@ -88,11 +97,26 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, arrivedAt time.Time
 			batching.Linger = min(batching.Linger, maxOrderedLinger)
 		}
 		l.slots.Add(h, batching)
+		if h.isPrefetched {
+			l.slots.AllowUnacknowledged(maxAutoPrefetch)
+			h.slotTimer = time.AfterFunc(time.Until(arrivedAt.Add(maxPrefetchWait)), h.releaseIfWaiting)
+		}
+	}
+}
+
+// releaseIfWaiting passes an overdue task to Work without a slot, where it is Unstarted.
+func (h *HeldTask) releaseIfWaiting() {
+	if h.link.slots.Remove(h) {
+		h.link.work([]*HeldTask{h}, func(int) {})
 	}
 }
 
 func (l *Link) work(tasks []*HeldTask, vacate slots.Vacate) {
 	defer l.forget(tasks...)
+	for _, h := range tasks {
+		// After the process stalls, an overdue task can get a slot before its timer fires.
+		h.hasMissedSlot.Store(h.isPrefetched && time.Since(h.arrivedAt) >= maxPrefetchWait)
+	}
 	l.Work(tasks, vacate)
 }
 
@@ -101,6 +125,9 @@ func (l *Link) forget(tasks ...*HeldTask) {
 	defer l.mu.Unlock()
 	for _, h := range tasks {
 		h.keeper.Stop()
+		if h.isPrefetched {
+			h.slotTimer.Stop()
+		}
 		h.cancel(nil)
 		delete(l.held, h.Task.Lease())
 		h.isForgotten = true
@@ -146,13 +173,15 @@ func (h *HeldTask) lose() {
 
 // Begin decides whether the task may start. It reads the clock, because timers are late after the process stalls.
 func (h *HeldTask) Begin() State {
-	h.confirmed.Wait()
+	if !h.hasMissedSlot.Load() {
+		h.confirmed.Wait()
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch startWithin := time.Duration(h.Task.StartBy - h.Task.UpdateTime); {
 	case h.Context.Err() != nil, time.Now().After(h.expiresAt):
 		return Lost
-	case h.link.draining.Err() != nil, startWithin > 0 && time.Since(h.arrivedAt) > startWithin:
+	case h.link.draining.Err() != nil, h.hasMissedSlot.Load(), startWithin > 0 && time.Since(h.arrivedAt) > startWithin:
 		return Unstarted
 	}
 	now := time.Now()

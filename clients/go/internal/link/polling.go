@@ -83,7 +83,7 @@ func (l *Link) claimByCall(ctx context.Context, most int) error {
 		l.learn(ctx, answer.Capabilities)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.take(ctx, answer.Tasks, arrivedAt, tries > 1 || time.Since(began) > lateAfter)
+		l.take(ctx, answer.Tasks, len(answer.Tasks), arrivedAt, tries > 1 || time.Since(began) > lateAfter)
 	}
 	return err
 }

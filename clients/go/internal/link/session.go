@@ -36,6 +36,8 @@ const (
 type Options struct {
 	Claim                 wire.Claim
 	Concurrency, Prefetch int
+	// AutoPrefetch lets the server deliver tasks beyond the credit.
+	AutoPrefetch bool
 	// Batching must not block.
 	Batching func(*wire.Task) slots.Batching
 	// Work is called in a goroutine for each batch, whose tasks are held until it returns.

@@ -35,6 +35,9 @@ type streamState struct {
 func (l *Link) runStreams(ctx context.Context) error {
 	header := l.header.Clone()
 	header.Set("Corndogs-Prefetch", strconv.Itoa(l.Prefetch))
+	if l.AutoPrefetch {
+		header.Set("Corndogs-Prefetch", "auto")
+	}
 	for tries, isFirst := 0, true; ctx.Err() == nil; tries, isFirst = tries+1, false {
 		stream := l.nodes.Open(ctx, header)
 		hasSpoken, err := l.serve(ctx, stream, &streamState{followsAnother: !isFirst})
@@ -162,7 +165,7 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 			operation.answer <- answer
 		}
 	}
-	l.take(ctx, response.Tasks, arrivedAt, streamState.followsAnother && streamState.received == 0)
+	l.take(ctx, response.Tasks, streamState.credit-streamState.received, arrivedAt, streamState.followsAnother && streamState.received == 0)
 	streamState.received += len(response.Tasks)
 	for _, lease := range response.Lost {
 		delete(l.abandoned, lease)

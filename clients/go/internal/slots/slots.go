@@ -32,8 +32,9 @@ type Scheduler[T comparable] struct {
 	open             []*batch[T]
 	running, vacated int
 	// The number of tasks that are waiting or retained.
-	withoutSlot int
-	isStopped   bool
+	withoutSlot    int
+	extraAllowance int
+	isStopped      bool
 }
 
 type batch[T any] struct {
@@ -48,12 +49,17 @@ func (s *Scheduler[T]) Free() int {
 	defer s.mu.Unlock()
 	idle := max(s.Concurrency-s.running, 0)
 	// Without this bound, a worker would keep claiming from a server that doesn't acknowledge its outcomes.
-	unacknowledged := max(s.vacated-s.Concurrency-s.Prefetch, 0)
+	unacknowledged := max(s.vacated-s.Concurrency-s.Prefetch-s.extraAllowance, 0)
 	free := idle + s.Prefetch - s.withoutSlot - unacknowledged
 	for _, lingering := range s.open[:min(idle, len(s.open))] {
 		free += lingering.Size - 1
 	}
 	return free
+}
+
+// AllowUnacknowledged sets how many batches beyond Concurrency and Prefetch may await acknowledgment before Free shrinks.
+func (s *Scheduler[T]) AllowUnacknowledged(batches int) {
+	s.change(func() { s.extraAllowance = batches })
 }
 
 // Add schedules a task.

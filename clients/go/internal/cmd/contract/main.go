@@ -29,7 +29,7 @@ type request struct {
 	UUID        string
 	Priority    int64
 	Concurrency int
-	Prefetch    int
+	Prefetch    *int
 	Submits     []request
 	Functions   []string
 	ExpiresIn   seconds        `json:"expires_in_s"`
@@ -277,7 +277,10 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 func work(client *corndogs.Client, asked request) {
 	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
 		corndogs.Queues(slices.Collect(maps.Keys(asked.Weights))...), corndogs.QueueWeights(asked.Weights),
-		corndogs.Prefetch(asked.Prefetch), corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
+		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
+	if asked.Prefetch != nil {
+		corndogs.Prefetch(*asked.Prefetch)(worker)
+	}
 	if asked.BatchSize > 0 {
 		asked.Functions = []string{"bulk"}
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
