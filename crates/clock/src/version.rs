@@ -114,6 +114,7 @@ gates! {
     7 QUEUE_STORAGE_LIMITS "A queue's settings include a limit in bytes and a retention for dead tasks."
     7 ENTRY_BUDGETS "An entry that finishes many tasks leaves their steps to later entries once it has written many values."
     7 HANDLER_REPORTS "Workers report when their handlers start and end, and a task that never began uses no limit."
+    7 AUTOMATIC_PREFETCH "A claim can take further short tasks for its worker's buffer."
     7 VALUE_REPAIR "A value that has no intact copy can be given up. Stored suspensions and backups refer to payloads instead of repeating them."
 }
 

@@ -195,6 +195,40 @@ async fn rate_limited_queue_is_not_prefetched() {
 }
 
 #[tokio::test]
+async fn claims_of_one_stream_share_log_entries_during_a_backlog() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    for _ in 0..4 {
+        api.submit_tasks(vec![submit(); 1000]).await.unwrap();
+    }
+    let mut tasks = worker_with_tasks(&mut api, 500).await.tasks;
+    // A claim takes at most 100 tasks, and gives them the time of its entry.
+    tasks.dedup_by_key(|task| task.update_time);
+    assert!(tasks.len() < 5, "{} entries", tasks.len());
+}
+
+#[tokio::test]
+async fn automatic_prefetch_redelivers_without_credit() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    worker_with_tasks(&mut api, 3).await;
+    let mut headers = Request::new(());
+    for (name, value) in [
+        ("corndogs-prefetch", "auto"),
+        ("corndogs-reports", "handlers"),
+    ] {
+        headers.metadata_mut().insert(name, value.parse().unwrap());
+    }
+    let mut worker = Worker::open_with_metadata(&api, headers, hello("session", &[]))
+        .await
+        .unwrap();
+    worker
+        .receive_until("the tasks", |worker| worker.tasks.len() == 3)
+        .await;
+    assert!(worker.tasks.iter().all(|task| task.attempt == 1));
+}
+
+#[tokio::test]
 async fn grpc_rejections_have_reasons() {
     let server = Server::start().await;
     let mut api = server.api().await;

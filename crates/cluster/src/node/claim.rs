@@ -225,6 +225,21 @@ impl Node {
         Ok(None)
     }
 
+    /// Approximately how many tasks a claim can take without overtaking the claims that wait on this node, and whether any do.
+    pub fn spare_tasks(&self, claim: &durable::Claim) -> (u64, bool) {
+        let now = self.clock.now();
+        // A waiting claim encounters an error itself.
+        let (tasks, is_limited) = self
+            .read_local(|view| claims::backlog(view, claim, now))
+            .unwrap_or_default();
+        match self.waits.tickets.count_ahead_of(claim) {
+            0 => (tasks, false),
+            // The claim would take the capacity that its worker's completion has just freed.
+            _ if is_limited => (0, true),
+            waiting => (tasks.saturating_sub(waiting), true),
+        }
+    }
+
     /// Proposes a stream's claim once there is memory for it. The claim continues unless it finds tasks or is stopped.
     async fn attempt_for_stream(
         &self,

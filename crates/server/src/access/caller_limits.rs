@@ -131,6 +131,12 @@ impl CallerUsage {
         }
     }
 
+    /// Whether the caller is so far from that limit that optional claims do no harm.
+    pub fn has_spare_claims(&self, limits: &CallerLimits) -> bool {
+        let last = self.claims.load(Relaxed);
+        last >> 32 != clock::monotonic().as_secs() || (last as u32) < limits.claims_per_s / 4
+    }
+
     /// Whether the entry must be kept: it is still referenced, or its claims still count towards the rate limit.
     fn is_active(self: &Arc<Self>) -> bool {
         let claimed_s = self.claims.load(Relaxed) >> 32;

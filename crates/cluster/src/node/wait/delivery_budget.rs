@@ -13,6 +13,7 @@ use super::delivery_pool::{DELIVERY_POOL_BYTES, DeliveryPermit, DeliveryPool};
 use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::response_bytes;
 use crate::queue::read::claims;
+use crate::queue::rules::prefetch;
 use crate::store::Store;
 use crate::store::rows::Task;
 
@@ -38,6 +39,7 @@ pub struct DeliveryBudget {
 pub struct Demand<'a> {
     pub pool: &'a Arc<DeliveryPool>,
     pub bytes: u64,
+    task_bytes: u64,
     /// Whether its tasks are large, and other deliveries compete for their memory.
     pub is_contended: bool,
 }
@@ -69,7 +71,12 @@ impl DeliveryBudget {
         max_tasks: u32,
         max_bytes: u64,
     ) -> Demand<'_> {
-        self.predict(self.next_task_bytes(claim), max_tasks, max_bytes)
+        self.predict(
+            self.next_task_bytes(claim),
+            self.max_payload,
+            max_tasks,
+            max_bytes,
+        )
     }
 
     /// Also reduces the claim, since a stream can get its remaining tasks with the next one.
@@ -78,7 +85,24 @@ impl DeliveryBudget {
         if task_bytes <= MAX_SMALL_TASK_BYTES || self.is_contended(task_bytes) {
             batch.max_bytes = batch.max_bytes.min(STREAM_CLAIM_BYTES);
         }
-        self.predict(task_bytes, batch.max_tasks, batch.max_bytes)
+        let max_payload = match batch.prefetch < batch.max_tasks {
+            true => self.max_payload,
+            false => prefetch::MAX_PAYLOAD_BYTES as u64,
+        };
+        self.predict(task_bytes, max_payload, batch.max_tasks, batch.max_bytes)
+    }
+
+    /// Reserves memory for a stream's claim, unless it must wait for memory, or for the stream's earlier claims of
+    /// `pending` tasks.
+    pub fn reserve_pipelined(
+        &self,
+        batch: &mut ClaimTasks,
+        pending: u64,
+    ) -> Option<DeliveryPermit> {
+        let demand = self.stream_demand(batch);
+        let is_ample = demand.task_bytes * pending < STREAM_CLAIM_BYTES
+            && demand.pool.used() < DELIVERY_POOL_BYTES / 2;
+        is_ample.then(|| demand.pool.try_reserve(demand.bytes))?
     }
 
     /// The claim encounters a store error itself.
@@ -87,16 +111,23 @@ impl DeliveryBudget {
         claim.and_then(read).unwrap_or(0)
     }
 
-    fn predict(&self, task_bytes: u64, max_tasks: u32, max_bytes: u64) -> Demand<'_> {
+    fn predict(
+        &self,
+        task_bytes: u64,
+        max_payload: u64,
+        max_tasks: u32,
+        max_bytes: u64,
+    ) -> Demand<'_> {
         let total = |each: u64| (each * u64::from(max_tasks)).min(max_bytes).max(each);
         // No prediction can miss more payloads than there are on disk.
         let precaution = match self.store.segment_bytes() > DELIVERY_POOL_BYTES {
-            true => (total(self.max_payload) / OVERBOOKING).min(MAX_PRECAUTION_BYTES),
+            true => (total(max_payload) / OVERBOOKING).min(MAX_PRECAUTION_BYTES),
             false => 0,
         };
         Demand {
             pool: self.pool_for(task_bytes),
             bytes: total(task_bytes).max(precaution),
+            task_bytes,
             is_contended: self.is_contended(task_bytes),
         }
     }

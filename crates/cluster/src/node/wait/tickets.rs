@@ -104,6 +104,19 @@ impl Tickets {
         self.inner.table.lock().waiting.len()
     }
 
+    /// How many claims wait in the lanes of this one. A claim counts once for each lane.
+    pub fn count_ahead_of(&self, claim: &Claim) -> u64 {
+        let table = self.inner.table.lock();
+        if table.lanes.is_empty() {
+            return 0;
+        }
+        let lanes = lanes_of(claim);
+        lanes
+            .iter()
+            .filter_map(|lane| table.lanes.get(lane))
+            .sum::<usize>() as u64
+    }
+
     /// Up to `limit` claims after a ticket that wait for one of these queues, with their tickets.
     pub fn waiting_in(
         &self,

@@ -130,6 +130,25 @@ pub fn would_find_nothing(
     Ok(!finds_declined(view, claim, now)?)
 }
 
+/// Approximately how many tasks a claim could take now, and whether limits block further ones.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn backlog(
+    view: &(impl View + ?Sized),
+    claim: &Claim,
+    now: Now,
+) -> Result<(u64, bool), StoreError> {
+    claim::requested_queues(claim).try_fold((0u64, false), |(sum, is_limited), queue| {
+        let lane = claimable(view, queue, &claim.current_state, now)?;
+        let tasks = lane.tasks.min(lane.claims.unwrap_or(u64::MAX));
+        Ok((
+            sum.saturating_add(tasks),
+            is_limited || tasks < view.claimable(queue, &claim.current_state),
+        ))
+    })
+}
+
 /// The size in a response of the largest task that is first in one of a claim's queues; 0 if they are empty.
 ///
 /// # Errors

@@ -9,7 +9,7 @@ use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::counted_bytes;
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, fair_queues, oversized, queue_limits};
-use crate::queue::rules::{declined, skipped, suspects};
+use crate::queue::rules::{declined, prefetch, skipped, suspects};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::Task;
 use crate::store::{Change, StoreError, ViewMut};
@@ -30,6 +30,8 @@ pub(crate) fn apply(
     let mut rows = Vec::new();
     let (mut bytes, mut skipped) = (0, 0);
     let version = store.header().version;
+    let free_slots = batch.max_tasks.saturating_sub(batch.prefetch) as usize;
+    let mut may_prefetch = batch.prefetch > 0;
     while rows.len() < max_tasks && skipped < skipped::MAX_SKIPPED {
         let candidates = next.firsts.values().cloned().collect();
         let selection = fair_queues::select(store, now, candidates, weights.as_ref())?;
@@ -48,6 +50,10 @@ pub(crate) fn apply(
         }
         let (before, undelayed) = declined::end_delay(before);
         let after = Arc::new(claim::to_claimed(store, now, claim, &before));
+        may_prefetch = may_prefetch && prefetch::admits(store, &batch, &after);
+        if rows.len() >= free_slots && !may_prefetch {
+            break;
+        }
         bytes += counted_bytes(version, &after);
         if bytes > batch.max_bytes && !rows.is_empty() {
             break;

@@ -77,6 +77,7 @@ fn one_step_ends_a_lease_behind_another_queues_burst() {
         next: Some(next),
         max_tasks: 100,
         max_bytes: u64::MAX,
+        ..Default::default()
     }));
     stores.claim("quiet").unwrap();
     stores.now = Now::from_ns(3 * S);

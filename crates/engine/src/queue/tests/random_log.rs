@@ -261,6 +261,7 @@ pub fn claim_tasks() -> impl Strategy<Value = ClaimTasks> {
         next: Some(next),
         max_tasks,
         max_bytes,
+        ..Default::default()
     })
 }
 

@@ -49,6 +49,7 @@ impl Translator {
             next: Some(next.map_err(|invalid| invalid.nested_in("next"))?),
             max_tasks,
             max_bytes: CLIENT_MAX_MESSAGE_BYTES as u64 - MAX_CAPABILITY_BYTES - uncounted_bytes,
+            ..Default::default()
         })
     }
 

@@ -39,6 +39,11 @@ pub fn prefetch(origin: &CallOrigin) -> u64 {
     header(origin, "corndogs-prefetch").parse().unwrap_or(0)
 }
 
+/// Whether a worker accepts tasks beyond its credit.
+pub fn has_automatic_prefetch(origin: &CallOrigin) -> bool {
+    header(origin, "corndogs-prefetch") == "auto" && reporting_slots(origin) > 0
+}
+
 /// The slots of a worker that reports its handlers; otherwise 0. Earlier servers would reject a field instead of this header.
 pub fn reporting_slots(origin: &CallOrigin) -> u32 {
     match header(origin, "corndogs-reports") {

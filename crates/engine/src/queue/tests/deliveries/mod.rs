@@ -43,6 +43,7 @@ fn in_flight_after(steps: &str) -> u64 {
         next: Some(claim),
         max_tasks: 1,
         max_bytes: 1000,
+        ..Default::default()
     };
     let target = Some(Target {
         uuid: uuid("a"),

@@ -120,6 +120,7 @@ fn tasks() -> Vec<Kind> {
             next: Some(claim()),
             max_tasks: 2,
             max_bytes: 1000,
+            ..Default::default()
         }),
         Kind::Extend(Extend {
             target: target("b", working),

@@ -51,6 +51,7 @@ fn run(seed: u64) -> usize {
                 next: Some(claim),
                 max_tasks: 1,
                 max_bytes: u64::MAX,
+                ..Default::default()
             });
         }
         if let Kind::ClaimTasks(ClaimTasks {

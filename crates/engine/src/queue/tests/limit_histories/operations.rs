@@ -215,6 +215,7 @@ fn released_task_command(chance: &mut SeededRng, store: &MemoryStore, name: &str
             next: Some(some_claim(chance)),
             max_tasks: 5,
             max_bytes: u64::MAX,
+            ..Default::default()
         }),
         (11 | 12, Some(held), _) => {
             let next = chance.one_in(3).then(|| draft(chance, store, name));

@@ -122,6 +122,7 @@ impl Scenario {
                 next: Some(claim),
                 max_tasks,
                 max_bytes: u64::MAX,
+                ..Default::default()
             }),
         }) {
             Outcome::Task(row) => row.into_iter().collect(),

@@ -31,6 +31,7 @@ use crate::proto::durable::command::Kind;
 use crate::proto::durable::{LogEntry, Target};
 use crate::queue::base::lookup;
 use crate::queue::read::queue_stats;
+use crate::queue::rules::prefetch;
 use crate::queue::{apply, schedule};
 use crate::store::rows::{Position, Task};
 use crate::store::stats::{Resolution, SubjectKind as Whose, Window};
@@ -126,6 +127,7 @@ scripts!(
     next_task,
     not_before,
     order,
+    prefetch,
     progress,
     queue_claims_per_s,
     queue_dead,
@@ -441,6 +443,11 @@ impl Script {
             "claim_tasks" => Kind::ClaimTasks(durable::ClaimTasks {
                 max_tasks: read_number(args, "max")?.try_into()?,
                 max_bytes: args.take_key("bytes").map_or(Ok(u64::MAX), str::parse)?,
+                prefetch: read_number(args, "prefetch")?.try_into()?,
+                short_functions: Vec::from_iter(
+                    args.take_key("short")
+                        .map(|queue| prefetch::id_of(queue, "")),
+                ),
                 next: Some(read_claim(args)?),
             }),
             "extend" => Kind::Extend(durable::Extend {

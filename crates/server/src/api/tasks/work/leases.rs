@@ -29,6 +29,8 @@ pub struct Leases {
     credit: u64,
     /// The number of tasks delivered.
     given: u64,
+    /// Whether the worker accepts tasks beyond its credit, and returns those that it cannot start soon.
+    pub accepts_overdraft: bool,
     held: BTreeMap<Uuid, WorkerLease>,
     ready: VecDeque<Arc<Task>>,
     /// Claimed tasks whose payloads are being repaired.
@@ -58,7 +60,7 @@ impl Leases {
 
     /// Whether the worker has credit for a task that must be redelivered.
     pub fn has_redelivery(&self) -> bool {
-        !self.unloaded.is_empty() && self.available_credit() > 0
+        !self.unloaded.is_empty() && (self.accepts_overdraft || self.available_credit() > 0)
     }
 
     /// Takes such a task, which the caller must load.
@@ -89,7 +91,7 @@ impl Leases {
             let limit = format!("must not decrease, got {credit} after {}", self.credit);
             return invalid("credit", limit);
         }
-        if credit - self.given > MAX_OUTSTANDING_CREDIT {
+        if credit.saturating_sub(self.given) > MAX_OUTSTANDING_CREDIT {
             let most = self.given + MAX_OUTSTANDING_CREDIT;
             let limit = format!(
                 "must be at most {MAX_OUTSTANDING_CREDIT} more than the number of tasks delivered (at most {most})"
@@ -102,9 +104,21 @@ impl Leases {
 
     /// How many tasks to claim now.
     pub fn available_credit(&self) -> u64 {
-        let open = self.credit - self.given;
+        self.credit_with(0)
+    }
+
+    /// The same, if the worker may have `window` tasks beyond its credit.
+    pub fn credit_with(&self, window: u64) -> u64 {
+        let open = (self.credit + window).saturating_sub(self.given);
         let blocking = self.damaged.len().saturating_sub(MAX_SKIPPED_TASKS);
         open.saturating_sub((self.ready.len() + blocking) as u64)
+    }
+
+    fn deliverable(&self) -> usize {
+        match self.accepts_overdraft {
+            true => usize::MAX,
+            false => (self.credit - self.given) as usize,
+        }
     }
 
     /// The tasks and attempts that have been delivered.
@@ -164,7 +178,7 @@ impl Leases {
 
     /// Whether a task can be delivered.
     pub fn has_next_task(&self) -> bool {
-        self.given < self.credit && !self.ready.is_empty()
+        self.deliverable() > 0 && !self.ready.is_empty()
     }
 
     /// Takes the next task, which the worker holds from now on. Returns `None` if it is larger than `room_bytes`,
@@ -172,7 +186,7 @@ impl Leases {
     pub fn next_task(&mut self, room_bytes: u64) -> Option<Arc<Task>> {
         let fits =
             |task: &Task| room_bytes == MAX_RESPONSE_BYTES || response_bytes(task) <= room_bytes;
-        if self.given == self.credit || !self.ready.front().is_some_and(|task| fits(task)) {
+        if self.deliverable() == 0 || !self.ready.front().is_some_and(|task| fits(task)) {
             return None;
         }
         let task = self.ready.pop_front()?;
@@ -211,9 +225,7 @@ impl Leases {
     /// The claimed tasks that are damaged, or for which the worker has no credit after a takeover or repair.
     pub fn unwanted(&self) -> impl Iterator<Item = &Arc<Task>> {
         let undelivered = self.ready.iter().chain(&self.unloaded);
-        undelivered
-            .skip((self.credit - self.given) as usize)
-            .chain(&self.damaged)
+        undelivered.skip(self.deliverable()).chain(&self.damaged)
     }
 
     /// Takes the claimed tasks that will never be delivered, because the worker has no credit left.
@@ -299,6 +311,24 @@ mod tests {
                 && leases.next_task(MAX_RESPONSE_BYTES).is_none()
         );
         assert_eq!(leases.available_credit(), 7);
+    }
+
+    #[test]
+    fn overdraft_is_repaid_before_further_claims() {
+        let mut leases = Leases {
+            accepts_overdraft: true,
+            ..Leases::default()
+        };
+        for number in 1..=3 {
+            leases.apply_event(LeaseEvent::Claimed(claimed(number, 1)));
+            assert_eq!(leases.unwanted().count(), 0);
+            leases.next_task(MAX_RESPONSE_BYTES).unwrap();
+        }
+        leases.grant_credit(1).unwrap();
+        assert_eq!(
+            [0, 2, 5].map(|window| leases.credit_with(window)),
+            [0, 0, 3]
+        );
     }
 
     #[test]

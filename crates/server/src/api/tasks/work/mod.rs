@@ -8,10 +8,8 @@
 //! holds. Any other task of the session never arrived, and is redelivered with the same attempt number. A log entry
 //! (`queue::tasks::take_over`) closes the session's earlier streams on all nodes.
 //!
-//! A stream claims only as many tasks as its worker has requested, in batches of limited size, and then rejoins the
-//! back of the queue of waiting claims. As a result, no task sits in a buffer and no worker starves the others. The
-//! server closes a stream after 10 to 20 minutes, to rebalance the load across the nodes. The operations in one message
-//! are written to the log together.
+//! The server closes a stream after 10 to 20 minutes, to rebalance the load across the nodes. The operations in one
+//! message are written to the log together.
 
 use std::sync::Arc;
 
@@ -21,10 +19,13 @@ use tonic::body::Body;
 use tonic::codegen::http::Response;
 use tonic::{Request, Status, Streaming};
 
+mod claiming;
 #[cfg(test)]
 mod fuzz;
 mod leases;
 mod operations;
+mod pending_claims;
+mod prefetch;
 mod proposals;
 mod receipts;
 mod response_body;

@@ -245,6 +245,19 @@ fn ending_lease(command: &Command) -> Option<Uuid> {
     Uuid::from_slice(&target?.uuid).ok()
 }
 
+/// The run time that a command reports with the outcome of a handler.
+pub fn run_time(command: &Command) -> Option<Duration> {
+    let target = match command.kind.as_ref()? {
+        Kind::Complete(complete) => &complete.target,
+        Kind::Fail(fail) => &fail.target,
+        Kind::Suspend(suspend) => &suspend.target,
+        _ => return None,
+    };
+    Some(Duration::from_nanos(
+        target.as_ref()?.handler?.run_time_ns.unsigned_abs(),
+    ))
+}
+
 impl PendingOperation {
     /// Builds the response for the operation's outcome.
     pub fn to_response(&self, outcome: Outcome) -> WorkAnswer {

@@ -1,35 +1,25 @@
-//! The commands that a worker stream proposes: the worker's operations, and claims.
+//! The commands that a worker stream proposes: the worker's operations, and its own changes to leases.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use tokio::sync::oneshot;
+use prost::Message;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::leases::MAX_RESPONSE_BYTES;
 use super::operations::{self, OperationTranslator, PendingOperation};
 use super::receipts::Receipts;
 use super::session;
-use super::stream::{
-    CLAIM_RETRY_DELAY, FinishedBatch, MAX_OPERATIONS_PER_BATCH, StopNotice, WorkerStream,
-};
-use crate::access::ResolvedCaller;
+use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, MAX_OPERATIONS_PER_BATCH, WorkerStream};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::request::backend::Backend;
-use crate::api::tasks::capabilities::queues_of;
 use crate::clock;
-use crate::node::STREAM_CLAIM_BYTES;
-use crate::proto::durable::{Claim, ClaimTasks, Command, Extend, HandlerState, command::Kind};
+use crate::proto::durable::{Command, Extend, HandlerState, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
-use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, Task};
 use crate::version;
 
-/// The maximum number of tasks per claim, so that other waiting claims are served in between.
-const MAX_CLAIM_BATCH: u64 = 100;
 /// How often the lease of a task that waits for credit is extended within its duration.
 const EXTENSIONS_PER_LEASE: u32 = 4;
 /// Released workers reconnect after an `UNAVAILABLE` result, which doesn't help on an almost full disk. Delaying that result
@@ -45,7 +35,7 @@ impl WorkerStream {
             idempotency_window: self.backend.idempotency_window,
             worker_id: self.instance_id,
         };
-        let clock = self.backend.node.clock();
+        let (now, clock) = (clock::monotonic(), self.backend.node.clock());
         let mut begun = Vec::with_capacity(acts.size_hint().0);
         let mut commands: Vec<Command> = Vec::with_capacity(acts.size_hint().0);
         let mut rejected = Vec::new();
@@ -91,6 +81,8 @@ impl WorkerStream {
                     }
                     if let Some(uuid) = act.ends {
                         self.leases.add_pending_end(uuid);
+                        self.prefetch
+                            .record_outcome(uuid, operations::run_time(&command), now);
                     }
                     begun.push(act);
                     commands.push(command);
@@ -109,8 +101,10 @@ impl WorkerStream {
     fn propose(&mut self, begun: Vec<PendingOperation>, commands: &[Command]) {
         if !commands.is_empty() {
             let outcomes = self.backend.node.execute_all(commands);
+            let bytes = commands.iter().map(Message::encoded_len).sum();
+            self.acting_bytes += bytes;
             self.acting
-                .push(Box::pin(async { (begun, outcomes.await) }));
+                .push(Box::pin(async move { (begun, bytes, outcomes.await) }));
         }
     }
 
@@ -189,7 +183,8 @@ impl WorkerStream {
     }
 
     /// Queues the responses for a batch of operations that has completed or failed.
-    pub(super) fn finish_operations(&mut self, (begun, outcomes): FinishedBatch) {
+    pub(super) fn finish_operations(&mut self, (begun, bytes, outcomes): FinishedBatch) {
+        self.acting_bytes -= bytes;
         // The events for the leases that these operations ended were sent earlier, so handle them first.
         self.handle_queued_events();
         for act in &begun {
@@ -217,99 +212,10 @@ impl WorkerStream {
         }
     }
 
-    /// Claims tasks up to the worker's remaining credit, one claim at a time.
-    pub(super) fn claim_more(&mut self) {
-        if self.drained == StopNotice::Due && self.claiming.is_none() {
-            self.release_unwanted();
-        }
-        self.extend_unwanted();
-        if self.claiming.is_none() && self.leases.has_redelivery() {
-            let (has_read, budget) = (self.wait_for_reader(), self.deliveries.budget.clone());
-            self.claiming = Some(Box::pin(async move {
-                has_read.await;
-                Some(budget.reserve_redelivery().await)
-            }));
-        }
-        let is_ending =
-            self.is_closed || self.drained != StopNotice::No || self.leaving != StopNotice::No;
-        if is_ending || self.claiming.is_some() || self.receipts.is_overdue() {
-            return;
-        }
-        let Some(claim) = &self.claim else {
-            return;
-        };
-        let wanted = self.usable_credit(claim).min(MAX_CLAIM_BATCH);
-        if wanted == 0 {
-            return;
-        }
-        let batch = ClaimTasks {
-            next: Some(claim.clone()),
-            max_tasks: wanted as u32,
-            max_bytes: MAX_RESPONSE_BYTES,
-        };
-        let (stop, mut stopped) = oneshot::channel::<()>();
-        let (node, id) = (self.backend.node.clone(), self.id);
-        self.stop = Some(stop);
-        let ResolvedCaller {
-            caller, account, ..
-        } = &self.known;
-        if let Err(why) = account.count_claim(&caller.limits) {
-            tracing::debug!("worker stream claim postponed: {why}");
-            self.claiming = Some(Box::pin(sleep(CLAIM_RETRY_DELAY).map(|()| None)));
-            return;
-        }
-        let has_read = self.wait_for_reader();
-        self.claiming = Some(Box::pin(async move {
-            tokio::select! {
-                biased;
-                () = has_read => {}
-                _ = &mut stopped => return None,
-            }
-            match node.claim_for_stream(batch, id, stopped.map(drop)).await {
-                Ok(memory) => memory,
-                Err(why) => {
-                    tracing::debug!("worker stream claim failed, retrying: {why}");
-                    sleep(CLAIM_RETRY_DELAY).await;
-                    None
-                }
-            }
-        }));
-    }
-
-    /// Waits while the worker reads so slowly that more tasks would only fill the node's memory.
-    fn wait_for_reader(&self) -> impl Future<Output = ()> + use<> {
-        let mut unread = self.deliveries.unread();
-        async move {
-            drop(
-                unread
-                    .wait_for(|unread| unread.bytes < STREAM_CLAIM_BYTES / 2)
-                    .await,
-            )
-        }
-    }
-
-    /// A rate limit counts claims, so prefetched tasks could later start in a burst. The worker's other queues aren't
-    /// prefetched either, because they would then take all credit before a slot becomes idle.
-    fn usable_credit(&self, claim: &Claim) -> u64 {
-        let credit = self.leases.available_credit();
-        if self.prefetch == 0 || credit == 0 {
-            return credit;
-        }
-        let any_limited =
-            |view: &dyn View| Ok(queues_of(claim).any(|queue| is_rate_limited(view, queue)));
-        match self.backend.node.read_local(any_limited) {
-            // A worker without tasks has an idle slot, whatever its header says.
-            Ok(true) => credit
-                .saturating_sub(self.prefetch)
-                .max(self.leases.is_empty().into()),
-            _ => credit,
-        }
-    }
-
     /// Keeps the leases of tasks that wait for credit, whose expiry would count as a failure. Releasing them would be
     /// unsafe, because a newer stream on another node may already have delivered them. Fencing by stream would not
     /// help: the takeover of an abandoned stream can reach the log last, with an outdated list of held tasks.
-    fn extend_unwanted(&mut self) {
+    pub(super) fn extend_unwanted(&mut self) {
         if self.extending.is_some() {
             return;
         }
@@ -332,7 +238,7 @@ impl WorkerStream {
 
     /// Releases tasks that the session has claimed but the worker no longer wants. A drain is final, so no later stream
     /// delivers them.
-    fn release_unwanted(&mut self) {
+    pub(super) fn release_unwanted(&mut self) {
         let unwanted = self.leases.take_unwanted();
         if !unwanted.is_empty() {
             let release = match self.backend.node.has(version::RELEASES) {
@@ -382,13 +288,4 @@ fn defer_receipt(backend: &Backend, receipts: &mut Receipts, command: &mut Comma
     }
     receipts.defer_start(std::mem::take(extend), clock::monotonic());
     true
-}
-
-fn is_rate_limited(view: &dyn View, queue: &str) -> bool {
-    let controls = view.controls();
-    let mut limits = controls.limits().for_queue(queue);
-    limits.any(|limit| limit.charges_on_claim() || limit.kept.is_smooth)
-        || controls
-            .get(queue)
-            .is_some_and(|control| control.settings.max_claims_per_s > 0)
 }

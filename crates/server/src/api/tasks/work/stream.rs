@@ -17,6 +17,8 @@ use tonic::{Status, Streaming};
 
 use super::leases::{Leases, MAX_RESPONSE_BYTES};
 use super::operations::PendingOperation;
+use super::pending_claims::{FinishedClaim, PendingClaims};
+use super::prefetch::Prefetch;
 use super::receipts::Receipts;
 use super::response_body::Outgoing;
 use super::session;
@@ -31,10 +33,13 @@ use crate::api::tasks::capabilities::{Capabilities, queues_of};
 use crate::api::tasks::worker_identity;
 use crate::clock;
 use crate::node::health::Health;
-use crate::node::{DeliveryPermit, Node, NodeError, STREAM_CLAIM_BYTES, WorkerRegistration};
+use crate::node::{Node, NodeError, STREAM_CLAIM_BYTES, WorkerRegistration};
 use crate::proto::durable::Claim;
-use crate::proto::v1alpha1::{WorkAnswer, WorkHello, WorkRequest, WorkResponse};
+use crate::proto::v1alpha1::{
+    GetNextTaskRequest, WorkAnswer, WorkHello, WorkRequest, WorkResponse,
+};
 use crate::queue::base::response_size::response_bytes;
+use crate::queue::rules::prefetch::function_id;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::lease_events::{LeaseEvent, LeaseFeed};
 use crate::store::rows::Task;
@@ -44,6 +49,9 @@ use crate::version;
 pub(super) const MAX_OPERATIONS_PER_BATCH: usize = 1000;
 /// The maximum number of batches in progress. At this limit, the stream stops reading requests.
 const MAX_PENDING_BATCHES: usize = 16;
+/// The limit while all of them together are small. Each slot of a busy worker sends its own messages.
+const MAX_SMALL_BATCHES: usize = 128;
+const SMALL_BATCHES_BYTES: usize = 256 << 10;
 /// The maximum number of buffered operation results. At this limit, they are sent even if more requests are arriving.
 const MAX_BUFFERED_RESPONSES: usize = 1000;
 /// The maximum interval between responses.
@@ -65,8 +73,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The sender for a stream's responses.
 pub type ResponseSender = mpsc::Sender<Outgoing>;
-/// A batch of operations, and their outcomes.
-pub(super) type FinishedBatch = (Vec<PendingOperation>, Result<Vec<Outcome>, NodeError>);
+/// A batch of operations, its encoded size, and the outcomes.
+pub(super) type FinishedBatch = (
+    Vec<PendingOperation>,
+    usize,
+    Result<Vec<Outcome>, NodeError>,
+);
 pub(super) type StreamFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One worker stream.
@@ -85,6 +97,7 @@ pub(super) struct WorkerStream {
     pub(super) leases: Leases,
     pub(super) receipts: Receipts,
     pub(super) acting: FuturesUnordered<StreamFuture<FinishedBatch>>,
+    pub(super) acting_bytes: usize,
     pub(super) answers: Vec<WorkAnswer>,
     /// The delayed results of operations that lacked disk space.
     pub(super) rejections: FuturesUnordered<StreamFuture<WorkAnswer>>,
@@ -92,8 +105,7 @@ pub(super) struct WorkerStream {
     pub(super) extending: Option<StreamFuture<()>>,
     /// Whether the last response contained only tasks, because the first of them left no space for operation results.
     pub(super) is_tasks_turn: bool,
-    /// The current claim or redelivery, which returns the memory for its tasks.
-    pub(super) claiming: Option<StreamFuture<Option<DeliveryPermit>>>,
+    pub(super) claims: PendingClaims,
     pub(super) deliveries: Arc<Deliveries>,
     /// The memory of the tasks that are ready for delivery.
     unsent: Vec<Delivery>,
@@ -113,7 +125,9 @@ pub(super) struct WorkerStream {
     /// The capabilities that were sent last.
     announced: Option<Capabilities>,
     /// The part of the credit that the worker uses for prefetching.
-    pub(super) prefetch: u64,
+    pub(super) fixed_prefetch: u64,
+    /// Stays empty unless the worker uses automatic prefetch.
+    pub(super) prefetch: Prefetch,
     /// Identifies the worker in its releases.
     pub(super) instance_id: u64,
 }
@@ -151,22 +165,20 @@ impl WorkerStream {
             "" => clock::random_uuid().to_string(),
             _ => session::scoped_name(&backend, &known.caller, session)?,
         };
-        let claim = claim.map(|claim| backend.translator.claim(claim));
-        let mut claim = claim
-            .transpose()
-            .map_err(|why| why.nested_in("hello.claim"))?;
-        if let Some(claim) = &mut claim {
-            claim.session.clone_from(&session);
-            claim.worker_id = worker_identity::claimer_id(&origin, claim);
-            claim.reporting_slots = worker_identity::reporting_slots(&origin);
-        }
+        let claim = claim
+            .map(|claim| translate_claim(&backend, &origin, claim, &session))
+            .transpose()?;
         let id = clock::random_u64();
-        let (leases, news) = session::resume(&backend, &known.caller, (session, id), &held).await?;
+        let (mut leases, news) =
+            session::resume(&backend, &known.caller, (session, id), &held).await?;
+        leases.accepts_overdraft = worker_identity::has_automatic_prefetch(&origin)
+            && backend.node.has(version::AUTOMATIC_PREFETCH);
         let mut stream = Self {
             registration: claim
                 .as_ref()
                 .map(|claim| worker_identity::register(&backend.node, &origin, claim)),
-            prefetch: worker_identity::prefetch(&origin),
+            fixed_prefetch: worker_identity::prefetch(&origin),
+            prefetch: Prefetch::default(),
             instance_id: worker_identity::instance_id(&origin),
             id,
             backend,
@@ -177,11 +189,12 @@ impl WorkerStream {
             leases,
             receipts: Receipts::default(),
             acting: FuturesUnordered::new(),
+            acting_bytes: 0,
             answers: Vec::new(),
             rejections: FuturesUnordered::new(),
             extending: None,
             is_tasks_turn: false,
-            claiming: None,
+            claims: PendingClaims::default(),
             deliveries,
             unsent: Vec::new(),
             withheld: Vec::new(),
@@ -230,9 +243,9 @@ impl WorkerStream {
                 Some(acted) = self.acting.next() => self.finish_operations(acted),
                 Some(answer) = self.rejections.next() => self.answers.push(answer),
                 Some(()) = OptionFuture::from(self.extending.as_mut()) => self.extending = None,
-                Some(memory) = OptionFuture::from(self.claiming.as_mut()) => self.finish_claim(memory)?,
+                Some(claim) = self.claims.next() => self.finish_claim(claim)?,
                 room = responses.reserve(), if is_full => self.send_response(room.ok()),
-                request = requests.next(), if !self.is_closed && self.acting.len() < MAX_PENDING_BATCHES => {
+                request = requests.next(), if self.reads_requests() => {
                     match request.transpose()? {
                         Some(request) => self.handle_request(request).await?,
                         None => {
@@ -275,6 +288,14 @@ impl WorkerStream {
                 () = &mut silence => silence.set(sleep(self.check_keepalive())),
             }
         }
+    }
+
+    fn reads_requests(&self) -> bool {
+        let limit = match self.acting_bytes < SMALL_BATCHES_BYTES {
+            true => MAX_SMALL_BATCHES,
+            false => MAX_PENDING_BATCHES,
+        };
+        !self.is_closed && self.acting.len() < limit
     }
 
     /// Reads the rows again, since an operator may have replaced a payload.
@@ -341,26 +362,46 @@ impl WorkerStream {
         Ok(())
     }
 
-    /// Handles a change to the session's leases. Before cluster version 2, several callers could share a session, so
-    /// tasks from queues that this caller may not work on are ignored.
-    pub(super) fn handle_lease_event(&mut self, news: LeaseEvent) {
-        let caller = &self.known.caller;
+    /// Handles a change to the session's leases.
+    fn handle_lease_event(&mut self, news: LeaseEvent) {
         match news {
-            LeaseEvent::Claimed(task) if self.claiming.is_some() => {
+            LeaseEvent::Claimed(task) if self.claims.is_empty() => self.make_ready(task),
+            news => self.withhold_or_end(news),
+        }
+    }
+
+    fn withhold_or_end(&mut self, news: LeaseEvent) {
+        match news {
+            LeaseEvent::Claimed(task) => {
                 // The task may come from an earlier claim, while the current one waits.
                 self.stop = None;
-                return self.withheld.push(task);
+                self.withheld.push(task);
             }
-            LeaseEvent::Claimed(task) if !caller.has_role(WORK, RoleScope::Queue(&task.queue)) => {
-                return;
+            LeaseEvent::Ended { uuid, .. } => {
+                self.withheld.retain(|task| task.uuid != uuid);
+                self.prefetch.record_lease_end(uuid);
+                self.leases.apply_event(news);
+                if !self.leases.has_next_task() {
+                    self.unsent.clear();
+                }
             }
-            LeaseEvent::Ended { uuid, .. } => self.withheld.retain(|task| task.uuid != uuid),
-            LeaseEvent::Claimed(_) => {}
         }
-        self.leases.apply_event(news);
-        if !self.leases.has_next_task() {
-            self.unsent.clear();
+    }
+
+    /// Before cluster version 2, several callers could share a session, so tasks from queues that this caller may not
+    /// work on are ignored.
+    fn make_ready(&mut self, task: Arc<Task>) {
+        if !self
+            .known
+            .caller
+            .has_role(WORK, RoleScope::Queue(&task.queue))
+        {
+            return;
         }
+        if self.leases.accepts_overdraft {
+            self.prefetch.record_delivery(task.uuid, function_id(&task));
+        }
+        self.leases.apply_event(LeaseEvent::Claimed(task));
     }
 
     pub(super) fn handle_queued_events(&mut self) {
@@ -369,12 +410,22 @@ impl WorkerStream {
         }
     }
 
-    fn finish_claim(&mut self, reserved: Option<DeliveryPermit>) -> Result<(), Status> {
-        self.handle_queued_events();
-        self.claiming = None;
-        let mut tasks = std::mem::take(&mut self.withheld);
+    /// The tasks of a claim that has just ended, and of later claims that are applied already.
+    fn take_withheld(&mut self) -> Vec<Arc<Task>> {
+        while let Ok(news) = self.news.try_recv() {
+            self.withhold_or_end(news);
+        }
+        std::mem::take(&mut self.withheld)
+    }
+
+    fn finish_claim(&mut self, claim: FinishedClaim) -> Result<(), Status> {
+        match claim.filled_after {
+            Some(took) => self.prefetch.record_claim(took, clock::monotonic()),
+            None => self.prefetch.suspend(),
+        }
+        let (reserved, mut tasks) = (claim.memory, self.take_withheld());
         for task in &tasks {
-            self.handle_lease_event(LeaseEvent::Claimed(task.clone()));
+            self.make_ready(task.clone());
         }
         if reserved.is_some() {
             tasks.extend(self.load_redeliveries()?);
@@ -402,27 +453,33 @@ impl WorkerStream {
         Ok(loaded)
     }
 
-    /// Returns the tasks of the last claim, so that a worker that has disappeared costs them no attempt.
+    /// Returns the tasks of the last claims, so that a worker that has disappeared costs them no attempt.
     pub async fn close(mut self) {
         (self.stop, self.registration) = (None, None);
-        self.acting.clear();
         self.record_starts(true);
-        _ = tokio::time::timeout(CLOSE_TIMEOUT, self.acting.by_ref().count()).await;
-        let Some(claiming) = &mut self.claiming else {
+        // Dropping the operations would cancel those that are not in the log yet, and so repeat finished tasks.
+        let acting = tokio::time::timeout(CLOSE_TIMEOUT, std::mem::take(&mut self.acting).count());
+        _ = tokio::join!(acting, self.release_withheld());
+    }
+
+    async fn release_withheld(&mut self) {
+        if self.claims.is_empty() {
             return;
-        };
-        // If the claim doesn't end, its tasks stay with the session.
-        let reserved = tokio::time::timeout(CLOSE_TIMEOUT, claiming).await;
-        self.handle_queued_events();
-        let withheld = self.withheld.iter().map(Arc::as_ref);
+        }
+        // If a claim doesn't end, its tasks stay with the session.
+        let mut reserved = None;
+        while let Ok(Some(claim)) = tokio::time::timeout(CLOSE_TIMEOUT, self.claims.next()).await {
+            reserved = claim.memory;
+        }
+        let withheld = self.take_withheld();
         let _memory = self
             .deliveries
             .budget
-            .settle(reserved.ok().flatten(), withheld);
+            .settle(reserved, withheld.iter().map(Arc::as_ref));
         if let Some(claim) = &self.claim
-            && !self.withheld.is_empty()
+            && !withheld.is_empty()
         {
-            let tasks = self.withheld.iter().map(Arc::as_ref).collect();
+            let tasks = withheld.iter().map(Arc::as_ref).collect();
             let node = &self.backend.node;
             node.release_undelivered(&claim.session, self.id, tasks)
                 .await;
@@ -448,12 +505,12 @@ impl WorkerStream {
 
     /// Whether no operation or claim is in progress.
     fn is_idle(&self) -> bool {
-        self.acting.is_empty() && self.rejections.is_empty() && self.claiming.is_none()
+        self.acting.is_empty() && self.rejections.is_empty() && self.claims.is_empty()
     }
 
     /// Whether no claim is in progress and no task is ready for delivery.
     fn has_delivered_all(&self) -> bool {
-        self.claiming.is_none() && !self.leases.has_next_task()
+        self.claims.is_empty() && !self.leases.has_next_task()
     }
 
     fn has_pending_output(&self) -> bool {
@@ -513,6 +570,22 @@ impl WorkerStream {
             response.capabilities = current.names();
         }
     }
+}
+
+fn translate_claim(
+    backend: &Backend,
+    origin: &CallOrigin,
+    request: GetNextTaskRequest,
+    session: &str,
+) -> Result<Claim, Status> {
+    let mut claim = backend
+        .translator
+        .claim(request)
+        .map_err(|why| why.nested_in("hello.claim"))?;
+    session.clone_into(&mut claim.session);
+    claim.worker_id = worker_identity::claimer_id(origin, &claim);
+    claim.reporting_slots = worker_identity::reporting_slots(origin);
+    Ok(claim)
 }
 
 /// Returns a random stream lifetime.
