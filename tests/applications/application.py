@@ -69,6 +69,16 @@ class Application(ExitStack):
         return self.call("ListConnectedWorkers", queue=self.queue).get("workers", [])
 
     def submit(self, seconds: float, mode: str, function: str = "", **fields: Any) -> str:
+        self.submitted.append(self.call("SubmitTask", **self._task(seconds, mode, function, fields))["task"]["uuid"])
+        return self.submitted[-1]
+
+    def submit_backlog(self, count: int) -> None:
+        """Short tasks, which the server prefetches."""
+        if "backlog" in self.plan.features:
+            tasks = self.call("SubmitTasks", tasks=[self._task(0.001, "stubborn", "", {})] * count)["tasks"]
+            self.submitted += [task["uuid"] for task in tasks]
+
+    def _task(self, seconds: float, mode: str, function: str, fields: Json) -> Json:
         features, key = self.plan.features, f"k{len(self.submitted) % 3}"
         known, payload = self._encode(seconds, mode)
         if "unique" in features and not function and not fields:
@@ -80,8 +90,7 @@ class Application(ExitStack):
             "maxAttempts": 1 if "one-attempt" in features else 2,
             "retryBackoff": {"initial": 1},
         }
-        self.submitted.append(self.call("SubmitTask", **task | fields)["task"]["uuid"])
-        return self.submitted[-1]
+        return task | fields
 
     def _encode(self, seconds: float, mode: str) -> tuple[str, Json]:
         """The function's name and the payload."""

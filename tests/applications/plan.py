@@ -70,7 +70,10 @@ def make_plan(seed: int, runtime: str) -> Plan:
         features -= {"time-limit", "next", "unknown-function"}
     if runtime == "celery" and chance.random() < 0.25:
         features = {"acks-early", "prefetch"}
+    # Only such workers and tasks get automatic prefetch.
+    if runtime not in ("cli", "celery") and random.Random(f"{seed} {runtime} backlog").random() < 0.3:
+        features = features & {"time-limit", "next"} | {"backlog"}
     if fault == "poison":
-        return Plan(runtime, fault, features & {"prefetch", "polling"}, chance)
+        return Plan(runtime, fault, features & {"prefetch", "polling", "backlog"}, chance)
     actions = [name for name in ("cancel", "requeue", "run-now", "pause-queue") if chance.random() < 0.4]
     return Plan(runtime, fault, features, chance, actions)

@@ -54,6 +54,8 @@ def submit_and_operate(app: Application, interval_s: float) -> None:
     actions = dict(zip(plan.chance.sample(range(14), len(plan.actions)), plan.actions, strict=True))
     for number in range(14):
         time.sleep(interval_s)
+        if number % 3 == 0:
+            app.submit_backlog(60)
         app.submit(*plan.work())
         if number in actions:
             app.operate(actions[number])
@@ -63,9 +65,11 @@ def submit_and_operate(app: Application, interval_s: float) -> None:
 
 def submit_with_poison(app: Application) -> None:
     app.call("SetQueue", queue=app.queue, paused=True)
+    app.submit_backlog(100)
     for _ in range(7):
         app.submit(0.7, "stubborn")
     app.poison = app.submit(0, "crash")
+    app.submit_backlog(20)
     app.call("SetQueue", queue=app.queue, paused=False)
 
 

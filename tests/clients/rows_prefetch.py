@@ -1,5 +1,7 @@
 """Rows of the contract about prefetch: tasks that a worker holds beyond its free slots."""
 
+import base64
+import json
 import signal
 import time
 
@@ -186,3 +188,74 @@ def row_59_a_prefetched_task_never_starts_after_its_expiry(trial):
     worker.do("go")
     trial.ends(uuid, "expired")
     assert not worker.of("begun", uuid)
+
+
+def submit_backlog(trial, count):
+    payload = base64.b64encode(json.dumps({"steps": []}).encode()).decode()
+    trial.call("SubmitTasks", tasks=[{"queue": trial.queue, "payload": payload, "metadata": {"function": "act"}}] * count)
+
+
+@needs("library", "handler_reports")
+def row_84_a_backlog_of_short_tasks_is_prefetched_by_default(trial):
+    gate, seen = trial.gate(), {"credit": 0, "tasks": 0, "overdraft": 0}
+
+    def count_credit(request):
+        seen["credit"] = max(seen["credit"], request.credit)
+        return request
+
+    def count_tasks(response):
+        seen["tasks"] += len(response.tasks)
+        seen["overdraft"] = max(seen["overdraft"], seen["tasks"] - seen["credit"])
+        return response
+
+    gate.ask, gate.answer = count_credit, count_tasks
+    worker = trial.worker(gate.address)
+    # On a busy machine, a backlog's tasks may not be short.
+    for total in range(50, 1001, 50):
+        submit_backlog(trial, 50)
+        until(lambda: len(worker.of("ended")) >= total, "the backlog")
+        if seen["overdraft"]:
+            break
+    assert len({event["task"] for event in worker.of("begun")}) == len(worker.of("begun"))
+    assert seen["overdraft"] > 0
+
+
+def row_84_an_explicit_zero_or_a_batch_handler_disables_automatic_prefetch(trial):
+    for options in ({"prefetch": 0}, {"batch_size": 2, "linger_s": 1}):
+        gate = trial.gate()
+        trial.worker(gate.address, **options)
+        assert until(gate.streams, "a stream")[0].metadata.get("corndogs-prefetch", "0") == "0"
+
+
+def overdrawing_gate(trial):
+    """Makes the server deliver three tasks to a worker with one slot."""
+    gate = trial.gate()
+
+    def raise_credit(request):
+        request.credit = request.credit and max(request.credit, 3)
+        return request
+
+    gate.ask = raise_credit
+    return gate
+
+
+def returns_tasks_behind(trial, step):
+    running, *stuck = trial.submit(step), trial.submit(), trial.submit()
+    worker = trial.worker(overdrawing_gate(trial).address)
+    for uuid in stuck:
+        until(lambda: "released" in trial.history(uuid), "the release")
+    worker.wait("begun", running)
+    assert len(worker.of("begun")) == 1
+    worker.do("go")
+    for uuid in stuck:
+        assert not trial.ends(uuid)["task"].get("failedAttempts")
+
+
+@needs("library", "release")
+def row_84_prefetched_tasks_behind_a_slow_handler_return_to_the_queue(trial):
+    returns_tasks_behind(trial, WAIT)
+
+
+@needs("library", "release")
+def row_84_prefetched_tasks_behind_a_blocking_handler_return_to_the_queue(trial):
+    returns_tasks_behind(trial, {"do": "block"})

@@ -67,9 +67,8 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--prefetch",
         type=functools.partial(_count, least=0),
-        default=0,
         metavar="N",
-        help="tasks that each process claims beyond its free slots, for short tasks (default: 0)",
+        help="tasks that each process claims beyond its free slots (default: automatic, for short tasks only)",
     )
     parser.add_argument(
         "--grace",
@@ -173,11 +172,14 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
     if options.channel is not None:
         TaskProcess(app.worker(), options.channel).run()
         return 0
+    if options.prefetch is None and options.max_tasks_per_process:
+        # Prefetched tasks would return to the queue whenever a process is replaced.
+        options.prefetch = 0
     try:
         worker = app.worker(
             *options.queue,
             concurrency=pool.size if pool else options.concurrency,
-            prefetch=min(options.prefetch * (pool.size if pool else 1), _MAX_COUNT),
+            prefetch=options.prefetch and min(options.prefetch * (pool.size if pool else 1), _MAX_COUNT),
             grace=timedelta(seconds=options.grace),
             queue_weights=dict(options.queue_weight),
         )

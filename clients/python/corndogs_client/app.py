@@ -384,7 +384,7 @@ class App(Registry, TaskCalls):
         self,
         *queues: str,
         concurrency: int = 8,
-        prefetch: int = 0,
+        prefetch: int | None = None,
         queue_weights: Mapping[str, int] | None = None,
         lease: timedelta = timedelta(seconds=30),
         grace: timedelta = timedelta(seconds=20),
@@ -405,6 +405,9 @@ class App(Registry, TaskCalls):
                 ", ".join(sorted(unknown)),
             )
         first, *others = sorted(set(queues) or here)
+        if prefetch is None and any(isinstance(known, BatchFunction) for known in self.functions.values()):
+            # Prefetched tasks would start to linger early, and so form smaller batches.
+            prefetch = 0
         client = self._connect(max(self._retry_for, _PATIENCE))
         return Worker(
             client,

@@ -48,14 +48,15 @@ class Worker(Generic[T]):
     `backoff(number of failures)` or the server's default. If it has exhausted its max_attempts, or the handler raises
     Dead, it moves to the state `dead` (the dead-letter queue) instead.
 
-    The server pushes tasks over a stream as soon as they are available, never more than there are free slots, and
-    reports lost leases immediately. If the server doesn't support streams, the worker long-polls for up to `wait`. The
+    The server pushes tasks over a stream as soon as they are available, and reports lost leases immediately.
+    If the server doesn't support streams, the worker long-polls for up to `wait`. The
     worker extends each `lease` (the visibility timeout, rounded up to whole seconds) when a third of it has elapsed. If
     a lease is lost, the handler is cancelled; if it finishes anyway, its result counts unless the task was claimed again.
 
-    With `prefetch`, the worker claims up to that many tasks beyond its free slots, which speeds up short handlers. They
-    start in order, keep their leases while they wait, and are released at the start of a shutdown. The server counts
-    them as running, so they hold concurrency limits. A worker that long-polls doesn't prefetch.
+    During a backlog of short tasks, the server also sends those that will start within a few commits (automatic
+    prefetch). With `prefetch`, the worker instead claims up to that many tasks beyond its free slots; 0 disables both.
+    They start in order, keep their leases while they wait, and are released at the start of a shutdown. A fixed
+    prefetch holds concurrency limits. A worker that long-polls doesn't prefetch.
 
     Delivery is at-least-once: a handler may run twice for one task, for example after a crash between its side effect
     and the completion. Handlers should therefore be idempotent.
@@ -84,16 +85,16 @@ class Worker(Generic[T]):
         grace: timedelta = timedelta(seconds=20),
         backoff: Callable[[int], timedelta] | None = None,
         time_limit: timedelta | None = None,
-        prefetch: int = 0,
+        prefetch: int | None = None,
         queue_weights: Mapping[str, int] | None = None,
     ) -> None:
         if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
             raise ValueError(
                 "a worker needs real threads, but gevent has patched them; don't call monkey.patch_all() in a worker"
             )
-        if not isinstance(prefetch, int) or isinstance(prefetch, bool):
+        if not isinstance(prefetch, int | None) or isinstance(prefetch, bool):
             raise TypeError(f"prefetch: must be an integer, got {prefetch!r}")
-        if not 0 <= prefetch <= _MAX_PREFETCH:
+        if not 0 <= (prefetch or 0) <= _MAX_PREFETCH:
             raise ValueError(f"prefetch: must be from 0 to {_MAX_PREFETCH:,}, got {prefetch}")
         if concurrency < 1:
             raise ValueError(f"concurrency: must be at least 1, got {concurrency}")

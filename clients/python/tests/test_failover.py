@@ -23,7 +23,7 @@ def test_the_leaders_death_is_a_pause(cluster):
         effects, submitted = Counter(), []
 
         async def handler(job):
-            effects[job.payload, job.task.attempt] += 1
+            effects[job.payload, job.task.failed_attempts] += 1
             await asyncio.sleep(0.005)
             return Next(Submit("done", job.payload))
 
@@ -49,7 +49,7 @@ def test_the_leaders_death_is_a_pause(cluster):
             await until(lambda: done_count(client), "all tasks")
         for each in clients:
             await each.close()
-        assert effects == {(number, 1): 1 for number in range(TASKS)}
+        assert effects == {(number, 0): 1 for number in range(TASKS)}
         assert len(set(submitted)) == TASKS
         counts = await client.counts()
         assert {name: row.states for name, row in counts.items()} == {"done": {"submitted": TASKS}}

@@ -65,7 +65,8 @@ def run_django(options: dict[str, Any]) -> None:
     # The command has no option for the lease.
     worker, lease = App.worker, timedelta(seconds=options["lease_s"])
     App.worker = lambda *arguments, **others: worker(*arguments, **{**others, "lease": lease})
-    flags = f"-c {options['concurrency']} --grace {options['grace_s']} --prefetch {options.get('prefetch', 0)}"
+    flags = f"-c {options['concurrency']} --grace {options['grace_s']}"
+    flags += f" --prefetch {options['prefetch']}" if "prefetch" in options else ""
     call_command("corndogs_worker", *flags.split())
 
 

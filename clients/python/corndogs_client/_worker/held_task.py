@@ -77,6 +77,8 @@ class HeldTask:
     is_suspending = False
     """A suspended function only unwinds, so the next attempt doesn't wait for it."""
     is_forgotten = False
+    slot_by = math.inf
+    """When an automatically prefetched task is released, unless it has a slot."""
 
     def __init__(
         self, message: pb.Task, policy: Callable[[Task], Policy], owner: Owner, until: float = math.inf

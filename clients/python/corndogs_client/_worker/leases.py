@@ -42,6 +42,9 @@ _AFTER_STALL_S = 1.0
 # On an ordered queue, a lingering batch blocks the next tasks of its keys.
 _ORDERED_LINGER_S = 0.05
 _FLUSH_S = 1.0
+# The limits of automatic prefetch: a task's wait for a slot, and the number of tasks.
+_MAX_PREFETCH_WAIT_S = 0.5
+_MAX_OVERDRAFT = 1000
 
 
 class Runner(Protocol):
@@ -67,10 +70,10 @@ class Leases:
     """The tasks that a worker holds."""
 
     def __init__(
-        self, client: Client, claim: pb.GetNextTaskRequest, concurrency: int, prefetch: int, handler: Handler[Any]
+        self, client: Client, claim: pb.GetNextTaskRequest, concurrency: int, prefetch: int | None, handler: Handler[Any]
     ) -> None:
         self.runner: Runner = handler
-        self.slots = Slots(concurrency, prefetch, self._run)
+        self.slots = Slots(concurrency, prefetch or 0, self._run)
         self.session = Session(client._nodes, claim, self, concurrency, prefetch)
         self.reporter = Reporter(self.session)
         self.is_stopping = False
@@ -91,15 +94,18 @@ class Leases:
         return list(self._held.values())
 
     def free(self) -> int:
-        return 0 if self.is_blocked or self.is_stopping else self.slots.free()
+        # With 0, the credit would follow the prefetched tasks, and so bring further ones.
+        return -_MAX_OVERDRAFT if self.is_blocked or self.is_stopping else self.slots.free()
 
     def has_backlog(self) -> bool:
         return self.slots.has_backlog()
 
-    def take(self, message: pb.Task, is_late: bool = False) -> None:
+    def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         # The task may have arrived at any time since the last check.
         held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))
         self._held[held.task.uuid, held.task.attempt] = held
+        if is_prefetched:
+            held.slot_by, self.slots.overdraft = held.since + _MAX_PREFETCH_WAIT_S, _MAX_OVERDRAFT
         # A polling worker can receive the next attempt before it learns that it has lost a lease.
         for earlier in self._reports.add(held):
             if not earlier.began and earlier.task.attempt < held.task.attempt:
@@ -175,6 +181,10 @@ class Leases:
         self.slots.add(held, _ORDERED_LINGER_S if "ordered_queues" in self.session.server.capabilities else math.inf)
 
     def _run(self, tasks: list[HeldTask]) -> None:
+        # Workers with batches have no automatic prefetch.
+        if event_loops.now() > tasks[0].slot_by and tasks[0].withdraw():
+            return None
+        tasks[0].slot_by = math.inf
         reserved = [held for held in tasks if self._reports.needs_confirmation(held)]
         if not reserved or self.is_stopping:
             return self._start(tasks)
@@ -258,6 +268,8 @@ class Leases:
         if stalled_s > self._lease_s / _EXTENSIONS:
             self._doubt_leases_until = now + _AFTER_STALL_S
         for held in self.held():
+            if now > held.slot_by:
+                held.withdraw()
             if held.state is State.RUNNING:
                 self._check_time_limit(held, now)
                 self._follow_if_settled(held)

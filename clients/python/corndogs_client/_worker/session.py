@@ -22,7 +22,7 @@ _TOO_OLD = "gather: submitting several tasks on completion is not supported: thi
 class Session:
     """Delivers tasks to the holder, and sends its operations. Runs in the I/O loop."""
 
-    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int) -> None:
+    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int | None) -> None:
         headers = (
             ("corndogs-client", _CLIENT),
             ("corndogs-slots", str(slots)),
@@ -30,7 +30,8 @@ class Session:
             ("corndogs-reports", "handlers"),
         )
         self.server = Server(nodes, claim)
-        self.stream = Stream(self.server, holder, (*headers, ("corndogs-prefetch", str(prefetch))))
+        prefetch_header = ("corndogs-prefetch", "auto" if prefetch is None else str(prefetch))
+        self.stream = Stream(self.server, holder, (*headers, prefetch_header))
         self.freed = asyncio.Event()
         """Set when the holder may have free slots."""
         self.poller = Poller(self.server, holder, headers, self.freed)

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from .held_task import HeldTask, State
 from .policy import BatchPolicy
 
+_AUTOMATIC_BACKLOG = 8
+
 
 class _Batch:
     """The tasks that share a slot."""
@@ -25,6 +27,8 @@ class Slots:
     def __init__(self, concurrency: int, prefetch: int, start: Callable[[list[HeldTask]], None]) -> None:
         self.concurrency = concurrency
         self.prefetch = prefetch
+        self.overdraft = 0
+        """How many tasks the server may send beyond the credit, once it has begun to."""
         self._start = start
         self._batch_of: dict[HeldTask, _Batch] = {}
         self._filling: dict[BatchPolicy, _Batch] = {}
@@ -36,18 +40,22 @@ class Slots:
         self._is_starting = False
 
     def free(self) -> int:
-        """Returns how many tasks to claim: one for each idle slot, enough to fill the open batches, and the prefetch."""
+        """Returns how many tasks to claim: one for each idle slot, enough to fill the open batches, and the prefetch.
+        The result is negative if too many are waiting.
+        """
         idle = max(self.concurrency - len(self._running), 0)
         if self._filling:
             # A prefetched task must not bring a whole batch with it.
             filled = list(self._filling)[: idle if self.prefetch else None]
             idle = max(idle - len(filled), 0) + sum(policy.size for policy in filled)
         # A completion doesn't delay the next claim, so that both share one log entry on the server.
-        unconfirmed = len(self._reporting) - min(len(self._completing), self.concurrency + self.prefetch)
-        return max(idle + self.prefetch - self._without_slot - unconfirmed, 0)
+        exempt = min(len(self._completing), self.concurrency + self.prefetch + self.overdraft)
+        return idle + self.prefetch - self._without_slot - (len(self._reporting) - exempt)
 
     def has_backlog(self) -> bool:
-        """Whether more than half of the prefetch is waiting for a slot."""
+        """Whether more than half of a fixed prefetch is waiting for a slot, or many tasks of an automatic one."""
+        if self.overdraft:
+            return len(self._queued) > _AUTOMATIC_BACKLOG
         return 0 < self.prefetch < 2 * len(self._queued)
 
     def add(self, held: HeldTask, max_linger_s: float) -> None:

@@ -64,13 +64,13 @@ class Holder(Protocol):
         """Returns the tasks that are running, or whose outcome has not been acknowledged."""
 
     def free(self) -> int:
-        """Returns how many tasks it could start."""
+        """Returns how many tasks it could start, minus those that wait for a slot."""
 
     def has_backlog(self) -> bool:
         """Returns whether its slots stay busy for a while without new tasks."""
 
-    def take(self, message: pb.Task, is_late: bool = False) -> None:
-        """Accepts a task. `is_late` means that its lease may have started long ago."""
+    def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
+        """Accepts a task. A late one's lease may have started long ago, and a prefetched one exceeds the credit."""
 
     def lose(self, uuid: str, attempt: int) -> None:
         """Handles the loss of a task's lease."""
@@ -186,7 +186,7 @@ class Stream:
         self._unsent, self._untranslated = [], []
         for pending in self._pending.values():
             self._enqueue(pending)
-        self._credit, self._received = self._holder.free(), 0
+        self._credit, self._received = max(self._holder.free(), 0), 0
         await connection.write(self._hello())
         writer = asyncio.create_task(self._write(connection))
         try:
@@ -277,7 +277,7 @@ class Stream:
             self._holder.lose(lease.uuid, lease.attempt)
         for task in response.tasks:
             self._received += 1
-            self._holder.take(task)
+            self._holder.take(task, is_prefetched=self._received > self._credit)
         if response.is_drained:
             self.drained.set()
         return stays
@@ -294,7 +294,7 @@ class Stream:
         credit. Half-closes it first, so that the holder receives and releases the tasks that are already claimed. A
         drain would be unsafe here: the server then releases tasks that the next stream may deliver.
         """
-        if self._connection is not None and self._credit > self._received + self._holder.free():
+        if self._connection is not None and self._credit > self._received + max(self._holder.free(), 0):
             self._revoking = True
             self._wake_writer.set()
 

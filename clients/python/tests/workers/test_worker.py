@@ -133,7 +133,7 @@ def test_a_completion_and_the_next_claim_are_one_log_entry(server):
         tasks = 200
         await client.submit_many(Submit("q") for _ in range(tasks))
         before = server.syncs()
-        async with running(Worker(client, "q", lambda job: None, concurrency=1)):
+        async with running(Worker(client, "q", lambda job: None, concurrency=1, prefetch=0)):
             await until(lambda: no_tasks(client), "the last completion")
         assert server.syncs() - before < 1.5 * tasks
 

@@ -83,10 +83,8 @@ async fn the_death_of_a_leader_is_a_pause_and_each_effect_comes_once() {
     for worker in workers {
         let summary = worker.await.unwrap().unwrap();
         println!("{summary:?}");
-        assert_eq!(
-            (summary.given_back, summary.dead, summary.released),
-            (0, 0, 0)
-        );
+        // A prefetched task may be released unstarted while the slots wait for a leader.
+        assert_eq!((summary.given_back, summary.dead), (0, 0));
     }
     let mut results = Vec::new();
     while let some @ [_, ..] = &client.claim_many(Claim::of("results"), 1000).await.unwrap()[..] {

@@ -74,7 +74,9 @@ async fn a_completion_and_the_next_claim_are_one_log_entry() {
         count.await.unwrap()
     };
     let before = syncs().await;
-    let worker = Worker::new(client.clone(), "work").concurrency(1);
+    let worker = Worker::new(client.clone(), "work")
+        .concurrency(1)
+        .prefetch(0);
     let summary = work_off(&client, worker, |_| async { Ok(Outcome::Done) }).await;
     assert_eq!(summary.completed, TASKS);
     assert!(syncs().await - before < TASKS * 3 / 2);
@@ -230,7 +232,9 @@ async fn no_more_is_claimed_than_there_are_slots() {
     client.submit_many(tasks).await.unwrap();
     let running = Arc::new(AtomicUsize::new(0));
     let most = Arc::new(AtomicUsize::new(0));
-    let worker = Worker::new(client.clone(), "work").concurrency(SLOTS as u32);
+    let worker = Worker::new(client.clone(), "work")
+        .concurrency(SLOTS as u32)
+        .prefetch(0);
     let handler = {
         let (client, most) = (client.clone(), most.clone());
         move |_: Job| {
