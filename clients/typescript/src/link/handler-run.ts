@@ -58,8 +58,8 @@ export class HandlerRun {
   }
 
   /** Records that the handler has returned, or will never start. */
-  end(): void {
-    this.#endedAt ||= now();
+  end(time = now()): void {
+    this.#endedAt ||= time;
     this.#ended?.set();
   }
 

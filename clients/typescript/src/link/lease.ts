@@ -8,7 +8,17 @@ import { truncate } from "../platform.js";
 import { loadSteps } from "../task-values.js";
 import * as wire from "../wire.js";
 import { ENDED, HandlerRun, isLeaseLost } from "./handler-run.js";
-import { type Cell, nameOf, now, type Outcome, type Setup, type StepOperation, type ToProgram, take } from "./messages.js";
+import {
+  type Cell,
+  nameOf,
+  now,
+  type Outcome,
+  type Setup,
+  type StepOperation,
+  slotDeadline,
+  type ToProgram,
+  take,
+} from "./messages.js";
 import type { Session } from "./session.js";
 import type { Reply } from "./stream.js";
 
@@ -96,6 +106,11 @@ export class Lease {
     return this.#state === "held" || this.#state === "suspending";
   }
 
+  /** Finite while an automatically prefetched task waits for a slot. */
+  get slotBy(): number {
+    return this.#cell ? slotDeadline(this.#cell) : Infinity;
+  }
+
   toString(): string {
     return nameOf(this.task);
   }
@@ -114,7 +129,7 @@ export class Lease {
 
   /** Runs the periodic checks. The lease is considered lost if it would expire before the `next` check. */
   tick(time: number, next: number): void {
-    if (this.#isLost || this.run?.isConfirming) return;
+    if (this.#isLost || this.run?.isConfirming || (time >= this.slotBy && this.withdraw())) return;
     if (this.#owner.session.stream.isRunning) this.run?.sendReceipt(time);
     this.#hasExpired = next >= this.#until;
     this.#dropStaleState();

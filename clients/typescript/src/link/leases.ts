@@ -6,12 +6,26 @@ import type { Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { ENDED } from "./handler-run.js";
 import { Lease, type LeaseOwner, LOST } from "./lease.js";
-import { CELL_LENGTH, type Cell, CLEAN_UP_MS, MAX_HELD, now, type Setup, type ToLink, type ToProgram } from "./messages.js";
+import {
+  CELL_LENGTH,
+  type Cell,
+  CLEAN_UP_MS,
+  MAX_HELD,
+  now,
+  type Setup,
+  setSlotDeadline,
+  type ToLink,
+  type ToProgram,
+} from "./messages.js";
 import { Session } from "./session.js";
 import type { Holder } from "./stream.js";
 
-/** Without prefetch, waiting tasks are released to other workers once the event loop has been blocked for this long. */
+/** Without a fixed prefetch, waiting tasks are released to other workers once the event loop has been blocked for this long. */
 const BLOCKED_MS = 2000;
+/** An automatically prefetched task is released if it gets no slot within this time. */
+const SLOT_WAIT_MS = 500;
+/** How many tasks the server may deliver beyond the credit. */
+const MAX_AUTO_PREFETCH = 1000;
 /** How long releasing tasks may take at the end of a shutdown. */
 const LAST_MS = 10_000;
 const FLUSH_MS = 1000;
@@ -37,6 +51,7 @@ export class Leases implements Holder, LeaseOwner {
   /** The number of tasks since the start, which is also the next id. */
   #accepted = 0;
   #demand = 0;
+  #hasPrefetched = false;
   #freeCell: Cell = { cells: new BigInt64Array(), index: 0 };
   #sentCells: BigInt64Array | undefined;
   #idle = new Latch();
@@ -55,26 +70,30 @@ export class Leases implements Holder, LeaseOwner {
 
   /** Unacknowledged outcomes reduce the demand, except for one round of completions: the next claim is sent with them. */
   capacity(prefetch: number): number {
-    if (this.phase !== "running" || this.#demand === 0) return 0;
-    const round = this.setup.concurrency * this.setup.largestBatch + prefetch;
+    if (this.phase !== "running" || this.#demand === 0) return -Infinity;
+    const round = this.setup.concurrency * this.setup.largestBatch + (this.#hasPrefetched ? MAX_AUTO_PREFETCH : prefetch);
     const wanted = this.#demand - this.#accepted - this.counts.reporting - Math.max(this.counts.completing - round, 0);
-    return Math.max(Math.min(wanted, MAX_HELD - this.#byId.size) + prefetch, 0);
+    return Math.min(wanted, MAX_HELD - this.#byId.size) + prefetch;
   }
 
   held(): wire.Lease[] {
     return [...new Map([...this.#byId.values()].map(({ task: { uuid, attempt } }) => [uuid, { uuid, attempt }])).values()];
   }
 
-  async accept(tasks: wire.Task[], isLate: boolean): Promise<void> {
+  async accept(tasks: wire.Task[], isLate: boolean, credit = Infinity): Promise<void> {
     if (this.#freeCell.index + CELL_LENGTH * tasks.length > this.#freeCell.cells.length)
       this.#freeCell = {
         cells: new BigInt64Array(new SharedArrayBuffer(8 * CELL_LENGTH * (tasks.length + SPARE_CELLS))),
         index: 0,
       };
     const [firstId, { cells, index: firstIndex }] = [this.#accepted, this.#freeCell];
-    const leases = tasks.map(
-      (task, at) => new Lease(this, this.#accepted++, task, { cells, index: firstIndex + CELL_LENGTH * at }),
-    );
+    const slotBy = now() + SLOT_WAIT_MS;
+    const leases = tasks.map((task, at) => {
+      const cell = { cells, index: firstIndex + CELL_LENGTH * at };
+      if (at >= credit) setSlotDeadline(cell, slotBy);
+      return new Lease(this, this.#accepted++, task, cell);
+    });
+    this.#hasPrefetched ||= tasks.length > credit;
     this.#freeCell.index += CELL_LENGTH * tasks.length;
     for (const lease of leases) this.#add(lease);
 
@@ -145,7 +164,7 @@ export class Leases implements Holder, LeaseOwner {
     if (message.kind === "end") {
       for (const outcome of message.outcomes) {
         const lease = this.#byId.get(outcome.id) ?? this.#followed.get(outcome.id)?.lease;
-        lease?.run?.end();
+        lease?.run?.end(message.endedAt);
         void lease?.end(outcome, message.fallback);
       }
       this.#demand = message.demand ?? this.#demand;
@@ -185,11 +204,12 @@ export class Leases implements Holder, LeaseOwner {
     this.session.stream.tick(time);
     for (const lease of this.#byId.values()) lease.tick(time, time + tickMs);
 
-    if (this.setup.prefetch > 0 || this.#byId.size === 0) return;
+    if ((this.setup.prefetch !== "auto" && this.setup.prefetch > 0) || this.#byId.size === 0) return;
     if (this.#pingedAt === undefined) this.send({ kind: "ping" });
     this.#pingedAt ??= time;
+    if (time - this.#pingedAt < BLOCKED_MS) return;
     // A blocked thread doesn't raise its demand, so these tasks are not replaced.
-    const [first] = time - this.#pingedAt < BLOCKED_MS ? [] : [...this.#byId.values()].filter((lease) => lease.withdraw());
+    const [first] = [...this.#byId.values()].filter((lease) => lease.slotBy === Infinity && lease.withdraw());
     const hint = this.setup.concurrency > 1 ? "; use `concurrency: 1` for CPU-bound handlers" : "";
     if (first) this.remind("blocked", `${first}: released because the event loop was blocked${hint}`);
   }

@@ -13,7 +13,7 @@ export interface Setup {
   queueWeights: Record<string, number> | undefined;
   name: string;
   concurrency: number;
-  prefetch: number;
+  prefetch: number | "auto";
   leaseS: number;
   graceMs: number;
   /** Identifies the worker object in the list of connected workers. */
@@ -27,13 +27,14 @@ export interface Setup {
  * A task's place in memory that both threads share. It contains the deadline for starting, on the clock of {@link now}.
  * The first thread to reset it to 0 wins: the application starts the task, or the link withdraws it.
  * The next two numbers are the handler's start time in microseconds, and its function's maximum attempts.
+ * The last is the deadline by which an automatically prefetched task needs a slot, or 0.
  */
 export interface Cell {
   cells: BigInt64Array;
   index: number;
 }
 
-export const CELL_LENGTH = 3;
+export const CELL_LENGTH = 4;
 
 export interface HeldTask extends Cell {
   id: number;
@@ -92,7 +93,7 @@ export type ToProgram =
 
 export type ToLink =
   /** `demand` is the number of tasks that the slots want since the start. */
-  | { kind: "end"; outcomes: (Outcome & { id: number })[]; fallback?: wire.Fallback; demand?: number }
+  | { kind: "end"; outcomes: (Outcome & { id: number })[]; fallback?: wire.Fallback; demand?: number; endedAt?: number }
   | { kind: "limit"; ids: number[]; limitMs: number; fallback?: wire.Fallback }
   | { kind: "report"; id: number; report: { progress: wire.Progress } | { used: wire.Amounts } }
   | { kind: "start"; ids: number[]; call: number; maxAttempts: number }
@@ -121,6 +122,14 @@ export function now(): number {
 /** Takes a task atomically. Returns its deadline, or 0 if it was already taken. */
 export function take({ cells, index }: Cell): number {
   return Number(Atomics.exchange(cells, index, 0n));
+}
+
+export function slotDeadline({ cells, index }: Cell): number {
+  return Number(Atomics.load(cells, index + 3)) || Infinity;
+}
+
+export function setSlotDeadline({ cells, index }: Cell, time: number): void {
+  Atomics.store(cells, index + 3, BigInt(Math.floor(time)));
 }
 
 /** Tells the link thread that a handler starts, without a message. */

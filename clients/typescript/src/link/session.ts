@@ -128,7 +128,7 @@ export class Session implements StreamOwner {
       this.#freed = new Latch();
       const maxTasks = Math.min(this.holder.capacity(0), wire.MAX_BATCH);
       try {
-        await (maxTasks === 0 ? this.#freed.promise : this.#claimUpTo(maxTasks));
+        await (maxTasks <= 0 ? this.#freed.promise : this.#claimUpTo(maxTasks));
         logged = "";
       } catch (error) {
         if (this.#ending.signal.aborted) continue;

@@ -27,12 +27,12 @@ export type Reply = wire.Answer & { error?: CorndogsError };
 
 /** The component that holds the received tasks. */
 export interface Holder {
-  /** Returns how many tasks to claim now. */
+  /** Returns how many tasks to claim now, which is negative if the worker has too many. */
   capacity(prefetch: number): number;
   /** Returns the leases that the server may attribute to this worker. */
   held(): wire.Lease[];
-  /** `isLate` means that the leases may have started long ago. */
-  accept(tasks: wire.Task[], isLate: boolean): void;
+  /** `isLate` means that the leases may have started long ago. Tasks beyond `credit` are automatically prefetched. */
+  accept(tasks: wire.Task[], isLate: boolean, credit?: number): void;
   lose(lease: wire.Lease): void;
 }
 
@@ -58,7 +58,7 @@ interface Pending {
 export class Stream {
   readonly #owner: StreamOwner;
   readonly #nodes: Nodes;
-  readonly #prefetch: number;
+  readonly #prefetch: number | "auto";
   readonly #drained = new Latch();
   readonly #session = randomUUID();
   readonly #unanswered = new Map<number, Pending>();
@@ -76,7 +76,7 @@ export class Stream {
   #isFlushing = false;
   #isRunning = false;
 
-  constructor(owner: StreamOwner, prefetch: number) {
+  constructor(owner: StreamOwner, prefetch: number | "auto") {
     this.#owner = owner;
     this.#nodes = owner.nodes;
     this.#prefetch = prefetch;
@@ -148,11 +148,15 @@ export class Stream {
     this.#announceBy = Infinity;
     this.#unsent = [...this.#unanswered.keys()];
     this.#brought = 0;
-    this.#credit = this.#owner.holder.capacity(this.#prefetch);
+    this.#credit = Math.max(this.#capacity(), 0);
     const held = [...this.#abandoned.values(), ...this.#owner.holder.held()];
     const hello = { claim: this.#owner.claim(), held, session: this.#session };
     this.#send({ hello, credit: this.#credit, drain: this.#isDraining });
     return this.#channel;
+  }
+
+  #capacity(): number {
+    return this.#owner.holder.capacity(this.#prefetch === "auto" ? 0 : this.#prefetch);
   }
 
   #onMessage({ answers = [], lost = [], tasks = [], capabilities = [], isDrained, isLeaving }: WorkResponse): void {
@@ -166,8 +170,9 @@ export class Stream {
       this.#abandoned.delete(`${lease.uuid}/${lease.attempt}`);
       this.#owner.holder.lose(lease);
     }
+    const credit = this.#prefetch === "auto" ? this.#credit - this.#brought : Infinity;
     this.#brought += tasks.length;
-    if (tasks.length > 0) this.#owner.holder.accept(tasks, false);
+    if (tasks.length > 0) this.#owner.holder.accept(tasks, false, credit);
     if (isDrained) this.#drained.set();
     if (isLeaving) this.reconnect("the node is shutting down");
   }
@@ -219,7 +224,7 @@ export class Stream {
     this.#isFlushing = true;
     setImmediate(() => {
       this.#isFlushing = false;
-      const wanted = this.#brought + this.#owner.holder.capacity(this.#prefetch);
+      const wanted = this.#brought + this.#capacity();
       const isMore = wanted > this.#credit;
       if (isMore) this.#credit = wanted;
       if (isMore || this.#unsent.length) this.#send({ credit: this.#credit });

@@ -4,7 +4,17 @@
  */
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-import { CELL_LENGTH, CLEAN_UP_MS, type Delivery, type HeldTask, nameOf } from "../link/messages.js";
+import {
+  CELL_LENGTH,
+  CLEAN_UP_MS,
+  type Delivery,
+  type HeldTask,
+  nameOf,
+  now,
+  setSlotDeadline,
+  slotDeadline,
+  take,
+} from "../link/messages.js";
 import { HandlerCall, type WorkerContext } from "./handler.js";
 import type { BatchRule } from "./registry.js";
 
@@ -142,7 +152,16 @@ export class Slots {
     const demand = this.#demand();
     if (!ended && demand === this.#reported) return;
     this.#reported = demand;
-    this.#context.send({ kind: "end", outcomes: ended?.outcomes ?? [], fallback: ended?.fallback, demand });
+    const { outcomes = [], fallback } = ended ?? {};
+    this.#context.send({ kind: "end", outcomes, fallback, demand, endedAt: now() });
+  }
+
+  /** Returns whether a task got its slot in time. Otherwise releases it, unless the link already has. */
+  #admit(held: HeldTask): boolean {
+    const isInTime = now() < slotDeadline(held);
+    if (isInTime) setSlotDeadline(held, 0);
+    else if (take(held)) this.#context.send({ kind: "end", outcomes: [{ id: held.id, release: {} }] });
+    return isInTime;
   }
 
   /** The link thread withdraws the tasks that may not start. */
@@ -157,10 +176,11 @@ export class Slots {
   }
 
   async #run(batch: Batch): Promise<void> {
-    const confirming = this.#confirmStarts(batch.tasks);
+    const tasks = batch.tasks.filter((held) => this.#admit(held));
+    const confirming = this.#confirmStarts(tasks);
     if (confirming) await confirming;
     if (this.isClosed) return;
-    batch.call = new HandlerCall(this.#context, batch.tasks);
+    batch.call = new HandlerCall(this.#context, tasks);
     this.calls.add(batch.call);
     await batch.call.run();
     this.calls.delete(batch.call);

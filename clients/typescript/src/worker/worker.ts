@@ -42,8 +42,9 @@ export interface WorkerOptions {
   /** The number of tasks or batches that it processes concurrently, from 1 to 1,000. Default: 8. */
   concurrency?: number;
   /**
-   * The number of tasks that it claims beyond its free slots, up to 10,000, which speeds up short tasks. They wait
-   * behind slow handlers, and count as running. Default: 0.
+   * A fixed number of tasks that it claims beyond its free slots, up to 10,000. They wait behind slow handlers; 0
+   * disables prefetch. By default, the server chooses the number from the run times, and a prefetched task that gets no
+   * slot within half a second is released. With a batch handler, the default is 0.
    */
   prefetch?: number;
   /** Default: the queues of the definitions that it handles. */
@@ -66,14 +67,15 @@ export interface WorkerOptions {
 
 /**
  * Runs handlers in the application's event loop. A separate thread maintains the connection and the leases, so a
- * handler may block that loop. Without `prefetch`, the worker claims tasks only for free slots. It does not poll.
+ * handler may block that loop. The worker does not poll.
  */
 export class Worker {
   /** The client from which it receives tasks. */
   readonly client: Client;
   /** @internal */
   readonly handlers: Handlers;
-  readonly #setup: Pick<Setup, "name" | "concurrency" | "prefetch" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
+  readonly #setup: Pick<Setup, "name" | "concurrency" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
+  readonly #prefetch: number | undefined;
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
 
@@ -93,7 +95,8 @@ export class Worker {
     this.client = client;
     this.handlers = new Handlers(options.around, options.onDead);
     const queueWeights = Object.keys(options.queueWeights ?? {}).length > 0 ? { ...options.queueWeights } : undefined;
-    this.#setup = { name, queueWeights, concurrency, prefetch, leaseS, graceMs, instance: crypto.randomUUID() };
+    this.#setup = { name, queueWeights, concurrency, leaseS, graceMs, instance: crypto.randomUUID() };
+    this.#prefetch = options.prefetch;
     this.#queues = options.queues && [options.queues].flat();
   }
 
@@ -140,6 +143,7 @@ export class Worker {
       ...this.#setup,
       settings: this.client.connection.settings,
       queues: [...(this.#queues ?? this.handlers.queues())],
+      prefetch: this.#prefetch ?? (this.handlers.batchRules().some(Boolean) ? 0 : "auto"),
       handlesSignals: !signal,
       largestBatch: Math.max(...this.handlers.batchRules().map((rule) => rule?.size ?? 1)),
     });
