@@ -82,7 +82,7 @@ ALL = [
     *_on_redis(Contestant("taskiq", ASYNCIO, "always", "with_taskiq", _taskiq, (3000, 5000, 5000))),
     Contestant("pgqueuer", ASYNCIO, "postgres", "with_pgqueuer", _pgqueuer, (2000, 5000, 10_000), "python with_pgqueuer.py"),
     *_with_prefetch(
-        Contestant("corndogs-node", NODE, "corndogs", "with-corndogs", _node("with-corndogs"), (3000, FULL, FULL)),
+        Contestant("corndogs-node", NODE, "corndogs", "with-corndogs", _node("with-corndogs"), (FULL, FULL, FULL)),
         str(PREFETCH),
     ),
     *_on_redis(Contestant("bullmq", NODE, "always", "with-bullmq", _node("with-bullmq"), (3000, FULL, FULL))),
