@@ -69,14 +69,14 @@ def _on_redis(contestant: Contestant) -> list[Contestant]:
 # Corndogs is the first of each group: the others are compared with it.
 ALL = [
     *_with_prefetch(
-        Contestant("corndogs-sync", BLOCKING, "corndogs", "with_corndogs", _corndogs("with_corndogs"), (2000, FULL, FULL)),
+        Contestant("corndogs-sync", BLOCKING, "corndogs", "with_corndogs", _corndogs("with_corndogs"), (10_000, FULL, FULL)),
         f"--prefetch {PREFETCH}",
     ),
     Contestant("celery-corndogs", BLOCKING, "corndogs", "with_celery", _celery, (2000, 2000, 3000)),
     *_on_redis(Contestant("celery", BLOCKING, "always", "with_celery", _celery, (2000, 2000, 3000))),
     *_on_redis(Contestant("dramatiq", BLOCKING, "always", "with_dramatiq", _dramatiq, (3000, 5000, 5000))),
     *_with_prefetch(
-        Contestant("corndogs-async", ASYNCIO, "corndogs", "with_corndogs_async", _corndogs("with_corndogs_async"), (2000, FULL, FULL)),
+        Contestant("corndogs-async", ASYNCIO, "corndogs", "with_corndogs_async", _corndogs("with_corndogs_async"), (10_000, FULL, FULL)),
         f"--prefetch {PREFETCH}",
     ),
     *_on_redis(Contestant("taskiq", ASYNCIO, "always", "with_taskiq", _taskiq, (3000, 5000, 5000))),
