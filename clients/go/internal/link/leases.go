@@ -111,11 +111,24 @@ func (h *HeldTask) releaseIfWaiting() {
 	}
 }
 
+// missesSlot reports whether a prefetched task is overdue, or would overtake an overdue one. It reads the clock, because
+// timers are late after the process stalls.
+func (l *Link) missesSlot(arrivedAt time.Time) bool {
+	if missedAt := l.missedSlotAt.Load(); missedAt != nil && arrivedAt.Before(*missedAt) {
+		return true
+	}
+	now := time.Now()
+	if now.Sub(arrivedAt) < maxPrefetchWait {
+		return false
+	}
+	l.missedSlotAt.Store(&now)
+	return true
+}
+
 func (l *Link) work(tasks []*HeldTask, vacate slots.Vacate) {
 	defer l.forget(tasks...)
 	for _, h := range tasks {
-		// After the process stalls, an overdue task can get a slot before its timer fires.
-		h.hasMissedSlot.Store(h.isPrefetched && time.Since(h.arrivedAt) >= maxPrefetchWait)
+		h.hasMissedSlot.Store(h.isPrefetched && l.missesSlot(h.arrivedAt))
 	}
 	l.Work(tasks, vacate)
 }

@@ -64,6 +64,7 @@ type Link struct {
 	isConnected atomic.Bool
 	// Set before the first task is taken.
 	capabilities     atomic.Pointer[wire.Capabilities]
+	missedSlotAt     atomic.Pointer[time.Time]
 	rejections, full nodes.LogThrottle
 	// Held for reading to keep the next message from being built.
 	corked sync.RWMutex

@@ -70,7 +70,12 @@ class Leases:
     """The tasks that a worker holds."""
 
     def __init__(
-        self, client: Client, claim: pb.GetNextTaskRequest, concurrency: int, prefetch: int | None, handler: Handler[Any]
+        self,
+        client: Client,
+        claim: pb.GetNextTaskRequest,
+        concurrency: int,
+        prefetch: int | None,
+        handler: Handler[Any],
     ) -> None:
         self.runner: Runner = handler
         self.slots = Slots(concurrency, prefetch or 0, self._run)
@@ -127,7 +132,8 @@ class Leases:
         held.lease = Lease.EXPIRED if event_loops.now() >= held.until else Lease.LOST
         if held.withdraw():
             log.warning("task %s: lease lost before the handler started", uuid)
-        else:
+        # After a reconnect, the task's own outcome may have ended the lease.
+        elif held.state is not State.REPORTING:
             log.warning("task %s: lease lost; abandoning the attempt", uuid)
             if held.state is State.RUNNING:
                 self.runner.cancel(held)
@@ -182,8 +188,8 @@ class Leases:
 
     def _run(self, tasks: list[HeldTask]) -> None:
         # Workers with batches have no automatic prefetch.
-        if event_loops.now() > tasks[0].slot_by and tasks[0].withdraw():
-            return None
+        if event_loops.now() > tasks[0].slot_by:
+            return self._return_prefetched()
         tasks[0].slot_by = math.inf
         reserved = [held for held in tasks if self._reports.needs_confirmation(held)]
         if not reserved or self.is_stopping:
@@ -191,6 +197,13 @@ class Leases:
         for held in reserved:
             held.state = State.CONFIRMING
         self._spawn(self._start_when_confirmed(tasks, reserved))
+
+    def _return_prefetched(self) -> None:
+        """Also releases the later tasks, which would overtake an overdue one."""
+        for held in reversed(self.held()):
+            if held.slot_by < math.inf:
+                held.slot_by = math.inf
+                held.withdraw()
 
     async def _start_when_confirmed(self, tasks: list[HeldTask], reserved: list[HeldTask]) -> None:
         await asyncio.gather(*map(self._confirm_start, reserved))
@@ -269,7 +282,7 @@ class Leases:
             self._doubt_leases_until = now + _AFTER_STALL_S
         for held in self.held():
             if now > held.slot_by:
-                held.withdraw()
+                self._return_prefetched()
             if held.state is State.RUNNING:
                 self._check_time_limit(held, now)
                 self._follow_if_settled(held)

@@ -22,7 +22,9 @@ _TOO_OLD = "gather: submitting several tasks on completion is not supported: thi
 class Session:
     """Delivers tasks to the holder, and sends its operations. Runs in the I/O loop."""
 
-    def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int | None) -> None:
+    def __init__(
+        self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int | None
+    ) -> None:
         headers = (
             ("corndogs-client", _CLIENT),
             ("corndogs-slots", str(slots)),

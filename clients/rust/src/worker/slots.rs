@@ -43,13 +43,16 @@ struct Waiting {
     slot_deadline: Option<Instant>,
 }
 
-impl Waiting {
-    /// Reads the clock, because timers are late after a stall.
-    fn take_slot(self) -> Arc<HeldTask> {
-        if self.slot_deadline.is_some_and(|at| at <= Instant::now()) {
-            self.task.withdraw();
-        }
-        self.task
+/// Once the oldest prefetched task is overdue, withdraws all of them, so that none overtakes it.
+fn withdraw_overdue(waiting: &mut BTreeMap<u64, Waiting>) {
+    let oldest = waiting.values().find_map(|each| each.slot_deadline);
+    if oldest.is_some_and(|at| at <= Instant::now()) {
+        waiting.retain(|_, each| {
+            if each.slot_deadline.is_some() {
+                each.task.withdraw();
+            }
+            each.slot_deadline.is_none()
+        });
     }
 }
 
@@ -96,7 +99,7 @@ impl Slots {
 
         let end = tokio::select! {
             biased;
-            never = self.withdraw_at(number, arrival.slot_deadline) => match never {},
+            never = self.withdraw_at(arrival.slot_deadline) => match never {},
             end = held.hold() => end,
         };
         self.waiting().remove(&number);
@@ -104,12 +107,10 @@ impl Slots {
     }
 
     /// Withdraws a task that has no slot at its deadline.
-    async fn withdraw_at(&self, number: u64, deadline: Option<Instant>) -> Infallible {
+    async fn withdraw_at(&self, deadline: Option<Instant>) -> Infallible {
         if let Some(deadline) = deadline {
             sleep_until(deadline).await;
-            if let Some(waiting) = self.waiting().remove(&number) {
-                waiting.task.withdraw();
-            }
+            withdraw_overdue(&mut self.waiting());
         }
         pending().await
     }
@@ -139,6 +140,10 @@ impl Slots {
     /// Fails if no batch is ready, with the remaining linger of the oldest task.
     fn take_batch(&self) -> Result<Vec<Arc<HeldTask>>, Option<Duration>> {
         let (mut waiting, size) = (self.waiting(), self.session.settings.batch_size as usize);
+        if self.session.settings.prefetch.is_none() {
+            // Timers are late after a stall.
+            withdraw_overdue(&mut waiting);
+        }
         let oldest = waiting.values().next().ok_or(None)?;
         let linger = oldest.due.saturating_duration_since(Instant::now());
         let numbers = |is_alone: bool| {
@@ -154,7 +159,7 @@ impl Slots {
             false => vec![numbers(true).next().ok_or(Some(linger))?],
         };
         let batch = chosen.iter().filter_map(|number| waiting.remove(number));
-        Ok(batch.map(Waiting::take_slot).collect())
+        Ok(batch.map(|each| each.task).collect())
     }
 
     /// Returns the time limit once it has elapsed without a saved step.

@@ -108,7 +108,7 @@ export class Lease {
 
   /** Finite while an automatically prefetched task waits for a slot. */
   get slotBy(): number {
-    return this.#cell ? slotDeadline(this.#cell) : Infinity;
+    return this.#cell && this.isActive ? slotDeadline(this.#cell) : Infinity;
   }
 
   toString(): string {
@@ -129,7 +129,7 @@ export class Lease {
 
   /** Runs the periodic checks. The lease is considered lost if it would expire before the `next` check. */
   tick(time: number, next: number): void {
-    if (this.#isLost || this.run?.isConfirming || (time >= this.slotBy && this.withdraw())) return;
+    if (this.#isLost || this.run?.isConfirming) return;
     if (this.#owner.session.stream.isRunning) this.run?.sendReceipt(time);
     this.#hasExpired = next >= this.#until;
     this.#dropStaleState();

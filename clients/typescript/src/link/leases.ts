@@ -13,6 +13,7 @@ import {
   MAX_HELD,
   now,
   type Setup,
+  SLOT_WAIT_MS,
   setSlotDeadline,
   type ToLink,
   type ToProgram,
@@ -22,8 +23,6 @@ import type { Holder } from "./stream.js";
 
 /** Without a fixed prefetch, waiting tasks are released to other workers once the event loop has been blocked for this long. */
 const BLOCKED_MS = 2000;
-/** An automatically prefetched task is released if it gets no slot within this time. */
-const SLOT_WAIT_MS = 500;
 /** How many tasks the server may deliver beyond the credit. */
 const MAX_AUTO_PREFETCH = 1000;
 /** How long releasing tasks may take at the end of a shutdown. */
@@ -202,6 +201,9 @@ export class Leases implements Holder, LeaseOwner {
     const time = now();
     this.#hasStalled(time);
     this.session.stream.tick(time);
+    const prefetched = [...this.#byId.values()].filter((lease) => lease.slotBy < Infinity);
+    // The later tasks would overtake an overdue one.
+    if (prefetched.some((lease) => time >= lease.slotBy)) for (const lease of prefetched.reverse()) lease.withdraw();
     for (const lease of this.#byId.values()) lease.tick(time, time + tickMs);
 
     if ((this.setup.prefetch !== "auto" && this.setup.prefetch > 0) || this.#byId.size === 0) return;

@@ -35,6 +35,8 @@ export interface Cell {
 }
 
 export const CELL_LENGTH = 4;
+/** An automatically prefetched task is released if it gets no slot within this time. */
+export const SLOT_WAIT_MS = 500;
 
 export interface HeldTask extends Cell {
   id: number;

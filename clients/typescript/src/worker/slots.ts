@@ -11,6 +11,7 @@ import {
   type HeldTask,
   nameOf,
   now,
+  SLOT_WAIT_MS,
   setSlotDeadline,
   slotDeadline,
   take,
@@ -48,6 +49,8 @@ export class Slots {
   #received = 0;
   #waiting = 0;
   #reported = 0;
+  /** Prefetched tasks with deadlines up to this one are overdue, or would overtake an overdue task. */
+  #missedUpTo = 0;
 
   constructor(context: WorkerContext, concurrency: number) {
     const rules = context.handlers.batchRules();
@@ -158,7 +161,9 @@ export class Slots {
 
   /** Returns whether a task got its slot in time. Otherwise releases it, unless the link already has. */
   #admit(held: HeldTask): boolean {
-    const isInTime = now() < slotDeadline(held);
+    const [time, deadline] = [now(), slotDeadline(held)];
+    if (time >= deadline && deadline > this.#missedUpTo) this.#missedUpTo = deadline + SLOT_WAIT_MS;
+    const isInTime = deadline > this.#missedUpTo;
     if (isInTime) setSlotDeadline(held, 0);
     else if (take(held)) this.#context.send({ kind: "end", outcomes: [{ id: held.id, release: {} }] });
     return isInTime;
