@@ -31,7 +31,7 @@ def run(app: Application, all_ready: threading.Barrier) -> None:
     if app.plan.fault == "poison":
         submit_with_poison(app)
     elif app.plan.fault == "freeze-idle":
-        victim.signal(signal.SIGSTOP)
+        victim.freeze()
         submit_and_operate(app, interval_s=0.6)
         app.frozen = name, time.time()
         victim.signal(signal.SIGKILL if app.plan.chance.random() < 0.5 else signal.SIGCONT)

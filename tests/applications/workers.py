@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gate import Gate
-from harness import BY_CONNECT, HERE, WORKERS, Adapter
+from harness import BY_CONNECT, HERE, WORKERS, Adapter, until
 from plan import Plan
 from proxy import Proxy
 
@@ -42,6 +42,12 @@ def process_tree(pid: int) -> list[int]:
             with suppress(OSError):
                 children += map(int, path.read_text().split())
     return [pid, *(each for child in children for each in process_tree(child))]
+
+
+def is_stopped(thread: Path) -> bool:
+    with suppress(OSError):
+        return (thread / "stat").read_text().rpartition(") ")[2][:1] in "TZ"
+    return True
 
 
 class Balancer(Proxy):
@@ -84,6 +90,11 @@ class Worker(ExitStack):
         for pid in process_tree(self.adapter.process.pid) if self.exited_at == math.inf else ():
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
+
+    def freeze(self) -> None:
+        """SIGSTOP takes effect only once one of the threads handles it. Until then, the others can still start a task."""
+        self.signal(signal.SIGSTOP)
+        until(lambda: all(map(is_stopped, Path(f"/proc/{self.adapter.process.pid}/task").glob("*"))), "a frozen worker")
 
     def runs(self) -> list[Run]:
         runs, running = [], {}
