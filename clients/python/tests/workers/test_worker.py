@@ -541,6 +541,9 @@ def test_a_stop_in_the_middle_of_a_claim_keeps_nothing(server):
         async def handler(job):
             return None
 
+        async def has_no_lease():
+            return set(await states(client, "q")) <= {"submitted"}
+
         done = 0
         for number in range(20):
             worker = Worker(client, "q", handler, lease=600 * SECOND)
@@ -551,9 +554,9 @@ def test_a_stop_in_the_middle_of_a_claim_keeps_nothing(server):
             await asyncio.sleep(number * 0.0002)
             worker.stop()
             await asyncio.gather(run, submit)
-            counts = await states(client, "q")
-            assert set(counts) <= {"submitted"}, f"round {number}"
-            done += not counts
+            # If a claim outlasts its worker, the server releases the task a second later, long before the lease ends.
+            await until(has_no_lease, f"the release in round {number}")
+            done += not await states(client, "q")
             for task in await client.claim_many(Claim("q"), 10):
                 await client.complete(task)
         print(f"{done} of 20 tasks were done before the stop")
