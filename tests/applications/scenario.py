@@ -55,7 +55,7 @@ def submit_and_operate(app: Application, interval_s: float) -> None:
     for number in range(14):
         time.sleep(interval_s)
         if number % 3 == 0:
-            app.submit_backlog(60)
+            app.submit_backlog(80)
         app.submit(*plan.work())
         if number in actions:
             app.operate(actions[number])

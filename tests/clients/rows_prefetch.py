@@ -211,8 +211,8 @@ def row_84_a_backlog_of_short_tasks_is_prefetched_by_default(trial):
     gate.ask, gate.answer = count_credit, count_tasks
     worker = trial.worker(gate.address)
     # On a busy machine, a backlog's tasks may not be short.
-    for total in range(50, 1001, 50):
-        submit_backlog(trial, 50)
+    for total in range(100, 1001, 100):
+        submit_backlog(trial, 100)
         until(lambda: len(worker.of("ended")) >= total, "the backlog")
         if seen["overdraft"]:
             break
@@ -259,3 +259,14 @@ def row_84_prefetched_tasks_behind_a_slow_handler_return_to_the_queue(trial):
 @needs("library", "release")
 def row_84_prefetched_tasks_behind_a_blocking_handler_return_to_the_queue(trial):
     returns_tasks_behind(trial, {"do": "block"})
+
+
+@needs("library", "release")
+def row_84_returned_tasks_keep_their_order(trial):
+    worker, running = busy_worker(trial, overdrawing_gate(trial).address)
+    stuck = [trial.submit() for _ in range(3)]
+    until(lambda: "released" in trial.history(stuck[0]), "the release")
+    worker.do("go")
+    for uuid in stuck:
+        trial.ends(uuid)
+    assert [event["task"] for event in worker.of("begun")] == [running, *stuck]

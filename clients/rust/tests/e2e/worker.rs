@@ -232,9 +232,7 @@ async fn no_more_is_claimed_than_there_are_slots() {
     client.submit_many(tasks).await.unwrap();
     let running = Arc::new(AtomicUsize::new(0));
     let most = Arc::new(AtomicUsize::new(0));
-    let worker = Worker::new(client.clone(), "work")
-        .concurrency(SLOTS as u32)
-        .prefetch(0);
+    let worker = Worker::new(client.clone(), "work").concurrency(SLOTS as u32);
     let handler = {
         let (client, most) = (client.clone(), most.clone());
         move |_: Job| {

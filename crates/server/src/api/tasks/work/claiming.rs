@@ -103,6 +103,7 @@ impl WorkerStream {
             self.prefetch.suspend();
             return None;
         }
+        self.prefetch.record_backlog(spare);
         let share = (spare / BACKLOG_SHARES).clamp(MAX_CLAIM_BATCH, MAX_PENDING_TASKS);
         // Without other claims, it may also take the tasks that arrive in the meantime.
         let share = if is_contended {

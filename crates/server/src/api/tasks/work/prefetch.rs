@@ -22,6 +22,8 @@ const SHORT_TASK_COMMITS: u32 = 20;
 const MIN_COMMIT: Duration = Duration::from_millis(1);
 /// Within this many commits of a burst, the idle workers of all nodes have been woken and have filled their slots.
 const SPREAD_COMMITS: u32 = 3;
+/// A shorter backlog would gain too little to justify a buffer, so its workers hold no more tasks than slots.
+const MIN_BACKLOG: u64 = 50;
 /// The length of the moving averages, and the runs after which a function is known.
 const SAMPLES: u32 = 8;
 /// One very long run counts as this, so that it doesn't stop prefetching for long.
@@ -52,6 +54,8 @@ pub struct Prefetch {
     finished: VecDeque<Duration>,
     /// Since when every claim has got all its tasks.
     backlog_since: Option<Duration>,
+    /// The most tasks that this backlog has had.
+    longest_backlog: u64,
 }
 
 impl Prefetch {
@@ -61,7 +65,10 @@ impl Prefetch {
             self.finished.pop_front();
         }
         match self.backlog_since {
-            Some(since) if now >= since + self.commit.mean * SPREAD_COMMITS => {
+            Some(since)
+                if self.longest_backlog >= MIN_BACKLOG
+                    && now >= since + self.commit.mean * SPREAD_COMMITS =>
+            {
                 self.finished.len() as u64
             }
             _ => 0,
@@ -89,9 +96,13 @@ impl Prefetch {
         self.backlog_since.get_or_insert(now.saturating_sub(took));
     }
 
+    pub fn record_backlog(&mut self, tasks: u64) {
+        self.longest_backlog = self.longest_backlog.max(tasks);
+    }
+
     /// Stops prefetching until a backlog has lasted again.
     pub fn suspend(&mut self) {
-        self.backlog_since = None;
+        (self.backlog_since, self.longest_backlog) = (None, 0);
     }
 
     pub fn record_delivery(&mut self, uuid: Uuid, function: Option<u32>) {
@@ -139,12 +150,14 @@ mod tests {
     struct Worker {
         prefetch: Prefetch,
         now: Duration,
+        backlog: Option<u64>,
     }
 
     impl Worker {
         /// Returns the window afterwards.
         fn run(&mut self, tasks: usize, function: u32, run_time: Duration) -> u64 {
             for _ in 0..tasks {
+                self.prefetch.record_backlog(self.backlog.unwrap_or(1000));
                 self.prefetch.record_claim(5 * MS, self.now);
                 self.prefetch.record_delivery(Uuid::nil(), Some(function));
                 self.now += run_time;
@@ -198,6 +211,16 @@ mod tests {
         worker.run(100, 1, MS);
         worker.prefetch.suspend();
         assert_eq!([worker.run(9, 1, MS), worker.run(1, 1, MS)], [0, 31]);
+    }
+
+    #[test]
+    fn only_a_long_backlog_is_prefetched_but_to_its_end() {
+        let mut worker = Worker::default();
+        let windows = [49, 50, 1].map(|tasks| {
+            worker.backlog = Some(tasks);
+            worker.run(100, 1, MS)
+        });
+        assert_eq!(windows, [0, 31, 31]);
     }
 
     #[test]
