@@ -94,6 +94,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
             "corndogs/v1alpha1/schedules.proto",
             "corndogs/v1alpha1/queues.proto",
             "corndogs/v1alpha1/records.proto",
+            "corndogs/v1alpha1/frameworks.proto",
             "corndogs/cluster/v1alpha1/cluster.proto",
         ],
         [PROTO_DIR],
@@ -143,6 +144,10 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .field_attribute("CompleteTaskRequest.handler", "#[serde(skip)]")
         .field_attribute("Task.reports_handler", "#[serde(skip)]")
         .field_attribute("Task.is_reserved", "#[serde(skip)]")
+        .field_attribute("Task.requested_retries", "#[serde(skip)]")
+        .field_attribute("Task.requeue_time", "#[serde(skip)]")
+        .field_attribute("FailTaskRequest.payload", "#[serde(skip)]")
+        .field_attribute("GetQueueResponse.max_payload", "#[serde(skip)]")
         .field_attribute("CompleteTaskResponse.reason", "#[serde(skip)]")
         .field_attribute("UpdateTasksRequest.payload", "#[serde(skip)]")
         .compile_fds(public)?;
@@ -175,6 +180,9 @@ fn compile_durable() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         // Boxed, because few commands have one.
         .boxed(".corndogs.durable.v1.Command.audit_record")
+        .boxed(".corndogs.durable.v1.Complete.effects")
+        .boxed(".corndogs.durable.v1.Fail.effects")
+        .boxed(".corndogs.durable.v1.Cancel.effects")
         // The store's rows contain it, and serde encodes them.
         .message_attribute(
             ".corndogs.durable.v1.Now",

@@ -115,6 +115,9 @@ gates! {
     7 ENTRY_BUDGETS "An entry that finishes many tasks leaves their steps to later entries once it has written many values."
     7 HANDLER_REPORTS "Workers report when their handlers start and end, and a task that never began uses no limit."
     7 AUTOMATIC_PREFETCH "A claim can take further short tasks for its worker's buffer."
+    7 ATTEMPT_EFFECTS "The end of an attempt can submit tasks and write records, and a failure can set a payload and a due time."
+    7 STRICT_ORDER "A claim can serve its queues in strict order."
+    7 FRAMEWORK_TASKS "Tasks are indexed by their framework's id, and record when they were requeued."
     7 VALUE_REPAIR "A value that has no intact copy can be given up. Stored suspensions and backups refer to payloads instead of repeating them."
 }
 

@@ -358,6 +358,18 @@ FailTaskRequest: handler 14 HandlerReport
 ReleaseTaskRequest: handler 7 HandlerReport
 SuspendTaskRequest: handler 9 HandlerReport
 WorkAnswer: is_reserved 11 bool
+Task: requested_retries 32 int64, requeue_time 33 int64
+GetNextTaskRequest: strict_order 11 bool
+FailTaskRequest: payload 15 bytes, retry_at 16 int64
+GetQueueResponse: max_payload 9 int64
+RecordWrite: unless_total 8 int64
+Record: amount 5 int64
+FinishAttemptRequest: complete 1 CompleteTaskRequest, fail 2 FailTaskRequest, cancel 3 CancelTaskRequest
+FinishAttemptRequest: tasks 4 repeated SubmitTaskRequest, records 5 repeated WriteRecordsRequest, exceeds_max_waiting 6 bool
+FinishAttemptResponse: is_finished 1 bool, warnings 2 repeated string
+FindTasksRequest: ids 1 repeated string
+FindTasksResponse: tasks 1 repeated FoundTask
+FoundTask: id 1, uuid 2, queue 3, status 4
 ";
 
 const SCHEDULE_CALLS: &str =
@@ -532,9 +544,19 @@ fn keda_finds_its_protocol() {
 fn every_call_has_its_messages() {
     let file = public_file();
     let services: Vec<_> = file.service.iter().map(|service| service.name()).collect();
-    let names = ["CorndogsService", "ScheduleService", "RecordService"];
+    let names = [
+        "CorndogsService",
+        "ScheduleService",
+        "RecordService",
+        "FrameworkService",
+    ];
     assert_eq!(services, names);
-    let calls = [CALLS, SCHEDULE_CALLS, "WriteRecords ReadRecords"];
+    let calls = [
+        CALLS,
+        SCHEDULE_CALLS,
+        "WriteRecords ReadRecords",
+        "FinishAttempt FindTasks",
+    ];
     for (service, calls) in file.service.iter().zip(calls) {
         assert_calls(service, calls);
     }

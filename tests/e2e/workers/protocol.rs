@@ -8,7 +8,7 @@ use tonic::{Request, Status};
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, http_call, wait_until};
 
-const CAPABILITIES: [&str; 9] = [
+const CAPABILITIES: [&str; 11] = [
     "reasons",
     "further_tasks",
     "steps",
@@ -17,6 +17,8 @@ const CAPABILITIES: [&str; 9] = [
     "queue_weights",
     "step_recovery",
     "handler_reports",
+    "finish_attempt",
+    "strict_order",
     "ordered_queues",
 ];
 
@@ -85,7 +87,10 @@ async fn capabilities_come_with_tasks_and_after_changes() {
     worker
         .send_operations(vec![Some(Act::Release(release(&tasks[1])))])
         .await;
-    assert_eq!(worker.capabilities, [&CAPABILITIES[..8], &CAPABILITIES[..]]);
+    assert_eq!(
+        worker.capabilities,
+        [&CAPABILITIES[..10], &CAPABILITIES[..]]
+    );
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});
     assert_eq!(

@@ -52,7 +52,7 @@ HANDLER_STATE_RUNNING: HandlerState
 HANDLER_STATE_ENDED: HandlerState
 
 class Task(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved", "requested_retries", "requeue_time")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -105,6 +105,8 @@ class Task(_message.Message):
     IS_CANCELING_FIELD_NUMBER: _ClassVar[int]
     REPORTS_HANDLER_FIELD_NUMBER: _ClassVar[int]
     IS_RESERVED_FIELD_NUMBER: _ClassVar[int]
+    REQUESTED_RETRIES_FIELD_NUMBER: _ClassVar[int]
+    REQUEUE_TIME_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -136,7 +138,9 @@ class Task(_message.Message):
     is_canceling: bool
     reports_handler: bool
     is_reserved: bool
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ...) -> None: ...
+    requested_retries: int
+    requeue_time: int
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ..., requested_retries: _Optional[int] = ..., requeue_time: _Optional[int] = ...) -> None: ...
 
 class Join(_message.Message):
     __slots__ = ("parts", "left", "is_held_back", "if_part_fails")
@@ -247,7 +251,7 @@ class GetTaskStateByIDResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class GetNextTaskRequest(_message.Message):
-    __slots__ = ("queue", "current_state", "override_timeout", "override_current_state", "override_auto_target_state", "worker", "wait_ms", "queues", "queue_weights", "reports_lost_attempts")
+    __slots__ = ("queue", "current_state", "override_timeout", "override_current_state", "override_auto_target_state", "worker", "wait_ms", "queues", "queue_weights", "reports_lost_attempts", "strict_order")
     class QueueWeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -265,6 +269,7 @@ class GetNextTaskRequest(_message.Message):
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     QUEUE_WEIGHTS_FIELD_NUMBER: _ClassVar[int]
     REPORTS_LOST_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    STRICT_ORDER_FIELD_NUMBER: _ClassVar[int]
     queue: str
     current_state: str
     override_timeout: int
@@ -275,7 +280,8 @@ class GetNextTaskRequest(_message.Message):
     queues: _containers.RepeatedScalarFieldContainer[str]
     queue_weights: _containers.ScalarMap[str, int]
     reports_lost_attempts: bool
-    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., override_timeout: _Optional[int] = ..., override_current_state: _Optional[str] = ..., override_auto_target_state: _Optional[str] = ..., worker: _Optional[str] = ..., wait_ms: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., queue_weights: _Optional[_Mapping[str, int]] = ..., reports_lost_attempts: bool = ...) -> None: ...
+    strict_order: bool
+    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., override_timeout: _Optional[int] = ..., override_current_state: _Optional[str] = ..., override_auto_target_state: _Optional[str] = ..., worker: _Optional[str] = ..., wait_ms: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., queue_weights: _Optional[_Mapping[str, int]] = ..., reports_lost_attempts: bool = ..., strict_order: bool = ...) -> None: ...
 
 class GetNextTaskResponse(_message.Message):
     __slots__ = ("task", "capabilities")
@@ -587,7 +593,7 @@ class CompleteTasksResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[CompleteTaskResponse, _Mapping]]] = ...) -> None: ...
 
 class FailTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts", "failed_step", "handler")
+    __slots__ = ("uuid", "queue", "current_state", "attempt", "retry_after", "message", "not_tried", "used", "pause_limits", "error_details", "fallback_backoff", "fallback_max_attempts", "failed_step", "handler", "payload", "retry_at")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -609,6 +615,8 @@ class FailTaskRequest(_message.Message):
     FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     FAILED_STEP_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    RETRY_AT_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -623,7 +631,9 @@ class FailTaskRequest(_message.Message):
     fallback_max_attempts: int
     failed_step: str
     handler: HandlerReport
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., failed_step: _Optional[str] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
+    payload: bytes
+    retry_at: int
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., retry_after: _Optional[int] = ..., message: _Optional[str] = ..., not_tried: bool = ..., used: _Optional[_Mapping[str, int]] = ..., pause_limits: _Optional[_Iterable[str]] = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., fallback_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., failed_step: _Optional[str] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ..., payload: _Optional[bytes] = ..., retry_at: _Optional[int] = ...) -> None: ...
 
 class ReleaseTaskRequest(_message.Message):
     __slots__ = ("uuid", "attempt", "has_begun", "used", "cause", "message", "handler")

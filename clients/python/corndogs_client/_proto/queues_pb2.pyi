@@ -158,7 +158,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., max_groups: _Optional[int] = ..., after_group: _Optional[str] = ..., largest_first: bool = ...) -> None: ...
 
 class GetQueueResponse(_message.Message):
-    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention")
+    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     FIGURES_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +167,7 @@ class GetQueueResponse(_message.Message):
     TRIMMED_RETENTION_FIELD_NUMBER: _ClassVar[int]
     ACCEPTS_RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    MAX_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     figures: QueueFigures
     groups: _containers.RepeatedCompositeFieldContainer[GroupFigures]
@@ -175,7 +176,8 @@ class GetQueueResponse(_message.Message):
     trimmed_retention: int
     accepts_rate_limit: bool
     payload_retention: int
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ...) -> None: ...
+    max_payload: int
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ...) -> None: ...
 
 class GroupFigures(_message.Message):
     __slots__ = ("group", "waiting", "in_flight", "delayed")

@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$corndogs_client/_proto/records.proto\x12\x18\x63orndogs_client.v1alpha1\"_\n\x13WriteRecordsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x35\n\x06writes\x18\x02 \x03(\x0b\x32%.corndogs_client.v1alpha1.RecordWrite\"w\n\x0bRecordWrite\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05\x65ntry\x18\x02 \x01(\t\x12\x0e\n\x06\x61ppend\x18\x03 \x01(\x08\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x0b\n\x03ttl\x18\x05 \x01(\x03\x12\x0e\n\x06\x61mount\x18\x06 \x01(\x03\x12\x10\n\x08is_final\x18\x07 \x01(\x08\"T\n\x14WriteRecordsResponse\x12<\n\x07results\x18\x01 \x03(\x0b\x32+.corndogs_client.v1alpha1.RecordWriteResult\"6\n\x11RecordWriteResult\x12\x12\n\nis_applied\x18\x01 \x01(\x08\x12\r\n\x05total\x18\x02 \x01(\x03\"p\n\x12ReadRecordsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x36\n\x07queries\x18\x02 \x03(\x0b\x32%.corndogs_client.v1alpha1.RecordQuery\x12\x0f\n\x07wait_ms\x18\x03 \x01(\x03\"X\n\x0bRecordQuery\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x16\n\x0e\x61\x66ter_revision\x18\x02 \x01(\x03\x12\x0f\n\x07\x65ntries\x18\x03 \x01(\x08\x12\x13\n\x0b\x61\x66ter_entry\x18\x04 \x01(\t\"Z\n\x13ReadRecordsResponse\x12\x31\n\x07records\x18\x01 \x03(\x0b\x32 .corndogs_client.v1alpha1.Record\x12\x10\n\x08has_more\x18\x02 \x01(\x08\"E\n\x06Record\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05\x65ntry\x18\x02 \x01(\t\x12\r\n\x05value\x18\x03 \x01(\x0c\x12\x10\n\x08revision\x18\x04 \x01(\x03\x32\xea\x01\n\rRecordService\x12m\n\x0cWriteRecords\x12-.corndogs_client.v1alpha1.WriteRecordsRequest\x1a..corndogs_client.v1alpha1.WriteRecordsResponse\x12j\n\x0bReadRecords\x12,.corndogs_client.v1alpha1.ReadRecordsRequest\x1a-.corndogs_client.v1alpha1.ReadRecordsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n$corndogs_client/_proto/records.proto\x12\x18\x63orndogs_client.v1alpha1\"_\n\x13WriteRecordsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x35\n\x06writes\x18\x02 \x03(\x0b\x32%.corndogs_client.v1alpha1.RecordWrite\"\x8d\x01\n\x0bRecordWrite\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05\x65ntry\x18\x02 \x01(\t\x12\x0e\n\x06\x61ppend\x18\x03 \x01(\x08\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x0b\n\x03ttl\x18\x05 \x01(\x03\x12\x0e\n\x06\x61mount\x18\x06 \x01(\x03\x12\x10\n\x08is_final\x18\x07 \x01(\x08\x12\x14\n\x0cunless_total\x18\x08 \x01(\x03\"T\n\x14WriteRecordsResponse\x12<\n\x07results\x18\x01 \x03(\x0b\x32+.corndogs_client.v1alpha1.RecordWriteResult\"6\n\x11RecordWriteResult\x12\x12\n\nis_applied\x18\x01 \x01(\x08\x12\r\n\x05total\x18\x02 \x01(\x03\"p\n\x12ReadRecordsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x36\n\x07queries\x18\x02 \x03(\x0b\x32%.corndogs_client.v1alpha1.RecordQuery\x12\x0f\n\x07wait_ms\x18\x03 \x01(\x03\"X\n\x0bRecordQuery\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x16\n\x0e\x61\x66ter_revision\x18\x02 \x01(\x03\x12\x0f\n\x07\x65ntries\x18\x03 \x01(\x08\x12\x13\n\x0b\x61\x66ter_entry\x18\x04 \x01(\t\"Z\n\x13ReadRecordsResponse\x12\x31\n\x07records\x18\x01 \x03(\x0b\x32 .corndogs_client.v1alpha1.Record\x12\x10\n\x08has_more\x18\x02 \x01(\x08\"U\n\x06Record\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05\x65ntry\x18\x02 \x01(\t\x12\r\n\x05value\x18\x03 \x01(\x0c\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06\x61mount\x18\x05 \x01(\x03\x32\xea\x01\n\rRecordService\x12m\n\x0cWriteRecords\x12-.corndogs_client.v1alpha1.WriteRecordsRequest\x1a..corndogs_client.v1alpha1.WriteRecordsResponse\x12j\n\x0bReadRecords\x12,.corndogs_client.v1alpha1.ReadRecordsRequest\x1a-.corndogs_client.v1alpha1.ReadRecordsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -24,20 +24,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_WRITERECORDSREQUEST']._serialized_start=66
   _globals['_WRITERECORDSREQUEST']._serialized_end=161
-  _globals['_RECORDWRITE']._serialized_start=163
-  _globals['_RECORDWRITE']._serialized_end=282
-  _globals['_WRITERECORDSRESPONSE']._serialized_start=284
-  _globals['_WRITERECORDSRESPONSE']._serialized_end=368
-  _globals['_RECORDWRITERESULT']._serialized_start=370
-  _globals['_RECORDWRITERESULT']._serialized_end=424
-  _globals['_READRECORDSREQUEST']._serialized_start=426
-  _globals['_READRECORDSREQUEST']._serialized_end=538
-  _globals['_RECORDQUERY']._serialized_start=540
-  _globals['_RECORDQUERY']._serialized_end=628
-  _globals['_READRECORDSRESPONSE']._serialized_start=630
-  _globals['_READRECORDSRESPONSE']._serialized_end=720
-  _globals['_RECORD']._serialized_start=722
-  _globals['_RECORD']._serialized_end=791
-  _globals['_RECORDSERVICE']._serialized_start=794
-  _globals['_RECORDSERVICE']._serialized_end=1028
+  _globals['_RECORDWRITE']._serialized_start=164
+  _globals['_RECORDWRITE']._serialized_end=305
+  _globals['_WRITERECORDSRESPONSE']._serialized_start=307
+  _globals['_WRITERECORDSRESPONSE']._serialized_end=391
+  _globals['_RECORDWRITERESULT']._serialized_start=393
+  _globals['_RECORDWRITERESULT']._serialized_end=447
+  _globals['_READRECORDSREQUEST']._serialized_start=449
+  _globals['_READRECORDSREQUEST']._serialized_end=561
+  _globals['_RECORDQUERY']._serialized_start=563
+  _globals['_RECORDQUERY']._serialized_end=651
+  _globals['_READRECORDSRESPONSE']._serialized_start=653
+  _globals['_READRECORDSRESPONSE']._serialized_end=743
+  _globals['_RECORD']._serialized_start=745
+  _globals['_RECORD']._serialized_end=830
+  _globals['_RECORDSERVICE']._serialized_start=833
+  _globals['_RECORDSERVICE']._serialized_end=1067
 # @@protoc_insertion_point(module_scope)

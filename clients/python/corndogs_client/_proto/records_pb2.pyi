@@ -14,7 +14,7 @@ class WriteRecordsRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., writes: _Optional[_Iterable[_Union[RecordWrite, _Mapping]]] = ...) -> None: ...
 
 class RecordWrite(_message.Message):
-    __slots__ = ("key", "entry", "append", "value", "ttl", "amount", "is_final")
+    __slots__ = ("key", "entry", "append", "value", "ttl", "amount", "is_final", "unless_total")
     KEY_FIELD_NUMBER: _ClassVar[int]
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     APPEND_FIELD_NUMBER: _ClassVar[int]
@@ -22,6 +22,7 @@ class RecordWrite(_message.Message):
     TTL_FIELD_NUMBER: _ClassVar[int]
     AMOUNT_FIELD_NUMBER: _ClassVar[int]
     IS_FINAL_FIELD_NUMBER: _ClassVar[int]
+    UNLESS_TOTAL_FIELD_NUMBER: _ClassVar[int]
     key: str
     entry: str
     append: bool
@@ -29,7 +30,8 @@ class RecordWrite(_message.Message):
     ttl: int
     amount: int
     is_final: bool
-    def __init__(self, key: _Optional[str] = ..., entry: _Optional[str] = ..., append: bool = ..., value: _Optional[bytes] = ..., ttl: _Optional[int] = ..., amount: _Optional[int] = ..., is_final: bool = ...) -> None: ...
+    unless_total: int
+    def __init__(self, key: _Optional[str] = ..., entry: _Optional[str] = ..., append: bool = ..., value: _Optional[bytes] = ..., ttl: _Optional[int] = ..., amount: _Optional[int] = ..., is_final: bool = ..., unless_total: _Optional[int] = ...) -> None: ...
 
 class WriteRecordsResponse(_message.Message):
     __slots__ = ("results",)
@@ -76,13 +78,15 @@ class ReadRecordsResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
 
 class Record(_message.Message):
-    __slots__ = ("key", "entry", "value", "revision")
+    __slots__ = ("key", "entry", "value", "revision", "amount")
     KEY_FIELD_NUMBER: _ClassVar[int]
     ENTRY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    AMOUNT_FIELD_NUMBER: _ClassVar[int]
     key: str
     entry: str
     value: bytes
     revision: int
-    def __init__(self, key: _Optional[str] = ..., entry: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
+    amount: int
+    def __init__(self, key: _Optional[str] = ..., entry: _Optional[str] = ..., value: _Optional[bytes] = ..., revision: _Optional[int] = ..., amount: _Optional[int] = ...) -> None: ...

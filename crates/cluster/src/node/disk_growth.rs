@@ -10,7 +10,10 @@ use uuid::Uuid;
 
 use super::health::Health;
 use super::{Node, NodeError};
-use crate::proto::durable::{Command, Complete, Submit, Target, Update, bulk, command::Kind};
+use crate::proto::durable::{
+    Command, Complete, Submit, Target, Update, WriteRecords, bulk, command::Kind,
+};
+use crate::queue::effects_of;
 use crate::store::View;
 
 const DELAYED_MESSAGE: &str =
@@ -80,6 +83,12 @@ impl Node {
             .then_some(NodeError::DiskFull(why))
     }
 
+    /// Whether this node's disk has space for a command.
+    pub fn has_space_for(&self, kind: &Kind) -> bool {
+        self.health.accepts_all_writes()
+            || matches!(self.exceeds_reserve([kind].into_iter()), Ok(false))
+    }
+
     /// Whether any command needs space that the reserve for draining doesn't cover.
     fn exceeds_reserve<'a>(
         &self,
@@ -112,6 +121,8 @@ fn advances_task(kind: &Kind) -> bool {
             | Kind::Suspend(_)
             | Kind::Update(_)
             | Kind::WriteRecords(_)
+            | Kind::Fail(_)
+            | Kind::Cancel(_)
             | Kind::Complete(_)
             | Kind::CompleteTasks(_)
     )
@@ -147,7 +158,14 @@ pub fn shorten_errors(commands: &mut [Command]) {
 
 /// Whether a command needs more space than the data that it replaces.
 fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
+    let stores = |batch: &WriteRecords| batch.writes.iter().any(|write| write.ttl_s > 0);
+    if effects_of(kind)
+        .is_some_and(|effects| !effects.tasks.is_empty() || effects.records.iter().any(stores))
+    {
+        return true;
+    }
     match kind {
+        Kind::Fail(fail) => is_payload_larger(view, fail.target.as_ref(), &fail.payload),
         Kind::Submit(_) | Kind::SubmitTasks(_) => true,
         Kind::PutSchedule(_) | Kind::RunSchedule(_) => true,
         Kind::BeginStep(_) | Kind::SaveStep(_) | Kind::SendMessage(_) => true,
@@ -156,7 +174,7 @@ fn needs_more_space(view: &dyn View, kind: &Kind) -> bool {
             suspend.waits.iter().any(|wait| wait.child.is_some())
                 || suspend.caught.iter().any(|error| error.failure.is_some())
         }
-        Kind::WriteRecords(batch) => batch.writes.iter().any(|write| write.ttl_s > 0),
+        Kind::WriteRecords(batch) => stores(batch),
         Kind::Tick(tick) => !tick.is_skipped,
         Kind::Update(Update {
             target, payload, ..

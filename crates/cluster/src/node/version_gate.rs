@@ -7,12 +7,18 @@ use crate::proto::durable::{
     CancelRun, Command, Complete, OrderBy, Submit, Wait, bulk, command::Kind,
 };
 use crate::queue::base::queue_scope;
+use crate::queue::effects_of;
 use corndogs_clock::version;
 
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 15] = [
+const REQUIREMENTS: [Requirement; 16] = [
+    (
+        uses_attempt_effects,
+        version::ATTEMPT_EFFECTS,
+        "FinishAttempt, unless_total, and a failure's payload and retry_at require cluster version 7; finish the upgrade of all nodes and retry",
+    ),
     (
         |kind| matches!(kind, Kind::SetQueue(set) if set.max_bytes() > 0 || set.dead_retention_s() > 0),
         version::QUEUE_STORAGE_LIMITS,
@@ -111,6 +117,14 @@ impl Node {
             }
         }
         Ok(())
+    }
+}
+
+fn uses_attempt_effects(kind: &Kind) -> bool {
+    match kind {
+        Kind::Fail(fail) if fail.retry_at_ns != 0 || !fail.payload.is_empty() => true,
+        Kind::WriteRecords(batch) => batch.writes.iter().any(|write| write.unless_total != 0),
+        _ => effects_of(kind).is_some(),
     }
 }
 

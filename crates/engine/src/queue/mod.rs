@@ -22,11 +22,13 @@ mod tasks;
 pub mod workflows;
 
 pub use base::outcome::{BulkProgress, Completion, Outcome, Rejection, TaskRow};
+pub use tasks::effects::effects_of;
 pub use tasks::take_over::{fence_key, fence_of};
 
 #[cfg(test)]
 mod tests;
 
+use self::maintenance::run_timers;
 use crate::now::Now;
 use crate::proto::durable::{Command, LogEntry, command::Kind};
 use crate::store::rows::Position;
@@ -168,6 +170,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
     let submitted = count_submitted(kind.as_ref());
+    let effects = kind.as_ref().and_then(effects_of).cloned();
     let step = match kind {
         Some(Kind::Submit(submit)) => tasks::submit::step(view, now, submit),
         Some(Kind::Claim(claim)) => tasks::claim::step(view, now, claim),
@@ -182,12 +185,8 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::CompleteTasks(batch)) => {
             return tasks::complete_tasks::apply(store, now, batch);
         }
-        Some(Kind::Ripen(ripen)) => {
-            return maintenance::run_timers::apply_in_due_order(store, now, ripen);
-        }
-        Some(Kind::RunTimers(run)) => {
-            return maintenance::run_timers::apply_by_queue(store, now, run);
-        }
+        Some(Kind::Ripen(ripen)) => return run_timers::apply_in_due_order(store, now, ripen),
+        Some(Kind::RunTimers(run)) => return run_timers::apply_by_queue(store, now, run),
         Some(Kind::TrimArchive(trim)) => maintenance::trim_archive::step(view, now, trim),
         Some(Kind::ForgetEarly(forget)) => maintenance::purge_expired::purge_early(view, forget),
         Some(Kind::Fail(fail)) => tasks::fail::step(view, now, fail),
@@ -215,6 +214,9 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         }
         kind => plan_gated(view, now, kind, &mut operations),
     };
+    if let Some(effects) = effects {
+        return tasks::effects::apply(store, now, step?, effects);
+    }
     let (outcome, mut changes) = match is_limited {
         true => limits::byte_limit::admit(view, step?),
         false => step?,

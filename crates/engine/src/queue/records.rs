@@ -6,6 +6,8 @@
 //! Entries can outlast their record, because deleting all of them would be unbounded work. Their row keys therefore
 //! contain the record's generation.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use prost::Message;
 
@@ -139,6 +141,47 @@ pub(crate) fn apply(
         let reason = "this version does not support its kind";
         return Ok(Outcome::Refused(Rejection::Malformed { reason }));
     }
+    match check_totals(store, &command)? {
+        Some(rejection) => Ok(Outcome::Refused(rejection)),
+        None => write_all(store, now, command),
+    }
+}
+
+/// Returns the rejection if a write would reach its `unless_total`. The API ensures that a record has only such writes.
+pub(crate) fn check_totals(
+    view: &impl View,
+    command: &WriteRecords,
+) -> Result<Option<Rejection>, StoreError> {
+    let (mut totals, mut amounts) = (BTreeMap::new(), BTreeMap::new());
+    for write in command
+        .writes
+        .iter()
+        .filter(|write| write.unless_total != 0)
+    {
+        let record = Row::read(view, row_key(&command.namespace, &write.key))?;
+        let entry = record.entry(view, &write.entry)?;
+        if record.content.is_final || entry.content.is_final {
+            continue;
+        }
+        let previous = amounts
+            .insert(entry.key, write.amount)
+            .unwrap_or(entry.content.amount);
+        let total = totals.entry(record.key).or_insert(record.content.amount);
+        *total = total.wrapping_add(write.amount.wrapping_sub(previous));
+        if *total == write.unless_total {
+            return Ok(Some(Rejection::RecordTotal {
+                key: write.key.as_str().into(),
+            }));
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn write_all(
+    store: &mut impl ViewMut,
+    now: Now,
+    command: WriteRecords,
+) -> Result<Outcome, StoreError> {
     let WriteRecords { namespace, writes } = command;
     let totals = writes.into_iter().map(|write| match write.ttl_s {
         0 => {

@@ -3,16 +3,16 @@
 use prost::Message;
 use tonic::Status;
 
-use crate::api::convert::validate::{self, CheckResult};
+use crate::api::convert::records::{require_name, translate};
+use crate::api::convert::validate;
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::{LongPoll, LongPollRequest};
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::entry_counts::MAX_BATCH_TASKS;
-use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::proto::durable::{self, command::Kind};
+use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::{
-    ReadRecordsRequest, ReadRecordsResponse, Record, RecordQuery, RecordWrite, RecordWriteResult,
+    ReadRecordsRequest, ReadRecordsResponse, Record, RecordQuery, RecordWriteResult,
     WriteRecordsRequest, WriteRecordsResponse,
 };
 use crate::queue::{Outcome, records};
@@ -27,15 +27,8 @@ pub async fn write(
     request: WriteRecordsRequest,
     context: CommandContext,
 ) -> Result<WriteRecordsResponse, Status> {
-    let WriteRecordsRequest { namespace, writes } = request;
-    require_name("namespace", &namespace)?;
-    let max_bytes = backend.translator.max_payload_bytes;
-    let writes = writes.into_iter().map(|write| translate(write, max_bytes));
-    let writes = writes.collect::<CheckResult<_>>()?;
-    let command = durable::WriteRecords { namespace, writes };
-    if !backend.node.admit_records(&command).map_err(to_status)? {
-        return Err(namespace_full(&command.namespace));
-    }
+    let command = translate(request, backend.translator.max_payload_bytes)?;
+    backend.admit_records(&command)?;
     let to_result = |total: Option<i64>| RecordWriteResult {
         is_applied: total.is_some(),
         total: total.unwrap_or_default(),
@@ -50,47 +43,6 @@ pub async fn write(
         Outcome::Refused(rejection) => Err(to_status(rejection)),
         _ => Err(unexpected_outcome()),
     }
-}
-
-/// `UNAVAILABLE`, because released clients retry it, and recent records can soon be evicted.
-fn namespace_full(namespace: &str) -> Status {
-    Reason::RecordsFull.attach(Status::unavailable(format!(
-        "namespace {namespace:?} is full: this write exceeds its share of the size limit of records, and too few can be evicted now; \
-         retry later, delete records, or raise the server's --max-results; nothing was done"
-    )))
-}
-
-fn require_name(field: &str, name: &str) -> CheckResult {
-    match name {
-        "" => validate::invalid(field, "is required"),
-        _ => validate::name(field, name),
-    }
-}
-
-fn translate(write: RecordWrite, max_bytes: usize) -> CheckResult<durable::RecordWrite> {
-    require_name("key", &write.key)?;
-    validate::name("entry", &write.entry)?;
-    validate::payload("value", &write.value, max_bytes)?;
-    // A forgotten `ttl` must not turn a write into a deletion.
-    let has_content =
-        write.append || write.is_final || write.amount != 0 || !write.value.is_empty();
-    let ttls = i64::from(has_content)..=i64::from(records::MAX_TTL_S);
-    validate::range("ttl", ttls, write.ttl)?;
-    if write.append && !write.entry.is_empty() {
-        return validate::invalid("entry", "cannot be combined with append");
-    }
-    if write.amount != 0 && !write.append && write.entry.is_empty() {
-        return validate::invalid("amount", "requires entry or append");
-    }
-    Ok(durable::RecordWrite {
-        key: write.key,
-        entry: write.entry,
-        append: write.append,
-        value: write.value,
-        ttl_s: u32::try_from(write.ttl).unwrap_or(records::MAX_TTL_S),
-        amount: write.amount,
-        is_final: write.is_final,
-    })
 }
 
 impl LongPollRequest for ReadRecordsRequest {
@@ -156,6 +108,7 @@ fn read_page(
                 entry,
                 value: stored.value,
                 revision: stored.revision,
+                amount: stored.amount,
             };
             bytes += record.encoded_len();
             let count = page.records.len();

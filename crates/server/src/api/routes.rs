@@ -20,7 +20,8 @@ use super::request::authorization::{
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{
-    bulk, completions, inspect, lifecycle, list, rerun, steps, submit, submit_each,
+    bulk, completions, finish_attempt, id_lookup, inspect, lifecycle, list, rerun, steps, submit,
+    submit_each,
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
@@ -278,6 +279,20 @@ calls! {
         PauseLimit: run_audited(setting_changes::pause_limit),
             PauseLimitRequest: |_, needs| needs.require(OPERATE, RoleScope::AnyQueue),
             audit: |r, _| Some(summarize_request(r));
+    }
+
+    "corndogs.v1alpha1.FrameworkService" {
+        FinishAttempt: run_write(finish_attempt::finish),
+            FinishAttemptRequest: |r, needs| {
+                needs.require(WORK, RoleScope::AnyQueue)?;
+                r.complete.iter().try_for_each(|complete| complete.check(needs))?;
+                r.fail.iter().try_for_each(|fail| fail.check(needs))?;
+                r.cancel.iter().try_for_each(|cancel| needs.require_on_task(WORK, &cancel.uuid, "", cancel.attempt))?;
+                r.tasks.iter().try_for_each(|task| task.check(needs))?;
+                r.records.iter().try_for_each(|writes| writes.check(needs))
+            };
+        FindTasks: run_read(id_lookup::find),
+            FindTasksRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
     }
 
     "corndogs.v1alpha1.RecordService" {

@@ -222,6 +222,7 @@ impl Outcome {
                 | Rejection::GroupFull { .. }
                 | Rejection::QueueBytesFull { .. }
                 | Rejection::LargerThanQueue { .. }
+                | Rejection::RecordTotal { .. }
                 | Rejection::InboxFull { .. }
                 | Rejection::NeverFits { .. }
                 | Rejection::TooManyQueues { .. }
@@ -569,6 +570,12 @@ pub enum Rejection {
         /// What is wrong with it.
         #[serde(skip)]
         reason: &'static str,
+    },
+    /// A write would bring a record to its `unless_total`.
+    #[error("record {key:?} would reach its unless_total; nothing was done")]
+    RecordTotal {
+        /// The record's key.
+        key: Name,
     },
 }
 

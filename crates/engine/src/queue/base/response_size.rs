@@ -102,6 +102,8 @@ fn added_fields_len(task: &Task) -> usize {
         steps: _,
         cancellation: _,
         handler: _,
+        requested_retries: _,
+        requeued_ns: _,
         // Not included in responses that list several tasks.
         group: _,
         error_details: _,
@@ -124,6 +126,8 @@ fn added_fields_len(task: &Task) -> usize {
         schedule: _,
         lost_leases: _,
         charged_ns: _,
+        has_indexed_id: _,
+        skipped_by_cancel: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])
@@ -135,7 +139,7 @@ fn added_fields_len(task: &Task) -> usize {
         })
 }
 
-/// The encoded size of fields 27 to 31. No task has field 29 before cluster version 6, or the later ones before version 7.
+/// The encoded size of fields 27 to 33. No task has field 29 before cluster version 6, or the later ones before version 7.
 fn step_fields_len(task: &Task) -> usize {
     numbers_len(&[
         (27, task.extras.failures),
@@ -143,6 +147,8 @@ fn step_fields_len(task: &Task) -> usize {
         (29, task.extras.cancellation.is_canceling().into()),
         (30, task.reports_handler().into()),
         (31, task.is_reserved().into()),
+        (32, task.extras.requested_retries),
+        (33, task.extras.requeued_ns),
     ])
 }
 

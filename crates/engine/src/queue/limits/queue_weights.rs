@@ -2,7 +2,7 @@
 //!
 //! A queue with the weight `w` has `w` evenly spaced slots in each round. A claim takes the next slot whose queue has a
 //! claimable task, so an empty or blocked queue neither delays the others nor saves up its share. The only state is the
-//! last slot, which all claims with the same queues and weights share.
+//! last slot, which all claims with the same queues and weights share. In strict order, every claim starts a new round.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ const MAX_WEIGHT: u64 = 1 << 10;
 pub(crate) struct QueueWeights<'a> {
     /// Each queue's weight, and an offset that separates its slots from those of other queues.
     queues: BTreeMap<&'a str, (u64, u64)>,
-    clock: VirtualClock<'static>,
+    /// `None` in strict order.
+    clock: Option<VirtualClock<'static>>,
 }
 
 impl<'a> QueueWeights<'a> {
@@ -33,6 +34,16 @@ impl<'a> QueueWeights<'a> {
         claim: &Claim,
         queues: impl Iterator<Item = &'a str>,
     ) -> Option<Self> {
+        if claim.strict_order && view.has(version::STRICT_ORDER) {
+            let mut ranked = BTreeMap::new();
+            for (offset, queue) in (0..).zip(queues) {
+                ranked.entry(queue).or_insert((1, offset));
+            }
+            return Some(Self {
+                queues: ranked,
+                clock: None,
+            });
+        }
         if claim.queue_weights.is_empty() || !view.has(version::QUEUE_WEIGHTS) {
             return None;
         }
@@ -45,7 +56,7 @@ impl<'a> QueueWeights<'a> {
             digest.update(&weight.to_le_bytes());
         }
         digest.update(claim.current_state.as_bytes());
-        let clock = VirtualClock::Weights(digest.digest());
+        let clock = Some(VirtualClock::Weights(digest.digest()));
         Some(Self { queues, clock })
     }
 
@@ -55,7 +66,10 @@ impl<'a> QueueWeights<'a> {
         view: &impl View,
         candidates: &'t [Arc<Task>],
     ) -> Result<&'t [Arc<Task>], StoreError> {
-        let last = self.clock.load(view)?.turn;
+        let last = match &self.clock {
+            Some(clock) => clock.load(view)?.turn,
+            None => 0,
+        };
         let next = candidates
             .iter()
             .min_by_key(|task| self.slot_after(&task.queue, last));
@@ -64,8 +78,11 @@ impl<'a> QueueWeights<'a> {
 
     /// Returns the changes that use a queue's next slot.
     pub(super) fn charge(&self, view: &impl View, queue: &str) -> Result<Vec<Change>, StoreError> {
-        let turn = self.slot_after(queue, self.clock.load(view)?.turn) % ROUND;
-        self.clock.save(
+        let Some(clock) = &self.clock else {
+            return Ok(Vec::new());
+        };
+        let turn = self.slot_after(queue, clock.load(view)?.turn) % ROUND;
+        clock.save(
             view,
             Turn {
                 turn,

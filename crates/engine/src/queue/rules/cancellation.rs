@@ -79,14 +79,18 @@ fn to_canceling(view: &impl View, before: &Task) -> Option<Task> {
 
     after.history = transition::append(before, TransitionKind::Canceling, now.wall_ns);
     after.update_time_ns = now.wall_ns;
-    after.extras = after.extras.with(|extras| {
-        extras.cancellation.is_requested = true;
-        // The compensation gets its own attempts. A running handler may already rely on this one being its last.
-        let is_compensating = extras.step_state.iter().any(|state| state.is_compensating);
-        if !before.is_in_flight() && !is_compensating {
-            extras.failures = 0;
-        }
-    });
+    after
+        .extras
+        .edit(|extras| extras.cancellation.is_requested = true);
+    // The compensation gets its own attempts. A running handler may already rely on this one being its last.
+    let is_compensating = after
+        .extras
+        .step_state
+        .iter()
+        .any(|state| state.is_compensating);
+    if !before.is_in_flight() && !is_compensating {
+        after.reset_failures();
+    }
     Some(after)
 }
 

@@ -6,6 +6,7 @@ pub(super) mod cancellation;
 pub(super) mod declined;
 pub mod idempotency_records;
 pub mod kept_payloads;
+pub(super) mod late_cancellation;
 pub mod prefetch;
 pub mod release;
 pub(super) mod requeue;

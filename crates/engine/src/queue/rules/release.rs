@@ -65,7 +65,7 @@ impl RetryPolicy {
             Retry::ByBackoff | Retry::Untried(_) => Some(backoff::delay_ns(
                 &self.backoff?,
                 task.uuid,
-                failures.max(1),
+                (failures - task.extras.requested_retries).max(1),
             )),
         }
     }

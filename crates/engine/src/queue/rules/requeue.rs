@@ -6,6 +6,7 @@ use crate::proto::durable;
 use crate::queue::base::interned_names;
 use crate::store::View;
 use crate::store::rows::{CachedHash, LostLeases, Name, Task, TaskCondition, TransitionKind};
+use crate::version;
 
 /// The requeued row: claimable now, without a lease, and with no failures.
 ///
@@ -35,7 +36,7 @@ pub(crate) fn to_requeued(
         "" => states_before_claim(before)?,
         new_state => (state(new_state), state(&requeue.auto_target_state)),
     };
-    Some(Task {
+    let mut after = Task {
         current_state,
         auto_target_state,
         timeout_s: 0,
@@ -50,14 +51,18 @@ pub(crate) fn to_requeued(
         queue: before.queue.clone(),
         history: transition::append(before, TransitionKind::Requeued, now.wall_ns),
         extras: before.extras.with(|extras| {
-            extras.failures = 0;
+            if view.has(version::FRAMEWORK_TASKS) {
+                extras.requeued_ns = now.wall_ns;
+            }
             extras.lost_leases = extras.lost_leases.map(|_| LostLeases::default());
         }),
         payload: before.payload.clone(),
         worker: before.worker.clone(),
         known_hash: CachedHash::default(),
         ..*before
-    })
+    };
+    after.reset_failures();
+    Some(after)
 }
 
 /// Returns the state and auto target state that a dead or in-flight task had when it was claimed, or `None` if there is

@@ -158,7 +158,7 @@ pub(crate) fn replace_payload(
     let mut after = Task::clone(&before);
     let has_failed = before.extras.failures > 0 && view.has(version::SUPERSEDED_FAILURES);
     if has_failed {
-        after.extras = after.extras.with(|extras| extras.failures = 0);
+        after.reset_failures();
     }
     if submit.unique_mode() == UniqueMode::Debounce || (has_failed && before.is_delayed) {
         match before.condition() {

@@ -312,7 +312,7 @@ impl<'a> StepEditor<'a> {
             && !self.task.is_dead()
             && self.state.caught_attempt != self.task.attempt
         {
-            self.task.extras = self.task.extras.with(|extras| extras.failures = 0);
+            self.task.reset_failures();
         }
     }
 

@@ -15,7 +15,7 @@ use crate::queue::limits::byte_limit;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::requeue::to_requeued;
-use crate::queue::rules::{declined, transition, unique_keys};
+use crate::queue::rules::{declined, late_cancellation, transition, unique_keys};
 use crate::queue::steps::children::ChildOperation;
 use crate::queue::steps::recovery;
 use crate::queue::{Outcome, Rejection};
@@ -47,18 +47,7 @@ pub(crate) fn step(
         Err(refusal) => return Ok(reject(refusal)),
     };
     let filter = bulk.filter.clone().unwrap_or_default();
-    let mut found = Matches {
-        matched: bulk.already_matched,
-        changes: Vec::new(),
-        notes: Vec::new(),
-        operations: Vec::new(),
-        taken_keys: Vec::new(),
-        budget: PayloadBudget::for_step(view),
-        most: match bulk.max_tasks {
-            0 => u64::MAX,
-            max_tasks => max_tasks.saturating_sub(bulk.already_changed),
-        },
-    };
+    let mut found = Matches::new(view, &bulk);
     let look = |task: &Arc<Task>, found: &mut Matches| {
         let is_meant = filter::matches(&filter, task, false)
             && queue_scope::is_authorized(
@@ -97,6 +86,12 @@ pub(crate) fn step(
         is_done: after.is_none() || found.is_full(),
         after,
     };
+    if bulk.max_tasks == 0 || resume.is_none() {
+        let marks = late_cancellation::mark(view, &bulk, before_seq)?;
+        found
+            .notes
+            .extend(marks.into_iter().take(found.remaining()));
+    }
     found.changes.extend(found.notes);
     *operations = found.operations;
     Ok((outcome, found.changes))
@@ -129,8 +124,29 @@ struct Matches {
 }
 
 impl Matches {
+    fn new(view: &impl View, bulk: &durable::Bulk) -> Self {
+        Self {
+            matched: bulk.already_matched,
+            changes: Vec::new(),
+            notes: Vec::new(),
+            operations: Vec::new(),
+            taken_keys: Vec::new(),
+            budget: PayloadBudget::for_step(view),
+            most: match bulk.max_tasks {
+                0 => u64::MAX,
+                max_tasks => max_tasks.saturating_sub(bulk.already_changed),
+            },
+        }
+    }
+
     fn is_full(&self) -> bool {
-        self.changes.len() as u64 >= self.most
+        self.remaining() == 0
+    }
+
+    fn remaining(&self) -> usize {
+        usize::try_from(self.most)
+            .unwrap_or(usize::MAX)
+            .saturating_sub(self.changes.len())
     }
 }
 

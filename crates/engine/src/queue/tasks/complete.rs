@@ -176,7 +176,11 @@ fn plan_successors(
         return Ok(Ok(PlannedSuccessors::default()));
     }
     let again = (submits.len() > 1).then(|| submits.clone());
-    let mut planned = SubmitPlanner::new(view);
+    let may_exceed = complete
+        .effects
+        .iter()
+        .any(|effects| effects.exceeds_max_waiting);
+    let mut planned = SubmitPlanner::exceeding_limits(view, may_exceed);
     let (mut last, mut is_new, mut heir) = (None, false, None);
     for submit in submits {
         let next_seq = planned.header().next_seq;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::now::Now;
 use crate::proto::durable::Fail;
 use crate::queue::base::lookup::{Lookup, find_already_failed, find_unsuspended};
+use crate::queue::base::payloads;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::handlers::reports;
 use crate::queue::limits::{consumption, pause_limit};
@@ -34,8 +35,14 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         seconds => Retry::AfterSeconds(seconds),
     };
     let policy = retry_policy(view, &before, &fail);
-    let after = to_released_by(now, &before, TransitionKind::Failed, &retry, &policy);
+    let after = match fail.retry_at_ns {
+        0 => to_released_by(now, &before, TransitionKind::Failed, &retry, &policy),
+        due_ns => to_requested_retry(now, &before, due_ns),
+    };
     let mut after = with_error(after, &fail.message);
+    if !fail.payload.is_empty() {
+        after.payload = payloads::detach(&fail.payload);
+    }
     if !before.is_reserved() {
         reports::end_attempt(&mut after, fail.target.as_ref());
     }
@@ -72,6 +79,30 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     // Recorded after the pauses, because ending the attempt charges the same limits.
     changes.push(Change::Fail { before, after });
     Ok((outcome, changes))
+}
+
+/// The worker's own policy limits such retries, so the task's attempts remain for other failures, such as crashes.
+fn to_requested_retry(now: Now, before: &Task, due_ns: i64) -> Task {
+    let unlimited = RetryPolicy {
+        backoff: None,
+        max_attempts: 0,
+    };
+    let mut after = to_released_by(
+        now,
+        before,
+        TransitionKind::Failed,
+        &Retry::ByBackoff,
+        &unlimited,
+    );
+    // A task that was claimed from `dead` returns there.
+    if after.extras.failures > before.extras.failures {
+        after.delay(now, due_ns.max(now.wall_ns));
+        after.max_attempts = after
+            .max_attempts
+            .saturating_add(after.max_attempts.signum());
+        after.extras.edit(|extras| extras.requested_retries += 1);
+    }
+    after
 }
 
 fn retry_policy(view: &impl View, task: &Task, fail: &Fail) -> RetryPolicy {

@@ -6,6 +6,7 @@ pub(super) mod claim;
 pub(super) mod claim_tasks;
 pub(super) mod complete;
 pub(super) mod complete_tasks;
+pub(super) mod effects;
 pub(super) mod extend;
 pub(super) mod fail;
 mod open_waits;

@@ -10,6 +10,7 @@ use crate::queue::handlers::reports;
 use crate::queue::limits::consumption;
 use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::declined::{Decline, decline};
+use crate::queue::rules::late_cancellation;
 use crate::queue::rules::release::{Retry, to_released, to_unstarted, with_error, worker_id};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Task, TransitionKind};
@@ -34,14 +35,16 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
     }
 
     let after = Arc::new(after);
-    let expiry = is_expired.then(|| start_deadline::expire(now, after.clone()));
-    let row = match &expiry {
+    let end = match is_expired {
+        true => Some(start_deadline::expire(now, after.clone())),
+        false if release.has_begun => None,
+        false => late_cancellation::cancel(view, &after),
+    };
+    let row = match &end {
         Some(Change::Cancel { after, .. }) => TaskRow::Archived(after.clone()),
         _ => TaskRow::Live(after.clone()),
     };
-    let changes = [Change::Replace { before, after }]
-        .into_iter()
-        .chain(expiry);
+    let changes = [Change::Replace { before, after }].into_iter().chain(end);
     Ok((Outcome::Task(Some(row)), changes.collect()))
 }
 

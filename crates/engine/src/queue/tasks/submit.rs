@@ -352,6 +352,10 @@ fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
     let has_results = view.has(version::WORKFLOWS);
     let waits_s = Some(expires_s).filter(|waits_s| has_results && *waits_s > 0);
     Extras {
+        has_indexed_id: view.has(version::FRAMEWORK_TASKS)
+            && Extras::ID_KEYS
+                .iter()
+                .any(|key| metadata.contains_key(*key)),
         keeps_result: keeps_result && has_results,
         start_by: waits_s.map(|waits_s| {
             let waits_ns = waits_s.saturating_mul(NS_PER_S);

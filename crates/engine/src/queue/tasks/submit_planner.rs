@@ -75,6 +75,15 @@ impl<'a, V: View> SubmitPlanner<'a, V> {
         }
     }
 
+    /// Creates a planner that optionally ignores `max_waiting` and `max_waiting_per_group`.
+    pub(crate) fn exceeding_limits(view: &'a V, may_exceed: bool) -> Self {
+        Self {
+            has_room: may_exceed,
+            may_overfill_groups: may_exceed,
+            ..Self::new(view)
+        }
+    }
+
     /// Plans a submit as if the previous ones had been applied, and returns its task. `ending` is the live task that
     /// the same step ends first.
     pub(crate) fn add(

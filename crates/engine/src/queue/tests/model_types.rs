@@ -399,6 +399,7 @@ impl From<&Rejection> for ModelResponse {
             | Rejection::GroupFull { .. }
             | Rejection::QueueBytesFull { .. }
             | Rejection::LargerThanQueue { .. }
+            | Rejection::RecordTotal { .. }
             | Rejection::Requires { .. }
             | Rejection::NoGroups { .. } => {
                 unreachable!("the model has no limits or steps: {refusal}")

@@ -41,7 +41,7 @@ impl LabelIndex {
     }
 
     pub fn archive(&mut self, task: &Task) {
-        if !task.has_ordered_uuid()
+        if (!task.has_ordered_uuid() || task.extras.has_indexed_id)
             && let Some(labels) = TaskLabels::of(task).map(TaskLabels::without_key)
         {
             labels.for_each_entry(&task.queue, false, |entry| self.add(entry, -1));

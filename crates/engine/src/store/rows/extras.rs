@@ -143,9 +143,26 @@ rare_fields! {
     LostLeases lost_leases: Option<LostLeases>;
     /// When its last claim was charged to limits, steady time.
     Charged charged_ns: i64;
+    /// The failures whose worker requested a retry. Each has raised the maximum attempts by one.
+    RequestedRetries requested_retries: i64;
+    /// When it was last requeued, nanoseconds since 1970.
+    Requeued requeued_ns: i64;
+    /// Whether the index of labels has its framework's id.
+    IndexedId has_indexed_id: bool;
+    /// The attempt during which a bulk cancellation skipped it, although it may not have started, and the operator.
+    SkippedByCancel skipped_by_cancel: Option<Box<(i64, Name)>>;
 }
 
 impl Extras {
+    /// The metadata keys under which frameworks keep their own id of a task.
+    pub const ID_KEYS: [&str; 1] = ["celery_id"];
+
+    /// The id that the task has in its framework.
+    pub fn framework_id(&self) -> Option<&str> {
+        let id = Self::ID_KEYS.iter().find_map(|key| self.metadata.get(*key));
+        id.map(String::as_str)
+    }
+
     /// The name of the function that runs the task.
     pub fn function(&self) -> Option<&str> {
         let name = self.metadata.get("function")?;

@@ -18,6 +18,8 @@ pub type SubmitOrder = (i64, Uuid);
 pub enum Label<'a> {
     /// The live and archived tasks that were submitted with this unique key, in all queues.
     Key(&'a str),
+    /// The tasks with this id in their framework. An archived task has room for one digest, which its unique key takes.
+    Id(&'a str),
     /// The tasks whose uuids don't follow their submit times.
     Unordered {
         /// Empty means all queues.
@@ -32,6 +34,10 @@ impl Label<'_> {
     pub fn contains(self, task: &Task, archived: bool) -> bool {
         match self {
             Self::Key(key) => !key.is_empty() && **task.original_unique_key() == *key,
+            Self::Id(id) => {
+                task.indexed_id() == Some(id)
+                    && (!archived || task.original_unique_key().is_empty())
+            }
             Self::Unordered { queue, is_archived } => {
                 is_archived == archived
                     && !task.has_ordered_uuid()
@@ -40,10 +46,11 @@ impl Label<'_> {
         }
     }
 
-    /// The lowest two bits keep the labels of one task distinct. Other collisions only add candidates to a lookup.
+    /// The lowest three bits keep the labels of one task distinct. Other collisions only add candidates to a lookup.
     pub(crate) fn digest(self) -> u64 {
         match self {
             Self::Key(key) => xxh3_64(key.as_bytes()) | 3,
+            Self::Id(id) => (xxh3_64(id.as_bytes()) << 3) | 5,
             Self::Unordered {
                 queue: "",
                 is_archived,
@@ -77,21 +84,28 @@ impl LabelEntry {
 /// Everything that determines a task's entries, apart from its queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TaskLabels {
-    /// 0 means that the task has no key.
+    /// That of its unique key, or else of its id; 0 if it has neither.
     key_digest: u64,
+    /// That of its id, if it also has a unique key.
+    live_digest: u64,
     order: SubmitOrder,
 }
 
 impl TaskLabels {
     /// `None` for the many tasks that have no label.
     pub fn of(task: &Task) -> Option<Self> {
-        let key_digest = match &**task.original_unique_key() {
-            "" if task.has_ordered_uuid() => return None,
-            "" => 0,
-            key => Label::Key(key).digest(),
+        let id_digest = task.indexed_id().map_or(0, |id| Label::Id(id).digest());
+        let (key_digest, live_digest) = match &**task.original_unique_key() {
+            "" if id_digest == 0 && task.has_ordered_uuid() => return None,
+            "" => (id_digest, 0),
+            key => (Label::Key(key).digest(), id_digest),
         };
         let order = task.submit_order();
-        Some(Self { key_digest, order })
+        Some(Self {
+            key_digest,
+            live_digest,
+            order,
+        })
     }
 
     /// An archived task's value in its queue's list, from which a purge learns the labels without reading the row.
@@ -106,6 +120,7 @@ impl TaskLabels {
         let ((high, low), (digest, time)) = (uuid.as_u64_pair(), value.as_u64_pair());
         (value != uuid).then(|| Self {
             key_digest: digest ^ high,
+            live_digest: 0,
             order: LabelEntry([0, time ^ low, high, low]).order(),
         })
     }
@@ -120,6 +135,9 @@ impl TaskLabels {
     pub fn for_each_entry(self, queue: &str, is_archived: bool, mut visit: impl FnMut(LabelEntry)) {
         if self.key_digest != 0 {
             visit(LabelEntry::new(self.key_digest, self.order));
+        }
+        if self.live_digest != 0 && !is_archived {
+            visit(LabelEntry::new(self.live_digest, self.order));
         }
         if !is_ordered(self.order) {
             for queue in (!queue.is_empty()).then_some(queue).into_iter().chain([""]) {
@@ -138,6 +156,12 @@ fn is_ordered((time_ns, uuid): SubmitOrder) -> bool {
 }
 
 impl Task {
+    fn indexed_id(&self) -> Option<&str> {
+        self.extras
+            .has_indexed_id
+            .then(|| self.extras.framework_id())?
+    }
+
     /// The task's position in a label.
     pub fn submit_order(&self) -> SubmitOrder {
         (self.submit_time_ns, self.uuid)

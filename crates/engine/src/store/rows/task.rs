@@ -209,6 +209,18 @@ impl Task {
         };
     }
 
+    /// The maximum attempts, without those that its worker's requests for retries have added.
+    pub fn own_max_attempts(&self) -> i64 {
+        (self.max_attempts - self.extras.requested_retries).max(0)
+    }
+
+    /// Gives the task all its attempts again.
+    pub fn reset_failures(&mut self) {
+        self.max_attempts = self.own_max_attempts();
+        self.extras
+            .edit(|extras| (extras.failures, extras.requested_retries) = (0, 0));
+    }
+
     /// Blocks claims until other tasks unblock this one. Among the delayed tasks, it sorts as delayed indefinitely.
     pub fn block(&mut self) {
         self.not_before_ns = i64::MAX;

@@ -20,6 +20,7 @@ const MAX_STACK_TRACE_BYTES: usize = 8 << 10;
 /// If a field is invalid.
 pub fn translate_fail(
     request: api::FailTaskRequest,
+    max_payload_bytes: usize,
     warnings: &mut Vec<String>,
 ) -> CheckResult<durable::Fail> {
     let target = parse_target(
@@ -37,6 +38,16 @@ pub fn translate_fail(
     validate::retry_after("retry_after", retry_after_s)?;
     validate::message("message", &request.message)?;
     validate::not_negative("fallback_max_attempts", request.fallback_max_attempts)?;
+    validate::payload("payload", &request.payload, max_payload_bytes)?;
+    validate::not_before("retry_at", request.retry_at)?;
+    if request.retry_at != 0
+        && (request.retry_after != 0 || request.not_tried || !request.pause_limits.is_empty())
+    {
+        return validate::invalid(
+            "retry_at",
+            "cannot be combined with retry_after, not_tried or pause_limits",
+        );
+    }
     Ok(durable::Fail {
         target: Some(with_report(target, request.handler)?),
         retry_after_s,
@@ -55,6 +66,9 @@ pub fn translate_fail(
             .filter(|name| validate::name("failed_step", name).is_ok())
             .unwrap_or_default(),
         operator: String::new(),
+        payload: request.payload,
+        retry_at_ns: request.retry_at,
+        effects: None,
     })
 }
 

@@ -4,6 +4,7 @@ pub(super) mod failures;
 pub(super) mod limit_fields;
 pub(super) mod limit_warnings;
 pub(crate) mod page_token;
+pub(super) mod records;
 pub(super) mod responses;
 pub mod results;
 pub(super) mod statuses;

@@ -97,6 +97,8 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         is_canceling: matches!(row, TaskRow::Live(_)) && extras.cancellation.is_canceling(),
         reports_handler: task.reports_handler(),
         is_reserved: task.is_reserved(),
+        requested_retries: extras.requested_retries,
+        requeue_time: extras.requeued_ns,
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),

@@ -82,6 +82,7 @@ impl Translator {
             queues,
             queue_weights,
             reports_lost_attempts,
+            strict_order,
         } = request;
         validate::name("queue", &queue)?;
         validate::name("current_state", &current_state)?;
@@ -113,6 +114,7 @@ impl Translator {
             worker_id: 0,
             reporting_slots: 0,
             reports_lost_attempts,
+            strict_order,
         })
     }
 

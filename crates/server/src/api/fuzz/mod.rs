@@ -285,7 +285,8 @@ fn decode_command(
                 .map(Kind::CompleteTasks)
         }),
         10 => decode_then(request, |r| {
-            failures::translate_fail(r, &mut Vec::new()).map(Kind::Fail)
+            failures::translate_fail(r, translator.max_payload_bytes, &mut Vec::new())
+                .map(Kind::Fail)
         }),
         11 => decode_then(request, |r| settings::translate_set(r).map(Kind::SetQueue)),
         12 => decode_then(request, |r: api::CancelTasksRequest| {

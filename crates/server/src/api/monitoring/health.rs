@@ -15,14 +15,16 @@ use crate::node::health::{Health, HealthState};
 use crate::proto::cluster::cluster_service_server as cluster;
 use crate::proto::scaler::external_scaler_server as scaler;
 use crate::proto::v1alpha1::{
-    corndogs_service_server as corndogs, record_service_server, schedule_service_server,
+    corndogs_service_server as corndogs, framework_service_server, record_service_server,
+    schedule_service_server,
 };
 
 /// All services; the empty name is the node itself.
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
     "",
     corndogs::SERVICE_NAME,
     record_service_server::SERVICE_NAME,
+    framework_service_server::SERVICE_NAME,
     schedule_service_server::SERVICE_NAME,
     cluster::SERVICE_NAME,
     scaler::SERVICE_NAME,

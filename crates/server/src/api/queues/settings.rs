@@ -65,6 +65,7 @@ pub async fn get(
         let kept_ns = kept_payloads::retention_ns(view, &request.queue)?;
         Ok(api::GetQueueResponse {
             payload_retention: saturating_i64(kept_ns.unsigned_abs().div_ceil(1_000_000_000)),
+            max_payload: saturating_i64(backend.translator.max_payload_bytes as u64),
             ..describe_queue(view, &request, now)
         })
     };
@@ -329,6 +330,7 @@ pub fn describe_queue(
         retention: kept.retention_s,
         trimmed_retention: 0,
         payload_retention: 0,
+        max_payload: 0,
         accepts_rate_limit: rate_limit::can_set(view, queue),
     }
 }

@@ -11,10 +11,11 @@ use super::authorization::Authorizer;
 use super::command_context::CommandContext;
 use crate::api::convert::responses;
 use crate::api::convert::translator::Translator;
+use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::failure_counts::FailureCounter;
 use crate::node::Node;
-use crate::proto::durable::command::Kind;
+use crate::proto::durable::{WriteRecords, command::Kind};
 use crate::proto::v1alpha1::Task;
 use crate::queue::Outcome;
 use crate::worker_roster::RosterCache;
@@ -67,6 +68,17 @@ impl Backend {
         || self.node.clock().task_uuid()
     }
 
+    /// Checks writes against the size limit of records.
+    ///
+    /// # Errors
+    /// If their namespace is full.
+    pub fn admit_records(&self, command: &WriteRecords) -> Result<(), Status> {
+        match self.node.admit_records(command).map_err(to_status)? {
+            true => Ok(()),
+            false => Err(namespace_full(&command.namespace)),
+        }
+    }
+
     /// Binds a command to its context and proposes it.
     pub fn execute(
         &self,
@@ -92,6 +104,14 @@ impl Backend {
         let outcome = self.execute(kind, terms);
         async { task_from_outcome(outcome.await?) }
     }
+}
+
+/// `UNAVAILABLE`, because released clients retry it, and recent records can soon be evicted.
+fn namespace_full(namespace: &str) -> Status {
+    Reason::RecordsFull.attach(Status::unavailable(format!(
+        "namespace {namespace:?} is full: this write exceeds its share of the size limit of records, and too few can be evicted now; \
+         retry later, delete records, or raise the server's --max-results; nothing was done"
+    )))
 }
 
 /// Extracts the optional task from an outcome.

@@ -367,7 +367,10 @@ mod tests {
             });
             let reserved = Task {
                 claimed_ns: 1,
-                ..with(&|extras| extras.handler.stage = crate::store::rows::HandlerStage::Unstarted)
+                ..with(&|extras| {
+                    extras.handler.stage = crate::store::rows::HandlerStage::Unstarted;
+                    (extras.requested_retries, extras.requeued_ns) = (3, 4);
+                })
             };
             for task in [task, held_back, behind, reserved] {
                 assert_size(task, &mut set);

@@ -8,7 +8,7 @@ use crate::version::{self, Gate};
 /// The space that a claim's response reserves for the list.
 pub const MAX_CAPABILITY_BYTES: u64 = 256;
 
-const GATED: [(&str, Gate); 7] = [
+const GATED: [(&str, Gate); 9] = [
     ("further_tasks", version::FURTHER_TASKS),
     ("steps", version::STEPS),
     ("release", version::RELEASES),
@@ -16,6 +16,8 @@ const GATED: [(&str, Gate); 7] = [
     ("queue_weights", version::QUEUE_WEIGHTS),
     ("step_recovery", version::STEP_RECOVERY),
     ("handler_reports", version::HANDLER_REPORTS),
+    ("finish_attempt", version::ATTEMPT_EFFECTS),
+    ("strict_order", version::STRICT_ORDER),
 ];
 
 /// The facts that determine a worker's capabilities.

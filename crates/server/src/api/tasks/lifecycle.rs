@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::capabilities::{Capabilities, queues_of};
-use super::{batch, worker_identity};
+use super::{batch, cancel_notices, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::validate::{self, CheckResult};
@@ -231,7 +231,8 @@ pub async fn fail(
     terms: CommandContext,
 ) -> Result<(FailTaskResponse, i64), Status> {
     let mut warnings = Vec::new();
-    let fail = failures::translate_fail(request, &mut warnings)?;
+    let fail =
+        failures::translate_fail(request, backend.translator.max_payload_bytes, &mut warnings)?;
     let paused = fail.pause_limits.clone();
     let outcome = backend.execute(Kind::Fail(fail), terms).await?;
     warnings.extend(limit_warnings(&backend.node, &outcome, &paused));
@@ -267,9 +268,8 @@ pub async fn cancel(
     terms: CommandContext,
 ) -> Result<(CancelTaskResponse, i64), Status> {
     let cancel = backend.translator.cancel(request)?;
-    let task = backend
-        .execute_for_task(Kind::Cancel(cancel), terms)
-        .await?;
+    let command = cancel_notices::attach(backend, cancel, &terms).await?;
+    let task = backend.execute_for_task(command, terms).await?;
     let changed = task.is_some().into();
     Ok((CancelTaskResponse { task }, changed))
 }

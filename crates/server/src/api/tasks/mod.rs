@@ -2,8 +2,11 @@
 
 pub(super) mod batch;
 pub(super) mod bulk;
+mod cancel_notices;
 mod capabilities;
 pub(super) mod completions;
+pub(super) mod finish_attempt;
+pub(super) mod id_lookup;
 pub(super) mod inspect;
 mod key_lookup;
 pub(super) mod lifecycle;

@@ -97,7 +97,9 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
     extras.restore_paid_costs();
     let mut metadata = extras.metadata;
     trace_context::take(&mut metadata).for_each(drop);
-    metadata.retain(|key, _| !key.starts_with(INTERNAL_PREFIX));
+    metadata.retain(|key, _| {
+        !key.starts_with(INTERNAL_PREFIX) && !Extras::ID_KEYS.contains(&key.as_str())
+    });
     let (current_state, auto_target_state) = initial_states(task);
     SubmitTaskRequest {
         queue: task.queue.to_string(),
@@ -107,7 +109,7 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
         claim_timeout: task.claim_timeout_s,
         priority: task.priority,
         unique_key: task.original_unique_key().to_string(),
-        max_attempts: task.max_attempts,
+        max_attempts: task.own_max_attempts(),
         queue_max_attempts: extras.has_unlimited_attempts.then_some(false),
         retry_backoff: extras.backoff.map(responses::backoff_to_proto),
         keep_result: extras.keeps_result,

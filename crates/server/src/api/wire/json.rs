@@ -76,7 +76,9 @@ pub enum TimeFieldKind {
 /// The unit of a timestamp or duration field; `None` for other fields.
 pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
     Some(match &*normalize_name(field) {
-        "attime" | "notbefore" | "now" | "readat" | "since" | "until" => TimeFieldKind::Time,
+        "attime" | "notbefore" | "now" | "readat" | "retryat" | "since" | "until" => {
+            TimeFieldKind::Time
+        }
         "submittedfrom" | "submittedbefore" | "updatedfrom" | "updatedbefore" => {
             TimeFieldKind::Time
         }
@@ -142,7 +144,7 @@ mod tests {
     use super::*;
 
     /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 27] = [
+    const NON_TIME_FIELDS: [&str; 28] = [
         "after_revision",
         "amount",
         "attempt",
@@ -170,6 +172,7 @@ mod tests {
         "run_time_us",
         "running_attempt",
         "total",
+        "unless_total",
         "value",
     ];
 

@@ -128,6 +128,7 @@ impl GrpcError for Rejection {
             Rejection::StaleAttempt { .. }
             | Rejection::LeaseEnded { .. }
             | Rejection::WrongWait { .. }
+            | Rejection::RecordTotal { .. }
             | Rejection::AcceptsNoSignal { .. } => Code::FailedPrecondition,
             Rejection::UuidTaken { .. } | Rejection::KeyTaken { .. } => Code::AlreadyExists,
             Rejection::QueueFull { .. }
@@ -166,6 +167,7 @@ impl GrpcError for Rejection {
             Rejection::GroupFull { .. } => Reason::GroupFull,
             Rejection::InboxFull { .. } => Reason::InboxFull,
             Rejection::NoPart { .. } => Reason::DependencyNotFound,
+            Rejection::RecordTotal { .. } => Reason::RecordTotal,
             Rejection::KeyReused => Reason::IdempotencyKeyReused,
             _ => return None,
         })

@@ -1,5 +1,7 @@
 //! Keyed records, and the other support for task frameworks.
 
+mod effects;
+mod framework_tasks;
 mod lost_attempts;
 mod size_limit;
 

@@ -33,6 +33,7 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         reports_lost_attempts: false,
         reporting_slots: read_number(args, "slots")?.try_into()?,
         worker_id: read_number(args, "worker_id")?.try_into()?,
+        ..Default::default()
     })
 }
 

@@ -471,6 +471,7 @@ impl Script {
                 pause_limits: read_names(args.take_key("pause_limits").unwrap_or_default()),
                 fallback_backoff: args.take_key("backoff").map(read_backoff).transpose()?,
                 fallback_max_attempts: read_number(args, "max_attempts")?,
+                ..Default::default()
             }),
             "release" => Kind::Release(durable::Release {
                 target: Some(self.read_target(args)?),
@@ -534,6 +535,7 @@ impl Script {
                 force: args.take_key("force") == Some("yes"),
                 target: Some(self.read_target(args)?),
                 operator: args.take_key("operator").unwrap_or_default().into(),
+                ..Default::default()
             }),
             "timeout" => Kind::TimeOut(durable::TimeOut {
                 at_time_ns: args.take_key("at").map_or(Ok(0), read_time)?,

@@ -390,6 +390,7 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         | Rejection::GroupFull { .. }
         | Rejection::QueueBytesFull { .. }
         | Rejection::LargerThanQueue { .. }
+        | Rejection::RecordTotal { .. }
         | Rejection::TooManySteps { .. }
         | Rejection::StepsTooLarge { .. }
         | Rejection::AcceptsNoSignal { .. }

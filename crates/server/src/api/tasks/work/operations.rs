@@ -103,7 +103,14 @@ impl OperationTranslator<'_> {
             }
             Act::Fail(act) => {
                 let key = self.idempotency_key("FailTask", key, &act)?;
-                (key, Kind::Fail(failures::translate_fail(act, warnings)?))
+                (
+                    key,
+                    Kind::Fail(failures::translate_fail(
+                        act,
+                        translator.max_payload_bytes,
+                        warnings,
+                    )?),
+                )
             }
             Act::Release(act) => {
                 let key = self.idempotency_key("ReleaseTask", key, &act)?;

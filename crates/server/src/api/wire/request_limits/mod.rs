@@ -28,11 +28,16 @@ use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
 const MAX_WORKER_ENTRIES: usize = 100_000;
 /// For fields whose surplus entries are dropped with a warning.
 const MAX_LENIENT_ENTRIES: usize = 1000;
+const MAX_FOUND_IDS: usize = 100;
+const MAX_NAMESPACES: usize = 8;
 /// Far more than a KEDA trigger has.
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 33] = [
+const ENTRY_LIMITS: [(&str, usize); 36] = [
+    ("FindTasksRequest.ids", MAX_FOUND_IDS),
+    ("FinishAttemptRequest.tasks", MAX_FURTHER_TASKS),
+    ("FinishAttemptRequest.records", MAX_NAMESPACES),
     ("BeginStepRequest.caught", MAX_BATCH_TASKS),
     ("ReadSignals.names", MAX_BATCH_TASKS),
     ("SuspendTaskRequest.caught", MAX_BATCH_TASKS),
