@@ -5,6 +5,7 @@ import os
 import signal
 import sys
 import time
+from contextlib import suppress
 from datetime import timedelta
 from typing import Any
 
@@ -21,7 +22,11 @@ def work(step: dict[str, Any], uuid: str, attempt: int) -> None:
     say(event="start", task=uuid, attempt=attempt, at=time.time())
     if step["mode"] == "crash":
         os.killpg(0, signal.SIGKILL)
-    time.sleep(step["s"])
+    end = time.monotonic() + step["s"]
+    while (left_s := end - time.monotonic()) > 0:
+        # Celery interrupts a canceled task with an exception.
+        with suppress(Exception):
+            time.sleep(left_s)
     say(event="stop", task=uuid, attempt=attempt, at=time.time(), finished=True)
 
 

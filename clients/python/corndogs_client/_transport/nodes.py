@@ -92,6 +92,8 @@ class Nodes:
             if span <= timedelta(0):
                 raise ValueError(f"{name}: must be greater than zero, got {span}")
         self.token = token
+        self.adjust_patience: Callable[[Call], None] = lambda _: None
+        """Called after each failed try, and may change the call's `patience_s`."""
         self.retry_for_s = retry_for.total_seconds()
         self._addresses = list(addresses)
         self._connect = connect
@@ -208,6 +210,7 @@ class Nodes:
         self._silence.record_failure(str(error), reason=rejection.reason)
         pause_s = _backoff_s(call.tries)
         call.tries += 1
+        self.adjust_patience(call)
         # One overloaded gateway must not delay the failover to the others.
         if call.tries >= len(self._addresses):
             pause_s += retry_after.delay_s(error, call.patience_s / 3)

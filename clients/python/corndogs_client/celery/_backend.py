@@ -4,10 +4,12 @@ import logging
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
 from itertools import islice
 from typing import Any
 
-from celery import exceptions, states
+from celery import _state, exceptions, states
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
 from celery.result import GroupResult, allow_join_result
@@ -15,10 +17,11 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import ensure_bytes
 
 from .. import errors
-from .._proto.records_pb2 import RecordQuery, RecordWrite
+from .._proto.records_pb2 import ReadRecordsResponse, Record, RecordQuery, RecordWrite
 from .._runtime.event_loops import now
-from . import _chords
-from ._endpoint import endpoint
+from .._status import Code
+from . import _chords, _effects, _large_values, _patience
+from ._endpoint import endpoint, report_ignored
 from ._records import MAX_BATCH, MAX_TTL_S, Records, name
 
 log = logging.getLogger("corndogs_client")
@@ -39,8 +42,10 @@ class Backend(KeyValueStoreBackend):
 
     def __init__(self, app: Any, url: str | None = None, **kwargs: Any) -> None:
         super().__init__(app=app, url=url or "corndogs://localhost", **kwargs)
-        options = app.conf.result_backend_transport_options or {}
-        self._records = Records(endpoint(self.url.split(";"), options, _RETRY_FOR_S), "results")
+        self._options = app.conf.result_backend_transport_options or {}
+        report_ignored("result_backend_transport_options", self._options, ())
+        self.endpoint = endpoint(self.url.split(";"), self._options, _RETRY_FOR_S)
+        self._records = Records(self.endpoint, self.endpoint.namespace("results"))
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: Meta | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
@@ -60,14 +65,55 @@ class Backend(KeyValueStoreBackend):
 
     def mget(self, keys: Sequence[str | bytes]) -> list[bytes | None]:
         names = [name(key) for key in keys]
-        found = self._records.get(names)
-        return [found[key].value if key in found else None for key in names]
+        values = self._known(names)
+        with self._callers_patience():
+            found = self._records.get([key for key in names if key not in values])
+            values.update((key, record.value) for key, record in found.items())
+            return [self._resolve(values.get(key)) for key in names]
+
+    def _known(self, keys: Iterable[str]) -> dict[str, bytes | None]:
+        """Returns the values that need no read, such as the result that is about to be committed."""
+        effects, namespace = _effects.open_for(self.endpoint), self._records.namespace
+        return (
+            {key: effects.known[namespace, key] for key in keys if (namespace, key) in effects.known} if effects else {}
+        )
+
+    def _resolve(self, value: bytes | None) -> bytes | None:
+        # The pieces expire just before their reference.
+        with suppress(_large_values.Missing):
+            return value and _large_values.resolve(self._records, value)
+        return None
+
+    def _callers_patience(self) -> AbstractContextManager[None]:
+        """The tasks of other brokers keep the endpoint's longer default."""
+        is_task = _state.get_current_worker_task() is not None
+        return _patience.using(_patience.current.get() if is_task else _patience.of_caller(self._options))
 
     def set(self, key: str | bytes, value: str | bytes) -> None:
-        self._records.write(RecordWrite(key=name(key), value=ensure_bytes(value), ttl=self._ttl_s()))
+        write = RecordWrite(key=name(key), value=ensure_bytes(value), ttl=self._ttl_s())
+        with self._callers_patience():
+            self._records.write(_large_values.fit(self._records, write))
 
     def delete(self, key: str | bytes) -> None:
-        self._records.write(RecordWrite(key=name(key)))
+        with self._callers_patience():
+            self._records.write(RecordWrite(key=name(key)))
+
+    @contextmanager
+    def combining_calls(self, task_ids: Iterable[str]) -> Iterator[None]:
+        """Reads these tasks' results in advance, and stores the block's small results at its end."""
+        effects, keys = _effects.Effects(self.endpoint), [name(self.get_key_for_task(each)) for each in task_ids]
+        effects.known = {
+            (self._records.namespace, key): value for key, value in zip(keys, self.mget(keys), strict=True)
+        }
+        effects.is_open, token = True, _effects.current.set(effects)
+        try:
+            yield
+        finally:
+            _effects.current.reset(token)
+        for namespace in {namespace for namespace, _ in effects.values}:
+            Records(self.endpoint, namespace).write(
+                *(write for key, write in effects.values.items() if key[0] == namespace)
+            )
 
     def _store_result(
         self, task_id: str, result: Any, state: str, traceback: str | None = None, request: Any = None, **_: Any
@@ -79,10 +125,22 @@ class Backend(KeyValueStoreBackend):
             meta = self._get_result_meta(value, state, traceback if value is result else None, request)
             data = ensure_bytes(self.encode({**meta, "task_id": str(task_id)}))
             # A second delivery of the task must not overwrite its success.
-            self._records.write(RecordWrite(key=key, value=data, ttl=ttl_s, is_final=state == states.SUCCESS))
+            write = RecordWrite(key=key, value=data, ttl=ttl_s, is_final=state == states.SUCCESS)
+            if self.endpoint.exceeded_limit(self._records.namespace, data):
+                # The limit doesn't apply to what Celery adds, such as the ids of a large group.
+                self._check_size(ensure_bytes(self.encode(value)))
+                _large_values.fit(self._records, write)
+            if effects := _effects.open_for(self.endpoint):
+                effects.store(self._records.namespace, write)
+            else:
+                self._records.write(write)
 
         self._within_size_limit(store, result, state)
         return result
+
+    def _check_size(self, data: bytes) -> None:
+        if limit := self.endpoint.exceeded_limit(self._records.namespace, data):
+            raise errors.InvalidArgument(f"value: at most {limit} bytes, got {len(data)}", Code.INVALID_ARGUMENT)
 
     def _within_size_limit(self, store: Callable[[Any], Any], result: Any, state: str) -> Any:
         """Celery fails a task whose result raises EncodeError. An oversized exception is replaced by that error."""
@@ -121,17 +179,13 @@ class Backend(KeyValueStoreBackend):
         pending = {key: RecordQuery(key=key) for key in ids}
         until = math.inf if timeout is None else now() + timeout
         while pending:
-            left_s = max(until - now(), 0)
             queries = list(islice(pending.values(), MAX_BATCH))
-            try:
-                page = self._records.read(queries, min(left_s, 1), min(max(left_s, 3), _RETRY_FOR_S))
-            except errors.Unavailable as error:
-                if timeout is not None and left_s < _RETRY_FOR_S:
-                    raise exceptions.TimeoutError("The operation timed out.") from error
-                raise
+            page = self._await_changes(queries, max(until - now(), 0))
             for record in page.records:
                 pending[record.key].after_revision = record.revision
-                meta = self.decode_result(record.value)
+                if (value := self._resolve(record.value)) is None:
+                    continue
+                meta = self.decode_result(value)
                 if on_message is not None:
                     on_message(meta)
                 if meta["status"] in options.get("READY_STATES", states.READY_STATES):
@@ -145,6 +199,20 @@ class Backend(KeyValueStoreBackend):
                     raise exceptions.TimeoutError("The operation timed out.")
                 time.sleep(_PAUSE_PER_KEY_S * min(len(pending), MAX_BATCH))
 
+    def _await_changes(self, queries: list[RecordQuery], left_s: float) -> ReadRecordsResponse:
+        if known := self._known(query.key for query in queries if not query.after_revision):
+            records = [Record(key=key, value=value, revision=1) for key, value in known.items()]
+            return ReadRecordsResponse(records=records, has_more=True)
+        # An outage must not fail the join of a chord.
+        has_timeout = left_s < math.inf and not _effects.open_for(self.endpoint)
+        try:
+            with _patience.using(None if has_timeout else _patience.current.get()):
+                return self._records.read(queries, min(left_s, 1), min(max(left_s, 3), _RETRY_FOR_S))
+        except errors.Unavailable as error:
+            if has_timeout and left_s < _RETRY_FOR_S:
+                raise exceptions.TimeoutError("The operation timed out.") from error
+            raise
+
     def _chord(self, group_id: str) -> _chords.Chord:
         ttl_s = max(self._ttl_s("result_chord_expires"), _MIN_CHORD_TTL_S)
         return _chords.Chord(self._records, name(self.get_key_for_chord(group_id)), ttl_s)
@@ -157,7 +225,8 @@ class Backend(KeyValueStoreBackend):
             self.app.GroupResult(group_id, results).save(backend=self)
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        self._chord(group_id).set_size(chord_size)
+        with self._callers_patience():
+            self._chord(group_id).set_size(chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         self._chord(chord_id).expect(result.id)
@@ -180,28 +249,40 @@ class Backend(KeyValueStoreBackend):
 
         def add(value: Any) -> bool:
             outcome = ensure_bytes(self.encode([request.group_index, request.id, state, value]))
-            return chord.add(request.id, outcome, request.chord.get("options", {}).get(_ADDED) == request.id)
+            is_added = request.chord.get("options", {}).get(_ADDED) == request.id
+            self._check_size(outcome)
+            if (effects := _effects.open_for(self.endpoint)) is None:
+                return chord.add(request.id, outcome, is_added)
+            chord.stage(effects, request.id, outcome, is_added, partial(self._call_back, request))
+            return False
 
-        if not self._within_size_limit(add, self.encode_result(result, state), state):
-            return
-        entries = chord.entries()
-        outcomes = _chords.outcomes(entries)
-        if outcomes is None and not chord.is_complete():
-            # A duplicate of this part has submitted the callback.
-            return
+        if self._within_size_limit(add, self.encode_result(result, state), state):
+            entries = chord.entries()
+            # A duplicate of this part may have submitted the callback.
+            if _chords.outcomes(entries) is not None or chord.is_complete():
+                self._call_back(request, entries)
+                chord.delete(entries)
+
+    def _call_back(self, request: Any, entries: list[Record]) -> None:
         callback = maybe_signature(request.chord, app=self.app)
         header = self.restore_group(request.group, cache=False)
         step = "Join"
         try:
-            values = self._join(header, outcomes)
+            values = self._join(header, _chords.outcomes(entries))
             step = "Callback"
             callback.delay(values)
         except Exception as error:
+            if (
+                isinstance(error, errors.Unavailable)
+                and (patience := _patience.current.get())
+                and now() + 2 > patience.deadline
+            ):
+                # The attempt has given up waiting for the server. Earlier, this is the stored error of a part.
+                raise
             log.exception("chord %s failed", request.group)
             is_described = isinstance(error, exceptions.ChordError)
             failure = error if is_described else exceptions.ChordError(f"{step} error: {error!r}")
             self.chord_error_from_stack(callback, failure)
-        chord.delete(entries)
 
     def _join(self, header: Any, outcomes: list[bytes] | None) -> Any:
         if header is not None:

@@ -24,7 +24,7 @@ class Bindings:
     """Celery's automatic binding, whose exchange, routing key and queue have one name, is implied instead of stored."""
 
     def __init__(self, endpoint: Endpoint) -> None:
-        self._records = _records.Records(endpoint, "bindings")
+        self._records = _records.Records(endpoint, endpoint.namespace("bindings"))
         self._cache: dict[str, tuple[float, list[Binding]]] = {}
 
     def write(self, exchange: str, binding: Binding, exists: bool) -> None:

@@ -14,7 +14,7 @@ from .. import errors
 from .._proto import records_pb2 as pb
 from .._runtime import logs
 from .._runtime.log_throttle import LogThrottle
-from . import _records
+from . import _large_values, _records
 from ._background import Background, Inbox, wait_until
 
 log = logs.logger()
@@ -50,7 +50,7 @@ class Subscription:
 
     def __init__(self, records: _records.Records, exchange: str, kind: str, routing_key: str, pattern: str) -> None:
         keys = [_key(exchange, kind, each) for each in (routing_key, "worker." if kind == "topic" else routing_key)]
-        self._namespace = records.namespace
+        self._records, self._namespace = records, records.namespace
         self._pattern = re.compile(pattern)
         self._delivered = dict.fromkeys(keys, "")
         self._delivered.update((key, f"{record.revision:019}") for key, record in records.get(keys).items())
@@ -64,7 +64,7 @@ class Subscription:
                 return False
             self._delivered[record.key] = record.entry
             try:
-                message = loads(record.value)
+                message = loads(_large_values.resolve(self._records, record.value))
                 is_wanted = self._pattern.match(message["properties"]["delivery_info"]["routing_key"])
             except (ValueError, KeyError, TypeError):
                 log.warning("ignoring an entry of %s that is not a Celery message", record.key)

@@ -2,29 +2,40 @@
 
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
 from uuid import uuid4
 
 from kombu.transport import virtual
-from kombu.utils.json import loads
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from ..looking import TaskFilter
-from . import _broadcasts, _deliveries, _submits
+from . import _broadcasts, _deliveries, _envelopes, _large_values, _patience, _submits
 from ._background import Background, Inbox, background
 from ._bindings import Binding, Bindings
-from ._deliveries import Capacity, Deliveries, Delivery
-from ._endpoint import Endpoint, endpoint
+from ._deliveries import Capacity, Deliveries, Delivery, Verdict
+from ._endpoint import APPLICATION, Endpoint, endpoint, report_ignored
 from ._records import Records
 
 log = logging.getLogger("corndogs_client")
 
-# Long enough for a failover. Celery retries a publish on top of this.
+# Long enough for a failover. `_patience` replaces it for tasks.
 _RETRY_FOR_S = 15
+_MAX_QUEUES = 100
+_OPTIONS = ("lease", "queue_weights", "lowest_priority_first", "priority_steps", "queue_order_strategy")
+_KOMBU_OPTIONS = (
+    "max_retries",
+    "interval_start",
+    "interval_step",
+    "interval_max",
+    "connect_retries_timeout",
+    "errback",
+    "callback",
+    "retry_errors",
+)
 
 
 class TaskMessage(virtual.Message):
@@ -46,6 +57,9 @@ class Channel(virtual.Channel):
         self._priority_sign = -1 if options.get("lowest_priority_first", was_redis) else 1
         self._prefetch_count = 0
         self._receivers: dict[str, tuple[Callable[[TaskMessage], object], bool]] = {}
+        self.queues: dict[str, str] = {}
+        """Celery's names of the consumed queues, by the server's names."""
+        self._drains_unprefixed = bool(self._endpoint.keyprefix)
         self._sessions: list[Deliveries] = []
         self._is_outdated = False
         self._unsettled: dict[str, Delivery] = {}
@@ -65,12 +79,17 @@ class Channel(virtual.Channel):
         self._inplace_augment_message(message, exchange, routing_key)
         kind = exchange and self._kind(exchange)
         if exchange and (namespace := _broadcasts.namespace_of(exchange, kind)):
-            sender = (namespace == "events" and self._transport.events) or Records(self._endpoint, namespace)
-            sender.write(_broadcasts.to_write(exchange, kind, routing_key, message))
+            write = _broadcasts.to_write(exchange, kind, routing_key, message)
+            if namespace == "events" and self._transport.events:
+                return self._transport.events.write(write)
+            records = self._records(namespace)
+            records.write(_large_values.fit(records, write))
             return
         for queue in self._route(exchange, kind, routing_key) if exchange else [routing_key]:
-            request = _submits.to_request(self._endpoint.prefix + queue, message, self._priority_sign)
-            _submits.submit(self._endpoint, request)
+            _submits.publish(self._endpoint, self._endpoint.full_name(queue), message, self._priority_sign)
+
+    def _records(self, namespace: str) -> Records:
+        return Records(self._endpoint, self._endpoint.namespace(namespace))
 
     def _kind(self, exchange: str) -> str:
         if exchange in self.state.exchanges:
@@ -88,16 +107,20 @@ class Channel(virtual.Channel):
         log.warning("dropping a message: no queue is bound to exchange %r with routing key %r", exchange, routing_key)
         return []
 
-    def queue_declare(self, queue: str | None = None, passive: bool = False, **_: Any) -> Any:
-        """Queues need no declaration. A passive one is the usual way to read a queue's length."""
-        queue = queue or f"amq.gen-{uuid4()}"
-        return virtual.base.queue_declare_ok_t(queue, self._size(queue) if passive else 0, 0)
+    def queue_declare(self, queue: str | None = None, passive: bool = False, **options: Any) -> Any:
+        """Queues need no declaration, but it is the usual way to read their length."""
+        size = self._size(queue) if queue and passive else 0
+        is_temporary = options.get("auto_delete") or options.get("exclusive")
+        if queue and not (passive or is_temporary or self._transport.is_publishing):
+            with suppress(errors.PermissionDenied):
+                size = self._size(queue)
+        return virtual.base.queue_declare_ok_t(queue or f"amq.gen-{uuid4()}", size, 0)
 
     def _size(self, queue: str) -> int:
-        return self._endpoint.client.queue_counts(self._endpoint.prefix + queue).states.get("submitted", 0)
+        return self._endpoint.client.queue_counts(self._endpoint.full_name(queue)).states.get("submitted", 0)
 
     def _purge(self, queue: str) -> int:
-        return self._endpoint.client.tasks.cancel(TaskFilter(queue=self._endpoint.prefix + queue, state="submitted"))
+        return self._endpoint.client.tasks.cancel(TaskFilter(queue=self._endpoint.full_name(queue), state="submitted"))
 
     def _binding(self, queue: str, exchange: str, routing_key: str) -> Binding:
         kind = self._kind(exchange)
@@ -115,7 +138,7 @@ class Channel(virtual.Channel):
             super().queue_bind(queue, exchange, routing_key, **options)
         elif (exchange, routing_key) not in (own := self._transport.subscriptions.setdefault(queue, {})):
             own[exchange, routing_key] = _broadcasts.Subscription(
-                Records(self._endpoint, namespace), exchange, binding.kind, binding.routing_key, binding.pattern or ""
+                self._records(namespace), exchange, binding.kind, binding.routing_key, binding.pattern or ""
             )
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **options: Any) -> None:
@@ -171,13 +194,23 @@ class Channel(virtual.Channel):
         self._is_outdated = False
         if self._receivers:
             transport, capacity = self._transport, self.capacity()
-            claim = _deliveries.claim(self._endpoint.prefix, list(self._receivers), capacity, self._options)
+            self.queues = {name: queue for queue in self._receivers for name in self._names(queue)}
+            claim = _deliveries.claim(self.queues, capacity, self._options)
             self._sessions = [session for session in self._sessions if not session.has_ended()]
             self._sessions.append(Deliveries(transport.background, transport.inbox, claim, capacity, self._deliver))
 
+    def _names(self, queue: str) -> list[str]:
+        """Producers of 0.3.0 ignore `global_keyprefix`, so their tasks are in the queue without it."""
+        unprefixed = self._endpoint.prefix + queue
+        drains = (
+            self._drains_unprefixed and 2 * len(self._receivers) <= _MAX_QUEUES and self._endpoint.can_claim(unprefixed)
+        )
+        return [self._endpoint.full_name(queue), *([unprefixed] if drains else [])]
+
     def _deliver(self, delivery: Delivery) -> bool:
-        callback, no_ack = self._receivers[delivery.task.queue.removeprefix(self._endpoint.prefix)]
-        if (message := self._to_message(delivery, no_ack)) is None:
+        queue = self.queues[delivery.task.queue]
+        callback, no_ack = self._receivers[queue]
+        if (message := self._to_message(delivery, queue, no_ack)) is None:
             return False
         try:
             callback(message)
@@ -188,34 +221,55 @@ class Channel(virtual.Channel):
             raise
         return self.occupies_slot(message)
 
-    def _to_message(self, delivery: Delivery, no_ack: bool) -> TaskMessage | None:
-        task = delivery.task
+    def _to_message(self, delivery: Delivery, queue: str, no_ack: bool) -> TaskMessage | None:
+        task, application = delivery.task, self._endpoint.application
+        is_shared = task.queue != self._endpoint.full_name(queue)
         try:
-            raw = loads(task.payload)
-            raw["properties"]["delivery_tag"] = f"{task.uuid}/{task.attempt}"
-            raw["properties"]["delivery_info"]["redelivered"] = task.attempt > 1
+            raw = _envelopes.decode(self._endpoint, task, queue)
             message = TaskMessage(raw, channel=self)
+            if is_shared and raw.get(APPLICATION, application) != application:
+                raise ValueError("it belongs to another application")
         except Exception as error:
-            log.error("task %s is not a Celery message, and goes to the dead-letter queue: %r", task.uuid, error)
-            delivery.record(ValueError(f"the payload is not a Celery message: {error!r}"))
-            delivery.reject(requeue=False)
+            self._refuse(delivery, error, is_shared)
             return None
-        message.delivery = delivery
+        message.delivery, delivery.body_key = delivery, raw.get(_envelopes.BODY_KEY)
         if no_ack:
             delivery.acknowledge()
         else:
             self._unsettled[message.delivery_tag] = delivery
         return message
 
+    def _refuse(self, delivery: Delivery, error: Exception, is_shared: bool) -> None:
+        is_outage, delivery.awaits_pool = isinstance(error, errors.Unavailable), True
+        if is_shared and not is_outage:
+            self._drains_unprefixed = False
+            self._replace_session()
+        elif not is_outage:
+            log.error(
+                "task %s is not a Celery message, and goes to the dead-letter queue: %r", delivery.task.uuid, error
+            )
+            delivery.record(ValueError(f"the payload is not a Celery message: {error!r}"))
+        delivery.reject(requeue=is_shared or is_outage)
+
+    def cancel_prefetched(self, celery_ids: Container[str]) -> None:
+        for session in self._sessions[-1:]:
+            session.cancel_prefetched(celery_ids)
+
+    def retry_batch(self, celery_ids: Container[str], error: BaseException) -> None:
+        for tag, delivery in list(self._unsettled.items()):
+            if delivery.celery_id in celery_ids:
+                delivery.record(error)
+                self.basic_reject(tag, requeue=True)
+
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> TaskMessage | None:
         """Claims one message. Its lease is not extended."""
-        claim = _deliveries.claim(self._endpoint.prefix, [queue], self.capacity(), self._options)
+        claim = _deliveries.claim({self._endpoint.full_name(queue): queue}, self.capacity(), self._options)
         claim.wait_ms = 0
         answer = self._endpoint.call("GetNextTask", claim, pb.GetNextTaskResponse)
-        return self._to_message(Delivery(answer.task, self._send), no_ack) if answer.HasField("task") else None
+        return self._to_message(Delivery(answer.task, self._send), queue, no_ack) if answer.HasField("task") else None
 
-    def _send(self, act: pb.WorkAct | None) -> None:
-        if act is not None and (kind := act.WhichOneof("act")):
+    def _send(self, act: pb.WorkAct | Verdict | None) -> None:
+        if isinstance(act, pb.WorkAct) and (kind := act.WhichOneof("act")):
             method = f"{kind.title()}Task"
             with suppress(errors.LeaseLost):
                 self._endpoint.call(method, getattr(act, kind), getattr(pb, f"{method}Response"), fenced=True)
@@ -250,6 +304,7 @@ class Transport(virtual.Transport):
         super().__init__(client, **kwargs)
         self.subscriptions: dict[str, dict[tuple[str, str], _broadcasts.Subscription]] = {}
         self.events: _broadcasts.EventSender | None = None
+        self.is_publishing = False
         self._hub: Any = None
         self._pid = os.getpid()
         # kombu would switch between the URLs, and fail on their parameters.
@@ -258,10 +313,13 @@ class Transport(virtual.Transport):
     @cached_property
     def endpoint(self) -> Endpoint:
         options, tls = self.client.transport_options, self.client.ssl
+        report_ignored("broker_transport_options", options, _OPTIONS + _KOMBU_OPTIONS)
         if tls:
             given = tls.items() if isinstance(tls, dict) else ()
             options = {"ca_certs": "", **{name.removeprefix("ssl_"): file for name, file in given if file}, **options}
-        return endpoint(self.client.alt or [self.client.hostname], options, _RETRY_FOR_S)
+        return endpoint(
+            self.client.alt or [self.client.hostname], options, _RETRY_FOR_S, options.get("global_keyprefix") or ""
+        )
 
     @cached_property
     def bindings(self) -> Bindings:
@@ -278,7 +336,11 @@ class Transport(virtual.Transport):
     def establish_connection(self) -> Any:
         """Makes a call, because health checks rely on `ensure_connection`."""
         request, kind = pb.GetTaskStateCountsRequest(), pb.GetTaskStateCountsResponse
-        self.endpoint.call("GetTaskStateCounts", request, kind, changes=False, retry_for_s=self.client.connect_timeout)
+        if not self.is_publishing:
+            with _patience.using(None):
+                self.endpoint.call(
+                    "GetTaskStateCounts", request, kind, changes=False, retry_for_s=self.client.connect_timeout
+                )
         return super().establish_connection()
 
     def register_with_event_loop(self, connection: Any, loop: Any) -> None:

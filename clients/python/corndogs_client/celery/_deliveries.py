@@ -3,16 +3,20 @@
 import asyncio
 import os
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from enum import Enum, auto
 from functools import partial
 from typing import Any
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._proto.looking_pb2 import GetTaskHistoryRequest, GetTaskHistoryResponse
 from .._protocol import wire
+from .._runtime import logs
+from .._runtime.event_loops import now
 from .._worker import error_details, outcomes
 from .._worker.handler import Handler
 from .._worker.held_task import HeldTask, Lease, State
@@ -22,10 +26,14 @@ from .._worker.policy import Policy
 from ..codec import RAW
 from ._background import Background, Inbox, wait_until
 
+log = logs.logger()
+
 MAX_PREFETCH = 1000
 # Celery decides how long a shutdown waits for running tasks.
 _GRACE = timedelta(days=365)
 _CLOSE_S = 12.0
+# A pool process usually returns this soon after its commit.
+_RETURN_S = 0.3
 
 
 @dataclass
@@ -41,14 +49,17 @@ class Capacity:
     """Whether it acknowledges the tasks of a function as they start, so that they never repeat."""
 
 
-def claim(prefix: str, queues: Sequence[str], worker: Capacity, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
-    """Queues have equal weights by default, because Celery serves them in turn."""
-    weights = {prefix + queue: options.get("queue_weights", {}).get(queue, 1) for queue in queues}
+def claim(queues: Mapping[str, str], worker: Capacity, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
+    """`queues` maps the server's names to Celery's. They have equal weights by default, because Celery serves them in turn."""
+    order = None if options.get("queue_weights") else options.get("queue_order_strategy")
+    names = sorted(queues, key=queues.__getitem__) if order == "sorted" else queues
+    weights = {name: options.get("queue_weights", {}).get(queues[name], 1) for name in names}
     first, *others = weights
     return pb.GetNextTaskRequest(
         queue=first,
         queues=others,
         queue_weights=weights if others else {},
+        strict_order=order in ("priority", "sorted"),
         current_state="submitted",
         override_timeout=max(int(options.get("lease", 30)), 1),
         worker=worker.name,
@@ -57,13 +68,36 @@ def claim(prefix: str, queues: Sequence[str], worker: Capacity, options: Mapping
     )
 
 
+def failure_of(error: BaseException, traceback: str | None = None) -> pb.FailTaskRequest:
+    """`traceback` may come from another process."""
+    details = error_details.of(error)
+    if traceback:
+        details.stack_trace, details.location = error_details.shortened_trace(traceback), ""
+    return pb.FailTaskRequest(message=wire.message(outcomes.describe_error(error)), error_details=details)
+
+
+class Verdict(Enum):
+    """The result of an attempt's own commit."""
+
+    COMMITTED = auto()
+    CANCELED = auto()  # Committed, but without a report of the function's end.
+    SUPERSEDED = auto()
+    POSTPONED = auto()
+
+
 class Delivery:
     """A claimed task. Its methods are thread-safe, and only its first outcome counts."""
 
-    def __init__(self, task: pb.Task, send: Callable[[pb.WorkAct | None], object]) -> None:
+    def __init__(self, task: pb.Task, send: Callable[[pb.WorkAct | Verdict | None], object]) -> None:
         self.task = task
         self.is_settled = False
-        self.is_revoked = False
+        self.is_revoked = self.is_lost = self.is_committed = False
+        self.can_commit = False
+        """Whether the server accepts tasks and records with its outcome."""
+        self.celery_id = ""
+        self.body_key: str | None = None
+        self.interrupt: Callable[[], object] = lambda: None
+        """Called in Celery's thread if the task is canceled."""
         self.awaits_pool = False
         """Whether a Celery worker has it, but has not started it."""
         self.failure: pb.FailTaskRequest | None = None
@@ -83,11 +117,17 @@ class Delivery:
         return 0 < task.max_attempts <= task.failed_attempts and task.last_error.startswith("lease expired")
 
     def record(self, error: BaseException, traceback: str | None = None) -> None:
-        """Turns the acknowledgment or rejection into a failure. `traceback` may come from another process."""
-        details = error_details.of(error)
-        if traceback:
-            details.stack_trace, details.location = error_details.shortened_trace(traceback), ""
-        self.failure = pb.FailTaskRequest(message=wire.message(outcomes.describe_error(error)), error_details=details)
+        """Turns the acknowledgment or rejection into a failure."""
+        self.failure = failure_of(error, traceback)
+
+    def conclude(self, verdict: Verdict) -> None:
+        """Takes the place of Celery's acknowledgment."""
+        if verdict is Verdict.POSTPONED:
+            self.failure = None
+            self.reject(requeue=True)
+        elif not self.is_settled:
+            self.is_settled, self.is_committed = True, verdict is not Verdict.SUPERSEDED
+            self._send(verdict)
 
     def acknowledge(self) -> None:
         if self.failure is not None:
@@ -116,6 +156,35 @@ def _release_unstarted(held: HeldTask) -> None:
     held.end(None)
 
 
+class _Leases(Leases):
+    """A pool process ends its own lease, which the stream reports like a loss."""
+
+    runner: "Deliveries"
+
+    def lose(self, uuid: str, attempt: int) -> None:
+        held = self._held.get((uuid, attempt))
+        delivery = self.runner.delivered.get(held) if held else None
+        if held is None or delivery is None or held.lease is not Lease.HELD or now() >= held.until:
+            return super().lose(uuid, attempt)
+        held.lease, delivery.is_lost = Lease.LOST, True
+        asyncio.get_running_loop().call_later(_RETURN_S, self._check_loss, held, delivery)
+
+    def _check_loss(self, held: HeldTask, delivery: Delivery) -> None:
+        if not delivery.is_committed:
+            self._follow(held)
+            self._spawn(self._explain_loss(held, delivery))
+
+    async def _explain_loss(self, held: HeldTask, delivery: Delivery) -> None:
+        request = GetTaskHistoryRequest(uuid=held.task.uuid)
+        with suppress(errors.CorndogsError):
+            history = await self._client._nodes.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False)
+            kinds = {each.kind for each in history.transitions if each.attempt == held.task.attempt}
+            if kinds and kinds.isdisjoint(("completed", "failed")):
+                log.warning("task %s: lease lost; abandoning the attempt", held.task.uuid)
+                if "canceled" in kinds:
+                    self.runner.inbox.put(delivery.interrupt)
+
+
 class Deliveries:
     """The session for one set of queues. Prefetched tasks stay here until a slot is free, so they can still be canceled
     or released. `deliver` runs in the draining thread, and returns whether the task occupies a slot.
@@ -131,18 +200,18 @@ class Deliveries:
         capacity: Capacity,
         deliver: Callable[[Delivery], bool],
     ) -> None:
-        self._background, self._inbox, self._deliver = background, inbox, deliver
+        self._background, self.inbox, self._deliver = background, inbox, deliver
         self._slots, self._prefetch = capacity.slots, capacity.prefetch
         self._undelivered: dict[HeldTask, bool] = {}
         """Tasks in the inbox. The thread that removes one is responsible for it."""
-        self._delivered: dict[HeldTask, Delivery] = {}
+        self.delivered: dict[HeldTask, Delivery] = {}
         self._parked: set[HeldTask] = set()
         """Tasks that wait inside Celery, for example for its own rate limit. They count as prefetched."""
         handler = Handler(lambda _: None, RAW, RAW, 1, Policy())
         policies = Policy(), Policy(at_most_once=True)
         handler.policy = lambda task: policies[capacity.acknowledges_early(task.metadata.get(wire.FUNCTION, ""))]
         self._occupied = 0
-        self._leases = Leases(background, request, capacity.slots, capacity.prefetch, handler)
+        self._leases = _Leases(background, request, capacity.slots, capacity.prefetch, handler)
         self._leases.runner = self
         self._link = Link(self._leases, handler, _GRACE)
         self.has_ended = self._link.ended.is_set
@@ -150,13 +219,13 @@ class Deliveries:
 
     def _run(self) -> None:
         self._running = asyncio.create_task(self._link.run())
-        self._running.add_done_callback(lambda task: self._inbox.put(task.result) if task.exception() else None)
+        self._running.add_done_callback(lambda task: self.inbox.put(task.result) if task.exception() else None)
 
     def start(self, tasks: list[HeldTask]) -> None:
         for held in tasks:
             if held.begin():
                 self._undelivered[held] = True
-                self._inbox.put(partial(self._dispatch, held))
+                self.inbox.put(partial(self._dispatch, held))
 
     def _dispatch(self, held: HeldTask) -> bool:
         post = self._background.post
@@ -166,8 +235,9 @@ class Deliveries:
             post(partial(_release_unstarted, held))
             return False
         delivery = Delivery(held.message, lambda act: post(partial(self._end, held, act)))
-        self._delivered[held] = delivery
+        self.delivered[held] = delivery
         if held.message.reports_handler:
+            delivery.can_commit = "finish_attempt" in self._leases.session.server.capabilities
             delivery.occupy_slots = lambda count: post(partial(self._occupy, count))
         if not self._deliver(delivery) and not delivery.is_settled:
             post(partial(self._park, held))
@@ -183,15 +253,41 @@ class Deliveries:
             self._parked.add(held)
             self._resize(self._slots)
 
-    def _end(self, held: HeldTask, act: pb.WorkAct | None) -> None:
-        self._delivered.pop(held, None)
+    def _end(self, held: HeldTask, act: pb.WorkAct | Verdict | None) -> None:
+        self.delivered.pop(held, None)
         if held in self._parked:
             self._parked.remove(held)
             self._resize(self._slots)
         if act is None:
             self._leases._spawn(self._cancel_task(held))
+        elif isinstance(act, Verdict):
+            # Only a settled lease reports the function's end, which a commit has done already.
+            held.lease = Lease.LOST if act is Verdict.COMMITTED else Lease.SETTLED
+            held.end(None)
         else:
             held.end(act)
+
+    def cancel_prefetched(self, celery_ids: Container[str]) -> None:
+        """Otherwise, another worker could run a revoked task after this one has stopped. Thread-safe."""
+
+        async def cancel(held: HeldTask) -> None:
+            with suppress(errors.CorndogsError):
+                await self._background.nodes.call(
+                    "CancelTask", pb.CancelTaskRequest(uuid=held.task.uuid), pb.CancelTaskResponse
+                )
+
+        def find() -> None:
+            for held in self._leases.held():
+                if (
+                    not held.began
+                    and held.message.reports_handler
+                    and held.task.metadata.get("celery_id") in celery_ids
+                ):
+                    held.lease = Lease.LOST
+                    held.withdraw()
+                    self._leases._spawn(cancel(held))
+
+        self._background.post(find)
 
     async def _cancel_task(self, held: HeldTask) -> None:
         held.lease = Lease.SETTLED
@@ -218,7 +314,7 @@ class Deliveries:
             self.abandon(held)
 
     def abandon(self, held: HeldTask) -> None:
-        delivery = self._delivered.pop(held, None)
+        delivery = self.delivered.pop(held, None)
         if delivery is not None and delivery.awaits_pool:
             _release_unstarted(held)
         else:

@@ -1,18 +1,30 @@
 """The cluster that a broker or backend URL names, and the blocking connections to it."""
 
 import functools
+import logging
 import ssl
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
+from uuid import uuid4
 
-from .._runtime.event_loops import run_blocking
+from .. import errors
+from .._proto import corndogs_pb2 as pb
+from .._proto import queues_pb2
+from .._runtime.event_loops import now, run_blocking
 from .._transport import node_addresses
 from .._transport.node import Answer, Message, MessageType
 from ..sync import SyncClient
+from . import _patience
 
-SCHEMES = ("corndogs", "corndogss")
+log = logging.getLogger("corndogs_client")
+
+# The key of `Endpoint.application` in an envelope. Version 0.3.0 omitted it.
+APPLICATION = "application"
+# Smaller values are sent without asking for the server's limit.
+_SMALL_BYTES = 4096
+_LIMIT_CACHE_S = 60
 _TLS_FILES = ("ca_certs", "certfile", "keyfile")
 _FILES = ("token_file", *_TLS_FILES)
 
@@ -20,7 +32,8 @@ _FILES = ("token_file", *_TLS_FILES)
 class Endpoint:
     """Thread-safe, and usable after a fork."""
 
-    def __init__(self, urls: Sequence[str], retry_for_s: float, files: Mapping[str, str]) -> None:
+    def __init__(self, urls: Sequence[str], retry_for_s: float, files: Mapping[str, str], keyprefix: str = "") -> None:
+        self._arguments = tuple(urls), retry_for_s, tuple(files.items()), keyprefix
         parts = [urlsplit(url.strip()) for url in urls]
         if len({part.scheme for part in parts}) > 1:
             raise ValueError("all nodes in a Corndogs URL need the same scheme")
@@ -42,6 +55,19 @@ class Endpoint:
             self.addresses, retry_for=timedelta(seconds=retry_for_s), tls=self.tls, token_file=files.get("token_file")
         )
         self.nodes = self.client._calls._nodes
+        self.nodes.adjust_patience = functools.partial(_patience.adjust, len(self.addresses))
+        self.keyprefix = keyprefix
+        """Redis's option `global_keyprefix`, which follows `prefix`."""
+        self.application = self.prefix + keyprefix
+        self._names: dict[str, str] = {}
+        self._max_bytes, self._max_bytes_until = 0, 0.0
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _shared, self._arguments
+
+    def can_act_for(self, other: "Endpoint") -> bool:
+        """Whether both use the same cluster with the same credentials."""
+        return other is self or (self._files == other._files and not set(self.addresses).isdisjoint(other.addresses))
 
     def new_tls_context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=self._files.get("ca_certs") or None)
@@ -49,20 +75,70 @@ class Endpoint:
             context.load_cert_chain(self._files["certfile"], self._files.get("keyfile"))
         return context
 
+    def full_name(self, name: str) -> str:
+        """Returns the server's name of a queue or namespace."""
+        if not self.keyprefix:
+            return self.prefix + name
+        if name not in self._names:
+            full = self.prefix + self.keyprefix + name
+            # Version 0.3.0 ignored the option, so an access file may have only the other name.
+            if not self.can_access(full) and self.can_access(self.prefix + name):
+                log.warning("ignoring global_keyprefix for %r, because the token has no role on %r", name, full)
+                full = self.prefix + name
+            self._names[name] = full
+        return self._names[name]
+
     def namespace(self, name: str) -> str:
         """Returns the full name of a namespace of records."""
-        return f"{self.prefix}celery.{name}"
+        return self.full_name(f"celery.{name}")
+
+    def can_access(self, queue: str) -> bool:
+        try:
+            self.client.queue_counts(queue)
+        except errors.PermissionDenied:
+            return False
+        return True
+
+    def can_claim(self, queue: str) -> bool:
+        try:
+            self.call(
+                "GetNextTask",
+                pb.GetNextTaskRequest(queue=queue, current_state=uuid4().hex),
+                pb.GetNextTaskResponse,
+                changes=False,
+            )
+        except errors.PermissionDenied:
+            return False
+        return True
+
+    def exceeded_limit(self, queue: str, data: bytes) -> int:
+        """Returns the server's `--max-payload` if the data is larger, and otherwise 0."""
+        if len(data) > _SMALL_BYTES and now() > self._max_bytes_until:
+            request = queues_pb2.GetQueueRequest(queue=queue)
+            self._max_bytes = self.call("GetQueue", request, queues_pb2.GetQueueResponse, changes=False).max_payload
+            self._max_bytes_until = now() + _LIMIT_CACHE_S
+        return self._max_bytes if len(data) > self._max_bytes else 0
 
     def call(self, method: str, request: Message, kind: MessageType[Answer], **options: Any) -> Answer:
         return run_blocking(self.nodes.call(method, request, kind, **options))
 
 
-def endpoint(urls: Sequence[str], options: Mapping[str, Any], retry_for_s: float) -> Endpoint:
+def endpoint(urls: Sequence[str], options: Mapping[str, Any], retry_for_s: float, keyprefix: str = "") -> Endpoint:
     """Returns the process's endpoint for these URLs and transport options. Threads share it to combine their submits."""
     files = tuple((name, str(options[name])) for name in _FILES if options.get(name) is not None)
-    return _shared(tuple(dict.fromkeys(urls)), options.get("retry_for", retry_for_s), files)
+    return _shared(tuple(dict.fromkeys(urls)), options.get("retry_for", retry_for_s), files, keyprefix)
 
 
 @functools.lru_cache(32)
-def _shared(urls: tuple[str, ...], retry_for_s: float, files: tuple[tuple[str, str], ...]) -> Endpoint:
-    return Endpoint(urls, retry_for_s, dict(files))
+def _shared(urls: tuple[str, ...], retry_for_s: float, files: tuple[tuple[str, str], ...], keyprefix: str) -> Endpoint:
+    return Endpoint(urls, retry_for_s, dict(files), keyprefix)
+
+
+def report_ignored(setting: str, options: Mapping[str, Any], supported: Sequence[str]) -> None:
+    if ignored := options.keys() - {*_FILES, "retry_for", "global_keyprefix", *supported}:
+        _warn_once(f"Corndogs ignores these {setting}: {', '.join(sorted(ignored))}")
+
+
+@functools.cache
+def _warn_once(text: str) -> None:
+    log.warning("%s", text)

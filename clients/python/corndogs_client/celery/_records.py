@@ -25,7 +25,7 @@ class Records:
 
     def __init__(self, endpoint: Endpoint, namespace: str) -> None:
         self.endpoint = endpoint
-        self.namespace = endpoint.namespace(namespace)
+        self.namespace = namespace
 
     def write(self, *writes: pb.RecordWrite) -> int:
         """Applies the writes in order. Returns the record's total after the last one."""

@@ -5,17 +5,18 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from datetime import datetime
+from datetime import datetime, timezone
 from typing import Any
 
+from celery.utils.time import maybe_iso8601
 from kombu.exceptions import OperationalError
-from kombu.utils.json import dumps
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto import queues_pb2
 from .._protocol import cost_units
 from .._runtime.event_loops import run_blocking
+from . import _effects, _envelopes, _patience
 from ._endpoint import Endpoint
 
 # Only crashes use attempts. The jitter separates a task that kills its worker from the others that the worker held.
@@ -33,13 +34,38 @@ _BATCH_TASKS = 100
 _BATCH_BYTES = 512 << 10
 
 
-def to_request(queue: str, message: dict[str, Any], priority_sign: int) -> pb.SubmitTaskRequest:
-    """The payload is kombu's usual envelope."""
+def publish(endpoint: Endpoint, queue: str, message: dict[str, Any], priority_sign: int) -> None:
+    """Submits a message, unless it is a retry or a successor of the running task."""
+    headers = message["headers"]
+    task = headers if "task" in headers else _version_1_fields(message)
+    request = _to_request(queue, message, task, priority_sign)
+    effects = _effects.current.get()
+    ticket = effects and effects.endpoint.can_act_for(endpoint) and not effects.retry and effects.ticket
+    identity = task.get("id"), task.get("task"), task.get("retries")
+    is_retry = ticket and identity == (ticket.celery_id, ticket.function, ticket.retries + 1)
+    in_place = False
+    if (
+        ticket
+        and is_retry
+        and (queue, (message["properties"].get("priority") or 0, headers.get("corndogs")))
+        == (ticket.queue, ticket.options)
+    ):
+        in_place, message = True, {**message, _envelopes.RETRY_OF: [ticket.uuid, ticket.attempt]}
+
+    request.payload = _envelopes.encode(endpoint, queue, message, request.metadata.get("celery_id"))
+    if effects and is_retry:
+        effects.retry, effects.retries_in_place = request, in_place
+    elif effects := _effects.open_for(endpoint):
+        effects.tasks.append(request)
+    else:
+        submit(endpoint, request)
+
+
+def _to_request(queue: str, message: dict[str, Any], task: dict[str, Any], priority_sign: int) -> pb.SubmitTaskRequest:
     headers, properties = message["headers"], message["properties"]
     request = pb.SubmitTaskRequest.FromString(_DEFAULTS)
-    request.queue, request.payload = queue, dumps(message).encode()
+    request.queue = queue
     request.priority = priority_sign * int(properties.get("priority") or 0)
-    task = headers if "task" in headers else _version_1_fields(message)
     if options := headers.get("corndogs"):
         _apply_options(request, options, bool(task.get("retries")))
 
@@ -61,11 +87,16 @@ def _version_1_fields(message: dict[str, Any]) -> dict[str, Any]:
     return {}
 
 
+def parse_time(text: str | datetime) -> datetime:
+    parsed: datetime = maybe_iso8601(text)
+    return parsed if parsed.tzinfo else parsed.replace(tzinfo=timezone.utc)
+
+
 def _not_before(eta: str) -> int:
-    """The worker interprets a time that is invalid or has no zone."""
-    with suppress(ValueError, TypeError):
-        due = datetime.fromisoformat(eta)
-        if due.tzinfo is not None and due.timestamp() > time.time():
+    """The worker rejects an invalid time. Celery takes one without a zone as UTC."""
+    with suppress(ValueError, TypeError, OverflowError):
+        due = parse_time(eta)
+        if due.timestamp() > time.time():
             return int(min(due.timestamp(), _LATEST_S) * 1e9)
     return 0
 
@@ -77,7 +108,7 @@ def _apply_options(request: pb.SubmitTaskRequest, options: object, is_retry: boo
     request.costs.update(cost_units.rounded_up("costs", options.get("costs", {})))
     if "max_attempts" in options:
         request.max_attempts, request.queue_max_attempts = options["max_attempts"], False
-    # A task submits its retry while it still holds the key, so the retry would be dropped as a duplicate.
+    # A retry that needs a new task would be dropped as a duplicate of the running one.
     if options.get("unique_key") is not None and not is_retry:
         request.unique_key = str(options["unique_key"])
 
@@ -87,12 +118,13 @@ class _Batch:
         self._endpoint: Endpoint | None = None
         self._tasks: list[pb.SubmitTaskRequest] = []
         self._bytes = 0
+        self._patience: _patience.Patience | None = None
 
     def add(self, endpoint: Endpoint, request: pb.SubmitTaskRequest) -> None:
         size = len(request.payload)
         if endpoint is not self._endpoint or len(self._tasks) == _BATCH_TASKS or self._bytes + size > _BATCH_BYTES:
             self.flush()
-        self._endpoint = endpoint
+        self._endpoint, self._patience = endpoint, _patience.current.get()
         self._tasks.append(request)
         self._bytes += size
 
@@ -100,7 +132,8 @@ class _Batch:
         tasks, self._tasks, self._bytes = self._tasks, [], 0
         try:
             if tasks and self._endpoint:
-                self._endpoint.call("SubmitTasks", pb.SubmitTasksRequest(tasks=tasks), pb.SubmitTasksResponse)
+                with _patience.using(self._patience):
+                    self._endpoint.call("SubmitTasks", pb.SubmitTasksRequest(tasks=tasks), pb.SubmitTasksResponse)
         except errors.Unavailable as error:
             # The caller may retry its one message, and must not succeed without these.
             self._tasks, self._bytes = tasks, _BATCH_BYTES
