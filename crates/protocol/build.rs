@@ -13,6 +13,7 @@ const DERIVE_DESERIALIZE: &str =
 /// For messages that the command line prints as JSON.
 const DERIVE_SERIALIZE: &str = "#[derive(::serde::Serialize)]";
 
+const SKIP_IF_UNSET: &str = "#[serde(skip_serializing_if = \"Option::is_none\")]";
 /// Bytes in base64, as in protobuf's own JSON.
 const BASE64_ATTRIBUTE: &str = "#[serde(with = \"crate::proto::base64_json\")]";
 /// A timestamp that JSON also shows as text.
@@ -138,6 +139,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
             "#[serde(serialize_with = \"crate::proto::base64_json::optional\")]",
         )
         .field_attribute(".corndogs.v1alpha1.Step.value", BASE64_ATTRIBUTE)
+        .field_attribute("framework", SKIP_IF_UNSET)
         // The command line never prints these.
         .field_attribute("GetNextTaskResponse.capabilities", "#[serde(skip)]")
         .field_attribute("GetNextTasksResponse.capabilities", "#[serde(skip)]")

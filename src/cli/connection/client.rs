@@ -25,6 +25,7 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::config::value::parse_duration;
 use crate::proto::cluster::cluster_service_client::ClusterServiceClient;
 use crate::proto::v1alpha1::corndogs_service_client::CorndogsServiceClient;
+use crate::proto::v1alpha1::framework_service_client::FrameworkServiceClient;
 use crate::proto::v1alpha1::schedule_service_client::ScheduleServiceClient;
 use crate::tls::Connector;
 
@@ -62,6 +63,7 @@ macro_rules! service_clients {
 service_clients! {
     /// The client for tasks and queues.
     TaskService = CorndogsServiceClient;
+    FrameworkService = FrameworkServiceClient;
     ScheduleService = ScheduleServiceClient;
     /// The client for the cluster's nodes.
     ClusterService = ClusterServiceClient;

@@ -134,7 +134,7 @@ pub struct ContentFlags {
     /// Tasks whose last error contains this text, ignoring case.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     error: Option<String>,
-    /// Tasks whose payload contains this text in its first 64 KiB, with the same case.
+    /// Tasks whose payload contains this text in its first 64 KiB, with the same case. For Celery tasks, only the arguments are searched.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     payload_contains: Option<String>,
     /// Tasks that were last claimed by this worker.
@@ -209,7 +209,8 @@ impl ExtraFilter {
     pub fn matches(&self, listed: &ListedTask) -> bool {
         listed.task.as_ref().is_none_or(|task| {
             task.last_error.to_lowercase().contains(&self.error_part)
-                && String::from_utf8_lossy(&task.payload).contains(&self.payload_part)
+                // A server that reports statuses has searched the payload, and may have decoded it.
+&& (!listed.status.is_empty() || String::from_utf8_lossy(&task.payload).contains(&self.payload_part))
         })
     }
 

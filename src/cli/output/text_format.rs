@@ -9,9 +9,11 @@ use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
-use super::terminal::is_printable;
+use super::terminal::{is_printable, is_terminal};
 use crate::proto::v1alpha1::{Progress, RetryBackoff, Task};
 
+/// The label with a task's id in Celery.
+pub const CELERY_ID: &str = "celery_id";
 /// Indents the lines under a heading, and separates columns.
 pub const INDENT: &str = "  ";
 
@@ -100,7 +102,10 @@ pub fn task_fields(task: &Task) -> Vec<(&'static str, String)> {
     let time = |at_ns: i64| (at_ns != 0).then(|| format_timestamp(at_ns));
     let units = |units: &BTreeMap<_, _>| (!units.is_empty()).then(|| format_costs(units));
     let length = (task.claim_timeout != 0).then(|| durations::compact(task.claim_timeout));
-    let attempts = (task.max_attempts != 0).then(|| task.max_attempts.to_string());
+    // Each Celery retry raises the maximum, so it is not the retry limit. Released scripts still get it.
+    let hides_maximum = is_terminal() && task.metadata.contains_key(CELERY_ID);
+    let attempts =
+        (task.max_attempts != 0 && !hides_maximum).then(|| task.max_attempts.to_string());
     let error = (!task.last_error.is_empty()).then(|| escape_control(&task.last_error));
     let (how, payload) = format_payload(&task.payload);
     let join = task.join.as_ref().filter(|join| join.is_held_back);

@@ -369,6 +369,9 @@ FinishAttemptRequest: tasks 4 repeated SubmitTaskRequest, records 5 repeated Wri
 FinishAttemptResponse: is_finished 1 bool, warnings 2 repeated string
 FindTasksRequest: ids 1 repeated string
 FindTasksResponse: tasks 1 repeated FoundTask
+GetTaskResponse: framework 16 FrameworkDetails
+ListedTask: framework 10 FrameworkDetails
+FrameworkDetails: arguments 1, arguments_missing 2, result_status 3, result 4, result_missing 5
 FoundTask: id 1, uuid 2, queue 3, status 4
 ";
 

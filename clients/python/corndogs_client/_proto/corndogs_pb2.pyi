@@ -776,7 +776,7 @@ class FailTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details", "status", "has_custom_state", "run_time_us", "is_payload_kept")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details", "status", "has_custom_state", "run_time_us", "is_payload_kept", "framework")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
@@ -792,6 +792,7 @@ class GetTaskResponse(_message.Message):
     HAS_CUSTOM_STATE_FIELD_NUMBER: _ClassVar[int]
     RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
     IS_PAYLOAD_KEPT_FIELD_NUMBER: _ClassVar[int]
+    FRAMEWORK_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
@@ -807,7 +808,22 @@ class GetTaskResponse(_message.Message):
     has_custom_state: bool
     run_time_us: int
     is_payload_kept: bool
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., is_payload_kept: bool = ...) -> None: ...
+    framework: FrameworkDetails
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., is_payload_kept: bool = ..., framework: _Optional[_Union[FrameworkDetails, _Mapping]] = ...) -> None: ...
+
+class FrameworkDetails(_message.Message):
+    __slots__ = ("arguments", "arguments_missing", "result_status", "result", "result_missing")
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_MISSING_FIELD_NUMBER: _ClassVar[int]
+    RESULT_STATUS_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    RESULT_MISSING_FIELD_NUMBER: _ClassVar[int]
+    arguments: str
+    arguments_missing: str
+    result_status: str
+    result: str
+    result_missing: str
+    def __init__(self, arguments: _Optional[str] = ..., arguments_missing: _Optional[str] = ..., result_status: _Optional[str] = ..., result: _Optional[str] = ..., result_missing: _Optional[str] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("tasks", "next_page_token", "notes", "capabilities")
@@ -822,7 +838,7 @@ class ListTasksResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[ListedTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListedTask(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "is_suspended", "claim_time", "status", "has_custom_state", "run_time_us")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "is_suspended", "claim_time", "status", "has_custom_state", "run_time_us", "framework")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
@@ -832,6 +848,7 @@ class ListedTask(_message.Message):
     STATUS_FIELD_NUMBER: _ClassVar[int]
     HAS_CUSTOM_STATE_FIELD_NUMBER: _ClassVar[int]
     RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
+    FRAMEWORK_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
@@ -841,7 +858,8 @@ class ListedTask(_message.Message):
     status: str
     has_custom_state: bool
     run_time_us: int
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., is_suspended: bool = ..., claim_time: _Optional[int] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ...) -> None: ...
+    framework: FrameworkDetails
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., is_suspended: bool = ..., claim_time: _Optional[int] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., framework: _Optional[_Union[FrameworkDetails, _Mapping]] = ...) -> None: ...
 
 class WorkRequest(_message.Message):
     __slots__ = ("hello", "credit", "acts", "drain")

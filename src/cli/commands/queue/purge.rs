@@ -7,8 +7,8 @@ use corndogs_console::escape::escape_name;
 
 use super::display::format_removed_settings;
 use super::settings::reset_settings;
-use crate::cli::commands::task::bulk;
 use crate::cli::commands::task::bulk_operation::{BulkOptions, BulkSelection};
+use crate::cli::commands::task::{bulk, celery};
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue::unknown_queue_message;
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
@@ -83,6 +83,7 @@ impl PurgeQueue {
             cause: String::new(),
         };
         tasks.resolve_names(client, true).await?;
+        celery::warn_before_cancel(&self.client, &tasks).await;
         let whole_queue = TaskFilter {
             queue: self.queue.clone(),
             ..TaskFilter::default()

@@ -6,6 +6,7 @@ use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
+use super::celery;
 use super::requeue::requeue_delayed;
 use super::state_names::{RETRYING, SCHEDULED, selects_only, supports_statuses};
 use super::steps::fetch_steps;
@@ -109,6 +110,7 @@ pub struct CancelTasks {
 impl CancelTasks {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let tasks = self.target.into_selection(&self.client).await?;
+        celery::warn_before_cancel(&self.client, &tasks).await;
         if self.force {
             return cancel(&self.client, tasks, Cancellation::Forced).await;
         }
@@ -146,10 +148,17 @@ pub async fn cancel(
     cancellation: Cancellation,
 ) -> Result<CommandOutput, CommandError> {
     let force = cancellation == Cancellation::Forced;
+    let are_few = celery::can_cancel_singly(client, &tasks);
     let call = async |target| {
         let request = CancelTasksRequest { target, force };
-        let done = client.mutate(request, TaskService::cancel_tasks);
-        done.await.map(BulkReport::from)
+        let revoked = match &request.target {
+            Some(target) if are_few => celery::cancel_singly(client, target, force).await?,
+            _ => 0,
+        };
+        let mut done = client.mutate(request, TaskService::cancel_tasks).await?;
+        done.matched += revoked;
+        done.changed += revoked;
+        Ok(BulkReport::from(done))
     };
     let deed = OperationKind {
         call: "CancelTasks",

@@ -9,7 +9,8 @@ use corndogs_console::notice::print_note;
 use serde::Serialize;
 use tonic::{Request, Response, Status};
 
-use super::lookup::{KeyFlag, find_in_one_queue};
+use super::celery::RUNNING_NOTE;
+use super::lookup::{KeyFlag, find_in_one_queue, resolve_id};
 use super::no_op_reasons::explain_if_unchanged;
 use super::submit_get_claim::{format_optional_task, is_other_task};
 use crate::cli::commands::limit::unknown_limits_warning;
@@ -20,7 +21,7 @@ use crate::cli::flags::request_fields::parse_list_item;
 use crate::cli::flags::task_ref::{TaskRef, TaskTarget};
 use crate::cli::flags::trace_context;
 use crate::cli::output::command_result::CommandOutput;
-use crate::cli::output::text_format::format_section;
+use crate::cli::output::text_format::{CELERY_ID, format_section};
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     CancelTaskRequest, CompleteTaskRequest, CompleteTaskResponse, ExtendTaskRequest,
@@ -137,9 +138,10 @@ pub struct CancelTask {
 impl CancelTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let mut named = self.target.into_task_ref();
-        if let Some(key) = &self.key.unique_key {
-            named.uuid = find_in_one_queue(&self.client.client, &named.queue, key).await?;
-        }
+        named.uuid = match &self.key.unique_key {
+            Some(key) => find_in_one_queue(&self.client.client, &named.queue, key).await?,
+            None => resolve_id(&self.client.client, &named.queue, named.uuid).await?,
+        };
         let request = CancelTaskRequest {
             force: self.force,
             ..named.clone().into()
@@ -152,6 +154,11 @@ impl CancelTask {
         let output = self
             .client
             .render(&response, |_| format_optional_task(task))?;
+        if task.is_some_and(|task| {
+            task.attempt > task.failed_attempts && task.metadata.contains_key(CELERY_ID)
+        }) {
+            print_note(RUNNING_NOTE);
+        }
         if task.is_some_and(|task| task.is_canceling) {
             return Ok(output.with_note(
                 "cancellation requested: the task stays live until its handler has cleaned up\nhint: to archive it without cleanup, add --force",

@@ -383,10 +383,10 @@ pub async fn fetch_matching(
         add_notes(&mut notes, std::mem::take(&mut page.notes));
         page.tasks.retain(|listed| extra.matches(listed));
         if hides_payload {
-            page.tasks
-                .iter_mut()
-                .flat_map(|listed| &mut listed.task)
-                .for_each(|task| task.payload.clear());
+            for listed in &mut page.tasks {
+                listed.framework = None;
+                listed.task.iter_mut().for_each(|task| task.payload.clear());
+            }
         }
         if !page.tasks.is_empty() || page.next_page_token.is_empty() {
             return Ok(ListTasksResponse { notes, ..page });

@@ -1,4 +1,4 @@
-//! Finds a task by its unique key, or by a part of its uuid.
+//! Finds a task by its unique key, its Celery id, or a part of its uuid.
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -6,10 +6,16 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 
-use super::state_names::{supports_statuses, unsupported_error};
-use crate::cli::connection::client::{ClientFlags, TaskService};
+use super::state_names::{is_finished, supports_statuses, unsupported_error};
+use crate::cli::connection::client::{ClientFlags, FrameworkService, TaskService};
 use crate::cli::flags::task_ref::TaskId;
-use crate::proto::v1alpha1::{GetTaskRequest, ListTasksRequest, Task, TaskFilter};
+use crate::cli::output::text_format::CELERY_ID;
+use crate::proto::v1alpha1::{
+    FindTasksRequest, GetTaskRequest, GetTaskStateByIdRequest, ListTasksRequest, Task, TaskFilter,
+};
+
+/// The server scans for about a second per page.
+const MAX_SCANNED_PAGES: usize = 3;
 
 /// The alternative to a [`TaskId`].
 #[derive(Debug, Args)]
@@ -25,7 +31,7 @@ pub struct TaskLookup {
     id: TaskId,
     #[command(flatten)]
     key: KeyFlag,
-    /// Queue in which to look up --unique-key [default: all].
+    /// Queue in which to look up --unique-key or a Celery id [default: all].
     #[arg(short, long, default_value_t, hide_default_value = true)]
     queue: String,
 }
@@ -35,7 +41,7 @@ impl TaskLookup {
     pub async fn find(self, client: &ClientFlags) -> Result<String, CommandError> {
         match self.key.unique_key {
             Some(key) => Ok(find_by_key(client, &self.queue, &key).await?.uuid),
-            None => expand_uuid(client, self.id.into_uuid()).await,
+            None => expand_uuid(client, &self.queue, self.id.into_uuid()).await,
         }
     }
 
@@ -43,7 +49,7 @@ impl TaskLookup {
     pub async fn find_exactly(self, client: &ClientFlags) -> Result<String, CommandError> {
         match self.key.unique_key {
             Some(key) => find_in_one_queue(client, &self.queue, &key).await,
-            None => Ok(self.id.into_uuid()),
+            None => resolve_id(client, &self.queue, self.id.into_uuid()).await,
         }
     }
 }
@@ -153,13 +159,17 @@ async fn list_some(
 }
 
 /// Expands a prefix of at least eight digits, or the dashboard's short form `01a2bfb8…cc57`, to the uuid of the only
-/// task that has it. Returns other texts unchanged.
-async fn expand_uuid(client: &ClientFlags, text: String) -> Result<String, CommandError> {
+/// task that has it. Other texts may be Celery ids.
+async fn expand_uuid(
+    client: &ClientFlags,
+    queue: &str,
+    text: String,
+) -> Result<String, CommandError> {
     let short = text.replace("...", "…").to_lowercase();
     let (prefix, suffix) = short.split_once('…').unwrap_or((&short, ""));
     let digits = prefix.replace('-', "");
     if !(8..32).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Ok(text);
+        return resolve_id(client, queue, text).await;
     }
     let request = ListTasksRequest {
         filter: Some(TaskFilter {
@@ -180,6 +190,97 @@ async fn expand_uuid(client: &ClientFlags, text: String) -> Result<String, Comma
         (Some(one), Some(other)) => Err(CommandError::Failed(format!(
             "several tasks have this uuid prefix, such as {one} and {other}\nhint: give more digits"
         ))),
-        _ => Err(CommandError::Failed("task not found".to_owned())),
+        _ => find_by_celery_id(client, queue, &text)
+            .await?
+            .ok_or_else(|| CommandError::Failed("task not found".to_owned())),
     }
+}
+
+/// Translates a Celery id to a uuid. Returns other texts unchanged, so that the command's own call reports any error.
+pub async fn resolve_id(
+    client: &ClientFlags,
+    queue: &str,
+    id: String,
+) -> Result<String, CommandError> {
+    if uuid::Uuid::try_parse(&id).is_ok() {
+        let request = GetTaskStateByIdRequest {
+            uuid: id.clone(),
+            ..GetTaskStateByIdRequest::default()
+        };
+        let found = client
+            .read(request, TaskService::get_task_state_by_id)
+            .await;
+        if !found.is_ok_and(|found| found.task.is_none()) {
+            return Ok(id);
+        }
+    }
+    Ok(find_by_celery_id(client, queue, &id).await?.unwrap_or(id))
+}
+
+/// The only live task with this id, or else the newest finished one.
+async fn find_by_celery_id(
+    client: &ClientFlags,
+    queue: &str,
+    id: &str,
+) -> Result<Option<String>, CommandError> {
+    if id.is_empty() {
+        return Ok(None);
+    }
+    let request = FindTasksRequest {
+        ids: vec![id.to_owned()],
+    };
+    // An older server lacks this call.
+    let indexed = client.read(request, FrameworkService::find_tasks).await;
+    let indexed = indexed.unwrap_or_default().tasks.into_iter();
+    let indexed = indexed.filter(|task| queue.is_empty() || task.queue == queue);
+    let mut found: Vec<_> = indexed
+        .map(|task| (task.uuid, is_finished(&task.status)))
+        .collect();
+    if found.is_empty() {
+        found = scan_for_celery_id(client, queue, id)
+            .await
+            .unwrap_or_default();
+    }
+    found.sort_by_key(|(_, is_finished)| *is_finished);
+    match &found[..] {
+        [(one, false), (other, false), ..] => Err(CommandError::Failed(format!(
+            "several live tasks have this Celery id, such as {one} and {other}; nothing was done\nhint: pass a task's uuid"
+        ))),
+        _ => Ok(found.into_iter().next().map(|(uuid, _)| uuid)),
+    }
+}
+
+/// Searches the newest tasks. Returns each match's uuid, and whether it has finished.
+async fn scan_for_celery_id(
+    client: &ClientFlags,
+    queue: &str,
+    id: &str,
+) -> Result<Vec<(String, bool)>, CommandError> {
+    let mut request = ListTasksRequest {
+        filter: Some(TaskFilter {
+            queue: queue.to_owned(),
+            metadata: [(CELERY_ID.to_owned(), id.to_owned())].into(),
+            or_archived: true,
+            ..TaskFilter::default()
+        }),
+        newest_first: true,
+        ..ListTasksRequest::default()
+    };
+    for _ in 0..MAX_SCANNED_PAGES {
+        let page = client
+            .read(request.clone(), TaskService::list_tasks)
+            .await?;
+        if !page.tasks.is_empty() || page.next_page_token.is_empty() {
+            let tasks = page.tasks.into_iter();
+            return Ok(tasks
+                .filter_map(|it| Some((it.task?.uuid, it.is_archived)))
+                .collect());
+        }
+        request.page_token = page.next_page_token;
+    }
+    print_note(&format!(
+        "if this is the Celery id of an old task, find it with `corndogs task list --status all --metadata {CELERY_ID}={}`",
+        shell_quote(id)
+    ));
+    Ok(Vec::new())
 }

@@ -3,6 +3,7 @@
 pub mod batch;
 pub mod bulk;
 pub mod bulk_operation;
+pub mod celery;
 pub mod claimed_task;
 pub mod list_and_history;
 mod lookup;

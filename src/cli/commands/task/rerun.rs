@@ -15,7 +15,8 @@ use crate::proto::v1alpha1::{GetQueueRequest, GetTaskRequest, RerunTaskRequest};
 /// Run a completed, canceled or expired task again
 ///
 /// Submits a new task with the same queue, metadata and options. Without a new payload, the queue must have kept the
-/// old one (`queue set --payload-retention`). For a dead task, use `task retry`.
+/// old one (`queue set --payload-retention`). For a dead task, use `task retry`. The copy of a Celery task has its UUID
+/// as its Celery id, and runs only the function, without a chain or chord.
 #[derive(Debug, Args)]
 pub struct RerunTask {
     #[command(flatten)]

@@ -11,7 +11,7 @@ use corndogs_console::notice::print_note;
 use super::lookup::TaskLookup;
 use super::rerun::describe_retention;
 use super::wait_for_result::{self, RESULT_NOT_KEPT, WaitFlags};
-use super::{no_op_reasons, wait_reasons};
+use super::{celery, no_op_reasons, wait_reasons};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService, parse_deadline};
 use crate::cli::flags::filter::DEAD;
 use crate::cli::flags::request_fields::{ClaimFlags, SubmitFlags, parse_future_time};
@@ -119,7 +119,7 @@ impl SubmitTask {
 
 /// Show a live or archived task, or wait for its result
 ///
-/// A unique prefix of the UUID, of at least eight digits, is sufficient. To find a task by your application's own
+/// A unique prefix of the UUID, of at least eight digits, is sufficient, and so is a Celery id. To find a task by your application's own
 /// id, submit it with --unique-key, and pass that key here.
 #[derive(Debug, Args)]
 pub struct GetTask {
@@ -181,12 +181,16 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
         fields.retain(|(name, _)| shows_states || !name.ends_with("_state"));
     }
     let failures = match task.max_attempts {
+        _ if response.framework.is_some() && is_terminal() => task.failed_attempts.to_string(),
         ..=0 => format!("{} (no maximum)", task.failed_attempts),
         most => format!("{} of {most}", task.failed_attempts),
     };
     fields.extend((task.attempt > 0).then_some(("failures", failures)));
     let run_time = text_format::format_run_time(response.run_time_us);
     fields.extend((!run_time.is_empty()).then_some(("run_time", run_time)));
+    if let Some(details) = &response.framework {
+        celery::add_fields(&mut fields, task, details);
+    }
     add_script_fields(&mut fields, status_flags(response));
     fields
 }
@@ -218,7 +222,8 @@ fn format_task_details(
             stands.push((name, uuid.clone()));
         }
     }
-    if let Some(result) = &response.result {
+    let (result, missing) = wait_for_result::result_of(response);
+    if let Some(result) = result {
         let (how, text) = text_format::format_payload(result);
         stands.push((
             if how == "payload" {
@@ -229,9 +234,9 @@ fn format_task_details(
             text,
         ));
     }
-    if !response.result_missing.is_empty() {
-        stands.push(("result_missing", escape_control(&response.result_missing)));
-    } else if let (Some(task), None) = (&response.task, &response.result)
+    if !missing.is_empty() {
+        stands.push(("result_missing", escape_control(missing)));
+    } else if let (Some(task), None) = (&response.task, result)
         && task.current_state == "completed"
     {
         let why = match task.keep_result {

@@ -5,6 +5,7 @@ use corndogs_console::timestamp::format_relative;
 
 use crate::cli::flags::request_fields::FUNCTION_KEY;
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
+use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::{format_payload, format_run_time};
 use crate::clock;
 use crate::proto::v1alpha1::{ListedTask, Task};
@@ -70,7 +71,13 @@ fn task_row(listed: &ListedTask, with_payload: bool) -> Option<Vec<String>> {
         },
         escape_control(&task.last_error),
     ];
-    row.extend(with_payload.then(|| escape_control(&format_payload(&task.payload).1)));
+    let payload = match &listed.framework {
+        Some(details) if is_terminal() && !details.arguments.is_empty() => {
+            details.arguments.as_bytes()
+        }
+        _ => &task.payload,
+    };
+    row.extend(with_payload.then(|| escape_control(&format_payload(payload).1)));
     Some(row)
 }
 

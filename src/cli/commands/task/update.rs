@@ -2,13 +2,16 @@
 
 use clap::Args;
 use corndogs_console::CommandError;
+use corndogs_console::notice::print_note;
 
+use super::lookup::resolve_id;
 use super::no_op_reasons::explain_if_unchanged;
 use super::submit_get_claim::format_optional_task;
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::flags::payload::PayloadFlags;
 use crate::cli::flags::task_ref::{TaskRef, TaskTarget};
 use crate::cli::output::command_result::CommandOutput;
+use crate::cli::output::text_format::CELERY_ID;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     BulkTarget, GetTaskRequest, Task, TaskFilter, UpdateTaskResponse, UpdateTasksRequest,
@@ -16,7 +19,8 @@ use crate::proto::v1alpha1::{
 
 /// Update a live task's state, payload, priority or timeout
 ///
-/// Fields that are not specified remain unchanged.
+/// Fields that are not specified remain unchanged. For a Celery task, a payload replaces the arguments inside its
+/// message: a JSON array, an object, or `{"args": [], "kwargs": {}}`.
 #[derive(Debug, Args)]
 pub struct UpdateTask {
     #[command(flatten)]
@@ -41,7 +45,7 @@ pub struct UpdateTask {
 
 impl UpdateTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let named = self.target.into_task_ref();
+        let mut named = self.target.into_task_ref();
         let change = UpdateTasksRequest {
             target: None,
             new_state: self.new_state,
@@ -51,6 +55,8 @@ impl UpdateTask {
             payload: self.payload.read()?,
         };
         let client = &self.client.client;
+        named.uuid = resolve_id(client, &named.queue, named.uuid).await?;
+        let has_payload = change.payload.is_some();
         let changes = change != UpdateTasksRequest::default();
         if changes {
             let filter = TaskFilter {
@@ -84,6 +90,12 @@ impl UpdateTask {
             ..Default::default()
         };
         let found = client.read(request, TaskService::get_task).await?;
+        let is_celery = |task: &Task| task.metadata.contains_key(CELERY_ID);
+        if has_payload && found.framework.is_none() && found.task.iter().any(is_celery) {
+            print_note(
+                "this older server replaced the whole Celery message, including its chain and chord",
+            );
+        }
         let is_meant =
             |task: &Task| changes || (!found.is_archived && matches_task_ref(task, &named));
         render_update(client, found.task.filter(is_meant), &named).await

@@ -135,14 +135,30 @@ fn is_dead(task: &crate::proto::v1alpha1::Task) -> bool {
     task.current_state == DEAD
 }
 
+/// A task's own result, or else its result in Celery's backend; and the reason if it is missing.
+pub fn result_of(response: &GetTaskResponse) -> (Option<&[u8]>, &str) {
+    match &response.framework {
+        Some(details) if response.result.is_none() && response.result_missing.is_empty() => {
+            let result = Some(details.result.as_bytes()).filter(|json| !json.is_empty());
+            (result, &details.result_missing)
+        }
+        _ => (response.result.as_deref(), &response.result_missing),
+    }
+}
+
 fn render_result(
     client: &ClientFlags,
     response: &GetTaskResponse,
 ) -> Result<CommandOutput, CommandError> {
-    let answer = client.render(response, |response| {
-        response
-            .result
-            .as_deref()
+    let (result, missing) = result_of(response);
+    // Celery also stores exceptions and progress as results.
+    let is_completed = response
+        .task
+        .iter()
+        .any(|task| task.current_state == "completed");
+    let answer = client.render(response, |_| {
+        result
+            .filter(|_| is_completed || response.result.is_some())
             .map(format_result)
             .unwrap_or_default()
     })?;
@@ -152,10 +168,10 @@ fn render_result(
         );
     };
     Ok(match task.current_state.as_str() {
-        "completed" if response.result.is_some() => answer,
-        "completed" if !response.result_missing.is_empty() => answer.with_note(&format!(
+        "completed" if result.is_some() => answer,
+        "completed" if !missing.is_empty() => answer.with_note(&format!(
             "completed, but the result is unavailable: {}",
-            escape_control(&response.result_missing)
+            escape_control(missing)
         )),
         "completed" if !task.keep_result => {
             answer.with_note(&format!("completed; {RESULT_NOT_KEPT}"))

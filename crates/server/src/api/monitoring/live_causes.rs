@@ -177,7 +177,7 @@ async fn count_matching(
         for row in &chunk.rows {
             if sees(&row.queue)
                 && finer.matches(row)
-                && finer.matches_payload(row).map_err(to_status)?
+                && finer.matches_payload(row).map_err(to_status)? == Some(true)
             {
                 failed.extend(FailedTask::of(row));
             }

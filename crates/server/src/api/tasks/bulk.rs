@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use tonic::Status;
 
+use super::celery;
 use super::list_filter::parse_filter;
 use crate::api::convert::page_token;
 use crate::api::convert::responses::saturating_i64;
@@ -71,7 +72,14 @@ pub async fn update_tasks(
     request: api::UpdateTasksRequest,
     terms: CommandContext,
 ) -> Result<(api::UpdateTasksResponse, i64), Status> {
-    let act = translate_update(&request, backend.translator.max_payload_bytes)?;
+    let mut act = translate_update(&request, backend.translator.max_payload_bytes)?;
+    let filter = request.target.as_ref().and_then(|it| it.filter.as_ref());
+    if let Act::Change(change) = &mut act
+        && let Some(payload) = &mut change.payload
+        && let Some(uuid) = filter.and_then(|filter| filter.uuids.first()?.parse().ok())
+    {
+        *payload = celery::updated_payload(backend, uuid, payload.clone()).await?;
+    }
     run(backend, "UpdateTasks", request.target, act, terms).await
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::key_lookup;
+use super::{celery, key_lookup};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses;
 use crate::api::convert::validate;
@@ -97,23 +97,33 @@ pub async fn get_task(
         None => (None, String::new()),
     };
     Ok(api::GetTaskResponse {
-        task: Some(task_with_progress(node, &row)?),
         waiting: waits,
         result,
         result_missing,
         is_payload_kept,
-        ..describe_task(&row, &asker)
+        ..describe_task(node, &row, &asker, request.explain)?
     })
 }
 
-fn describe_task(row: &TaskRow, caller: &WaitingCaller) -> api::GetTaskResponse {
+fn describe_task(
+    node: &Node,
+    row: &TaskRow,
+    caller: &WaitingCaller,
+    with_arguments: bool,
+) -> Result<api::GetTaskResponse, Status> {
+    let task = task_with_progress(node, row)?;
+    let arguments = with_arguments.then(|| celery::describe_arguments(&task.payload, usize::MAX));
+    let framework =
+        node.read_local(|view| celery::add_result(view, row, caller, arguments.flatten()));
     // A submit reveals a key's holder, from which this link would lead through all earlier tasks.
     let previous = row
         .extras
         .previous_task
         .filter(|_| row.original_unique_key().is_empty() || caller.can_find_finished(&row.queue));
     let named = |uuid: Option<Uuid>| uuid.map_or_else(String::new, |uuid| uuid.to_string());
-    api::GetTaskResponse {
+    Ok(api::GetTaskResponse {
+        task: Some(task),
+        framework: framework.map_err(to_status)?,
         previous_uuid: named(previous),
         next_uuid: named(row.extras.next_task),
         is_archived: row.is_archived(),
@@ -125,7 +135,7 @@ fn describe_task(row: &TaskRow, caller: &WaitingCaller) -> api::GetTaskResponse 
         run_time_us: row.last_run_time_ns() / 1000,
         error_details: responses::error_details_to_proto(row),
         ..api::GetTaskResponse::default()
-    }
+    })
 }
 
 /// Handles `GetTaskStateByID`, the task lookup of the original Corndogs.

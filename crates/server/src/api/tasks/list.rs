@@ -8,7 +8,8 @@ use prost::Message;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::list_filter::{ListFilter, MAX_SEARCHED_BYTES, parse_filter, payload_start};
+use super::celery;
+use super::list_filter::{ListFilter, MAX_SEARCHED_BYTES, load_payload, parse_filter};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -203,6 +204,7 @@ struct Page<'a> {
     /// Whether a task was skipped that might have matched by a payload that was deleted, or by the end of a long one.
     has_deleted_payloads: bool,
     has_long_payloads: bool,
+    has_undecodable_arguments: bool,
 }
 
 impl<'a> Page<'a> {
@@ -237,6 +239,7 @@ impl<'a> Page<'a> {
             kept_bytes: 0,
             has_deleted_payloads: false,
             has_long_payloads: false,
+            has_undecodable_arguments: false,
         })
     }
 
@@ -271,7 +274,7 @@ impl<'a> Page<'a> {
         if self.tasks.len() >= self.max_tasks {
             return Ok(RowDecision::Full);
         }
-        let listed = to_listed_task(&row, payload_start(&row, self.payload_bytes)?);
+        let listed = to_listed_task(&row, self.payload_bytes)?;
         // The field's tag and length take up to five more bytes.
         self.bytes += listed.encoded_len() + 5;
         if self.bytes > MAX_PAGE_BYTES && !self.tasks.is_empty() {
@@ -296,9 +299,11 @@ impl<'a> Page<'a> {
             })?);
             self.kept_bytes += row.payload.len();
         }
-        if self.finer.matches_payload(&row)? {
+        let matches = self.finer.matches_payload(&row)?;
+        if matches == Some(true) {
             return Ok(Some(row));
         }
+        self.has_undecodable_arguments |= matches.is_none();
         self.has_deleted_payloads |= !is_stored;
         self.has_long_payloads |= row.payload.len() > MAX_SEARCHED_BYTES;
         Ok(None)
@@ -309,7 +314,8 @@ impl<'a> Page<'a> {
         let long = self
             .has_long_payloads
             .then_some("Only the first 64 KiB of longer payloads were searched.");
-        deleted.into_iter().chain(long).collect()
+        let undecodable = self.has_undecodable_arguments.then_some("Some Celery tasks could not be searched, because their arguments are very large or not JSON.");
+        deleted.into_iter().chain(long).chain(undecodable).collect()
     }
 
     /// Returns a note unless it is certain that no finished task matches either.
@@ -361,13 +367,23 @@ async fn is_known_cause(
     is_known.await.map_err(to_status)
 }
 
-fn to_listed_task(row: &TaskRow, payload: bytes::Bytes) -> api::ListedTask {
+fn to_listed_task(row: &TaskRow, payload_bytes: usize) -> Result<api::ListedTask, NodeError> {
+    let mut payload = match payload_bytes {
+        0 => bytes::Bytes::new(),
+        _ => load_payload(row)?,
+    };
+    let framework = celery::describe_arguments(&payload, payload_bytes);
+    if payload.len() > payload_bytes {
+        // Truncating would keep the whole payload in memory.
+        payload = payload[..payload_bytes].to_vec().into();
+    }
     let task = api::Task {
         payload,
         ..responses::task_without_payload(row)
     };
-    api::ListedTask {
+    Ok(api::ListedTask {
         task: Some(task),
+        framework,
         is_suspended: row.is_suspended(),
         claim_time: row.claimed_ns,
         is_archived: row.is_archived(),
@@ -376,5 +392,5 @@ fn to_listed_task(row: &TaskRow, payload: bytes::Bytes) -> api::ListedTask {
         run_time_us: row.last_run_time_ns() / 1000,
         is_delayed: row.has_delay(),
         is_in_flight: row.is_in_flight(),
-    }
+    })
 }

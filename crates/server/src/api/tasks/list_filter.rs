@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::celery::message::Message;
+use super::json_text;
 use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::error_causes;
@@ -36,20 +38,10 @@ pub struct ListFilter {
     uuid_suffix: String,
 }
 
-/// The first bytes of a task's payload. Fails if they are damaged, which the node then repairs.
-pub fn payload_start(row: &TaskRow, bytes: usize) -> Result<bytes::Bytes, NodeError> {
-    if bytes == 0 {
-        return Ok(bytes::Bytes::new());
-    }
-    let payload = row
-        .payload
-        .load_for_call()
-        .map_err(|error| NodeError::Unavailable(error.to_string()))?;
-    Ok(match payload.len() > bytes {
-        // Truncating would keep the whole payload in memory.
-        true => payload[..bytes].to_vec().into(),
-        false => payload,
-    })
+/// Fails if the payload is damaged, which the node then repairs.
+pub fn load_payload(row: &TaskRow) -> Result<Bytes, NodeError> {
+    let payload = row.payload.load_for_call();
+    payload.map_err(|error| NodeError::Unavailable(error.to_string()))
 }
 
 impl ListFilter {
@@ -147,11 +139,21 @@ impl ListFilter {
                 .is_none_or(|cause| self.has_cause(row, cause))
     }
 
-    /// Whether a task's payload meets its condition. Fails as [`payload_start`] does.
-    pub fn matches_payload(&self, row: &TaskRow) -> Result<bool, NodeError> {
-        Ok(self.payload_part.is_empty()
-            || String::from_utf8_lossy(&payload_start(row, MAX_SEARCHED_BYTES)?)
-                .contains(&self.payload_part))
+    /// Whether a task's payload meets its condition; `None` if its arguments cannot be decoded. Fails as [`load_payload`] does.
+    pub fn matches_payload(&self, row: &TaskRow) -> Result<Option<bool>, NodeError> {
+        if self.payload_part.is_empty() {
+            return Ok(Some(true));
+        }
+        let matches = |bytes: &[u8]| {
+            let start = &bytes[..bytes.len().min(MAX_SEARCHED_BYTES)];
+            json_text::contains(&String::from_utf8_lossy(start), &self.payload_part)
+        };
+        let payload = load_payload(row)?;
+        let Some(message) = Message::parse(&payload) else {
+            return Ok(Some(matches(&payload)));
+        };
+        let arguments = message.arguments().ok();
+        Ok(arguments.map(|both| both.iter().any(|json| matches(json.as_bytes()))))
     }
 
     fn has_cause(&self, row: &TaskRow, cause: &str) -> bool {

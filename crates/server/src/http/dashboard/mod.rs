@@ -55,6 +55,7 @@ files! {
     SCRIPT "queues/queue.js";
     SCRIPT "tasks/bulk-progress.js";
     SCRIPT "tasks/bulk.js";
+    SCRIPT "tasks/celery.js";
     SCRIPT "tasks/content.js";
     SCRIPT "tasks/dead-letter.js";
     SCRIPT "tasks/external-links.js";

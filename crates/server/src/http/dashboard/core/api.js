@@ -5,6 +5,7 @@ import { token } from "./token.js";
 const SERVICES = [
   ["corndogs.cluster.v1alpha1.ClusterService", ["Status", "Change", "Backup", "Audit", "WhoAmI", "NoteBackup", "Mark"]],
   ["corndogs.v1alpha1.ScheduleService", ["PutSchedule", "GetSchedule", "ListSchedules", "DeleteSchedule", "RunSchedule"]],
+  ["corndogs.v1alpha1.FrameworkService", ["FindTasks"]],
 ];
 const REFRESH_MS = 2000;
 /** A partitioned node does not even reject connections, so it counts as unreachable after this timeout. */

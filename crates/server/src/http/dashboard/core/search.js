@@ -37,6 +37,12 @@ async function findTasks(criteria, query) {
 const findByKey = uniqueKey => findTasks({ filter: { uniqueKey } }, { uniqueKey });
 const findByMetadata = value => findTasks({ metadataValue: value }, { value, stands: "live and archived" });
 
+/** The page for an indexed Celery id. The search by metadata finds the others. */
+async function findByCeleryId(value) {
+  const { tasks = [] } = await call("FindTasks", { ids: [value] }).catch(() => ({}));
+  return tasks.length > 1 ? link("tasks", "", { key: "celery_id", value, stands: "live and archived" }) : tasks[0] && link("task", tasks[0].uuid);
+}
+
 /** Everything whose name contains the text, and tasks with this short id. */
 async function findByName(text, others) {
   const found = call("ListRuns", { search: text, pageSize: 10 }).catch(() => ({}));
@@ -85,7 +91,7 @@ export function Search() {
     // Another system's id, such as Celery's, is a UUID in the metadata.
     if (UUID.test(text)) {
       const isTask = await call("GetTaskStateByID", { uuid: text }).then(({ task }) => task, () => true);
-      return open((!isTask && ((await findByKey(text)).page || (await findByMetadata(text)).page)) || link("task", text));
+      return open((!isTask && (await findByCeleryId(text) || (await findByKey(text)).page || (await findByMetadata(text)).page)) || link("task", text));
     }
     // A user who may not list queues can still open one by name.
     const [found, byKey] = await Promise.all([findByName(text, others.current).catch(() => [[text, "queue", link("queue", text)]]), findByKey(text)]);
@@ -94,7 +100,7 @@ export function Search() {
     if (byLabel?.page && (byLabel.tasks.length > 1 || byLabel.tasks[0].task.uniqueKey !== text)) {
       return setWhy(html`Several tasks match:<br /><a href=${byKey.page}>With this unique key</a><br /><a href=${byLabel.page}>With this label</a>`);
     }
-    const place = named || byKey.page || (found.length === 1 && found[0][2]);
+    const place = named || byKey.page || await findByCeleryId(text) || (found.length === 1 && found[0][2]);
     if (place) return open(place);
     if (found.length) return setWhy(html`Several names match:${found.map(([name, kind, page]) => html`<br /><a href=${page}>${name}</a> (${kind})`)}`);
     if ((await call("GetRun", { run: text }).catch(() => ({}))).isKnown) return open(link("run", text));

@@ -26,7 +26,7 @@ async function* withLast(items) {
 }
 
 /** Applies one bulk operation to the tasks of these filters, in batches. It continues if the user navigates to another page. */
-export async function runBulkOperation({ method, how, about, tasks, includeInFlight }, filters) {
+export async function runBulkOperation({ method, how, about, tasks, includeInFlight, send = call }, filters) {
   const act = { id: newId(), method, about, tasks, changed: 0, place: place() };
   show(act);
   try {
@@ -35,7 +35,7 @@ export async function runBulkOperation({ method, how, about, tasks, includeInFli
       do {
         if (act.isStopped) return;
         const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
-        const answer = await call(method, { target, ...how });
+        const answer = await send(method, { target, ...how });
         act.changed += Number(answer.changed ?? 0);
         pageToken = answer.nextPageToken ?? "";
         changed();

@@ -4,6 +4,7 @@ import { count, counted } from "../core/format.js";
 import { html } from "../core/html.js";
 import { duplicateWarning } from "../cluster/audit.js";
 import { runBulkOperation } from "./bulk-progress.js";
+import { planCancellation } from "./celery.js";
 
 const MAX_COUNTED = 20000;
 /** The maximum page size of a task list. */
@@ -78,9 +79,10 @@ export const confirmBulk = (list, verb, effect, method, how = {}) => async () =>
   const chosen = function* () {
     for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
   };
-  const act = { method, how, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
+  const { warning = "", send } = method === "CancelTasks" ? planCancellation(listed, Boolean(list.filter.uuids)) : {};
+  const act = { method, how, send, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
   const labels = method === "CancelTasks" ? destructiveLabels(verb, amount, uuids.length) : { confirm: `${verb} ${amount}` };
-  return [await withDuplicateWarning(`${verb} ${tasks}? ${effect}`, method, words, isNamed(list)), () => runBulkOperation(act, pageToken ? batches([list]) : chosen()), labels];
+  return [await withDuplicateWarning(`${verb} ${tasks}? ${effect}${warning}`, method, words, isNamed(list)), () => runBulkOperation(act, pageToken ? batches([list]) : chosen()), labels];
 };
 
 /** The ways to make tasks available immediately. Each affects only its own statuses. */

@@ -2,13 +2,13 @@
 import { useEffect, useRef, useState } from "../vendor/preact-htm.js";
 import { call } from "../core/api.js";
 import { ErrorBanner, link } from "../core/components.js";
-import { base64Of, bytesOf, fromFieldValue, number } from "../core/format.js";
+import { base64Of, bytesOf, fromFieldValue, number, sentence } from "../core/format.js";
 import { html } from "../core/html.js";
 import { mask } from "../core/settings.js";
 import { formats } from "./content.js";
 
 /** `send` receives the fields, with `payload` only if it was edited: a text area would change line breaks and binary data. */
-function PayloadDialog({ title, confirm = title, base64, send, close, children }) {
+function PayloadDialog({ title, confirm = title, label = "Payload", base64, send, close, children }) {
   const dialog = useRef();
   const [original] = useState(() => formats(bytesOf(base64)));
   const [typed, setTyped] = useState();
@@ -29,7 +29,7 @@ function PayloadDialog({ title, confirm = title, base64, send, close, children }
     }
   };
   return html`<dialog ref=${dialog} aria-label=${title} onClose=${close}><form onSubmit=${submit}><h2>${title}</h2>${children}
-    <label>Payload<textarea rows="8" autocapitalize="none" spellcheck=${false} readOnly=${isMasked} value=${isMasked ? mask(original.Text) : typed ?? original.Text ?? ""} onInput=${event => setTyped(event.target.value)} /></label>
+    <label>${label}<textarea rows="8" autocapitalize="none" spellcheck=${false} readOnly=${isMasked} value=${isMasked ? mask(original.Text) : typed ?? original.Text ?? ""} onInput=${event => setTyped(event.target.value)} /></label>
     ${original.Text === undefined && html`<p class="soft">The payload is binary. It stays unchanged unless you type a replacement.</p>`}<${ErrorBanner} error=${error} />
     <div class="row">${isMasked && html`<button type="button" onClick=${() => setMasked(false)}>Reveal and edit</button>`}
       <button class="primary" aria-busy=${Boolean(isBusy)}>${confirm}</button><button type="button" onClick=${() => dialog.current.close()}>Go back</button></div></form></dialog>`;
@@ -58,13 +58,17 @@ export function SubmitTask({ queue = "", may }) {
     ${field("priority", "Priority", { type: "number" })}${field("maxAttempts", "Maximum attempts", { type: "number", min: 1 })}</div></${DialogButton}>`;
 }
 
-export function RunAgain({ task, isPayloadKept, may }) {
+/** A dialog edits a Celery task's arguments instead of its message, if they can be decoded. */
+const editable = (payload, framework) => (framework?.arguments ? { label: "Arguments", base64: base64Of(framework.arguments) } : { base64: payload });
+
+export function RunAgain({ task, framework, isPayloadKept, may }) {
   const send = async ({ payload = isPayloadKept ? undefined : "" }) => showSubmitted(await call("RerunTask", { uuid: task.uuid, payload }));
-  return html`<${DialogButton} title="Run again" base64=${task.payload} send=${send} disabled=${!may("operate")}>
-    <p>This submits a new task to the queue ${task.queue}, with the same metadata and options.${!isPayloadKept && html`<b>The original payload was not kept. Enter the new task's payload.</b>`}</p></${DialogButton}>`;
+  return html`<${DialogButton} title="Run again" ...${editable(task.payload, framework)} send=${send} disabled=${!may("operate")}>
+    <p>This submits a new task to the queue ${task.queue}, with the same metadata and options.${!isPayloadKept && html`<b>The original payload was not kept. Enter the new task's payload.</b>`}</p>
+    ${framework && html`<p>The new task gets a new Celery id, and runs only the function, without a chain or chord. Arguments are a JSON array, an object, or <code>{"args": [], "kwargs": {}}</code>.</p>`}</${DialogButton}>`;
 }
 
-export function EditPayload({ task: { uuid, queue, payload: base64, updateTime }, may, done }) {
+export function EditPayload({ task: { uuid, queue, payload: base64, updateTime }, framework, may, done }) {
   const filter = { uuids: [uuid], queue, currentState: "dead", updatedBefore: `${BigInt(updateTime) + 1n}` };
   const send = async ({ payload }) => {
     if (payload === undefined) return;
@@ -72,5 +76,6 @@ export function EditPayload({ task: { uuid, queue, payload: base64, updateTime }
     if (!number(changed)) throw new Error("Nothing was done: the task has changed since this dialog opened.");
     done();
   };
-  return html`<${DialogButton} title="Edit payload" confirm="Save payload" ...${{ base64, send }} disabled=${!may("operate")}><p>The task stays dead until you retry it.</p></${DialogButton}>`;
+  return html`<${DialogButton} title="Edit payload" confirm="Save payload" ...${editable(base64, framework)} send=${send} disabled=${!may("operate")}><p>The task stays dead until you retry it.</p>
+    ${framework?.argumentsMissing && html`<p>${sentence(framework.argumentsMissing)} Only a complete Celery message can replace this one.</p>`}</${DialogButton}>`;
 }

@@ -2,11 +2,12 @@
 import { useEffect, useState } from "../vendor/preact-htm.js";
 import { ApiError, SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, ErrorBanner, Table, link, onEnter } from "../core/components.js";
-import { ago, base64Of, count, counted, exactDuration, formatSeconds, ms, number, timestamp } from "../core/format.js";
+import { ago, base64Of, count, counted, exactDuration, formatSeconds, ms, number, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { settings } from "../core/settings.js";
 import { Parts } from "../workflows/run.js";
 import { REQUEUES, confirmRequeue } from "./bulk.js";
+import { RUNNING_WARNING } from "./celery.js";
 import { Content, StackTrace } from "./content.js";
 import { ExternalLinks } from "./external-links.js";
 import { EditPayload, RunAgain } from "./forms.js";
@@ -61,22 +62,23 @@ function Lease({ until }) {
 }
 
 /** The first cancellation lets a handler clean up. A second one is forced. */
-function CancelButton({ task: { uuid, queue, attempt, stepCount, isCanceling }, leaseWarning, done, disabled }) {
+function CancelButton({ task: { uuid, queue, attempt, stepCount, isCanceling, metadata }, leaseWarning, done, disabled }) {
   const cleanup = number(stepCount) ? " If its handler handles cancellation, the task continues until it has cleaned up." : "";
   const ask = async () => (isCanceling ? `Archive this task now? Its handler will not finish cleaning up.${leaseWarning}` : `Permanently cancel this task in the queue ${queue}?${leaseWarning}${cleanup}`);
-  const run = () => call("CancelTask", { uuid, queue, attempt, force: isCanceling });
+  // With an attempt, the server could take the call for the worker's own, and would not notify Celery.
+  const run = () => call("CancelTask", { uuid, queue, attempt: metadata?.celery_id ? 0 : attempt, force: isCanceling });
   return html`<${ActionButton} kind="danger" dismiss="Keep it" ...${{ run, ask, done, disabled }}>${isCanceling ? "Force cancel" : "Cancel task"}</${ActionButton}>`;
 }
 
-function Actions({ found: { task, status, isArchived, isInFlight, isPayloadKept }, may, done }) {
-  if (isArchived) return html`<${RunAgain} ...${{ task, isPayloadKept, may }} />`;
+function Actions({ found: { task, status, isArchived, isInFlight, isPayloadKept, framework }, may, done }) {
+  if (isArchived) return html`<${RunAgain} ...${{ task, framework, isPayloadKept, may }} />`;
   const { uuid, queue, attempt, worker } = task;
-  const lose = isInFlight ? ` It is running on ${worker || "an unnamed worker"}, which will lose its lease.` : "";
+  const lose = isInFlight ? ` It is running on ${worker || "an unnamed worker"}, which will lose its lease.${framework ? RUNNING_WARNING : ""}` : "";
   const requeue = REQUEUES.find(({ statuses }) => statuses.includes(status));
   const fail = () => call("FailTask", { uuid, queue, attempt, message: "failed by an operator" });
   return html`<${CancelButton} task=${task} leaseWarning=${lose} disabled=${!(may("work") || may("submit"))} done=${done} />
     ${requeue && html`<${ActionButton} kind=${status === "dead" ? "primary" : ""} disabled=${!may("operate")} ask=${confirmRequeue({ filter: { uuids: [uuid], queue, attempt, statuses: [status] } }, requeue)} done=${done}>${isInFlight ? requeue.verb : requeue.label}</${ActionButton}>`}
-    ${status === "dead" ? html`<${EditPayload} ...${{ task, may, done }} />` : html`<${ActionButton} kind="danger" disabled=${!isInFlight || !may("work")} run=${fail} ask=${async () => "Fail the current attempt? The worker will lose its lease."} done=${done}>Fail attempt</${ActionButton}>`}`;
+    ${status === "dead" ? html`<${EditPayload} ...${{ task, framework, may, done }} />` : html`<${ActionButton} kind="danger" disabled=${!isInFlight || !may("work")} run=${fail} ask=${async () => "Fail the current attempt? The worker will lose its lease."} done=${done}>Fail attempt</${ActionButton}>`}`;
 }
 
 /** Explains why a finished task has no payload. */
@@ -87,12 +89,24 @@ function DeletedPayload({ queue }) {
     To keep the payloads and step values of finished tasks, set <a href=${link("queue", queue)}>the queue's payload retention</a>, or start the server with <code>--payload-retention 7d</code>.`}</p>`}`;
 }
 
+/** A Celery task's arguments, and its result if Corndogs is the backend. */
+function CeleryDetails({ arguments: json, argumentsMissing, result, resultStatus, resultMissing }) {
+  return html`${json && html`<${Content} title="Arguments" base64=${base64Of(json)} />`}${argumentsMissing && html`<h3>Arguments</h3><p class="soft">${sentence(argumentsMissing)}</p>`}
+    ${result && html`<${Content} title=${`Celery result (${resultStatus})`} base64=${base64Of(result)} />`}${resultMissing && html`<h3>Celery result</h3><p class="soft">${sentence(resultMissing)}</p>`}`;
+}
+
+/** Each Celery retry raises the maximum, so that is not the retry limit. */
+function describeAttempts({ attempt, failedAttempts, maxAttempts, requestedRetries }, isCelery) {
+  const most = isCelery || requestedRetries ? undefined : maxAttempts;
+  return `${count(attempt)} (${most ? `${count(failedAttempts)} of ` : ""}${counted(most ?? failedAttempts, "failure")})`;
+}
+
 const describeOutcome = ({ end = "running", error }) => (end === "released" && !error ? "released (shutdown, or not started)" : end.replace("_", " "));
 
 export function Task({ name: uuid, may }) {
   const found = usePolled(() => call("GetTask", { uuid, explain: true, withKeptPayload: true }), [uuid]);
   const past = usePolled(() => call("GetTaskHistory", { uuid }), [uuid]);
-  const { task, waiting, result, resultMissing, ...status } = found.data ?? {};
+  const { task, waiting, result, resultMissing, framework, ...status } = found.data ?? {};
   if (!task) return html`<h2>Task</h2><${ErrorBanner} error=${found.error} />${found.data && html`<p>The task ${uuid} was not found.</p>`}`;
   const again = () => { found.again(); past.again(); };
   const [handler, isDead] = [task.metadata?.function, status.status === "dead"];
@@ -114,7 +128,8 @@ export function Task({ name: uuid, may }) {
     task.progress && ["Progress", html`<${Progress} ...${task.progress} />`],
     status.isInFlight && ["Running on", html`${task.worker || "an unnamed worker"}${claim && ` since ${timestamp(claim.time)}, ${exactDuration(Math.max(1, Date.now() - ms(claim.time)))}`}; lease: ${number(task.expiresAt) ? html`<${Lease} until=${task.expiresAt} />` : "never expires"}`],
     (task.costs || task.used) && ["Costs", costs(task)],
-    ["Priority", count(task.priority)], ["Attempts", `${count(task.attempt)} (${task.maxAttempts ? `${count(task.failedAttempts)} of ` : ""}${counted(task.maxAttempts ?? task.failedAttempts, "failure")})`],
+    ["Priority", count(task.priority)], ["Attempts", describeAttempts(task, framework)],
+    framework && task.requestedRetries && ["Celery retries", `${count(task.requestedRetries)} (limited by Celery's max_retries)`],
     by && [`${by.kind[0].toUpperCase()}${by.kind.slice(1)} by`, `${by.operator}, ${ago(by.time)}`],
     status.previousUuid && ["Previous task", html`<a href=${link("task", status.previousUuid)}>${status.previousUuid}</a>`],
     status.nextUuid && ["Next task", html`<a href=${link("task", status.nextUuid)}>${status.nextUuid}</a>`],
@@ -128,6 +143,7 @@ export function Task({ name: uuid, may }) {
     <dl class="facts card">${facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
     <${StackTrace} details=${status.errorDetails} /><${Steps} ...${{ task, status, may }} done=${again} />
     ${resultMissing && html`<p class="bar">The result is not available: ${resultMissing}</p>`}${result != null && html`<${Content} title="Result" base64=${result} />`}
+    <${CeleryDetails} ...${framework} />
     ${task.join && !status.isArchived && html`<${Parts} uuid=${uuid} join=${task.join} />`}
     <h3>Attempts</h3>
     <${Table} label="Attempts" titles=${["#Attempt", "Worker", "Claimed", "#Wait time", "#Run time", "Outcome", "Error"]}>${attempts(past.data?.transitions ?? [], ms(task.notBefore)).map(one => html`<tr key=${one.attempt}>

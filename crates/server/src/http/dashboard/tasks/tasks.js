@@ -2,7 +2,7 @@
 import { useState } from "../vendor/preact-htm.js";
 import { call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, ErrorBanner, Table, TaskLink, link, onEnter } from "../core/components.js";
-import { ago, count, exactDuration, excerpt, ms, sentence, timestamp } from "../core/format.js";
+import { ago, base64Of, count, exactDuration, excerpt, ms, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
 import { REQUEUES, confirmBulk, confirmRequeue } from "./bulk.js";
@@ -15,7 +15,8 @@ const [MAX_EXCERPT, MAX_LABELS] = [60, 3];
 const NOT_LABELS = new Set(["function", "traceparent", "tracestate", "corndogs.tick"]);
 
 function Row({ listed, isChosen, choose }) {
-  const { task, status, claimTime, runTimeUs } = listed;
+  const { task, status, claimTime, runTimeUs, framework } = listed;
+  const preview = framework ? base64Of(framework.arguments ?? "") : task.payload;
   const labels = Object.entries(task.metadata ?? {}).filter(([key]) => !NOT_LABELS.has(key)).sort();
   const dueInMs = ["scheduled", "retrying"].includes(status) && ms(task.notBefore) - Date.now();
   return html`<tr><td><input type="checkbox" aria-label=${`Select ${task.uuid}`} checked=${isChosen} onChange=${choose} /></td>
@@ -23,7 +24,7 @@ function Row({ listed, isChosen, choose }) {
     <td class="name">${task.metadata?.function && html`<div>${task.metadata.function}</div>`}${labels.slice(0, MAX_LABELS).map(([key, value]) => html`<span class="chip label">${key}: ${value}</span>`)}${labels.length > MAX_LABELS && `+${labels.length - MAX_LABELS}`}</td>
     <td><${Badge} status=${status} />${dueInMs > 0 && html`<div title=${timestamp(task.notBefore)}>due in ${exactDuration(dueInMs)}</div>`}${task.worker && html`<div class="soft">${task.worker}</div>`}</td>
     <td class="n">${count(task.priority)}</td><td class="n">${count(task.attempt)}</td><td class="n">${exactDuration(claimTime ? Math.max(1, Date.now() - ms(claimTime)) : runTimeUs / 1000)}</td><td>${ago(task.submitTime)}</td>
-    <td class="excerpt">${task.payload && html`<code>${excerpt(task.payload, MAX_EXCERPT)}</code>`}${task.lastError && html`<p class="error">${task.lastError}</p>`}</td></tr>`;
+    <td class="excerpt">${preview && html`<code>${excerpt(preview, MAX_EXCERPT)}</code>`}${framework?.argumentsMissing && html`<span class="soft">${sentence(framework.argumentsMissing)}</span>`}${task.lastError && html`<p class="error">${task.lastError}</p>`}</td></tr>`;
 }
 
 export function Tasks({ query, may }) {

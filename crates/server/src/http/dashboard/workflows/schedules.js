@@ -70,7 +70,7 @@ export function Schedules({ name, may }) {
   const schedules = list.data?.schedules ?? [];
   return html`<h2>${name ? `Schedule ${name}` : "Schedules"}</h2><${ErrorBanner} error=${list.error} />
     <${Table} label="Schedules" of=${list.of} titles=${["Name", "Cron expression", "Queue and function", "Next tick", "Last outcome", "Last success", "#Submitted", "#Skipped", ""]}>${schedules.map(schedule => html`<${Schedule} key=${schedule.name} schedule=${schedule} may=${may} again=${list.again} />`)}</${Table}>
-    ${list.data && !schedules.length && html`<p class="soft">${name ? "This schedule does not exist." : "No schedules yet."}</p>`}
+    ${list.data && !schedules.length && html`<p class="soft">${name ? "This schedule does not exist." : "No schedules yet. Celery beat's schedules are not listed here."}</p>`}
     ${name ? html`${schedules.map(Details)}<div class="row"><a href=${link("schedules")}>All schedules</a></div>` : html`<${NewSchedule} may=${may} again=${list.again} />`}
     ${list.data?.more && html`<div class="row"><button type="button" onClick=${() => setAfter(schedules.at(-1).name)}>Next page</button></div>`}`;
 }

@@ -1,0 +1,168 @@
+"""Celery tasks on the command line and the dashboard. The messages are built by hand, and no worker runs."""
+
+import base64
+import json
+import subprocess
+import zlib
+from uuid import uuid4
+
+import pytest
+from dashboard_support import call, encode
+from playwright.sync_api import expect
+from servers import BINARY, environment
+from test_dashboard_daily_use import claim, confirm
+from test_dashboard_limits import set_limit
+
+QUEUE = "shop.mail.urgent"
+EMBED = {"chain": [{"task": "successor", "kwargs": {"token": "s3cr3t"}}]}
+PICKLE = {"content-type": "application/x-python-serialize"}
+
+
+@pytest.fixture
+def shop(start):
+    server = start("--mask-fields", "token", "--payload-retention", "1d")
+    # This waits for the newest cluster version.
+    set_limit(server, name="any", queues=["else"])
+    return server
+
+
+def envelope(args=(4711,), is_compressed=False, **fields) -> str:
+    kwargs = {"token": "s3cr3t", "name": "Müller"}
+    body = json.dumps([args, kwargs, EMBED])
+    headers, properties = ({"task": "sync", "origin": "gen7896@web", "kwargsrepr": repr(kwargs)}, {})
+    if is_compressed:
+        body = base64.b64encode(zlib.compress(body.encode())).decode()
+        headers["compression"], properties["body_encoding"] = ("application/x-gzip", "base64")
+    return json.dumps(
+        {"body": body, "content-type": "application/json", "headers": headers, "properties": properties, **fields}
+    )
+
+
+def submit(server, payload="", celery_id="", **fields) -> tuple[str, str]:
+    """Returns the uuid and the Celery id."""
+    metadata = {"function": "sync", "celery_id": celery_id or str(uuid4())}
+    request = {"queue": QUEUE, "payload": encode(payload or envelope()), "metadata": metadata, **fields}
+    return call(server, "SubmitTask", request)["task"]["uuid"], metadata["celery_id"]
+
+
+def run(server, *words, code=0) -> str:
+    command = [BINARY, *words, "--address", f"127.0.0.1:{server.port}"]
+    done = subprocess.run(
+        command, env=environment(), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False
+    )
+    assert done.returncode == code, done.stderr
+    return done.stdout + done.stderr
+
+
+def stored(server, uuid) -> dict:
+    return json.loads(base64.b64decode(call(server, "GetTask", {"uuid": uuid})["task"]["payload"]))
+
+
+def store_result(server, celery_id, result) -> None:
+    write = {
+        "key": f"celery-task-meta-{celery_id}",
+        "value": encode(json.dumps({"status": "SUCCESS", "result": result})),
+        "ttl": 600,
+    }
+    call(server, "WriteRecords", {"namespace": "shop.celery.results", "writes": [write]}, "RecordService")
+
+
+def notices(server) -> set[str]:
+    request = {"namespace": QUEUE, "queries": [{"key": "corndogs.canceled", "entries": True}]}
+    return {record["entry"] for record in call(server, "ReadRecords", request, "RecordService").get("records", [])}
+
+
+def test_search_matches_only_decoded_arguments(shop):
+    decodable = [envelope(), envelope(is_compressed=True), '{"name":"M\\u00fcller"}']
+    others = [
+        envelope(**PICKLE),
+        envelope(body="", corndogs_body="key"),
+        envelope(["x" * 5_000_000], is_compressed=True),
+    ]
+    uuids = [submit(shop, payload)[0] for payload in decodable + others]
+    for text, matches in [('"name": "Müller"', 3), ("4711", 2), ("7896", 0), ("successor", 0), ("args", 0)]:
+        output = run(shop, "task", "list", "--payload-contains", text)
+        assert [uuid for uuid in uuids if uuid in output] == uuids[:matches], text
+        assert "could not be searched" in output
+    for uuid, reason in zip(uuids[3:], ["not JSON", "stored separately", "too large"], strict=True):
+        assert reason in run(shop, "task", "get", uuid)
+
+
+# The index lacks finished tasks with a unique key.
+@pytest.mark.parametrize("fields", [{}, {"celery_id": "order-1", "uniqueKey": "key"}])
+def test_commands_accept_a_celery_id_and_show_its_result(shop, fields):
+    uuid, celery_id = submit(shop, notBefore=str(4 * 10**18), **fields)
+    assert uuid in run(shop, "task", "run-now", celery_id)
+    call(shop, "CompleteTask", claim(shop, QUEUE))
+    assert "completed" in run(shop, "task", "history", celery_id)
+    assert "another result backend" in run(shop, "task", "get", celery_id)
+    store_result(shop, celery_id, [42])
+    output = run(shop, "task", "get", celery_id)
+    assert "[42]" in output and "Müller" in output and "result_missing" not in output
+
+    run(shop, "task", "rerun", celery_id, "--payload", "[1]")
+    copy = call(shop, "CompleteTask", claim(shop, QUEUE))["task"]["uuid"]
+    store_result(shop, copy, 43)
+    assert run(shop, "task", "get", copy, "--wait") == "43\n"
+
+
+def test_update_replaces_only_the_arguments(shop):
+    uuid, celery_id = submit(shop, envelope(is_compressed=True))
+    run(shop, "task", "update", celery_id, "--payload", json.dumps({"n": 10**30}))
+    message = stored(shop, uuid)
+    assert json.loads(zlib.decompress(base64.b64decode(message["body"]))) == [[], {"n": 10**30}, EMBED]
+    assert json.loads(message["headers"]["kwargsrepr"]) == {"n": 10**30}
+    run(shop, "task", "update", uuid, "--payload", envelope(**PICKLE))
+    assert "not JSON" in run(shop, "task", "update", uuid, "--payload", "[]", code=1)
+    assert stored(shop, uuid) == json.loads(envelope(**PICKLE))
+
+
+def test_named_tasks_are_revoked_and_bulk_cancellations_warn(shop, open_page):
+    (running, celery_id), (named, _), (selected, _) = (submit(shop) for _ in range(3))
+    claim(shop, QUEUE)
+    assert "prefork" in run(shop, "task", "cancel", celery_id)
+    assert "1 canceled" in run(shop, "task", "cancel-many", "--uuid", named)
+    for _ in range(2):
+        submit(shop, celery_id="twice")
+    assert "several live tasks" in run(shop, "task", "cancel", "twice", code=1)
+
+    page = open_page(shop, "tasks")
+    page.get_by_role("button", name="Cancel tasks").click()
+    expect(page.get_by_role("dialog")).to_contain_text("stay PENDING")
+    confirm(page, "Keep them")
+    page.get_by_label(f"Select {selected}").check()
+    page.get_by_role("button", name="Cancel tasks").click()
+    confirm(page, "Cancel 1 task")
+    expect(page.locator(".receipts")).to_contain_text("1 canceled")
+    assert "stay PENDING" in run(shop, "queue", "purge", QUEUE, "--yes")
+    assert notices(shop) == {running, named, selected}
+
+
+def test_pages_mask_and_edit_arguments(shop, open_page):
+    uuid, celery_id = submit(shop, maxAttempts=1)
+    call(shop, "FailTask", claim(shop, QUEUE))
+    store_result(shop, celery_id, {"token": "s3cr3t"})
+    pickled, _ = submit(shop, envelope(**PICKLE))
+    schedule = {"name": "yearly", "cron": "0 3 1 6 *", "task": {"queue": QUEUE, "payload": encode(envelope())}}
+    call(shop, "PutSchedule", schedule, "ScheduleService")
+    for place, text in [
+        ("schedules/yearly", "kwargsrepr"),
+        (f"task/{pickled}", "not JSON"),
+        ("tasks", '{"args": [4711]'),
+    ]:
+        page = open_page(shop, place)
+        expect(page.locator("main")).to_contain_text(text)
+        assert "s3cr3t" not in page.content()
+
+    page.get_by_placeholder("Search (press /)").fill(celery_id)
+    page.keyboard.press("Enter")
+    for text in ["Celery result (SUCCESS)", '"name": "Müller"', "1 (1 failure)"]:
+        expect(page.locator("main")).to_contain_text(text)
+    page.get_by_role("button", name="Edit payload").click()
+    field = page.get_by_role("textbox", name="Arguments")
+    assert "s3cr3t" not in page.content() + field.input_value()
+    confirm(page, "Reveal and edit")
+    field.fill(field.input_value().replace("4711", "4712"))
+    confirm(page, "Save payload")
+    expect(page.locator("pre").first).to_contain_text("4712")
+    assert json.loads(stored(shop, uuid)["body"]) == [[4712], {"token": "s3cr3t", "name": "Müller"}, EMBED]
