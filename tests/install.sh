@@ -40,7 +40,7 @@ unavailable() {
 }
 
 # Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay,
-# lintian for the Debian package, ip for the pods, and jq for the manual: PyPI has none of them.
+# lintian for the Debian package, ip for the pods, Redis for Celery, and jq for the manual: PyPI has none of them.
 system_packages() {
     local missing=()
     command -v jq >/dev/null || missing+=(jq)
@@ -48,6 +48,7 @@ system_packages() {
     command -v promtool >/dev/null || missing+=(prometheus)
     command -v lintian >/dev/null || missing+=(lintian)
     command -v ip >/dev/null || missing+=(iproute2)
+    command -v redis-server >/dev/null || missing+=(redis-server)
     command -v strace >/dev/null || missing+=(strace)
     command -v initdb >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     for proxy in pgbouncer nginx haproxy; do

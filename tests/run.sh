@@ -63,6 +63,7 @@ full_tier() {
     # Only if a cluster is named: starting a control plane doesn't fit the time budget.
     [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
     part "Applications" applications
+    celery_programs_part
     part "jepsen-lite" jepsen_lite
     part "Simulation" simulation
     printf '\n== the 30 slowest tests\n'
@@ -97,6 +98,7 @@ single_part() {
         prerequisite "Packages" tests/install.sh "$venv" --full
         prerequisite "Build" build --bin corndogs --example contract
         part "$1" applications
+        celery_programs_part
         ;;
     python) pytest_part "$1" clients/python/tests ;;
     clients) pytest_part "$1" tests/clients ;;
@@ -176,6 +178,15 @@ applications() {
     PATH=$(tests/languages.sh)
     PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" tests/applications/run.py --out "$target/applications" \
         --time "${CORNDOGS_TEST_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
+}
+
+# The setups run concurrently, because they mostly wait for faults to end.
+celery_programs_part() {
+    command -v redis-server >/dev/null || { skipped "Celery programs" "needs redis-server" && return; }
+    local setups
+    read -ra setups <<<"${CORNDOGS_CELERY_SETUPS:-corndogs redis-backend}"
+    part "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
+        --programs "${CORNDOGS_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
 }
 
 simulation() {
