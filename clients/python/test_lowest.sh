@@ -34,5 +34,5 @@ run_tests() {
 }
 
 tests=clients/python/tests
-run_tests -m "not slow" $tests/celery_support/test_celery.py $tests/test_{calls,steps,values}.py $tests/workers/test_threads.py
+run_tests -m "not slow" $tests/celery_support/test_celery*.py $tests/test_{calls,steps,values}.py $tests/workers/test_threads.py
 run_tests -k "not gevent and not patch_order" $tests/porting/test_django_backend.py $tests/integrations/test_sentry.py

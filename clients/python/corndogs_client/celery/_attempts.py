@@ -46,7 +46,7 @@ class Attempt:
         self.ticket, self.task = ticket, task
         self.effects = Effects(ticket.endpoint, ticket)
         self.verdict: Verdict | None = None
-        self.has_run = self.is_concluding = self.is_concluded = self.was_interrupted = self.has_failed_before = False
+        self.has_run = self.is_concluding = self.is_concluded = self.was_interrupted = False
         self.began = now()
         self._deadline, self._own_queues = deadline, own_queues
 
@@ -74,7 +74,7 @@ class Attempt:
             else:
                 state = states.REVOKED if self._was_revoked() else state
                 if store:
-                    store()
+                    self._store(state, store)
                 self._commit(state, error, traceback)
         except errors.Unavailable as outage:
             log.warning(
@@ -91,6 +91,15 @@ class Attempt:
         if self.verdict in (Verdict.COMMITTED, Verdict.CANCELED):
             for action in self.effects.afterwards:
                 action()
+
+    def _store(self, state: str, store: Callable[[], object]) -> None:
+        try:
+            store()
+        except Exception as error:
+            # Before Celery 5.7, an error callback can raise after the failure has been stored.
+            if state != states.FAILURE or not self.effects.has_records() or isinstance(error, errors.Unavailable):
+                raise
+            log.exception("task %s: an error callback has failed", self.ticket.celery_id)
 
     def _may_be_superseded(self, state: str) -> bool:
         """The lease doesn't protect other backends, or error callbacks that run in this process."""
@@ -225,7 +234,6 @@ def _call(task: Any, function: Original, /, *args: Any, **kwargs: Any) -> Any:
         return function(*args, **kwargs)
     attempt.task = task
     try:
-        attempt.has_failed_before = _other_backends.has_failed_before(task, attempt.ticket)
         return function(*args, **kwargs)
     finally:
         attempt.effects.is_open = attempt.has_run = True
@@ -237,8 +245,9 @@ def _mark(state: str, mark: Original, backend: Any, task_id: str, *args: Any, **
         return store()
     if attempt.verdict in (Verdict.SUPERSEDED, Verdict.POSTPONED):
         return None
-    if not attempt.effects.is_open:
-        return store()
+    if not attempt.effects.is_open or (state == states.RETRY and attempt.effects.retry is None):
+        with _opened(attempt, False):
+            return store()
     if _other_backends.is_separate(backend, attempt.ticket):
         patch(type(backend), "on_chord_part_return", _count_part)
     given = dict(zip(("exc", "traceback"), args, strict=False)) | kwargs
@@ -250,7 +259,7 @@ def _count_part(count: Original, backend: Any, *args: Any, **kwargs: Any) -> Any
     if attempt is None or not attempt.effects.is_open or not _other_backends.is_separate(backend, attempt.ticket):
         return count(backend, *args, **kwargs)
     if not _other_backends.can_recount(backend):
-        if not attempt.has_failed_before:
+        if not _other_backends.was_dead(attempt.ticket):
             attempt.effects.afterwards.append(functools.partial(count, backend, *args, **kwargs))
         return None
     # Such a backend deletes its chord after it has sent the callback, which therefore cannot wait.

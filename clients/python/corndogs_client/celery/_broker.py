@@ -248,7 +248,8 @@ class Channel(virtual.Channel):
             log.error(
                 "task %s is not a Celery message, and goes to the dead-letter queue: %r", delivery.task.uuid, error
             )
-            delivery.record(ValueError(f"the payload is not a Celery message: {error!r}"))
+            is_missing = isinstance(error, _large_values.Missing)
+            delivery.record(error if is_missing else ValueError(f"the payload is not a Celery message: {error!r}"))
         delivery.reject(requeue=is_shared or is_outage)
 
     def cancel_prefetched(self, celery_ids: Container[str]) -> None:

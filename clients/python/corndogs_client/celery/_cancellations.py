@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from celery.worker.request import Request
+from kombu.exceptions import SerializationError, SerializerNotInstalled
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
@@ -21,6 +22,7 @@ from ._endpoint import log
 
 _NOTICES, _LOCKS = "corndogs.canceled", "corndogs.canceled.locks"
 _LOCK_S = 120
+_SWEEP_INTERVAL_S = 3600
 # A worker reads all its queues' notices within this time, unless it has very many queues.
 _ROUND_MS = 4000
 _MIN_WAIT_MS = 200
@@ -42,7 +44,11 @@ class Cancellations:
         self._background.post(lambda: self._listening.cancel())
 
     async def _listen(self) -> None:
+        sweep_at = now() + _LOCK_S / 2
         while True:
+            if now() >= sweep_at:
+                sweep_at = now() + _SWEEP_INTERVAL_S
+                self._inbox.put(self._delete_orphans)
             # Earlier notices are read again, in case the worker with their lock has crashed.
             revisions: dict[str, int] = {}
             until = now() + _LOCK_S / 2
@@ -56,6 +62,12 @@ class Cancellations:
                     except errors.CorndogsError:
                         await asyncio.sleep(_ROUND_MS / 1000)
                 await asyncio.sleep(_MIN_WAIT_MS / 1000)
+
+    def _delete_orphans(self) -> None:
+        """Canceled tasks leave their large bodies behind."""
+        with suppress(errors.CorndogsError):
+            for queue in self._channel.queues:
+                _envelopes.delete_orphans(_records.Records(self._endpoint, queue))
 
     async def _read(self, queue: str, revision: int, wait_ms: int) -> int:
         """Handles the notices if there are new ones, and returns the revision that it has seen."""
@@ -82,16 +94,16 @@ class Cancellations:
             locks = [records.RecordWrite(key=_LOCKS, entry=each.entry, ttl=_LOCK_S, is_final=True) for each in notices]
             request = records.WriteRecordsRequest(namespace=queue, writes=locks)
             results = self._endpoint.call(_records.WRITE, request, records.WriteRecordsResponse).results
-            if won := [notice for notice, result in zip(notices, results, strict=True) if result.is_applied]:
-                for notice in won:
-                    self._announce(pb.Task(uuid=notice.entry, queue=queue, payload=notice.value))
-                _records.Records(self._endpoint, queue).write(
-                    *(records.RecordWrite(key=_NOTICES, entry=each.entry) for each in won)
-                )
+            won = [notice for notice, result in zip(notices, results, strict=True) if result.is_applied]
+            if handled := [
+                records.RecordWrite(key=_NOTICES, entry=each.entry) for each in won if self._announce(queue, each)
+            ]:
+                _records.Records(self._endpoint, queue).write(*handled)
         self._background.post(done.set)
 
-    def _announce(self, task: pb.Task) -> None:
-        consumer = self._consumer
+    def _announce(self, queue: str, notice: records.Record) -> bool:
+        """Returns False if a later try may succeed."""
+        consumer, task = self._consumer, pb.Task(uuid=notice.entry, queue=queue, payload=notice.value)
         try:
             message = TaskMessage(_envelopes.decode(self._endpoint, task, ""), channel=self._channel)
             message.accept = consumer.task_consumer.accept
@@ -105,5 +117,7 @@ class Cancellations:
                 consumer.app.backend.mark_as_revoked(fields["id"], "revoked")
         except errors.Unavailable:
             raise
-        except Exception:
+        except Exception as error:
             log.exception("cannot mark the canceled task %s as revoked", task.uuid)
+            return isinstance(error, ValueError | LookupError | TypeError | SerializationError | SerializerNotInstalled)
+        return True

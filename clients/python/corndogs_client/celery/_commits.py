@@ -41,10 +41,10 @@ class Commit:
     def __init__(self, ticket: Ticket, effects: Effects, outcome: FinishAttemptRequest, deadline: float) -> None:
         self._ticket, self._effects, self._outcome, self._deadline = ticket, effects, outcome, deadline
         self._max_bytes = _MAX_BYTES
+        self._advanced_at = now()
 
     def run(self, own_queues: Collection[str] | None) -> bool:
         """Returns False if the attempt is superseded. It doesn't wait for capacity in `own_queues`; None means all."""
-        began = now()
         while True:
             try:
                 return self._send_surplus() and self._send()
@@ -57,7 +57,7 @@ class Commit:
                     self._max_bytes //= 2
                 elif error.reason in ("queue_full", "group_full"):
                     is_own = own_queues is None or any(task.queue in own_queues for task in self._effects.tasks)
-                    self._await_capacity(error, 0 if is_own else began + _MAX_BACKPRESSURE_S)
+                    self._await_capacity(error, is_own)
                 elif isinstance(error, errors.InvalidArgument) and not self._outcome.exceeds_max_waiting:
                     # A group may be larger than its queue's limit.
                     self._outcome.exceeds_max_waiting = True
@@ -92,10 +92,14 @@ class Commit:
                 return
         time.sleep(_PAUSE_S)
 
-    def _await_capacity(self, error: errors.CorndogsError, until: float) -> None:
-        if not self._outcome.exceeds_max_waiting and now() >= min(until, self._deadline - 1):
+    def _await_capacity(self, error: errors.CorndogsError, is_own: bool) -> None:
+        is_stalled = now() > self._advanced_at + _MAX_BACKPRESSURE_S
+        if not self._outcome.exceeds_max_waiting and (is_own or is_stalled or now() > self._deadline - 1):
             self._outcome.exceeds_max_waiting = True
             return
+        if is_own and is_stalled:
+            # The tasks that are sent ahead cannot exceed the limit, and this slot may be the only one.
+            raise error
         if now() >= self._deadline:
             raise errors.Unavailable(str(error), Code.UNAVAILABLE, error.reason)
         if _full_notice.is_due():
@@ -121,6 +125,7 @@ class Commit:
             if sum(len(task.payload) for task in batch) > self._max_bytes:
                 batch = tasks[:1]
             self._submit_once(batch)
+            self._advanced_at = now()
             task_bytes -= sum(len(task.payload) for task in batch)
             del tasks[: len(batch)]
         return True

@@ -123,7 +123,7 @@ class Delivery:
     def conclude(self, verdict: Verdict) -> None:
         """Takes the place of Celery's acknowledgment."""
         if verdict is Verdict.POSTPONED:
-            self.failure = None
+            self.failure, self.is_revoked = None, False
             self.reject(requeue=True)
         elif not self.is_settled:
             self.is_settled, self.is_committed = True, verdict is not Verdict.SUPERSEDED

@@ -44,7 +44,10 @@ class Effects:
         self.afterwards: list[Callable[[], object]] = []
 
     def is_empty(self) -> bool:
-        return not (self.tasks or self.retry or self.values or self.entries or self.afterwards)
+        return not (self.tasks or self.retry or self.has_records())
+
+    def has_records(self) -> bool:
+        return bool(self.values or self.entries or self.afterwards)
 
     def store(self, namespace: str, write: RecordWrite) -> None:
         earlier = self.values.get((namespace, write.key))

@@ -1,7 +1,7 @@
 """Converts between payloads and kombu's envelopes.
 
 An oversized body is compressed. If that is not enough, it is stored in the namespace of its queue, which needs no further
-role. A completion deletes it, and producers delete the bodies of tasks that have ended in other ways.
+role. A completion deletes it, and workers delete the bodies of tasks that have ended in other ways.
 """
 
 import base64
@@ -13,7 +13,6 @@ from kombu.utils.json import dumps, loads
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.records_pb2 import RecordWrite
-from .._runtime.log_throttle import LogThrottle
 from . import _large_values, _records
 from ._endpoint import APPLICATION, Endpoint
 from ._records import MAX_TTL_S, Records
@@ -26,8 +25,6 @@ RETRY_OF = "retry_of"
 _OWNERS = "corndogs.bodies"
 # A body is stored before its task, which may wait for an outage to end.
 _MIN_ORPHAN_AGE_S = 86_400
-_SWEEP_INTERVAL_S = 3600
-_sweeps: dict[str, LogThrottle] = {}
 Envelope = dict[str, Any]
 
 
@@ -55,8 +52,6 @@ def _compressed(message: Envelope) -> Envelope:
 
 
 def _store_body(records: Records, body: bytes, limit: int, celery_id: str) -> str:
-    if _sweeps.setdefault(records.namespace, LogThrottle(_SWEEP_INTERVAL_S)).is_due():
-        _delete_orphans(records)
     pieces = _large_values.split(body, limit, MAX_TTL_S)
     # The condition always holds, but requires the cluster version that indexes ids. A sweep would not find earlier tasks.
     owner = RecordWrite(key=_OWNERS, entry=pieces[0].key, value=celery_id.encode(), ttl=MAX_TTL_S, unless_total=-1)
@@ -65,7 +60,7 @@ def _store_body(records: Records, body: bytes, limit: int, celery_id: str) -> st
     return owner.entry
 
 
-def _delete_orphans(records: Records) -> None:
+def delete_orphans(records: Records) -> None:
     cutoff_ns = (time.time() - _MIN_ORPHAN_AGE_S) * 1e9
     owners = {each.entry: each.value.decode() for each in records.entries(_OWNERS) if each.revision < cutoff_ns}
     live = {task.id for task in find_live(records.endpoint, list(owners.values()))}
@@ -99,7 +94,7 @@ def _wrap(task: pb.Task, value: Any, queue: str) -> Envelope:
     if not isinstance(kwargs, dict):
         raise ValueError("plain arguments must be a JSON object or array")
     parts = kwargs.get("args", []), kwargs.get("kwargs", {})
-    if kwargs.keys() <= {"args", "kwargs"} and isinstance(parts[0], list) and isinstance(parts[1], dict):
+    if kwargs and kwargs.keys() <= {"args", "kwargs"} and isinstance(parts[0], list) and isinstance(parts[1], dict):
         args, kwargs = parts
     celery_id = task.metadata.get("celery_id", task.uuid)
     return {

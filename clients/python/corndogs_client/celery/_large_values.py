@@ -29,7 +29,7 @@ def _count(key: str) -> int:
 def load(records: Records, key: str) -> bytes:
     pieces = [entry.value for entry in records.entries(key)]
     if len(pieces) != _count(key):
-        raise Missing("its content was larger than --max-payload, and is no longer stored")
+        raise Missing("the message was larger than --max-payload, and its body is no longer stored")
     return b"".join(pieces)
 
 

@@ -7,10 +7,10 @@ counts after the commit, so a crash between the two leaves the chord waiting, as
 from collections.abc import Callable
 from typing import Any
 
-from celery import states
 from celery.backends.base import DisabledBackend
 from kombu.utils.encoding import ensure_bytes
 
+from .._proto.looking_pb2 import GetTaskHistoryRequest, GetTaskHistoryResponse
 from ._backend import Backend
 from ._effects import Ticket
 
@@ -26,11 +26,13 @@ def can_recount(backend: Any) -> bool:
     return isinstance(backend, Backend) or bool(getattr(backend, "_chord_zset", False))
 
 
-def has_failed_before(task: Any, ticket: Ticket) -> bool:
-    """Whether the task is a requeued part that a counter already includes."""
-    if not ticket.requeue_time or not task.request.chord or can_recount(task.backend):
+def was_dead(ticket: Ticket) -> bool:
+    """A counter already includes the failure of such a part."""
+    if not ticket.requeue_time:
         return False
-    return bool(task.backend.get_state(ticket.celery_id) == states.FAILURE)
+    request = GetTaskHistoryRequest(uuid=ticket.uuid)
+    history = ticket.endpoint.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False)
+    return any(each.to_state == "dead" for each in history.transitions)
 
 
 def recount(count: Callable[..., Any], backend: Any, request: Any, state: str, result: Any, **options: Any) -> Any:

@@ -17,6 +17,7 @@ from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError, Terminate
 from celery.platforms import signals
 from celery.worker import request, state
 
+from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime.event_loops import now
 from . import _patience
@@ -123,6 +124,17 @@ class Request(request.Request):
                 options,
             )
 
+            if (
+                self.delivery_info["redelivered"]
+                and self.app.conf.worker_deduplicate_successful_tasks
+                and self._is_linked()
+            ):
+                self.delivery_info["redelivered"] = False
+
+    def _is_linked(self) -> bool:
+        """Whether a stored success doesn't prove that its part was counted and its successors were submitted."""
+        return bool(self.chord or (self._ticket and (self._context.chain or self._context.callbacks)))
+
     def on_accepted(self, *args: Any, **kwargs: Any) -> Any:
         if self._delivery is not None:
             self._delivery.awaits_pool = False
@@ -227,6 +239,9 @@ class Request(request.Request):
     def on_failure(self, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
         self._free_slot()
         error = unwrapped(exc_info.exception)
+        if isinstance(error, Reject) and isinstance(error.reason, errors.Unavailable):
+            # Celery gives up on a task whose retry it could not send.
+            error.requeue = True
         is_requeue = isinstance(error, Reject) and error.requeue
         # `return_ok` means that the task itself has raised the error.
         is_declared = kwargs.get("return_ok") and is_expected(self.task, error)
@@ -243,9 +258,7 @@ class Request(request.Request):
             return super().on_timeout(soft, timeout)
 
     def _success_was_stored(self) -> Any:
-        # The process may have died before it counted this part of its chord, or committed its successors.
-        is_linked = self.chord or (self._ticket and (self._context.chain or self._context.callbacks))
-        return not is_linked and self._clear_failure_if(super()._success_was_stored())
+        return not self._is_linked() and self._clear_failure_if(super()._success_was_stored())
 
     def _retry_worker_lost(self, *args: Any) -> Any:
         return self._clear_failure_if(super()._retry_worker_lost(*args))

@@ -90,8 +90,8 @@ def _apply(
         return callback(result)
 
     request._has_own_process = isinstance(c.pool, prefork.TaskPool)
-    time_limit = options.get("timeout") if request._has_own_process or c.pool.is_green else None
-    time_limit = time_limit or (c.controller.time_limit if request._has_own_process else None)
+    has_limits = request._has_own_process or c.pool.is_green
+    time_limit = (options.get("timeout") or c.controller.time_limit) if has_limits else None
     context = target, request._ticket, time_limit, tuple(request.message.channel.queues)
     return apply(functools.partial(_attempts.run, *context), args, *more, **{**options, "callback": on_return})
 

@@ -1,10 +1,12 @@
 """The Celery application of these tests."""
 
+import json
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
 
-from celery import Celery, chord, signals
+from celery import Celery, Task, chord, signals
 from celery.exceptions import Reject, SoftTimeLimitExceeded
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
@@ -19,6 +21,7 @@ app.conf.update(
     task_queues=[Queue("celery"), Queue("eu", Exchange("regions", "topic"), "eu.#"), Broadcast("everyone")],
     worker_lost_wait=0.1,
 )
+app.conf.update(json.loads(os.environ["CORNDOGS_TEST_CELERY_SETTINGS"]))
 
 
 @app.task(name="echo")
@@ -122,3 +125,85 @@ def extend(self, crash_at):
         self.add_to_chord(part)
     self.add_to_chord(echo.s(4), lazy=True).delay()
     return 0
+
+
+def note(path, text):
+    with open(path, "a") as file:
+        print(text, file=file)
+
+
+@app.task(name="note")
+def note_call(path, text):
+    note(path, text)
+
+
+@app.task(name="length")
+def length(value):
+    return len(value)
+
+
+@app.task(name="flaky", bind=True, max_retries=12)
+def flaky(self, failures, options=None):
+    if self.request.retries < failures:
+        raise self.retry(exc=ConnectionError("refused"), **{"countdown": 0, **(options or {})})
+    return self.request.retries
+
+
+@app.task(name="gated", bind=True)
+def gated(self, folder, ending="return"):
+    """Logs its start, and waits for a file with the number of its attempt."""
+    attempt = self.request.properties["delivery_tag"].partition("/")[2]
+    note(f"{folder}/log", f"start-{attempt}")
+    try:
+        while not Path(folder, attempt).exists():
+            time.sleep(0.02)
+    finally:
+        note(f"{folder}/log", f"stop-{attempt}")
+    if ending == "retry" and not self.request.retries:
+        raise self.retry(countdown=0)
+    if ending == "replace":
+        return self.replace(echo.s(attempt))
+    return attempt
+
+
+@signals.task_postrun.connect
+def note_end(sender, args, **_):
+    if sender.name == "gated":
+        note(f"{args[0]}/log", "end")
+
+
+@signals.task_revoked.connect
+def note_revocation(request, **_):
+    if request.task == "note":
+        note(request.args[0], "revoked")
+
+
+@app.task(name="broken_errback")
+def broken_errback(request, error, traceback):
+    raise RuntimeError
+
+
+class Hooked(Task):
+    def __call__(self, *args):
+        return self.run(*args)
+
+    def on_success(self, retval, task_id, args, kwargs):
+        while not Path(args[0]).exists():
+            time.sleep(0.02)
+
+
+@app.task(name="hooked", base=Hooked)
+def hooked(path):
+    return 1
+
+
+# Only test_lowest.sh installs it.
+with suppress(ImportError):
+    from celery_batches import Batches
+
+    @app.task(name="batch", base=Batches, flush_every=2, flush_interval=0.5)
+    def batch(requests):
+        if not requests[0].delivery_info["redelivered"]:
+            os._exit(1)
+        for request in requests:
+            app.backend.mark_as_done(request.id, "done")

@@ -1,68 +1,21 @@
 """Real Celery workers, with Corndogs as their broker and result backend."""
 
 import hashlib
-import os
 import signal
 import socket
-import subprocess
-import sys
-import time
-from contextlib import contextmanager, suppress
-from pathlib import Path
 from uuid import uuid4
 
 import pytest
 import trustme
-from celery import Celery, chord, group
+from celery import chord, group
 from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
+from celery_harness import Shop, until
 from kombu.exceptions import EncodeError
-from servers import PATIENCE, environment, metric
+from servers import PATIENCE, metric
 
 import corndogs_client.celery  # noqa: F401
-from corndogs_client import InvalidArgument, PermissionDenied, Submit, SyncClient, TaskFailed, TaskFilter
+from corndogs_client import InvalidArgument, PermissionDenied, Submit, TaskFailed, TaskFilter
 from corndogs_client._proto.records_pb2 import RecordWrite
-
-HERE = Path(__file__).parent
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not (value := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-    return value
-
-
-class Shop:
-    """A producer that doesn't know the workers' tasks or bindings."""
-
-    def __init__(self, server, url=None):
-        self.prefix = uuid4().hex
-        self.url = url or f"corndogs://127.0.0.1:{server.port}/{self.prefix}"
-        self.app = Celery(broker=self.url, backend=self.url)
-        self.client = SyncClient(f"127.0.0.1:{server.port}")
-
-    def signature(self, name, *args):
-        return self.app.signature(name, args)
-
-    def send(self, name, *args, **options):
-        return self.app.send_task(name, args, **options)
-
-    def task(self, result, state):
-        wanted = {"metadata": {"celery_id": result.id}, "state": state, "archived": state in ("completed", "canceled")}
-        return until(lambda: list(self.client.tasks.list(TaskFilter(**wanted))))[0].task
-
-    @contextmanager
-    def worker(self, pool):
-        command = [sys.executable, "-m", "celery", "-A", "celery_shop", "worker", "-P", pool, "-c2", "--without-mingle"]
-        variables = environment(CORNDOGS_TEST_CELERY_URL=self.url, PYTHONPATH=str(HERE.parents[1]), C_FORCE_ROOT="1")
-        with subprocess.Popen([*command, "-E"], cwd=HERE, env=variables, start_new_session=True) as process:
-            try:
-                assert self.send("echo", 1, queue="eu").get(PATIENCE) == 1
-                yield process
-            finally:
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
 
 
 @pytest.fixture(scope="module")

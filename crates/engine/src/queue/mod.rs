@@ -170,7 +170,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
     let submitted = count_submitted(kind.as_ref());
-    let effects = kind.as_ref().and_then(effects_of).cloned();
+    let effects = tasks::effects::pending(view, kind.as_ref())?;
     let step = match kind {
         Some(Kind::Submit(submit)) => tasks::submit::step(view, now, submit),
         Some(Kind::Claim(claim)) => tasks::claim::step(view, now, claim),

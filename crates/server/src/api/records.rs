@@ -3,11 +3,13 @@
 use prost::Message;
 use tonic::Status;
 
+use crate::access::{Role, RoleScope};
 use crate::api::convert::records::{require_name, translate};
 use crate::api::convert::validate;
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::{LongPoll, LongPollRequest};
 use crate::api::request::command_context::CommandContext;
+use crate::api::tasks::cancel_notices;
 use crate::api::wire::entry_counts::MAX_BATCH_TASKS;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::durable::command::Kind;
@@ -45,6 +47,20 @@ pub async fn write(
     }
 }
 
+/// These records list other producers' payloads.
+const LISTING_KEYS: [&str; 2] = [cancel_notices::KEY, "corndogs.bodies"];
+
+pub fn reader_roles(request: &ReadRecordsRequest) -> &'static [Role] {
+    match request
+        .queries
+        .iter()
+        .any(|query| LISTING_KEYS.iter().any(|key| query.key.starts_with(key)))
+    {
+        true => &[Role::Work, Role::Read],
+        false => &Role::ALL,
+    }
+}
+
 impl LongPollRequest for ReadRecordsRequest {
     fn wait_ms(&self) -> i64 {
         self.wait_ms
@@ -58,7 +74,7 @@ pub async fn read(
 ) -> Result<ReadRecordsResponse, Status> {
     require_name("namespace", &request.namespace)?;
     validate::wait_ms("wait_ms", request.wait_ms)?;
-    let mut queries = Vec::new();
+    let (roles, mut queries) = (reader_roles(&request), Vec::new());
     for query in request.queries {
         require_name("key", &query.key)?;
         validate::name("after_entry", &query.after_entry)?;
@@ -80,7 +96,8 @@ pub async fn read(
     );
     let mut page = page.await.map_err(to_status)?;
     // The role may have been revoked just before the write that ended the wait.
-    if !poll.asker.can_see(&request.namespace) {
+    let caller = poll.asker.caller();
+    if !caller.is_ok_and(|caller| caller.has_role(roles, RoleScope::Queue(&request.namespace))) {
         page = ReadRecordsResponse::default();
     }
     Ok(page)

@@ -20,8 +20,8 @@ use super::request::authorization::{
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{
-    bulk, completions, finish_attempt, id_lookup, inspect, lifecycle, list, rerun, steps, submit,
-    submit_each,
+    bulk, cancel_notices, completions, finish_attempt, id_lookup, inspect, lifecycle, list, rerun,
+    steps, submit, submit_each,
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
@@ -297,9 +297,12 @@ calls! {
 
     "corndogs.v1alpha1.RecordService" {
         WriteRecords: run_write(records::write),
-            WriteRecordsRequest: |r, needs| needs.require(CANCEL, RoleScope::Queue(&r.namespace));
+            WriteRecordsRequest: |r, needs| {
+                let has_notice = r.writes.iter().any(|write| write.key.starts_with(cancel_notices::KEY));
+                needs.require(if has_notice { WORK } else { CANCEL }, RoleScope::Queue(&r.namespace))
+            };
         ReadRecords: run_long_poll(records::read),
-            ReadRecordsRequest: |r, needs| needs.require(ANY_ROLE, RoleScope::Queue(&r.namespace));
+            ReadRecordsRequest: |r, needs| needs.require(records::reader_roles(r), RoleScope::Queue(&r.namespace));
     }
 
     "corndogs.v1alpha1.ScheduleService" {

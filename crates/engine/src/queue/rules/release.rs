@@ -49,7 +49,8 @@ impl RetryPolicy {
         if policy.backoff.is_none() {
             policy.backoff = backoff;
             if policy.max_attempts == 0 && !task.extras.has_unlimited_attempts {
-                policy.max_attempts = max_attempts;
+                policy.max_attempts = max_attempts
+                    .saturating_add(max_attempts.signum() * task.extras.requested_retries);
             }
         }
         policy

@@ -86,7 +86,7 @@ pub(crate) fn step(
         is_done: after.is_none() || found.is_full(),
         after,
     };
-    if bulk.max_tasks == 0 || resume.is_none() {
+    if resume.is_none() || (bulk.max_tasks == 0 && bulk.after.is_none()) {
         let marks = late_cancellation::mark(view, &bulk, before_seq)?;
         found
             .notes

@@ -12,8 +12,8 @@ use crate::access::Caller;
 use crate::api::convert::validate::{CheckResult, invalid};
 use crate::proto::durable::RequestKey;
 use crate::proto::v1alpha1::{
-    CompleteTaskRequest, CompleteTasksRequest, FailTaskRequest, SendMessageRequest,
-    SubmitTaskRequest, SubmitTasksRequest, SuspendTaskRequest,
+    CompleteTaskRequest, CompleteTasksRequest, FailTaskRequest, FinishAttemptRequest,
+    SendMessageRequest, SubmitTaskRequest, SubmitTasksRequest, SuspendTaskRequest,
 };
 use corndogs_engine::traces::context;
 
@@ -106,6 +106,8 @@ fn normalize<R: IdempotentRequest>(request: &R) -> R {
         clear_volatile_fields(&mut batch.tasks);
     } else if let Some(fail) = any.downcast_mut::<FailTaskRequest>() {
         fail.error_details = None;
+    } else if let Some(finish) = any.downcast_mut::<FinishAttemptRequest>() {
+        clear_volatile_fields(&mut finish.tasks);
     } else if let Some(send) = any.downcast_mut::<SendMessageRequest>() {
         clear_volatile_fields(&mut send.submit);
     } else if let Some(suspend) = any.downcast_mut::<SuspendTaskRequest>() {

@@ -14,7 +14,8 @@ use crate::store::View;
 use crate::store::rows::Task;
 use crate::version;
 
-const KEY: &str = "corndogs.canceled";
+/// Only workers can write the records whose keys begin with this.
+pub const KEY: &str = "corndogs.canceled";
 const TTL_S: u32 = 7 * 86_400;
 
 /// Adds the notice to a cancellation, unless the task's own worker cancels it. A lack of space drops only the notice.
@@ -42,6 +43,7 @@ pub(super) async fn attach(
     {
         let effects = Effects {
             records: vec![notice],
+            is_notice: true,
             ..Effects::default()
         };
         let command = Kind::Cancel(Cancel {

@@ -107,6 +107,7 @@ fn to_command(
         })),
         (None, None, Some(cancel)) if cancel.attempt > 0 => Ok(Kind::Cancel(Cancel {
             effects: Some(effects),
+            force: true,
             ..translator.cancel(cancel)?
         })),
         _ => validate::invalid(

@@ -2,7 +2,7 @@
 
 pub(super) mod batch;
 pub(super) mod bulk;
-mod cancel_notices;
+pub(super) mod cancel_notices;
 mod capabilities;
 mod celery;
 pub(super) mod completions;

@@ -56,7 +56,7 @@ fn effects(names: &[&str], unless_total: i64) -> Effects {
             namespace: "n".into(),
             writes: writes.collect(),
         }],
-        exceeds_max_waiting: false,
+        ..Effects::default()
     }
 }
 
@@ -85,7 +85,9 @@ fn only_the_command_that_ends_the_attempt_has_effects() {
         stores.apply(end(stale, effects(&["stale"], 0)));
         stores.apply(end(target.clone(), effects(&["b"], 0)));
         stores.restart();
-        stores.apply(end(target, effects(&["repeated"], 0)));
+        for other in ENDINGS {
+            stores.apply(other(target.clone(), effects(&["repeated"], 0)));
+        }
         assert_eq!(entries(&stores), ["a", "b"]);
         assert_eq!(stores.memory.waiting("next"), 1);
     }

@@ -1,0 +1,89 @@
+"""Operators' actions on Celery tasks."""
+
+from datetime import datetime, timedelta, timezone
+
+import pytest
+from celery import chord
+from celery.exceptions import ChordError
+from celery_harness import Shop, lines, until
+from servers import PATIENCE
+
+from corndogs_client import Submit, TaskFilter
+
+
+@pytest.fixture(scope="module")
+def shop(shared_server):
+    shop = Shop(shared_server)
+    with shop.worker("prefork"):
+        yield shop
+
+
+def requeue(shop, task, status):
+    assert shop.client.tasks.requeue(TaskFilter(uuids=[task.uuid], status=status)) == 1
+
+
+@pytest.mark.parametrize("zone", [timezone.utc, None])
+def test_run_now_overrides_the_eta(shop, zone):
+    result = shop.send("echo", 1, eta=(datetime.now(timezone.utc) + timedelta(hours=1)).replace(tzinfo=zone))
+    requeue(shop, shop.task(result, "submitted"), "scheduled")
+    assert result.get(PATIENCE) == 1
+
+
+def test_run_now_overrides_the_delay_of_a_retry(shop):
+    result = shop.send("flaky", 1, {"countdown": 3600, "args": [0]})
+    until(lambda: result.state == "RETRY")
+    requeue(shop, shop.task(result, "submitted"), "retrying")
+    assert result.get(PATIENCE) == 0
+
+
+def test_requeue_restores_the_retries(shop):
+    result = shop.send("flaky", 9, {"max_retries": 2})
+    requeue(shop, shop.task(result, "dead"), "dead")
+    assert shop.task(result, "dead").attempt == 6
+
+
+def test_requeue_overrides_an_expiry_that_has_passed(shop):
+    result = shop.send("echo", 1, countdown=3600, expires=datetime.now(timezone.utc) - timedelta(minutes=1))
+    requeue(shop, shop.task(result, "submitted"), "scheduled")
+    assert result.get(PATIENCE) == 1
+
+
+@pytest.mark.parametrize("arguments", [[2], {"failures": 2}, {"args": [2], "kwargs": {"options": None}}])
+def test_plain_arguments_run_with_the_uuid_as_their_id(shop, arguments):
+    task = shop.client.submit(Submit(shop.queue, arguments, metadata={"function": "flaky"}))
+    assert shop.app.AsyncResult(task.uuid).get(PATIENCE) == 2
+
+
+def test_rerun_has_its_own_id_and_no_successors(shop):
+    shop.client.queues.set(shop.queue, payload_retention=timedelta(hours=1))
+    result = (shop.signature("flaky", 1) | shop.signature("echo")).delay()
+    copy = shop.client.rerun(shop.task(result.parent, "completed").uuid)
+    assert shop.app.AsyncResult(copy.uuid).get(PATIENCE) == 1
+    assert len(shop.tasks(result)) == 1
+
+
+def test_revoke_needs_no_worker_and_spares_other_applications(shared_server, tmp_path):
+    shop, log = Shop(shared_server), tmp_path / "log"
+    result = shop.send("note", str(log), "ran", countdown=3600, headers={"corndogs": {"unique_key": "k"}})
+    Shop(shared_server, f"corndogs://127.0.0.1:{shared_server.port}").app.control.revoke(result.id)
+    shop.task(result, "submitted")
+    result.revoke()
+    assert (result.state, [task.status for task in shop.tasks(result)]) == ("REVOKED", ["canceled"])
+    with shop.worker("solo"):
+        assert until(lambda: lines(log)) == ["revoked"]
+
+
+def test_canceled_part_fails_its_chord(shop):
+    result = chord([shop.signature("echo", 1).set(countdown=3600)], shop.signature("echo"), app=shop.app).delay()
+    [part] = result.parent.results
+    shop.client.cancel(shop.task(part, "submitted").uuid)
+    assert isinstance(result.get(PATIENCE, propagate=False), ChordError)
+    assert part.state == "REVOKED"
+
+
+def test_cancel_interrupts_a_running_task(shop, tmp_path):
+    result = shop.send("gated", str(tmp_path))
+    until(lambda: lines(tmp_path / "log"))
+    shop.client.cancel(shop.task(result, "submitted-working").uuid)
+    until(lambda: "end" in lines(tmp_path / "log") and result.ready())
+    assert result.state == "REVOKED"
