@@ -21,6 +21,9 @@ _NOTES = {
         "A time more than {skew} ahead ends leases early, and requires {OPERATE}.",
     ),
     "SignalTask": (["SUBMIT", "OPERATE"], "`ends_wait` requires {OPERATE} instead."),
+    "WriteRecords": (["CANCEL", "WORK"], "The record `corndogs.canceled` requires {WORK}."),
+    "ReadRecords": (["ANY_ROLE"], "The records `corndogs.canceled` and `corndogs.bodies` require {WORK} or {READ}."),
+    "FinishAttempt": (["WORK"], "Its tasks and records require the roles of the equivalent calls."),
     "UpdateTasks": (["OPERATE", "WORK"], "If the filter selects exactly one uuid, {WORK} is sufficient."),
 }
 # Calls whose checks are next to their handlers.

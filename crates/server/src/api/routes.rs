@@ -302,7 +302,10 @@ calls! {
                 needs.require(if has_notice { WORK } else { CANCEL }, RoleScope::Queue(&r.namespace))
             };
         ReadRecords: run_long_poll(records::read),
-            ReadRecordsRequest: |r, needs| needs.require(records::reader_roles(r), RoleScope::Queue(&r.namespace));
+            ReadRecordsRequest: |r, needs| {
+                needs.require(ANY_ROLE, RoleScope::Queue(&r.namespace))?;
+                needs.require(records::reader_roles(r), RoleScope::Queue(&r.namespace))
+            };
     }
 
     "corndogs.v1alpha1.ScheduleService" {
