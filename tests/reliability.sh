@@ -14,7 +14,7 @@ jepsen-lite() {
     cargo run --package jepsen-lite -- --nemesis all --time "${SECONDS_OF_FAULTS:-7200}" --seed "${SEED:-1}"
 }
 applications() {
-    CORNDOGS_CELERY_PROGRAMS=${PROGRAMS:-1000} CORNDOGS_CELERY_SETUPS="corndogs redis-backend redis" \
+    CORNDOGS_TEST_CELERY_PROGRAMS=${PROGRAMS:-1000} CORNDOGS_TEST_CELERY_SETUPS="corndogs redis-backend redis" \
         CORNDOGS_TEST_SECONDS=${SECONDS_OF_FAULTS:-3600} CORNDOGS_SEED=${SEED:-0} tests/run.sh applications
 }
 power() {

@@ -184,9 +184,9 @@ applications() {
 celery_programs_part() {
     command -v redis-server >/dev/null || { skipped "Celery programs" "needs redis-server" && return; }
     local setups
-    read -ra setups <<<"${CORNDOGS_CELERY_SETUPS:-corndogs redis-backend}"
+    read -ra setups <<<"${CORNDOGS_TEST_CELERY_SETUPS:-corndogs redis-backend}"
     part "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
-        --programs "${CORNDOGS_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
+        --programs "${CORNDOGS_TEST_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
 }
 
 simulation() {

@@ -186,6 +186,8 @@ class Concluded(NamedTuple):
 
     verdict: Verdict
     result: Any
+    successors: list[str]
+    """Their Celery ids."""
 
 
 def run(
@@ -202,7 +204,11 @@ def run(
             result = trace(*args)
             has_failed, info, _ = result
             attempt.conclude_rest(*((unwrapped(info.exception), info.traceback) if has_failed else (None, None)))
-        return result if attempt.verdict is None else Concluded(attempt.verdict, result)
+        if attempt.verdict is None:
+            return result
+        return Concluded(
+            attempt.verdict, result, [task.metadata.get("celery_id", "") for task in attempt.effects.tasks]
+        )
     finally:
         _patience.current.reset(token)
 
@@ -239,7 +245,7 @@ def _call(task: Any, function: Original, /, *args: Any, **kwargs: Any) -> Any:
         attempt.effects.is_open = attempt.has_run = True
 
 
-def _mark(state: str, mark: Original, backend: Any, task_id: str, *args: Any, **kwargs: Any) -> Any:
+def _mark(state: str, mark: Original, backend: Any, /, task_id: str, *args: Any, **kwargs: Any) -> Any:
     attempt, store = _current.get(), functools.partial(mark, backend, task_id, *args, **kwargs)
     if attempt is None or attempt.is_concluding or task_id != attempt.ticket.celery_id:
         return store()

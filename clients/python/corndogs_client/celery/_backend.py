@@ -61,15 +61,16 @@ class Backend(KeyValueStoreBackend):
         return min(math.ceil((self.expires if own is None else self.prepare_expires(own)) or MAX_TTL_S), MAX_TTL_S)
 
     def get(self, key: str | bytes) -> bytes | None:
-        return self.mget([key])[0]
+        with self._callers_patience():
+            return self.mget([key])[0]
 
     def mget(self, keys: Sequence[str | bytes]) -> list[bytes | None]:
+        """Keeps the endpoint's longer patience, because an error here stops Airflow's scheduler."""
         names = [name(key) for key in keys]
         values = self._known(names)
-        with self._callers_patience():
-            found = self._records.get([key for key in names if key not in values])
-            values.update((key, record.value) for key, record in found.items())
-            return [self._resolve(values.get(key)) for key in names]
+        found = self._records.get([key for key in names if key not in values])
+        values.update((key, record.value) for key, record in found.items())
+        return [self._resolve(values.get(key)) for key in names]
 
     def _known(self, keys: Iterable[str]) -> dict[str, bytes | None]:
         """Returns the values that need no read, such as the result that is about to be committed."""

@@ -9,6 +9,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from celery import states
+from celery.app.task import Context
+from celery.exceptions import TaskRevokedError
 from celery.worker.request import Request
 from kombu.exceptions import SerializationError, SerializerNotInstalled
 
@@ -113,6 +116,7 @@ class Cancellations:
                     message, app=consumer.app, hostname=consumer.hostname, eventer=consumer.event_dispatcher
                 )
                 request._announce_revoked("revoked", False, None, False)
+                _revoke_chain(request)
             else:
                 consumer.app.backend.mark_as_revoked(fields["id"], "revoked")
         except errors.Unavailable:
@@ -121,3 +125,14 @@ class Cancellations:
             log.exception("cannot mark the canceled task %s as revoked", task.uuid)
             return isinstance(error, ValueError | LookupError | TypeError | SerializationError | SerializerNotInstalled)
         return True
+
+
+def _revoke_chain(request: Request) -> None:
+    """Celery would leave the later tasks pending, and a chord waiting for the last of them."""
+    if chain := request._context.chain:
+        options = {
+            "request": Context(request.request_dict, chain=chain, chord=None, errbacks=None),
+            "store_result": request.store_errors,
+            "state": states.REVOKED,
+        }
+        request.task.backend.mark_as_failure(request.id, TaskRevokedError("revoked"), **options)

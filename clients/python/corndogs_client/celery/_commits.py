@@ -23,7 +23,7 @@ _MAX_BYTES = 8 << 20
 _MIN_BYTES = 64 << 10
 _AHEAD_TASKS = 100
 # Workers that fill each other's queues would otherwise wait indefinitely.
-_MAX_BACKPRESSURE_S = 30
+_MAX_BACKPRESSURE_S = 20
 _PAUSE_S = 0.2
 _full_notice = LogThrottle(60)
 

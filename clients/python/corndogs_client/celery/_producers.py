@@ -11,7 +11,7 @@ from kombu.utils.functional import maybe_list
 
 from .. import errors
 from .._celery_schemes import SCHEMES
-from . import _patience, _revocations
+from . import _effects, _patience, _revocations
 from ._patches import patch
 from ._submits import batched
 
@@ -93,6 +93,12 @@ def _broadcast(
     *args: Any,
     **options: Any,
 ) -> Any:
+    effects = _effects.current.get()
+    if command == "revoke" and effects and effects.ticket and effects.is_open and not options.get("reply"):
+        # Celery revokes a failed chord's body, whose failures the workers must see by then.
+        options.pop("connection", None)
+        effects.afterwards.append(lambda: self.broadcast(command, arguments, destination, *args, **options))
+        return None
     replies = broadcast(self, command, arguments, destination, *args, **options)
     if command == "revoke" and not destination and not options.get("pattern"):
         with self.app.connection_or_acquire(options.get("connection")) as connection:

@@ -2,6 +2,7 @@
 
 import functools
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
@@ -11,10 +12,12 @@ from celery.exceptions import NotRegistered
 from celery.utils.imports import symbol_by_name
 from celery.worker import consumer, control, state
 
-from . import _attempts
+from .. import errors
+from . import _attempts, _revocations
 from ._broadcasts import EventSender
 from ._cancellations import Cancellations
 from ._deliveries import MAX_PREFETCH, Capacity
+from ._endpoint import Endpoint
 from ._patches import patch
 from ._request import Request, UnlessLastAttempt
 
@@ -86,6 +89,7 @@ def _apply(
     def on_return(result: Any, callback: Callable[[Any], Any] = options["callback"]) -> Any:
         if isinstance(result, _attempts.Concluded):
             delivery.conclude(result.verdict)
+            _cancel_revoked(c.app, request.message.channel.connection.endpoint, [request.id, *result.successors])
             result = result.result
         return callback(result)
 
@@ -94,6 +98,13 @@ def _apply(
     time_limit = (options.get("timeout") or c.controller.time_limit) if has_limits else None
     context = target, request._ticket, time_limit, tuple(request.message.channel.queues)
     return apply(functools.partial(_attempts.run, *context), args, *more, **{**options, "callback": on_return})
+
+
+def _cancel_revoked(app: Any, endpoint: Endpoint, celery_ids: list[str]) -> None:
+    """A retry or a successor that was revoked in advance may wait for longer than this worker remembers that."""
+    if revoked := [each for each in celery_ids if each in state.revoked]:
+        with suppress(errors.CorndogsError):
+            _revocations.cancel_waiting(app, endpoint, revoked)
 
 
 def _revoke(

@@ -8,7 +8,8 @@ from celery.exceptions import ChordError
 from celery_harness import Shop, lines, until
 from servers import PATIENCE
 
-from corndogs_client import Submit, TaskFilter
+from corndogs_client import FailedPrecondition, Submit, TaskFilter
+from corndogs_client._proto.looking_pb2 import UpdateTasksRequest, UpdateTasksResponse
 
 
 @pytest.fixture(scope="module")
@@ -87,3 +88,32 @@ def test_cancel_interrupts_a_running_task(shop, tmp_path):
     shop.client.cancel(shop.task(result, "submitted-working").uuid)
     until(lambda: "end" in lines(tmp_path / "log") and result.ready())
     assert result.state == "REVOKED"
+
+
+def test_canceled_task_revokes_its_chain_inside_a_chord(shop):
+    first = shop.signature("echo", 1).set(countdown=3600, task_id="first")
+    result = chord(
+        [first | shop.signature("echo"), shop.signature("echo", 2)], shop.signature("echo"), app=shop.app
+    ).delay()
+    shop.client.cancel(shop.task(shop.app.AsyncResult("first"), "submitted").uuid)
+    assert isinstance(result.get(PATIENCE, propagate=False), ChordError)
+
+
+def test_successor_that_was_revoked_in_advance_is_canceled(shop, tmp_path):
+    result = (shop.signature("gated", str(tmp_path)) | shop.signature("echo").set(countdown=3600)).delay()
+    assert shop.app.control.revoke(result.id, reply=True, limit=1, timeout=PATIENCE)
+    (tmp_path / "1").touch()
+    shop.task(result, "canceled")
+
+
+def test_edit_keeps_the_chain_but_is_rejected_while_a_worker_holds_the_task(shop, tmp_path):
+    result = (shop.signature("gated", "/missing").set(countdown=3600) | shop.signature("echo")).delay()
+    task = shop.task(result.parent, "submitted")
+    edit = UpdateTasksRequest(target={"filter": {"uuids": [task.uuid]}}, payload=f'["{tmp_path}"]'.encode())
+    shop.app.backend.endpoint.call("UpdateTasks", edit, UpdateTasksResponse)
+    requeue(shop, task, "scheduled")
+    until(lambda: lines(tmp_path / "log"))
+    with pytest.raises(FailedPrecondition, match="holds this task"):
+        shop.app.backend.endpoint.call("UpdateTasks", edit, UpdateTasksResponse)
+    (tmp_path / "1").touch()
+    assert result.get(PATIENCE) == "1"

@@ -236,7 +236,9 @@ async fn find_by_celery_id(
     let mut found: Vec<_> = indexed
         .map(|task| (task.uuid, is_finished(&task.status)))
         .collect();
-    if found.is_empty() {
+    // For a uuid that the server has generated, a scan would only delay "not found".
+    let is_servers = uuid::Uuid::try_parse(id).is_ok_and(|uuid| uuid.get_version_num() == 7);
+    if found.is_empty() && !is_servers {
         found = scan_for_celery_id(client, queue, id)
             .await
             .unwrap_or_default();
@@ -272,8 +274,9 @@ async fn scan_for_celery_id(
             .await?;
         if !page.tasks.is_empty() || page.next_page_token.is_empty() {
             let tasks = page.tasks.into_iter();
+            let is_celerys = |task: &Task| task.metadata.contains_key("function");
             return Ok(tasks
-                .filter_map(|it| Some((it.task?.uuid, it.is_archived)))
+                .filter_map(|it| Some((it.task.filter(is_celerys)?.uuid, it.is_archived)))
                 .collect());
         }
         request.page_token = page.next_page_token;

@@ -79,9 +79,6 @@ pub fn list(request: ListTasksRequest) -> ListTasksResponse {
     else {
         return ListTasksResponse::default();
     };
-    if filter.metadata.contains_key("celery_id") {
-        return ListTasksResponse::default();
-    }
     task.worker = filter.worker;
     task.metadata = filter.metadata;
     task.priority = request.page_size.into();

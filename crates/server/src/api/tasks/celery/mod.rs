@@ -90,15 +90,23 @@ fn find_result(
 
 /// The payload that an update stores. New arguments go inside a task's message, so that its chain and chord survive.
 pub async fn updated_payload(backend: &Backend, uuid: Uuid, given: Bytes) -> Result<Bytes, Status> {
-    let task = backend.node.read(|view| view.live(uuid)).await;
+    let task = backend
+        .node
+        .read(|view| view.live(uuid))
+        .await
+        .map_err(to_status)?;
+    let is_held = task.as_ref().is_some_and(|task| task.is_in_flight());
     // A damaged payload must remain replaceable.
-    let stored = task
-        .map_err(to_status)?
-        .and_then(|task| responses::payload_of(&task).ok());
+    let stored = task.and_then(|task| responses::payload_of(&task).ok());
     let message = stored.and_then(|stored| Message::parse(&stored));
     let Some(message) = message.filter(|_| Message::parse(&given).is_none()) else {
         return Ok(given);
     };
+    if is_held {
+        return Err(Status::failed_precondition(
+            "a Celery worker holds this task, and would keep its old arguments even for a retry; pause the queue, and edit the task once it waits",
+        ));
+    }
     let reject = |why| {
         validate::invalid(
             "payload",
