@@ -41,8 +41,11 @@ class UnlessLastAttempt:
 
 def _follow_server(message: Any, task: pb.Task, options: dict[str, Any]) -> None:
     """Adjusts the arguments of a request to what operators have done with its task."""
+    is_rerun = "corndogs.rerun_of" in task.metadata and "celery_id" not in task.metadata
+    if not (is_rerun or task.requeue_time or task.not_before):
+        return
     headers = options["headers"] = dict(options.get("headers") or message.headers)
-    if "corndogs.rerun_of" in task.metadata and "celery_id" not in task.metadata and headers.get("id") != task.uuid:
+    if is_rerun and headers.get("id") != task.uuid:
         # The original has had its place in a workflow, and its result is final.
         headers.update(id=task.uuid, root_id=task.uuid, retries=0, eta=None, expires=None, group=None)
         args, kwargs, _ = options["body"] if options.get("decoded") else message.payload
