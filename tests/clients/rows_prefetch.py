@@ -263,9 +263,9 @@ def row_84_prefetched_tasks_behind_a_blocking_handler_return_to_the_queue(trial)
 
 @needs("library", "release")
 def row_84_returned_tasks_keep_their_order(trial):
-    worker, running = busy_worker(trial, overdrawing_gate(trial).address)
-    stuck = [trial.submit() for _ in range(3)]
-    until(lambda: "released" in trial.history(stuck[0]), "the release")
+    running, *stuck = trial.submit(WAIT), trial.submit(), trial.submit(), trial.submit()
+    worker = trial.worker(overdrawing_gate(trial).address)
+    until(lambda: all("released" in trial.history(uuid) for uuid in stuck[:2]), "the releases")
     worker.do("go")
     for uuid in stuck:
         trial.ends(uuid)

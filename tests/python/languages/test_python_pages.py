@@ -140,9 +140,9 @@ def test_celery_broker(project):
     tasks = project.home / "shop" / "tasks.py"
     tasks.write_text(tasks.read_text().replace("localhost:5080", project.variables["CORNDOGS_ADDRESS"]))
     for line in re.findall(r"^    corndogs (.*)$", text, re.MULTILINE):
-        subprocess.run([BINARY, *line.split()], env=project.variables, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([BINARY, *shlex.split(line)], env=project.variables, check=True, stdout=subprocess.DEVNULL)
     [line] = re.findall(r"^    (celery .*)$", text, re.MULTILINE)
-    with subprocess.Popen([sys.executable, "-m", *line.split()], cwd=project.home, env=project.variables) as worker:
+    with subprocess.Popen([sys.executable, "-m", *shlex.split(line)], cwd=project.home, env=project.variables) as worker:
         try:
             assert project.script(submit) == "shipped 7\n"
         finally:
