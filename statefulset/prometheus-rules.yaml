@@ -123,7 +123,7 @@ groups:
         annotations:
           summary: A namespace of records in {{ $labels.job }} is full, and rejects writes.
           runbook: >-
-            Celery tasks cannot store their results, and may run again. `corndogs overview` names the namespace. Raise `--max-results`, or delete records.
+            Celery tasks wait to store their results. `corndogs overview` names the namespace. Raise `--max-results`, or delete records.
       - alert: CorndogsSlowSyncs
         expr: instance:corndogs_log_fsync_seconds:p99 > 0.1
         for: 10m

@@ -122,6 +122,6 @@ def test_outage_fails_no_task_even_beyond_its_time_limit(shared_server, tmp_path
 
 
 def test_crashed_batch_is_delivered_again(shop):
-    pytest.importorskip("celery_batches", reason="it requires an older Celery, so test_lowest.sh runs this")
+    pytest.importorskip("celery_batches", reason="optional: it conflicts with this Celery; test_lowest.sh runs it")
     results = [shop.send("batch") for _ in range(2)]
     assert [each.get(PATIENCE) for each in results] == ["done"] * 2
