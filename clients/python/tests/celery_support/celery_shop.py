@@ -104,6 +104,20 @@ def crash_in_chord(self, method):
     return method
 
 
+@app.task(name="crash_after_count", bind=True)
+def crash_after_count(self):
+    """Its first delivery dies once another backend has counted it, and has a different result."""
+    if self.request.delivery_info["redelivered"]:
+        return "second"
+
+    def count_and_exit(*args, **options):
+        type(self.backend).on_chord_part_return(self.backend, *args, **options)
+        os._exit(1)
+
+    self.backend.on_chord_part_return = count_and_exit
+    return "first"
+
+
 @app.task(name="backend_outage", bind=True)
 def backend_outage(self):
     """Its first delivery can count neither its success nor the resulting failures."""

@@ -1,10 +1,13 @@
 """A task's result, successors and part of a chord are committed with its outcome."""
 
+import shutil
+import subprocess
+
 import pytest
 from celery import chord, group
 from celery_harness import Shop, lines, until
 from proxy import Proxy
-from servers import PATIENCE
+from servers import PATIENCE, free_ports
 
 from corndogs_client import Submit, TaskFilter
 
@@ -93,6 +96,33 @@ def test_superseded_copies_publish_nothing(shared_server, tmp_path, backend):
             shop.app.control.add_consumer("later")
             assert [each.get(PATIENCE) for each in (chained, replaced, joined)] == ["2", "2", ["2", "last"]]
             assert [len(shop.tasks(each)) for each in (chained, replaced, joined)] == [1, 2, 1]
+
+
+@pytest.fixture
+def redis_url(tmp_path):
+    if not shutil.which("redis-server"):
+        pytest.skip("needs redis-server")
+    [port], log = free_ports(1), tmp_path / "redis.log"
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--logfile", log]
+    with subprocess.Popen(command, cwd=tmp_path) as process:
+        try:
+            until(lambda: "Ready" in lines(log))
+            yield f"redis://127.0.0.1:{port}"
+        finally:
+            process.kill()
+
+
+@pytest.mark.slow
+def test_redis_backend_counts_a_redelivered_part_once(shared_server, redis_url):
+    shop = Shop(shared_server, result_backend=redis_url)
+    with shop.worker("prefork"):
+        parts = [shop.signature("crash_after_count"), shop.signature("echo", "last").set(queue="later")]
+        joined = chord(parts, shop.signature("echo"), app=shop.app).delay()
+        assert shop.task(joined.parent[0], "completed").attempt == 2
+        shop.app.control.add_consumer("later")
+        assert joined.get(PATIENCE) == ["first", "last"]
+        # Otherwise, the finalizers of results would try to unsubscribe from a stopped Redis.
+        shop.app.backend.result_consumer.cancel_for = lambda _: None
 
 
 @pytest.mark.slow

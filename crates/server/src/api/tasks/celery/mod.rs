@@ -1,5 +1,7 @@
 //! The operator's view of a Celery task: the arguments in its message, and the result in its backend.
 
+#[cfg(test)]
+mod fuzz;
 pub(super) mod message;
 
 use bytes::Bytes;
