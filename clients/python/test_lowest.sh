@@ -36,3 +36,5 @@ run_tests() {
 tests=clients/python/tests
 run_tests -m "not slow" $tests/celery_support/test_celery*.py $tests/test_{calls,steps,values}.py $tests/workers/test_threads.py
 run_tests -k "not gevent and not patch_order" $tests/porting/test_django_backend.py $tests/integrations/test_sentry.py
+# Only before 5.7 does Celery's own backend count a repeated part twice.
+run_tests -k redis_backend $tests/celery_support/test_celery_outcomes.py

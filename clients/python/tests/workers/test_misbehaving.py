@@ -45,7 +45,7 @@ def end_a_fork(job):
 
 
 def fail_at_first(job):
-    if job.task.attempt == 1:
+    if not job.task.failed_attempts:
         raise Retry(reason="later")
 
 
