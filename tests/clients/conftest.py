@@ -10,7 +10,7 @@ HERE = Path(__file__).resolve().parent
 # After the others, so that PYTHONPATH may name another version of the client.
 sys.path.append(str(HERE.parents[1] / "clients" / "python"))
 
-pytest.register_assert_rewrite("harness", "step_model", *(path.stem for path in HERE.glob("rows_*.py")))
+pytest.register_assert_rewrite("harness", "step_model", "branch_model", *(path.stem for path in HERE.glob("rows_*.py")))
 
 from harness import Trial  # noqa: E402
 from servers import Server  # noqa: E402

@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable
 
 FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
-CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses", "handler_reports"}
+CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses", "handler_reports", "step_order"}
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"

@@ -13,6 +13,7 @@ import rows_policy
 import rows_prefetch
 import rows_rejections
 import rows_shared_submits
+import rows_step_order
 import rows_step_recovery
 import rows_steps
 import rows_streams
@@ -35,6 +36,7 @@ MODULES = [
     rows_step_recovery,
     rows_lookups,
     rows_handlers,
+    rows_step_order,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.

@@ -6,7 +6,10 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from features import IS_RELEASED_SERVER
+from branch_model import generator as branch_generator
+from branch_model.ledger import BranchRun, cancel_points
+from branch_model.world import BranchDriver, execute_in_process
+from features import IS_RELEASED_SERVER, MISSING_CAPABILITIES
 from harness import ADAPTERS, Trial
 from servers import Server
 from step_model import in_process
@@ -78,4 +81,41 @@ def test_in_process_mode_has_the_same_outcomes(client, seed, tmp_path):
             for point in [None, *(suspensions(program) if program.function == "cancelable" else [])]:
                 for replay in (False, True):
                     runs.append(in_process.execute(adapter, Run(program, point, bool(point), requeues=False), replay))
+    check(runs)
+
+
+def branch_programs(client, seed):
+    numbers = range(seed * PROGRAMS_PER_SEED, (seed + 1) * PROGRAMS_PER_SEED)
+    return [branch_generator.generate(number, keeps_order=client != "go") for number in numbers]
+
+
+@pytest.mark.skipif("step_order" in MISSING_CAPABILITIES, reason="optional: needs step_order")
+@pytest.mark.parametrize(("client", "seed"), CASES)
+def test_branches_and_deadlines_keep_the_order_of_events(client, seed, tmp_path):
+    chance, runs = random.Random(seed), []
+    for index, program in enumerate(branch_programs(client, seed)):
+        canceled = [] if program.events else [BranchRun(program, point, True) for point in cancel_points(program)]
+        if index < EXHAUSTIVE:
+            runs += canceled
+        elif program.events or (program.state and chance.random() < 0.3):
+            runs.append(BranchRun(program))
+        else:
+            runs.append(chance.choice(canceled))
+    server = Server(tmp_path, "--timeout-sweep", "100ms")
+    try:
+        with Trial(client, server, tmp_path) as trial:
+            check(BranchDriver(trial, runs).execute())
+    finally:
+        assert server.stop() == 0
+
+
+@pytest.mark.parametrize(("client", "seed"), CASES)
+def test_in_process_mode_keeps_the_order_of_events(client, seed, tmp_path):
+    chance, runs = random.Random(seed), []
+    with Trial(client, None, tmp_path) as trial, socket.socket() as no_server:
+        no_server.bind(("127.0.0.1", 0))
+        adapter = trial.adapter(f"127.0.0.1:{no_server.getsockname()[1]}")
+        for program in branch_programs(client, seed):
+            times = [None] if program.events else [0.5, 0.5, 1.5, 2.5] + [None] * bool(program.state)
+            runs.append(execute_in_process(adapter, BranchRun(program), chance.choice(times), chance.random() < 0.5))
     check(runs)

@@ -4,6 +4,8 @@ import asyncio
 import itertools
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import nullcontext
+from contextvars import ContextVar
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -12,6 +14,7 @@ import corndogs_client as corndogs
 from corndogs_client import current_job
 
 Step = dict[str, Any]
+shared: ContextVar[list[int]] = ContextVar("shared")
 
 
 class EffectError(Exception):
@@ -90,7 +93,8 @@ class DurableSteps:
         if "max_attempts" not in step:
             return await job.astep(step["name"], run)
         backoff = corndogs.RetryBackoff(seconds(step.get("backoff_s", 1)))
-        return await job.retrying(max_attempts=step["max_attempts"], backoff=backoff).astep(step["name"], run)
+        timeout = {"timeout": seconds(step["timeout_s"])} if "timeout_s" in step else {}
+        return await job.retrying(max_attempts=step["max_attempts"], backoff=backoff, **timeout).astep(step["name"], run)
 
     async def do_show(self, step: Step) -> Any:
         value = await self.run(step.get("steps"))
@@ -101,7 +105,39 @@ class DurableSteps:
         return [await self.all_steps[each["do"]](each) for each in step.get("steps", ())]
 
     async def do_together(self, step: Step) -> Any:
-        return await asyncio.gather(*(self.run([each]) for each in step["steps"]))
+        semaphore = asyncio.Semaphore(step["limit"]) if step.get("limit") else nullcontext()
+
+        async def branch(each: Step) -> Any:
+            async with semaphore:
+                return await self.run([each])
+
+        branches = map(branch, step["steps"])
+        if step.get("group") and hasattr(asyncio, "TaskGroup"):
+            try:
+                async with asyncio.TaskGroup() as group:
+                    tasks = list(map(group.create_task, branches))
+            except Exception as errors:
+                raise errors.exceptions[0] from None
+            return [task.result() for task in tasks]
+        outcomes = await asyncio.gather(*branches, return_exceptions=step.get("settles", False))
+        if errors := [each for each in outcomes if isinstance(each, BaseException)]:
+            raise min(errors, key=lambda error: isinstance(error, Exception))
+        return outcomes
+
+    async def do_shared(self, step: Step) -> Any:
+        shared.set([])
+        return await self.run(step["steps"])
+
+    async def do_push(self, step: Step) -> None:
+        shared.get().append(step["value"])
+
+    async def do_pushed(self, _: Step) -> list[int]:
+        return list(shared.get())
+
+    async def do_undo(self, step: Step) -> None:
+        for position, item in enumerate(shared.get()[::-1]):
+            name = f"{step['name']}-{item if step.get('by_item') else position}"
+            await self.do_effect({"name": name, "tag": f"{step['tag']}-{item}", "max_attempts": 3})
 
     async def do_try(self, step: Step) -> Any:
         try:

@@ -17,14 +17,14 @@ def inputs(run):
     return sorted(timed, key=lambda each: each["at_s"])
 
 
-def execute(adapter, run, replay):
+def execute(adapter, run, replay, timed=None):
     def respond(event):
         if event["event"] == "prompt":
             run.prompts.append({**event, "tag": event["tag"].partition(":")[2]})
             adapter.begin("respond", prompt=event["prompt"], **run.response(run.prompts[-1]))
 
     adapter.on_event = respond
-    request = {"function": run.program.function, "steps": run.steps(0, "children"), "inputs": inputs(run)}
+    request = {"function": run.program.function, "steps": run.steps(0, "children"), "inputs": timed or inputs(run)}
     ending = adapter.do("in_place", replay=replay, **request)
     run.state, run.result, run.error = ending["state"], ending.get("result"), ending.get("error", "")
     run.was_dead, run.has_struck = run.state == "dead", run.cancels

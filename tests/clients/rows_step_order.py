@@ -1,0 +1,98 @@
+"""Rows about timeouts, deadlines beside steps, and deploys, which generated programs don't reach."""
+
+from features import needs
+from harness import until
+from rows_step_recovery import BOTH, effect, listed, prompts, recovery, respond
+from rows_steps import signal, step, suspended_on, wait
+from step_model.driver import encode
+
+ordered = needs("library", "step_order")
+DIE = {"do": "fail_first", "times": 1}
+
+
+def together(*steps, **fields):
+    return {"do": "together", "steps": steps, **fields}
+
+
+def race(*alternatives):
+    return {"do": "race", "name": "race", "of": alternatives}
+
+
+def sleep(name):
+    return {"do": "sleep", "name": name, "s": 1}
+
+
+def deploy(trial, uuid, *steps):
+    """Replaces the program of a dead task, and requeues it."""
+    trial.ends(uuid, "dead")
+    payload = encode({"steps": steps})
+    trial.call("UpdateTask", uuid=uuid, queue=trial.queue, currentState="dead", newState="submitted", payload=payload)
+
+
+@recovery
+def row_85_a_saga_catches_the_timeout_of_a_hung_step(trial):
+    worker = trial.worker()
+    for cooperative in (False, True):
+        ship = effect("ship", max_attempts=2, timeout_s=1, cooperative=cooperative)
+        uuid = trial.submit({"do": "try", "steps": [ship], "catch": {"step": [step("refund", 7)]}}, maxAttempts=1)
+        assert trial.result(uuid) == 7
+        assert prompts(worker, uuid) == ["ship", "ship"]
+        assert trial.call("GetSteps", uuid=uuid)["steps"][0]["failure"]["errorType"] == "TimeoutError"
+
+
+@ordered
+def row_86_a_deadline_passes_while_another_branch_runs_a_step(trial):
+    worker = trial.worker()
+    uuid = trial.submit(together(effect("work"), listed(sleep("deadline"), effect("alarm"))))
+    respond(worker, uuid, "alarm", value=1)
+    respond(worker, uuid, "work", value=2)
+    assert trial.result(uuid) == [2, [None, 1]]
+
+
+@ordered
+def row_86_one_branch_compensates_while_another_is_canceled(trial):
+    worker = trial.worker(functions=BOTH)
+    refund = {"do": "uncancelable", "steps": [effect("refund")]}
+    failing = {"do": "try", "steps": [effect("ship", max_attempts=1)], "catch": {"step": [refund]}}
+    uuid = trial.submit(together(failing, listed(effect("reserve"), effect("charge"))), function="cancelable")
+    respond(worker, uuid, "reserve")
+    respond(worker, uuid, "ship", error="no stock")
+    respond(worker, uuid, "refund")
+    worker.do("cancel", uuid=uuid)
+    respond(worker, uuid, "reserve", value=1)
+    respond(worker, uuid, "refund", value=1)
+    trial.ends(uuid, "canceled")
+    assert "charge" not in prompts(worker, uuid)
+
+
+@ordered
+def row_87_a_replay_passes_over_removed_steps(trial):
+    trial.worker()
+    removed = [step(f"removed-{number}") for number in range(30)]
+    kept = [step(f"kept-{number}", number) for number in range(30)]
+    uuid = trial.submit(together(listed(*removed), listed(*kept)), DIE, maxAttempts=1)
+    deploy(trial, uuid, listed(*kept))
+    assert trial.result(uuid) == list(range(30))
+
+
+@recovery
+def row_87_a_worker_declines_a_race_whose_winner_it_lacks(trial):
+    uuid = trial.submit(race(wait("old"), wait("new")), DIE, maxAttempts=1)
+    signal(trial, uuid, "new", 1)
+    trial.worker()
+    deploy(trial, uuid, race(wait("old")))
+    until(lambda: "alternative" in trial.task(uuid)["task"].get("lastError", ""), "the release")
+    assert trial.task(uuid)["task"]["currentState"] != "dead"
+
+
+@ordered
+def row_88_a_signal_that_lost_its_race_passes_on_only_if_it_was_sent_to_the_key(trial):
+    worker = trial.worker()
+    rest = listed(wait("cancel"), wait("approve", timeout_s=1))
+    following = {"do": "continue", "queue": trial.queue, "unique_key": "agent", "steps": [rest]}
+    uuid = trial.submit(race(wait("approve"), wait("cancel"), sleep("late")), wait("go"), following, uniqueKey="agent")
+    suspended_on(trial, uuid, "go")
+    signal(trial, uuid, "approve", 1)
+    worker.do("signal", queue=trial.queue, unique_key="agent", name="cancel", value=2)
+    signal(trial, uuid, "go", 0)
+    assert trial.result(trial.ends(uuid)["nextUuid"]) == [2, "timeout"]
