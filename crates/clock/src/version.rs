@@ -118,6 +118,8 @@ gates! {
     7 ATTEMPT_EFFECTS "The end of an attempt can submit tasks and write records, and a failure can set a payload and a due time."
     7 STRICT_ORDER "A claim can serve its queues in strict order."
     7 FRAMEWORK_TASKS "Tasks are indexed by their framework's id, and record when they were requeued."
+    7 STEP_ORDER "A task's events have one order, the server decides races, and several branches can receive a cancellation."
+    7 STEP_HANDOVERS "A dead task passes on its messages, a signal by uuid stays after a lost race, and saved steps are not superseded."
     7 VALUE_REPAIR "A value that has no intact copy can be given up. Stored suspensions and backups refer to payloads instead of repeating them."
 }
 

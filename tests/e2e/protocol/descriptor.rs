@@ -372,6 +372,11 @@ FindTasksResponse: tasks 1 repeated FoundTask
 GetTaskResponse: framework 16 FrameworkDetails
 ListedTask: framework 10 FrameworkDetails
 FrameworkDetails: arguments 1, arguments_missing 2, result_status 3, result 4, result_missing 5
+Step: order 17 StepOrder
+StepPoll: from_number 1 uint32
+CaughtError: is_protected 5 bool
+SaveStepRequest: order 11 StepOrder
+SuspendTaskRequest: order 10 StepOrder, race 11, poll 12 StepPoll
 FoundTask: id 1, uuid 2, queue 3, status 4
 ";
 

@@ -19,6 +19,7 @@ const CAPABILITIES: [&str; 11] = [
     "handler_reports",
     "finish_attempt",
     "strict_order",
+    "step_order",
     "ordered_queues",
 ];
 

@@ -4,7 +4,7 @@
 use super::schedules::interval;
 use super::{Node, NodeError};
 use crate::proto::durable::{
-    CancelRun, Command, Complete, OrderBy, Submit, Wait, bulk, command::Kind,
+    CancelRun, CaughtError, Command, Complete, OnCancel, OrderBy, Submit, Wait, bulk, command::Kind,
 };
 use crate::queue::base::queue_scope;
 use crate::queue::effects_of;
@@ -13,7 +13,12 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 16] = [
+const REQUIREMENTS: [Requirement; 17] = [
+    (
+        uses_step_order,
+        version::STEP_ORDER,
+        "this feature of durable steps requires cluster version 7; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_attempt_effects,
         version::ATTEMPT_EFFECTS,
@@ -177,6 +182,23 @@ fn uses_step_recovery(kind: &Kind) -> bool {
                 || suspend.progress.is_some()
                 || !suspend.caught.is_empty()
                 || suspend.waits.iter().any(is_new)
+        }
+        _ => false,
+    }
+}
+
+fn uses_step_order(kind: &Kind) -> bool {
+    let always = i32::from(OnCancel::Always);
+    let protects = |caught: &[CaughtError]| caught.iter().any(|error| error.is_protected);
+    match kind {
+        Kind::BeginStep(begin) => begin.on_cancel == always || protects(&begin.caught),
+        Kind::SaveStep(save) => save.order != 0,
+        Kind::Suspend(suspend) => {
+            suspend.order != 0
+                || !suspend.race.is_empty()
+                || suspend.poll_from.is_some()
+                || protects(&suspend.caught)
+                || suspend.waits.iter().any(|wait| wait.on_cancel == always)
         }
         _ => false,
     }

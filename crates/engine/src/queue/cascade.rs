@@ -12,7 +12,7 @@ use super::handlers::holds;
 use super::limits::{consumption, group_review, ordering, paid_costs};
 use super::rules::{cancellation, kept_payloads, unique_keys};
 use super::schedule_outcomes;
-use super::steps::{children, discard, recovery};
+use super::steps::{children, discard, handover, recovery};
 use super::workflows::{cancel_run, joins, links, retained_parts, runs};
 use crate::proto::durable::{Canceling, EndedSteps, ReleasedParts};
 use crate::store::reserved::{CHANGED_PARTS, ENDED_STEPS};
@@ -138,6 +138,8 @@ struct Cascade {
     /// Softly canceled tasks that have no work left to finish.
     stopped: VecDeque<Uuid>,
     revivals: VecDeque<recovery::Revival>,
+    /// Dead tasks whose messages follow their unique key.
+    displaced: VecDeque<Uuid>,
     lane_moves: VecDeque<ordering::LaneMove>,
     /// Resumed tasks whose estimated costs must be refunded.
     refunds: VecDeque<Uuid>,
@@ -166,6 +168,8 @@ impl Cascade {
         self.steps.extend(discard::ended_by(&change));
         self.stopped.extend(cancellation::stopped_by(&change));
         self.revivals.extend(recovery::revivals(&*store, &change));
+        self.displaced
+            .extend(handover::displaced_by(&*store, &change));
         self.lane_moves
             .extend(ordering::move_after(&*store, &change));
         self.refunds.extend(paid_costs::resumed_by(&change));
@@ -227,6 +231,8 @@ impl Cascade {
             } else if let Some(task) = self.stopped.pop_front() {
                 let task = store.live(task)?;
                 Vec::from_iter(task.and_then(|task| cancellation::cancel_softly(&*store, task)))
+            } else if let Some(dead) = self.displaced.pop_front() {
+                handover::pass_on_from_dead(&*store, dead)?
             } else if let Some(revival) = self.revivals.pop_front() {
                 revival.plan(&*store)?
             } else if let Some(ended) = self.children.pop_front() {

@@ -54,7 +54,11 @@ impl TaskLookup {
     }
 }
 
-async fn find_by_key(client: &ClientFlags, queue: &str, key: &str) -> Result<Task, CommandError> {
+pub async fn find_by_key(
+    client: &ClientFlags,
+    queue: &str,
+    key: &str,
+) -> Result<Task, CommandError> {
     let request = GetTaskRequest {
         unique_key: key.to_owned(),
         queue: queue.to_owned(),

@@ -109,6 +109,7 @@ fn added_fields_len(task: &Task) -> usize {
         error_details: _,
         parents: _,
         step_state: _,
+        waits: _,
         next_task: _,
         advanced_ns: _,
         session: _,

@@ -21,7 +21,9 @@ use crate::now::Now;
 use crate::proto::durable::{Submit, UniqueMode};
 use crate::queue::base::step::amend;
 use crate::queue::base::{interned_names, lookup, payloads};
-use crate::store::rows::{Costs, DEAD, Name, Predecessor, Task, TaskCondition, TransitionKind};
+use crate::store::rows::{
+    Costs, DEAD, Name, Predecessor, StepSource, Task, TaskCondition, TransitionKind,
+};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -233,6 +235,17 @@ pub(crate) fn ended_holder(change: &Change) -> Option<EndedHolder> {
     (holder.is_over || holder.has_failed).then_some(holder)
 }
 
+/// Whether a task has names other than signals. Its steps may have taken work that a newer task would not find.
+fn has_begun_steps(task: &Task) -> bool {
+    task.extras.steps.as_ref().is_some_and(|steps| {
+        let signals = steps
+            .timeline
+            .iter()
+            .filter(|step| matches!(step.source, StepSource::Signal { .. }));
+        steps.names as usize > signals.count()
+    })
+}
+
 /// Cancels a failed task that is superseded by a newer one waiting behind it.
 fn cancel_superseded(view: &impl View, before: Arc<Task>, newer: Uuid) -> Change {
     let now = view.header().now;
@@ -264,7 +277,9 @@ pub(crate) fn release_key(view: &impl View, ended: EndedHolder) -> Result<Vec<Ch
     };
     if ended.has_failed && view.has(version::SUPERSEDED_FAILURES) {
         // Canceling the failed task releases the newer one in turn.
-        if let Some(failed) = view.live(ended.uuid)? {
+        if let Some(failed) = view.live(ended.uuid)?
+            && !(has_begun_steps(&failed) && view.has(version::STEP_HANDOVERS))
+        {
             return Ok(vec![cancel_superseded(view, failed, before.uuid)]);
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::editor::StepEditor;
-use super::rows;
+use super::{rows, timeouts};
 use crate::proto::durable::Requeue;
 use crate::queue::TaskRow;
 use crate::queue::base::step::amend;
@@ -16,7 +16,7 @@ use crate::queue::rules::requeue::to_requeued;
 use crate::queue::rules::unique_keys;
 use crate::queue::workflows::results;
 use crate::store::rows::{
-    ChildTask, Name, OpenWait, ParentLink, StepRow, StepSource, StepValue, Task,
+    ChildTask, Name, OpenWait, ParentLink, StepOrder, StepRow, StepSource, StepValue, Task,
 };
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -132,9 +132,16 @@ pub(crate) fn report_to_parent(
     let is_canceled = child.current_state == interned_names::canceled();
     if wait.details.retries_child && child.is_dead() {
         return Ok(Vec::new());
-    } else if wait.is_due(editor.now) {
-        editor.time_out(wait)?;
-    } else if is_canceled && editor.cancellation.is_undelivered() && !wait.details.is_abandoned {
+    }
+    timeouts::catch_up(&mut editor)?;
+    let may_deliver_cancel = match editor.waits.order {
+        StepOrder::None => editor.cancellation.is_undelivered(),
+        _ => editor.cancellation.is_canceling(),
+    };
+    if wait.is_due(editor.now) {
+        let still_open = editor.get_open(&wait.name)?;
+        editor.time_out_due(Vec::from_iter(still_open))?;
+    } else if is_canceled && may_deliver_cancel && !wait.details.is_abandoned {
         // Only the handler's next wait shows whether it can learn of its own cancellation under this name.
         wait.details.is_child_canceled = true;
         editor.end_wait(wait)?;

@@ -7,12 +7,13 @@ use bytes::Bytes;
 
 use super::{MAX_NAMES, MAX_TOTAL_BYTES, rows};
 use crate::now::Now;
+use crate::proto::durable::OnCancel;
 use crate::queue::Rejection;
 use crate::queue::base::lookup::Lookup;
 use crate::queue::base::step::{Step, reject};
 use crate::store::rows::{
-    Cancellation, Name, OpenWait, StepRow, StepSource, StepState, StepTotals, StepValue, Task,
-    ValueDetails,
+    Cancellation, Name, OpenWait, StepOrder, StepRow, StepSource, StepState, StepTotals, StepValue,
+    Task, ValueDetails, WaitTotals,
 };
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -43,11 +44,12 @@ pub(crate) struct StepEditor<'a> {
     pub view: &'a dyn View,
     pub now: Now,
     before: Arc<Task>,
-    /// The new row, apart from the next three fields.
+    /// The new row, apart from the next four fields.
     pub task: Task,
     pub totals: StepTotals,
     pub state: StepState,
     pub cancellation: Cancellation,
+    pub waits: WaitTotals,
     /// The rows that were read or changed.
     rows: BTreeMap<Name, Option<StepRow>>,
     /// For each topic, the key of the last message that was taken.
@@ -72,6 +74,7 @@ impl<'a> StepEditor<'a> {
             totals,
             state,
             cancellation: before.extras.cancellation,
+            waits: before.extras.waits.as_deref().copied().unwrap_or_default(),
             before,
             rows: BTreeMap::new(),
             taken_messages: BTreeMap::new(),
@@ -90,6 +93,24 @@ impl<'a> StepEditor<'a> {
 
     pub fn has_recovery(&self) -> bool {
         self.view.has(version::STEP_RECOVERY)
+    }
+
+    pub fn has_order(&self) -> bool {
+        self.view.has(version::STEP_ORDER)
+    }
+
+    /// All rows, in the order of their names.
+    pub fn scan(&mut self) -> Result<impl Iterator<Item = &StepRow>, StoreError> {
+        let stored = self
+            .before
+            .extras
+            .steps
+            .as_ref()
+            .map_or(0, |steps| steps.names);
+        for row in rows::scan(self.view, self.before.seq, stored)? {
+            self.rows.entry(row.name().clone()).or_insert(Some(row));
+        }
+        Ok(self.rows.values().flatten())
     }
 
     pub fn get(&mut self, name: &str) -> Result<Option<StepRow>, StoreError> {
@@ -161,6 +182,13 @@ impl<'a> StepEditor<'a> {
             self.totals.bytes += step.value.len() as u64;
             self.state.next_number = self.state.next_number.max(step.number.saturating_add(1));
             self.add_to_timeline(step);
+        } else if let StepRow::Open(OpenWait {
+            deadline: Some(deadline),
+            ..
+        }) = &row
+            && self.has_order()
+        {
+            self.waits.next_deadline_ns = self.waits.next_deadline_ns.min(deadline.steady_ns);
         }
         self.changes.push(rows::insert(
             rows::row_key(self.task.seq, row.name()),
@@ -212,6 +240,15 @@ impl<'a> StepEditor<'a> {
                 details.was_awaited = wait.details.pending.is_none();
                 details.is_handled |= wait.details.is_abandoned;
             }
+        }
+        let order = &mut details.placement.order;
+        match source {
+            StepSource::Worker | StepSource::Failure(_) => {}
+            StepSource::Signal { .. } if wait.is_none() && self.has_order() => {
+                *order = StepOrder::Optional
+            }
+            _ if *order == StepOrder::None => *order = self.waits.order,
+            _ => {}
         }
         self.put(StepRow::Written(StepValue {
             name: name.into(),
@@ -294,6 +331,15 @@ impl<'a> StepEditor<'a> {
         Ok(open)
     }
 
+    /// Resumes a task that may be suspended on a race, to which a deploy may have added an alternative.
+    pub fn resume_if_racing(&mut self) -> Result<(), StoreError> {
+        let may_race = self.totals.missing == 1 && self.totals.names - self.totals.values > 1;
+        if may_race && self.has_order() && rows::awaited(self.view, &self.before)?.len() > 1 {
+            self.resume();
+        }
+        Ok(())
+    }
+
     /// Delays the task until the earliest deadline of the waits, or indefinitely.
     pub fn delay_until_first_deadline(&mut self, waits: &[OpenWait]) {
         let deadlines = waits.iter().filter_map(|wait| wait.deadline);
@@ -323,15 +369,24 @@ impl<'a> StepEditor<'a> {
         self.state.reports_caught |= handles_cancel;
     }
 
-    /// Whether the next operation that allows it reports a cancellation to the handler.
-    pub fn must_deliver_cancel(&self) -> bool {
-        self.cancellation.is_undelivered() && !self.state.is_compensating
+    /// Whether an operation reports a cancellation to the handler.
+    pub fn must_deliver_cancel(&self, on_cancel: OnCancel) -> bool {
+        let is_due = match on_cancel {
+            OnCancel::Stop | OnCancel::Defer => false,
+            OnCancel::Raise => self.cancellation.is_undelivered(),
+            OnCancel::Always => self.cancellation.is_canceling(),
+        };
+        is_due && !self.state.is_compensating
     }
 
-    pub fn deliver_cancel(&mut self, name: &str) -> Result<(), EditError> {
+    pub fn deliver_cancel(&mut self, name: &str, on_cancel: OnCancel) -> Result<(), EditError> {
         self.check_fits(name, 0)?;
         self.cancellation.is_delivered = true;
-        Ok(self.write(name, StepSource::Canceled, Bytes::new())?)
+        let mut details = ValueDetails::default();
+        if on_cancel == OnCancel::Always {
+            details.placement.order = StepOrder::Sequential;
+        }
+        Ok(self.write_with(name, StepSource::Canceled, Bytes::new(), details)?)
     }
 
     /// Returns the task's new row, and the changes to other rows.
@@ -343,6 +398,7 @@ impl<'a> StepEditor<'a> {
             extras.steps = Some(Box::new(self.totals));
             extras.step_state = (self.state != StepState::default()).then(|| Box::new(self.state));
             extras.cancellation = self.cancellation;
+            extras.waits = (self.waits != WaitTotals::default()).then(|| Box::new(self.waits));
         });
         (self.task, self.changes)
     }

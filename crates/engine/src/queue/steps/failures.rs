@@ -9,7 +9,9 @@ use crate::now::Now;
 use crate::proto::durable::{self, CaughtError, SaveStep};
 use crate::queue::rules::backoff;
 use crate::queue::rules::release::RetryPolicy;
-use crate::store::rows::{PendingStep, StepFailure, StepRow, StepSource, Task, ValueDetails};
+use crate::store::rows::{
+    PendingStep, StepFailure, StepOrder, StepRow, StepSource, Task, ValueDetails,
+};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -66,16 +68,18 @@ fn write_final(
     name: &str,
     failure: Box<StepFailure>,
     mut value: Bytes,
+    order: StepOrder,
 ) -> Result<(), EditError> {
     editor.check_fits(name, 0)?;
     // The value only describes the error, so it must not prevent a compensation.
     if editor.check_capacity(0, value.len()).is_err() {
         value.clear();
     }
-    let details = ValueDetails {
+    let mut details = ValueDetails {
         is_handled: !failure.has_policy,
         ..ValueDetails::default()
     };
+    details.placement.order = order;
     Ok(editor.write_with(name, StepSource::Failure(failure), value, details)?)
 }
 
@@ -97,7 +101,13 @@ pub(super) fn record_with_policy(
     }
 
     if (1..=failure.count).contains(&save.max_attempts) {
-        return write_final(editor, &save.name, failure, save.value.clone());
+        return write_final(
+            editor,
+            &save.name,
+            failure,
+            save.value.clone(),
+            save.order().into(),
+        );
     }
     let policy = save.backoff.unwrap_or_default().into();
     let deadline =
@@ -126,7 +136,7 @@ pub(crate) fn record_caught(
                 let is_error = step.source.is_failure() || step.source == StepSource::Timeout;
                 if is_error && !step.details.is_handled {
                     step.details.is_handled = true;
-                    editor.state.is_compensating = true;
+                    editor.state.is_compensating |= !error.is_protected;
                     editor.put(StepRow::Written(step))?;
                 }
             }
@@ -148,14 +158,20 @@ fn record_without_policy(
     let Some(failure) = count_failure(editor, &error.name, failure, false)? else {
         return Ok(());
     };
-    editor.state.is_compensating = true;
+    editor.state.is_compensating |= !error.is_protected;
 
     let policy = RetryPolicy::with_fallback(&editor.task, None, error.fallback_max_attempts);
     let failures = failure
         .count
         .max(editor.task.extras.failures.saturating_add(1));
     match (1..=failures).contains(&policy.max_attempts) {
-        true => write_final(editor, &error.name, failure, error.value.clone()),
+        true => write_final(
+            editor,
+            &error.name,
+            failure,
+            error.value.clone(),
+            StepOrder::None,
+        ),
         false => put_pending(editor, &error.name, Some(failure), None),
     }
 }

@@ -1,16 +1,19 @@
 //! The end of a handler: unread messages and signals pass to the task that continues under its unique key.
 
-use std::mem::{replace, take};
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use uuid::Uuid;
 
 use super::editor::StepEditor;
 use super::{inbox, rows};
 use crate::proto::durable::{ReadSignals, Submit, UniqueMode};
-use crate::store::rows::{Inbox, StepSource, StepValue, Task, TaskCondition};
+use crate::queue::base::lookup;
+use crate::store::rows::{Inbox, StepRow, StepSource, StepValue, Task, TaskCondition};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// The metadata key that identifies a task's handler.
 const FUNCTION: &str = "function";
@@ -102,6 +105,47 @@ pub(crate) fn pass_on(
     Ok(changes)
 }
 
+/// Returns a dead task with unread messages whose unique key a change takes away.
+pub(crate) fn displaced_by(view: &impl View, change: &Change) -> Option<Uuid> {
+    let Change::Amend { before, after } = change else {
+        return None;
+    };
+    let has_messages = !after.extras.step_state.as_ref()?.inbox.topics.is_empty();
+    let loses_key =
+        after.is_dead() && before.unique_key().is_some() && after.unique_key().is_none();
+    (has_messages && loses_key && view.has(version::STEP_HANDOVERS)).then_some(after.uuid)
+}
+
+/// Passes such a task's messages to the key's new holder, if that has the same function.
+pub(crate) fn pass_on_from_dead(view: &impl View, dead: Uuid) -> Result<Vec<Change>, StoreError> {
+    let Some(dead) = view.live(dead)? else {
+        return Ok(Vec::new());
+    };
+    let heir = lookup::find_by_key(view, &dead.queue, &dead.extras.lost_key)?;
+    let Some(heir) = heir.filter(|heir| heir.extras.function() == dead.extras.function()) else {
+        return Ok(Vec::new());
+    };
+    let [mut dead, mut heir] = [dead, heir].map(|task| StepEditor::new(view, task));
+    // The rows move, because the dead task uses its inbox's id again for any later message.
+    let mut messages = drain_inbox(&mut dead)?;
+    messages.extend(drain_inbox(&mut heir)?);
+    messages
+        .into_iter()
+        .try_for_each(|message| inbox::append(&mut heir, message))?;
+    Ok(dead.finish().1.into_iter().chain(heir.finish().1).collect())
+}
+
+fn drain_inbox(editor: &mut StepEditor) -> Result<Vec<inbox::Message>, StoreError> {
+    let inbox = take(&mut editor.state.inbox);
+    let messages = inbox::scan(editor.view, inbox.id, inbox.count())?;
+    for message in &messages {
+        editor
+            .changes
+            .push(rows::remove(&message.key(inbox.id), message)?);
+    }
+    Ok(messages)
+}
+
 fn list_signals(view: &impl View, task: &Task) -> Result<Vec<StepValue>, StoreError> {
     let is_signal = |step: &StepValue| matches!(step.source, StepSource::Signal { .. });
     let steps = task.extras.steps.as_ref();
@@ -124,11 +168,24 @@ fn inherit_signals(
 ) -> Result<Vec<StepValue>, StoreError> {
     let mut rejected = Vec::new();
     for signal in signals {
-        match editor.get(&signal.name)?.is_none()
-            && editor.check_capacity(1, signal.value.len()).is_ok()
+        // Its sender has answered this task's wait, and the next task may ask a different question under that name.
+        let has_lost_race = signal.details.placement.is_by_uuid && signal.details.was_awaited;
+        if has_lost_race
+            || editor.get(&signal.name)?.is_some()
+            || editor.check_capacity(1, signal.value.len()).is_err()
         {
-            true => editor.write(&signal.name, signal.source, signal.value)?,
-            false => rejected.push(signal),
+            rejected.push(signal);
+            continue;
+        }
+        editor.write(&signal.name, signal.source, signal.value)?;
+        // Races compare this time with those of the inherited messages.
+        if editor.has_order()
+            && let Some(value) = editor.get_value(&signal.name)?
+        {
+            editor.put(StepRow::Written(StepValue {
+                at_ns: signal.at_ns,
+                ..value
+            }))?;
         }
     }
     Ok(rejected)
@@ -139,13 +196,10 @@ fn inherit_inbox(editor: &mut StepEditor, inherited: Inbox) -> Result<(), StoreE
     if inherited.topics.is_empty() {
         return Ok(());
     }
-    let own = replace(&mut editor.state.inbox, inherited);
-    for message in inbox::scan(editor.view, own.id, own.count())? {
-        editor
-            .changes
-            .push(rows::remove(&message.key(own.id), &message)?);
-        inbox::append(editor, message)?;
-    }
+    let own = drain_inbox(editor)?;
+    editor.state.inbox = inherited;
+    own.into_iter()
+        .try_for_each(|message| inbox::append(editor, message))?;
     editor.resume();
     Ok(())
 }

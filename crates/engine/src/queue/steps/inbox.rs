@@ -80,6 +80,8 @@ pub(crate) fn deliver(editor: &mut StepEditor, message: Message) -> Result<(), E
         }
         // The handler's next wait decides.
         editor.resume();
+    } else if !editor.state.inbox.topics.contains_key(&message.topic) {
+        editor.resume_if_racing()?;
     }
 
     let inbox = &editor.state.inbox;

@@ -11,6 +11,7 @@ pub(super) mod failures;
 pub(super) mod handover;
 pub mod inbox;
 pub mod published;
+pub(super) mod races;
 pub mod recovery;
 pub mod rows;
 pub(super) mod save;

@@ -1,13 +1,14 @@
 //! Begin step, save step and signal: a worker or another client writes a named value.
 
 use super::editor::{EditError, StepEditor};
-use super::{failures, published};
+use super::{failures, published, timeouts};
 use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
 use crate::queue::base::step::Step;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, ValueDetails};
+use crate::store::rows::{OpenWait, PendingStep, StepRow, StepSource, StepValue, ValueDetails};
 use crate::store::{StoreError, View};
+use crate::version;
 
 /// Edits a name of a command's target, and responds with its value. `edit` returns whether it accepted the command.
 fn edit_name(
@@ -39,6 +40,7 @@ fn edit_name(
 
 /// Returns a name's row after applying its deadline, since no timer runs for a wait on which the task isn't suspended.
 fn current_row(editor: &mut StepEditor, name: &str) -> Result<Option<StepRow>, StoreError> {
+    timeouts::catch_up(editor)?;
     let wait = editor
         .get_open(name)?
         .filter(|wait| wait.details.topic.is_empty());
@@ -57,21 +59,31 @@ pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreEr
             editor.set_handles_cancel(true);
         }
 
-        let (is_running, is_backing_off) = match current_row(editor, &begin.name)? {
+        let on_cancel = begin.on_cancel();
+        let (must_run, is_backing_off) = match current_row(editor, &begin.name)? {
             Some(StepRow::Written(_)) => return Ok(true),
             Some(StepRow::Open(wait)) => wait.details.pending.map_or((false, false), |step| {
-                (step.is_running, wait.deadline.is_some())
+                (must_run_again(&step, on_cancel), wait.deadline.is_some())
             }),
             None => (false, false),
         };
-        // A step that was cut off may have had its effect, which the handler can only undo if it gets the value.
-        if begin.on_cancel() == OnCancel::Raise && editor.must_deliver_cancel() && !is_running {
-            editor.deliver_cancel(&begin.name)?;
+        if editor.must_deliver_cancel(on_cancel) && !must_run {
+            editor.deliver_cancel(&begin.name, on_cancel)?;
         } else if !is_backing_off {
             failures::put_pending(editor, &begin.name, None, None)?;
         }
         Ok(true)
     })
+}
+
+/// Whether a step runs despite a cancellation. One that was cut off may have had its effect, which the handler can only
+/// undo if it gets the value. One whose error was caught precedes other steps, which the replay must reach to undo them.
+fn must_run_again(step: &PendingStep, on_cancel: OnCancel) -> bool {
+    let was_caught = step
+        .failure
+        .as_ref()
+        .is_some_and(|failure| !failure.has_policy);
+    step.is_running || was_caught && on_cancel == OnCancel::Always
 }
 
 /// The lease may have expired: work that was paid for is kept until another attempt has begun.
@@ -114,11 +126,12 @@ fn save_value(editor: &mut StepEditor, save: &SaveStep) -> Result<(), EditError>
         editor.state.retention = Some((retention.kept_ns, retention.most_bytes));
     }
 
-    let details = ValueDetails {
+    let mut details = ValueDetails {
         is_marker: save.is_marker,
         is_published: save.is_published,
         ..ValueDetails::default()
     };
+    details.placement.order = save.order().into();
     Ok(editor.write_with(&save.name, StepSource::Worker, save.value.clone(), details)?)
 }
 
@@ -156,12 +169,20 @@ pub(crate) fn signal(view: &impl View, signal: &Signal) -> Result<Step, StoreErr
                 return Err(wrong_wait(name, "is not an open wait of this task").into());
             }
             Some(StepRow::Open(wait)) => check_accepts_signal(wait)?,
-            None => {}
+            None => editor.resume_if_racing()?,
         }
 
         editor.check_fits(name, signal.value.len())?;
         let caller = signal.caller.as_str().into();
-        editor.write(name, StepSource::Signal { caller }, signal.value.clone())?;
+        let mut details = ValueDetails::default();
+        details.placement.is_by_uuid =
+            signal.unique_key.is_empty() && view.has(version::STEP_HANDOVERS);
+        editor.write_with(
+            name,
+            StepSource::Signal { caller },
+            signal.value.clone(),
+            details,
+        )?;
         Ok(true)
     })
 }

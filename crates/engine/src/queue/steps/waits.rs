@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::children::has_only_parent;
 use super::editor::{EditError, StepEditor};
-use super::inbox;
+use super::{inbox, timeouts};
 use crate::now::Now;
 use crate::proto::durable::{OnCancel, Wait};
 use crate::queue::base::interned_names;
@@ -170,10 +170,7 @@ impl<'a> Condition<'a> {
             .into_iter()
             .filter_map(|(_, open)| open)
         {
-            if open.is_due(editor.now)
-                && !inbox::peek(editor, &open.details.topic)?
-                    .is_some_and(|message| message.precedes(open.deadline))
-            {
+            if open.is_due(editor.now) && !timeouts::has_timely_message(editor, &open)? {
                 due.push(open);
             }
         }
@@ -183,7 +180,7 @@ impl<'a> Condition<'a> {
     /// Writes the values of canceled children under which the handler does not learn of its own cancellation.
     pub fn report_canceled_children(&self, editor: &mut StepEditor) -> Result<(), StoreError> {
         for (wait, open) in self.unresolved(editor)? {
-            let raises = wait.on_cancel() == OnCancel::Raise && editor.must_deliver_cancel();
+            let raises = editor.must_deliver_cancel(wait.on_cancel());
             if !raises && open.is_some_and(|open| open.details.is_child_canceled) {
                 let source = StepSource::Child {
                     outcome: interned_names::canceled(),
@@ -206,7 +203,7 @@ impl<'a> Condition<'a> {
         }
         let mut raising = self.unresolved(editor)?;
         raising.retain(|(wait, open)| {
-            wait.on_cancel() == OnCancel::Raise && !(keeps_lease && open.is_some())
+            editor.must_deliver_cancel(wait.on_cancel()) && !(keeps_lease && open.is_some())
         });
         let has_live_child = |open: &OpenWait| {
             open.child.is_some_and(|child| child.is_owned) && !open.details.is_child_canceled
@@ -227,7 +224,7 @@ impl<'a> Condition<'a> {
         if children.is_empty() {
             raising
                 .iter()
-                .try_for_each(|(wait, _)| editor.deliver_cancel(&wait.name))?;
+                .try_for_each(|(wait, _)| editor.deliver_cancel(&wait.name, wait.on_cancel()))?;
         }
         Ok(children)
     }

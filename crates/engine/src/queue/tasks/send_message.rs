@@ -10,6 +10,7 @@ use crate::queue::base::step::{Step, parse_uuid};
 use crate::queue::steps::editor::{EditError, StepEditor};
 use crate::queue::steps::inbox::{self, Message};
 use crate::queue::steps::save::find_recipient;
+use crate::queue::steps::timeouts;
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::{StoreError, View};
 
@@ -59,6 +60,7 @@ fn plan(view: &impl View, now: Now, send: SendMessage) -> Result<Step, EditError
         id: message.id,
         is_submitted: editor.task.seq == view.header().next_seq,
     };
+    timeouts::catch_up(&mut editor)?;
     inbox::deliver(&mut editor, message)?;
     let mut changes = planner.into_changes();
     changes.extend(editor.finish().1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{extend, open_waits};
-use crate::proto::durable::{Suspend, Wait};
+use crate::proto::durable::{OnCancel, Suspend, Wait};
 use crate::queue::base::lookup::find_target;
 use crate::queue::base::payloads;
 use crate::queue::base::step::Step;
@@ -12,8 +12,8 @@ use crate::queue::limits::{consumption, paid_costs};
 use crate::queue::rules::release::{Retry, to_released};
 use crate::queue::steps::children::{ChildOperation, ChildOperationKind};
 use crate::queue::steps::editor::{EditError, StepEditor};
-use crate::queue::steps::failures;
 use crate::queue::steps::waits::{Condition, deadline_of};
+use crate::queue::steps::{failures, races, timeouts};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
@@ -39,7 +39,7 @@ fn plan(
         return Ok((Outcome::Task(None), Vec::new()));
     };
     let names: BTreeSet<_> = suspend.waits.iter().map(|wait| &wait.name).collect();
-    if names.is_empty() || names.len() < suspend.waits.len() {
+    if names.is_empty() && suspend.poll_from.is_none() || names.len() < suspend.waits.len() {
         let reason = "it has no waits, or two with the same name";
         return Err(Rejection::Malformed { reason }.into());
     }
@@ -51,38 +51,81 @@ fn plan(
         return Err(Rejection::lease_ended(&editor.task).into());
     }
 
+    editor.waits.order = suspend.order().into();
+    timeouts::catch_up(&mut editor)?;
     let condition = Condition {
         waits: &suspend.waits,
         needs_all: suspend.wait_for_all || suspend.keeps_lease,
     };
-    if suspend.keeps_lease
+    let mut submits = Vec::new();
+    let values = if let Some(number) = suspend.poll_from {
+        submits = open_beside_steps(view, &mut editor, suspend)?;
+        values_from(&mut editor, number)?
+    } else if !suspend.race.is_empty() {
+        races::decide(&mut editor, &suspend.race, &condition)?
+    } else if suspend.keeps_lease
         && let Some(at_ns) = condition.decided_at_ns(&mut editor)?
     {
         condition.receive_sent_by(&mut editor, at_ns)?;
         // The worker has the other values, which could displace the message from the response.
         let mut values = values_of(&mut editor, &suspend.waits)?;
         values.retain(|value| matches!(value.source, StepSource::Message { .. }));
-        let (after, changes) = editor.finish();
-        return Ok((outcome(&after, values), changes));
-    }
-    let canceled_children = resolve(&mut editor, suspend, &condition)?;
-    let mut submits = Vec::new();
-    if !canceled_children.is_empty() {
-        let kind = ChildOperationKind::Cancel;
-        operations.extend(
-            canceled_children
-                .iter()
-                .filter_map(|wait| operation(&editor, wait, kind)),
-        );
-        release(view, &mut editor, suspend, canceled_children, true)?;
-    } else if !condition.holds(&mut editor)? {
-        submits = wait(view, &mut editor, suspend, &condition, operations)?;
-    }
+        values
+    } else {
+        let canceled_children = resolve(&mut editor, suspend, &condition)?;
+        if !canceled_children.is_empty() {
+            let cancel = |wait| operation(&editor, wait, ChildOperationKind::Cancel);
+            operations.extend(canceled_children.iter().filter_map(cancel));
+            release(view, &mut editor, suspend, canceled_children, true)?;
+        } else if !condition.holds(&mut editor)? {
+            submits = wait(view, &mut editor, suspend, &condition, operations)?;
+        }
+        values_of(&mut editor, &suspend.waits)?
+    };
 
-    let values = values_of(&mut editor, &suspend.waits)?;
     let (after, mut changes) = editor.finish();
     changes.extend(submits);
     Ok((outcome(&after, values), changes))
+}
+
+/// Opens the new waits of a poll, except those that a suspension will replace with the task's cancellation.
+fn open_beside_steps(
+    view: &impl View,
+    editor: &mut StepEditor,
+    poll: &Suspend,
+) -> Result<Vec<Change>, EditError> {
+    failures::record_caught(editor, &poll.caught)?;
+    let mut new = Vec::new();
+    for wait in &poll.waits {
+        if wait.on_cancel() != OnCancel::Stop {
+            editor.set_handles_cancel(true);
+        }
+        if editor.get(&wait.name)?.is_none() && !editor.must_deliver_cancel(wait.on_cancel()) {
+            new.push(wait);
+        }
+    }
+    let submits = open_waits::open(view, editor, &new)?;
+    timeouts::catch_up(editor)?;
+    Ok(submits)
+}
+
+/// The final values from a number on. The timeline usually has their names, which saves reading the earlier ones.
+fn values_from(editor: &mut StepEditor, number: u32) -> Result<Vec<StepValue>, StoreError> {
+    let recent = editor
+        .totals
+        .timeline
+        .iter()
+        .filter(|step| step.number >= number);
+    let names: Vec<_> = recent.map(|step| step.name.clone()).collect();
+    if names.len() < editor.totals.timeline.len() {
+        let values = names.iter().map(|name| editor.get_value(name));
+        return values.filter_map(Result::transpose).collect();
+    }
+    let values = editor.scan()?.filter_map(|row| match row {
+        StepRow::Written(step) if step.number >= number => Some(step.clone()),
+        _ => None,
+    });
+    Ok(values.collect())
 }
 
 /// Writes the values that are available now. Returns the waits whose children a cancellation must stop first.
@@ -109,7 +152,12 @@ fn resolve(
     if editor.cancellation.is_requested {
         condition.report_canceled_children(editor)?;
     }
-    if editor.must_deliver_cancel() {
+    let mut kinds = suspend
+        .waits
+        .iter()
+        .map(Wait::on_cancel)
+        .chain([OnCancel::Raise]);
+    if kinds.any(|on_cancel| editor.must_deliver_cancel(on_cancel)) {
         condition.time_out(editor)?;
         let children = condition.deliver_cancel(editor, suspend.keeps_lease)?;
         if !children.is_empty() {

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::handler::{Handler, LostLeases};
 use super::name::Name;
+use super::steps::order::WaitTotals;
 use super::steps::{Cancellation, ParentLink, StepState, StepTotals};
 use crate::now::Now;
 use crate::proto::durable;
@@ -151,6 +152,8 @@ rare_fields! {
     IndexedId has_indexed_id: bool;
     /// The attempt during which a bulk cancellation skipped it, although it may not have started, and the operator.
     SkippedByCancel skipped_by_cancel: Option<Box<(i64, Name)>>;
+    /// The order and the next deadline of its waits.
+    Waits waits: Option<Box<WaitTotals>>;
 }
 
 impl Extras {

@@ -65,6 +65,7 @@ pub use record::Record;
 pub use schema::TableSchema;
 pub use sizes::RowSizes;
 pub use status::{Status, Statuses, is_custom_state};
+pub use steps::order::{Placement, StepOrder, WaitTotals};
 pub use steps::{
     Cancellation, ChildTask, Inbox, OpenWait, ParentLink, PendingStep, StepFailure, StepRow,
     StepSource, StepState, StepTotals, StepValue, ValueDetails, WaitDetails,

@@ -47,6 +47,7 @@ impl Translator {
             is_marker: request.is_marker,
             has_diverged: request.has_diverged,
             is_published: request.is_published,
+            order: same_number::<api::StepOrder>("order", request.order)?,
             reply_to: reply_to.map(uuid_to_bytes).unwrap_or_default(),
             retention: (request.is_published || reply_to.is_some())
                 .then(|| self.results.retention()),
@@ -62,7 +63,7 @@ impl Translator {
         Ok(durable::BeginStep {
             target: Some(attempt_target(request.uuid, request.attempt)?),
             name: request.name,
-            on_cancel: translate_on_cancel(request.on_cancel)?,
+            on_cancel: same_number::<api::OnCancel>("on_cancel", request.on_cancel)?,
             caught: translate_caught(request.caught)?,
         })
     }
@@ -186,11 +187,14 @@ impl Translator {
         request: api::SuspendTaskRequest,
         new_uuid: impl Fn() -> Uuid,
     ) -> CheckResult<durable::Suspend> {
+        validate_race_and_poll(&request)?;
         let target = Some(with_report(
             attempt_target(request.uuid, request.attempt)?,
             request.handler,
         )?);
-        validate::batch("waits", request.waits.len())?;
+        if request.poll.is_none() || !request.waits.is_empty() {
+            validate::batch("waits", request.waits.len())?;
+        }
         let mut names = BTreeSet::new();
         let waits = request.waits.into_iter().enumerate().map(|(number, wait)| {
             let wait = match names.insert(wait.name.clone()) {
@@ -206,6 +210,9 @@ impl Translator {
             used: parse_costs("used", request.used)?,
             caught: translate_caught(request.caught)?,
             keeps_lease: request.keeps_lease,
+            order: same_number::<api::StepOrder>("order", request.order)?,
+            race: request.race,
+            poll_from: request.poll.map(|poll| poll.from_number),
             progress: request.progress.map(translate_progress).transpose()?,
         })
     }
@@ -246,18 +253,33 @@ impl Translator {
             is_sleep: wait.is_sleep,
             topic: wait.topic,
             cancel_child: wait.cancel_child,
-            on_cancel: translate_on_cancel(wait.on_cancel)?,
+            on_cancel: same_number::<api::OnCancel>("on_cancel", wait.on_cancel)?,
             has_own_priority: wait.has_own_priority,
         })
     }
 }
 
-/// Both enums use the same numbers.
-fn translate_on_cancel(on_cancel: i32) -> CheckResult<i32> {
-    match api::OnCancel::try_from(on_cancel) {
-        Ok(_) => Ok(on_cancel),
-        Err(_) => invalid("on_cancel", "unknown enum value"),
+/// The public enum and the log's use the same numbers.
+fn same_number<Enum: TryFrom<i32>>(field: &str, number: i32) -> CheckResult<i32> {
+    match Enum::try_from(number) {
+        Ok(_) => Ok(number),
+        Err(_) => invalid(field, "unknown enum value"),
     }
+}
+
+fn validate_race_and_poll(request: &api::SuspendTaskRequest) -> CheckResult {
+    validate::name("race", &request.race)?;
+    let (is_race, is_poll) = (!request.race.is_empty(), request.poll.is_some());
+    if (is_race || is_poll) && !request.keeps_lease {
+        return invalid("keeps_lease", "is required with race or poll");
+    }
+    if is_race && (is_poll || request.waits.iter().any(|wait| wait.name == request.race)) {
+        return invalid(
+            "race",
+            "cannot be combined with poll, or be the name of a wait",
+        );
+    }
+    Ok(())
 }
 
 fn translate_failure(failure: api::StepFailure) -> CheckResult<durable::StepFailure> {
@@ -280,6 +302,7 @@ fn translate_caught(caught: Vec<api::CaughtError>) -> CheckResult<Vec<durable::C
             failure: error.failure.map(translate_failure).transpose()?,
             fallback_max_attempts: error.fallback_max_attempts,
             value: error.value,
+            is_protected: error.is_protected,
         })
     };
     let errors = caught.into_iter().map(translate).enumerate();
@@ -329,6 +352,7 @@ pub fn step_to_proto(step: StepValue) -> api::Step {
         child_uuid: child_uuid(step.child),
         number: step.number.into(),
         is_handled: step.details.is_handled,
+        order: step.details.placement.order as i32,
         was_awaited: step.details.was_awaited
             || matches!(
                 step.source,

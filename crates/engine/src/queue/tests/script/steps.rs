@@ -5,8 +5,9 @@
 //! arguments of a submit. `steps TASK` prints the values and open waits.
 //!
 //! `NAME<TOPIC` receives what `send TASK TOPIC` has sent, and `NAME~OTHER` cancels a child. `begin` and `suspend` take
-//! `cancel=raise|defer` and `caught="NAME NAME!"`, where `!` marks the failure of a step without a policy. `save` takes
-//! `failure=N of=MAX`. `status TASK` prints a summary, and `value` reads one value.
+//! `cancel=raise|always|defer` and `caught="NAME NAME!"`, where `!` marks the failure of a step without a policy. `save` takes
+//! `failure=N of=MAX`. `status TASK` prints a summary, and `value` reads one value. `suspend` also takes `race=NAME`
+//! or `poll=NUMBER`, and `protected=yes` applies to the caught errors.
 
 use goldenscript::ArgumentConsumer;
 
@@ -41,14 +42,17 @@ pub fn read_command(command: &str, args: &mut ArgumentConsumer) -> Result<Kind> 
     let on_cancel = i32::from(match args.take_key("cancel") {
         None => OnCancel::Stop,
         Some("raise") => OnCancel::Raise,
+        Some("always") => OnCancel::Always,
         Some(_) => OnCancel::Defer,
     });
+    let is_protected = args.take_key("protected") == Some("yes");
     let caught = read_names(args.take_key("caught").unwrap_or_default());
     let caught = caught
         .iter()
         .map(|name| CaughtError {
             name: name.trim_end_matches('!').into(),
             failure: name.ends_with('!').then(StepFailure::default),
+            is_protected,
             ..CaughtError::default()
         })
         .collect();
@@ -144,11 +148,18 @@ fn read_suspend(waits: &str, on_cancel: i32, args: &mut ArgumentConsumer) -> Res
             ..read_wait(&wait, &child)?
         })
     });
+    let race = args.take_key("race").unwrap_or_default().to_owned();
+    let poll_from = args.take_key("poll").map(str::parse).transpose()?;
     Ok(Suspend {
         waits: waits.collect::<Result<_>>()?,
         used: super::limits::take_pairs(args, "used")?,
         wait_for_all: args.take_key("all") == Some("yes"),
-        keeps_lease: args.take_key("start") == Some("yes"),
+        keeps_lease: args.take_key("start") == Some("yes")
+            || !race.is_empty()
+            || poll_from.is_some(),
+        race,
+        poll_from,
+        order: (on_cancel == i32::from(OnCancel::Always)).into(),
         ..Suspend::default()
     })
 }

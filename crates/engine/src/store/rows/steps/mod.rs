@@ -3,12 +3,15 @@
 //! Each name of a task has its own row, so saving a step costs the same however many steps came before it. The task's
 //! row holds only [`StepTotals`], [`StepState`] and [`Cancellation`].
 
+pub(super) mod order;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
+use self::order::Placement;
 use super::name::Name;
 use crate::now::Now;
 
@@ -227,6 +230,9 @@ pub struct ValueDetails {
     pub is_published: bool,
     /// A timeout's deadline in nanoseconds since 1970, if the value was written after it.
     pub overdue_since_ns: Option<i64>,
+    /// The fields of cluster version 7, which are encoded separately.
+    #[serde(skip)]
+    pub placement: Placement,
 }
 
 /// The fields that waits have since cluster version 6.
@@ -279,14 +285,18 @@ enum ChildAndDetails<D> {
     Neither,
     Child(ChildTask),
     Details(Option<ChildTask>, D),
+    Placed(Option<ChildTask>, D, Placement),
 }
 
 /// Encodes a row as the given fields, with its child and details between the two lists.
 macro_rules! encode_with_details {
-    ($row:ident: $($before:ident),+; $($after:ident),*) => {
+    ($row:ident: $($before:ident),+; $($after:ident),*; $($placement:ident)?) => {
         impl Serialize for $row {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 let both = match self.child {
+                    $(child if self.details.$placement != Placement::default() => {
+                        ChildAndDetails::Placed(child, &self.details, self.details.$placement)
+                    })?
                     child if self.details != Default::default() => ChildAndDetails::Details(child, &self.details),
                     Some(child) => ChildAndDetails::Child(child),
                     None => ChildAndDetails::Neither,
@@ -298,19 +308,21 @@ macro_rules! encode_with_details {
         impl<'de> Deserialize<'de> for $row {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 let ($($before,)+ both, $($after,)*) = Deserialize::deserialize(deserializer)?;
-                let (child, details) = match both {
-                    ChildAndDetails::Neither => (None, Default::default()),
-                    ChildAndDetails::Child(child) => (Some(child), Default::default()),
-                    ChildAndDetails::Details(child, details) => (child, details),
+                let (child, details, _placement) = match both {
+                    ChildAndDetails::Neither => Default::default(),
+                    ChildAndDetails::Child(child) => (Some(child), Default::default(), Placement::default()),
+                    ChildAndDetails::Details(child, details) => (child, details, Placement::default()),
+                    ChildAndDetails::Placed(child, details, placement) => (child, details, placement),
                 };
+                $(let details = ValueDetails { $placement: _placement, ..details };)?
                 Ok(Self { $($before,)+ $($after,)* child, details })
             }
         }
     };
 }
 
-encode_with_details!(OpenWait: name, since_ns, values_before, deadline, is_sleep; attempt);
-encode_with_details!(StepValue: name, number, value, source, at_ns, attempt;);
+encode_with_details!(OpenWait: name, since_ns, values_before, deadline, is_sleep; attempt;);
+encode_with_details!(StepValue: name, number, value, source, at_ns, attempt;; placement);
 
 /// The writer of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

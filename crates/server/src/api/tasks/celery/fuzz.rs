@@ -31,7 +31,11 @@ fn seeds() -> Vec<Vec<u8>> {
     let envelopes = [
         envelope(r#"[["é\ud83c\udf2d"], {"a": 1e999}, {}]"#, "", None),
         envelope(r#"{"task": "f", "args": [0]}"#, "", None),
-        envelope("eJyLjjaM1VGorgXhWAAbqAQq", "base64", Some("application/x-gzip")),
+        envelope(
+            "eJyLjjaM1VGorgXhWAAbqAQq",
+            "base64",
+            Some("application/x-gzip"),
+        ),
     ];
     envelopes.map(|json| json.to_string().into_bytes()).into()
 }
