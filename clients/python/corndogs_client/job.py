@@ -70,20 +70,34 @@ class Job(Steps, Generic[T]):
         """
         if not self._cancelled.is_task_canceling:
             return False
-        return not self._journal().has_raised_canceled and deferring_cancel.get() is not self._journal()
+        return not self._journal().cancel_state.was_raised and deferring_cancel.get() is not self._journal()
 
-    def retrying(self, *, max_attempts: int = 25, backoff: RetryBackoff | timedelta | None = None) -> Retrying:
+    def retrying(
+        self,
+        *,
+        max_attempts: int = 25,
+        backoff: RetryBackoff | timedelta | None = None,
+        timeout: timedelta | None = None,
+    ) -> Retrying:
         """Gives a step its own retry policy: `job.retrying(max_attempts=3).step("ship", ship, order)`.
 
         The task is suspended between the attempts. The final failure is saved, and raises StepFailed in every replay.
         A `max_attempts` of 0 is unlimited. A timedelta is a fixed delay, and None the server's exponential backoff.
         The function can raise Dead to fail immediately, or Retry to choose the delay.
+
+        After `timeout`, an attempt fails with TimeoutError. A coroutine is then cancelled. An ordinary function runs in
+        its own thread, which continues until it returns or checks `cancelled`; its value is discarded.
         """
         if not isinstance(max_attempts, int) or max_attempts < 0:
             raise ValueError(f"max_attempts: must be an integer of at least 0, got {max_attempts!r}")
         if not isinstance(backoff, RetryBackoff | timedelta | None):
             raise TypeError(f"backoff: must be a RetryBackoff or a timedelta, got {backoff!r}")
-        return Retrying(self._journal(), partial(_step_retry, max_attempts, backoff))
+        if not isinstance(timeout, timedelta | None):
+            raise TypeError(f"timeout: must be a timedelta, got {timeout!r}")
+        if timeout is not None and timeout <= timedelta(0):
+            raise ValueError(f"timeout: must be positive, got {timeout}")
+        timeout_s = None if timeout is None else timeout.total_seconds()
+        return Retrying(self._journal(), partial(_step_retry, max_attempts, backoff), timeout_s)
 
     def report(self, done: float = 0, total: float = 0, text: str = "") -> None:
         """Reports progress, for clients that inspect the task. It is safe to call often and from any thread: only the

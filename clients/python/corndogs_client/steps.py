@@ -6,10 +6,10 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, cast, overload
 
-from ._proto.steps_pb2 import SaveStepRequest
+from ._proto.steps_pb2 import SaveStepRequest, Step
 from ._runtime.cancellation import running_step
 from ._runtime.event_loops import run_blocking
-from ._steps import step_values
+from ._steps import step_values, turns
 from ._steps.journal import Journal, deferring_cancel
 from ._steps.step_run import RetryPolicy, StepRun
 from ._steps.waits import NO_DEFAULT, Alternative, Child, Message, Signal, Sleep, Waits, Winner
@@ -26,8 +26,8 @@ D = TypeVar("D")
 class Retrying:
     """Runs steps with a retry policy. See `Job.retrying`."""
 
-    def __init__(self, journal: Journal, policy: RetryPolicy) -> None:
-        self._run = partial(StepRun, journal, policy=policy)
+    def __init__(self, journal: Journal, policy: RetryPolicy, timeout_s: float | None = None) -> None:
+        self._run = partial(StepRun, journal, policy=policy, timeout_s=timeout_s)
 
     def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Like `Job.step`, but retries the function, and raises StepFailed after its last attempt."""
@@ -219,7 +219,11 @@ class Steps:
     @contextmanager
     def uncancelable(self) -> Iterator[None]:
         """Defers Canceled until after the block, so that a cancellation can't replace a compensation or cleanup."""
-        token = deferring_cancel.set(self._journal())
+        journal = self._journal()
+        journal.cancel_state.is_protected |= journal.cancel_state.was_raised
+        if journal.attempt.has_order and journal.order.operations and not journal.enclosing_step:
+            journal.errors.protect()
+        token = deferring_cancel.set(journal)
         try:
             yield
         finally:
@@ -240,10 +244,18 @@ class Steps:
         journal.reserve(name)
         data = step_values.encode_for_clients(name, value)
         request = SaveStepRequest(name=name, value=data, is_published=not reply_to, reply_to=reply_to)
-        step_values.written_by(self.task.uuid, await journal.write(request, blocks), "worker")
+        step_values.written_by(self.task.uuid, await _write(journal, request, blocks), "worker")
 
     async def _patched(self, name: str, blocks: bool) -> bool:
         journal = self._journal()
         journal.require_recovery("job.patched")
         request = SaveStepRequest(name=name, value=b"false" if journal.names.is_replaying else b"true", is_marker=True)
-        return bool(step_values.decode_saved(self.task.uuid, await journal.write(request, blocks), bool))
+        return bool(step_values.decode_saved(self.task.uuid, await _write(journal, request, blocks), bool))
+
+
+async def _write(journal: Journal, request: SaveStepRequest, blocks: bool) -> Step:
+    async with turns.InProgress(journal, [request.name], blocks) as own:
+        request.order = journal.step_order()
+        step = await journal.write(request, blocks)
+        await turns.take(journal, own)
+        return step

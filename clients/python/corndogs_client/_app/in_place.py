@@ -6,7 +6,7 @@ import inspect
 import threading
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
@@ -20,6 +20,7 @@ from .._runtime import tracing
 from .._runtime.event_loops import run_blocking
 from .._runtime.job_context import is_working, job_scope
 from .._serialization.values import AppValues
+from .._steps import turns
 from .._steps.journal import Attempt, Journal
 from .._steps.memory_store import MemoryStore
 from ..job import Dead, Done, Gather, Job, Next, Retry
@@ -165,7 +166,7 @@ class InPlace:
         spend = partial(self._spend, task)
         job = Job(task, task.payload, journal.attempt.cancellation, _spend=spend, _open_journal=lambda: journal)
         with job_scope(job), tracing.working(task), around, self._app.around():
-            yield lambda: function.function(**arguments)
+            yield partial(_called, partial(function.function, **arguments), journal)
 
     def _spend(self, task: Task, units: Mapping[str, float]) -> None:
         """Records reported usage on the task, which is already in the list of tasks."""
@@ -253,11 +254,22 @@ class AsyncInPlace:
         return getattr(self._calls.messaging(blocks=False) if name in _MESSAGING else self._calls, name)
 
 
+def _called(call: Callable[[], Any], journal: Journal) -> Any:
+    journal.attempt.cancellation.root = threading.get_ident()
+    try:
+        return call()
+    finally:
+        run_blocking(turns.finish(journal, blocks=True))
+
+
 async def _drained(call: Awaitable[Any], journal: Journal) -> Any:
     """Awaits a function, and the steps that are still running when it ends."""
+    journal.attempt.cancellation.root = asyncio.current_task()
     try:
         return await call
     finally:
+        with suppress(errors.Suspended):
+            await turns.finish(journal, blocks=False)
         await journal.drain()
 
 

@@ -185,7 +185,8 @@ class Timeline:
         successor.numbers = store.numbers
         for step in store.values.values():
             if step.source == "signal" and step.name not in read:
-                successor.write(step.name, "signal", value=step.value)
+                # Races compare its number with those of the inherited messages.
+                successor.write(step.name, "signal", value=step.value).number = step.number
         if self._target is store:
             self._target = successor
 

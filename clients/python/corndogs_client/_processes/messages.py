@@ -18,6 +18,7 @@ class StartedTask(NamedTuple):
     steps: Sequence[Step]
     open_waits: Sequence[str]
     has_recovery: bool
+    has_order: bool
 
 
 class Start(NamedTuple):

@@ -96,7 +96,8 @@ class ProcessPool:
             process.tasks = tasks
             self._process_of.update((held.task.uuid, process) for held in tasks)
             started = [
-                messages.StartedTask(held.message, held.steps, held.open_waits, held.has_recovery) for held in tasks
+                messages.StartedTask(held.message, held.steps, held.open_waits, held.has_recovery, held.has_order)
+                for held in tasks
             ]
             process.send(messages.Start(started, tasks[0].batch is not None))
             for position, held in enumerate(tasks):

@@ -679,7 +679,7 @@ class ErrorDetails(_message.Message):
     def __init__(self, error_type: _Optional[str] = ..., location: _Optional[str] = ..., stack_trace: _Optional[str] = ...) -> None: ...
 
 class SuspendTaskRequest(_message.Message):
-    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used", "caught", "keeps_lease", "progress", "handler")
+    __slots__ = ("uuid", "attempt", "waits", "wait_for_all", "used", "caught", "keeps_lease", "progress", "handler", "order", "race", "poll")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -696,6 +696,9 @@ class SuspendTaskRequest(_message.Message):
     KEEPS_LEASE_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    RACE_FIELD_NUMBER: _ClassVar[int]
+    POLL_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
     waits: _containers.RepeatedCompositeFieldContainer[Wait]
@@ -705,7 +708,10 @@ class SuspendTaskRequest(_message.Message):
     keeps_lease: bool
     progress: Progress
     handler: HandlerReport
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ..., caught: _Optional[_Iterable[_Union[_steps_pb2.CaughtError, _Mapping]]] = ..., keeps_lease: bool = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
+    order: _steps_pb2.StepOrder
+    race: str
+    poll: _steps_pb2.StepPoll
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., waits: _Optional[_Iterable[_Union[Wait, _Mapping]]] = ..., wait_for_all: bool = ..., used: _Optional[_Mapping[str, int]] = ..., caught: _Optional[_Iterable[_Union[_steps_pb2.CaughtError, _Mapping]]] = ..., keeps_lease: bool = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ..., order: _Optional[_Union[_steps_pb2.StepOrder, str]] = ..., race: _Optional[str] = ..., poll: _Optional[_Union[_steps_pb2.StepPoll, _Mapping]] = ...) -> None: ...
 
 class Wait(_message.Message):
     __slots__ = ("name", "timeout", "child", "is_sleep", "topic", "cancel_child", "on_cancel", "has_own_priority")

@@ -7,17 +7,30 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class StepOrder(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    STEP_ORDER_NONE: _ClassVar[StepOrder]
+    STEP_ORDER_SEQUENTIAL: _ClassVar[StepOrder]
+    STEP_ORDER_CONCURRENT: _ClassVar[StepOrder]
+    STEP_ORDER_OPTIONAL: _ClassVar[StepOrder]
+
 class OnCancel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     ON_CANCEL_STOP: _ClassVar[OnCancel]
     ON_CANCEL_RAISE: _ClassVar[OnCancel]
     ON_CANCEL_DEFER: _ClassVar[OnCancel]
+    ON_CANCEL_ALWAYS: _ClassVar[OnCancel]
+STEP_ORDER_NONE: StepOrder
+STEP_ORDER_SEQUENTIAL: StepOrder
+STEP_ORDER_CONCURRENT: StepOrder
+STEP_ORDER_OPTIONAL: StepOrder
 ON_CANCEL_STOP: OnCancel
 ON_CANCEL_RAISE: OnCancel
 ON_CANCEL_DEFER: OnCancel
+ON_CANCEL_ALWAYS: OnCancel
 
 class Step(_message.Message):
-    __slots__ = ("name", "value", "source", "time", "attempt", "child_uuid", "child_outcome", "child_error", "caller", "number", "failure", "is_handled", "was_awaited", "topic", "message_id", "is_backing_off")
+    __slots__ = ("name", "value", "source", "time", "attempt", "child_uuid", "child_outcome", "child_error", "caller", "number", "failure", "is_handled", "was_awaited", "topic", "message_id", "is_backing_off", "order")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +47,7 @@ class Step(_message.Message):
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
     IS_BACKING_OFF_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
     name: str
     value: bytes
     source: str
@@ -50,7 +64,14 @@ class Step(_message.Message):
     topic: str
     message_id: str
     is_backing_off: bool
-    def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ..., source: _Optional[str] = ..., time: _Optional[int] = ..., attempt: _Optional[int] = ..., child_uuid: _Optional[str] = ..., child_outcome: _Optional[str] = ..., child_error: _Optional[str] = ..., caller: _Optional[str] = ..., number: _Optional[int] = ..., failure: _Optional[_Union[StepFailure, _Mapping]] = ..., is_handled: bool = ..., was_awaited: bool = ..., topic: _Optional[str] = ..., message_id: _Optional[str] = ..., is_backing_off: bool = ...) -> None: ...
+    order: StepOrder
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ..., source: _Optional[str] = ..., time: _Optional[int] = ..., attempt: _Optional[int] = ..., child_uuid: _Optional[str] = ..., child_outcome: _Optional[str] = ..., child_error: _Optional[str] = ..., caller: _Optional[str] = ..., number: _Optional[int] = ..., failure: _Optional[_Union[StepFailure, _Mapping]] = ..., is_handled: bool = ..., was_awaited: bool = ..., topic: _Optional[str] = ..., message_id: _Optional[str] = ..., is_backing_off: bool = ..., order: _Optional[_Union[StepOrder, str]] = ...) -> None: ...
+
+class StepPoll(_message.Message):
+    __slots__ = ("from_number",)
+    FROM_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    from_number: int
+    def __init__(self, from_number: _Optional[int] = ...) -> None: ...
 
 class StepFailure(_message.Message):
     __slots__ = ("error_type", "message", "count", "has_policy")
@@ -73,16 +94,18 @@ class StepRetry(_message.Message):
     def __init__(self, max_attempts: _Optional[int] = ..., backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ...) -> None: ...
 
 class CaughtError(_message.Message):
-    __slots__ = ("name", "failure", "fallback_max_attempts", "value")
+    __slots__ = ("name", "failure", "fallback_max_attempts", "value", "is_protected")
     NAME_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    IS_PROTECTED_FIELD_NUMBER: _ClassVar[int]
     name: str
     failure: StepFailure
     fallback_max_attempts: int
     value: bytes
-    def __init__(self, name: _Optional[str] = ..., failure: _Optional[_Union[StepFailure, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+    is_protected: bool
+    def __init__(self, name: _Optional[str] = ..., failure: _Optional[_Union[StepFailure, _Mapping]] = ..., fallback_max_attempts: _Optional[int] = ..., value: _Optional[bytes] = ..., is_protected: bool = ...) -> None: ...
 
 class BeginStepRequest(_message.Message):
     __slots__ = ("uuid", "attempt", "name", "on_cancel", "caught")
@@ -105,7 +128,7 @@ class BeginStepResponse(_message.Message):
     def __init__(self, step: _Optional[_Union[Step, _Mapping]] = ...) -> None: ...
 
 class SaveStepRequest(_message.Message):
-    __slots__ = ("uuid", "attempt", "name", "value", "failure", "retry", "is_marker", "has_diverged", "is_published", "reply_to")
+    __slots__ = ("uuid", "attempt", "name", "value", "failure", "retry", "is_marker", "has_diverged", "is_published", "reply_to", "order")
     UUID_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -116,6 +139,7 @@ class SaveStepRequest(_message.Message):
     HAS_DIVERGED_FIELD_NUMBER: _ClassVar[int]
     IS_PUBLISHED_FIELD_NUMBER: _ClassVar[int]
     REPLY_TO_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
     name: str
@@ -126,7 +150,8 @@ class SaveStepRequest(_message.Message):
     has_diverged: bool
     is_published: bool
     reply_to: str
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., name: _Optional[str] = ..., value: _Optional[bytes] = ..., failure: _Optional[_Union[StepFailure, _Mapping]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., is_marker: bool = ..., has_diverged: bool = ..., is_published: bool = ..., reply_to: _Optional[str] = ...) -> None: ...
+    order: StepOrder
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., name: _Optional[str] = ..., value: _Optional[bytes] = ..., failure: _Optional[_Union[StepFailure, _Mapping]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., is_marker: bool = ..., has_diverged: bool = ..., is_published: bool = ..., reply_to: _Optional[str] = ..., order: _Optional[_Union[StepOrder, str]] = ...) -> None: ...
 
 class SaveStepResponse(_message.Message):
     __slots__ = ("step",)

@@ -1,7 +1,8 @@
 """The requests that a handler should stop, and which of its steps have seen them."""
 
+from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from . import thread_context
 
@@ -18,6 +19,8 @@ class Cancellation:
     is_worker_stopping = False
     is_task_canceling = False
     """Whether the task was canceled, and its handler is to compensate. This doesn't interrupt the attempt."""
+    root: object = None
+    """The handler's own asyncio task, or the id of its thread."""
 
     def check(self) -> bool:
         """Tells the handler whether it should stop."""
@@ -27,7 +30,7 @@ class Cancellation:
                 self.was_seen_between_steps = True
             while step is not None:
                 step.was_interrupted, step = True, step.outer
-        return self.was_seen
+        return self.was_seen or ((step := running_step.get()) is not None and step.has_timed_out)
 
 
 @dataclass(eq=False)
@@ -38,6 +41,17 @@ class RunningStep:
     cancellation: Cancellation
     outer: "RunningStep | None"
     was_interrupted: bool = False
+    on_timeout: list[Callable[[], None]] = field(default_factory=list)
+    _has_timed_out: bool = False
+
+    def time_out(self) -> None:
+        self._has_timed_out = True
+        for call in self.on_timeout:
+            call()
+
+    @property
+    def has_timed_out(self) -> bool:
+        return self._has_timed_out or (self.outer is not None and self.outer.has_timed_out)
 
     @property
     def may_be_partial(self) -> bool:

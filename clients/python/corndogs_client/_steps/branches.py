@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import inspect
 import traceback
 from collections.abc import Callable, Container
 from contextvars import Context
@@ -20,9 +21,9 @@ _POLL_S = 0.01
 _JOINS = ("_wait", "wait_for", "__aexit__", "_aexit")
 
 
-async def yield_turns() -> None:
+async def yield_turns(turns: int = _TURNS) -> None:
     """Runs the coroutines that are ready, and lets their errors propagate."""
-    for _ in range(_TURNS):
+    for _ in range(turns):
         await asyncio.sleep(0)
 
 
@@ -30,11 +31,34 @@ async def settle(is_idle: Callable[[], bool], parked: Callable[[], Container[obj
     """Waits while the journal is idle and a branch awaits something else, such as a database query."""
     await yield_turns()
     until = event_loops.now() + _PATIENCE_S
-    busy: list[asyncio.Task[Any]] = []
+    others: list[asyncio.Task[Any]] = []
     while is_idle() and event_loops.now() < until:
-        if not (busy := _busy(busy, parked()) or _busy(_branches(), parked())):
+        if not (others := _busy(others, parked()) or busy(parked())):
             return
         await asyncio.sleep(_POLL_S)
+
+
+def busy(parked: Container[object]) -> "list[asyncio.Task[Any]]":
+    """Returns the handler's branches that await neither an operation nor other branches."""
+    return _busy(_branches(), parked)
+
+
+def is_in_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
+def shield_from_task_groups(task: "asyncio.Task[Any]", applies: Callable[[], bool]) -> None:
+    """When one branch has compensated and raises Canceled again, a TaskGroup would abort the other compensations."""
+
+    def cancel(msg: object = None) -> bool:
+        modules = (frame.f_globals.get("__name__") for frame, _ in traceback.walk_stack(inspect.currentframe()))
+        return (applies() and "asyncio.taskgroups" in modules) or type(task).cancel(task, msg)
+
+    task.cancel = cancel  # type: ignore[method-assign]
 
 
 def _branches() -> "list[asyncio.Task[Any]]":

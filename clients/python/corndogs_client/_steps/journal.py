@@ -1,4 +1,4 @@
-"""One attempt's view of its task's named values: which steps are running, and when the task may suspend.
+"""One attempt's view of its task's named values: which steps are running, and what the store has confirmed.
 
 The coroutines of this package serve threads too. With `blocks`, they never yield to an event loop, but block instead.
 """
@@ -18,12 +18,15 @@ from .._proto.steps_pb2 import BeginStepRequest, SaveStepRequest, Step
 from .._protocol.wire import FUNCTION
 from .._runtime import thread_context
 from .._runtime.cancellation import Cancellation, running_step
+from .._runtime.event_loops import now
 from .._runtime.warn_once import warn_once
 from ..codec import Codec
 from ..errors import Canceled, StepError, Suspended
 from ..model import Task
 from . import branches, names
+from .cancel_state import BRANCHES, UNPROTECTED, CancelState
 from .failures import RaisedErrors, leaves
+from .order import Order
 
 deferring_cancel: ContextVar["Journal | None"] = ContextVar("corndogs_uncancelable", default=None)
 thread_context.inherited_variables.append(deferring_cancel)
@@ -53,13 +56,8 @@ class Attempt:
     """Whether the server has the capability `step_recovery`."""
     handles_cancel: bool = False
     fallback_max_attempts: int = 0
-
-
-@dataclass(eq=False)
-class _Condition:
-    waits: Sequence[pb.Wait]
-    for_all: bool
-    branch: object
+    has_order: bool = True
+    """Whether it has `step_order`."""
 
 
 class Journal:
@@ -73,17 +71,24 @@ class Journal:
         self.errors = RaisedErrors()
         self.has_progress = False
         """Whether the server has reset the task's count of failures."""
-        self.has_raised_canceled = False
+        self.order = Order(self.values, self.names)
+        self.cancel_state = CancelState()
+        self.polled_at = now()
+        self.is_polling = False
         self.interruption: Suspended | None = None
         """Set once the handler was told to unwind. Whatever it returns or raises afterwards is ignored."""
         self._store = store
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
         self._running: dict[Future[None], tuple[str, int]] = {}
         """The end of each running operation, with its name and thread."""
-        self._conditions: list[_Condition] = []
+        self._poll: Future[None] = Future()
         self._suspension: Future[None] | None = None
         self._is_suspended = False
         self._is_closed = False
+        for marker in BRANCHES, UNPROTECTED:
+            self.names.ask(marker)
+        if BRANCHES in self.values:
+            self.order.release_cancellation(self.values[BRANCHES].number)
         if attempt.handles_cancel and not attempt.has_recovery:
             self.warn("handles_cancel has no effect until the cluster version is 6")
 
@@ -111,13 +116,25 @@ class Journal:
             return steps_pb2.ON_CANCEL_STOP
         if defers or deferring_cancel.get() is self or self.enclosing_step:
             return steps_pb2.ON_CANCEL_DEFER
-        return steps_pb2.ON_CANCEL_RAISE
+        is_unaware = self.attempt.has_order and not self.cancel_state.was_raised
+        return steps_pb2.ON_CANCEL_ALWAYS if is_unaware else steps_pb2.ON_CANCEL_RAISE
+
+    def keeps_order(self, blocks: bool) -> bool:
+        """Whether the caller can wait for its turn. In an event loop, a blocking call would stop the other branches."""
+        return self.attempt.has_order and not self.enclosing_step and not (blocks and branches.is_in_event_loop())
+
+    def step_order(self, is_optional: bool = False) -> "steps_pb2.StepOrder":
+        if not self.attempt.has_order:
+            return steps_pb2.STEP_ORDER_NONE
+        if is_optional or self.enclosing_step:
+            return steps_pb2.STEP_ORDER_OPTIONAL
+        return steps_pb2.STEP_ORDER_CONCURRENT if self.order.has_branches else steps_pb2.STEP_ORDER_SEQUENTIAL
 
     def reserve(self, name: str) -> None:
         """Raises StepError if the name is invalid, or was already used in this attempt."""
         self.names.ask(name)
-        with self._lock:
-            self._check_open(name)
+        with self.lock:
+            self.check_open(name)
             if name in self.names.used:
                 raise names.used_twice(name)
             self.names.used.add(name)
@@ -127,7 +144,9 @@ class Journal:
 
     def close(self) -> None:
         """Prevents further steps and waits. Running steps are still saved."""
-        self._is_closed = True
+        with self.lock:
+            self._is_closed = True
+            self.order.notify()
 
     async def drain(self) -> None:
         """Closes the journal, and waits until the running steps are saved."""
@@ -147,30 +166,21 @@ class Journal:
 
     def interrupt(self, why: str, cause: Exception | None = None) -> NoReturn:
         """Unwinds the handler. The task fails with `cause`, or else is released."""
-        with self._lock:
+        with self.lock:
             if self.interruption is None and not self._is_closed:
                 self.interruption = Suspended(why)
                 self.interruption.__cause__ = cause
         raise self.interruption or Suspended(why)
 
-    async def raise_canceled(self, error: Canceled, blocks: bool) -> NoReturn:
-        """Delivers the task's cancellation, once the handler can know what it has to compensate."""
-        if not blocks:
-            await branches.yield_turns()
-        await self.join(blocks)
-        self._check_open()
-        self.has_raised_canceled = True
-        raise error
-
     def is_cancellation(self, error: BaseException) -> bool:
         """Whether the handler ends with the cancellation that it was told of, which is not a failure."""
-        return self.has_raised_canceled and all(isinstance(each, Canceled) for each in leaves(error))
+        return self.cancel_state.was_raised and all(isinstance(each, Canceled) for each in leaves(error))
 
     async def enter(self, name: str, blocks: bool) -> "Future[None]":
         """Admits an operation that writes a name. The task doesn't suspend until `leave`."""
         while True:
-            with self._lock:
-                if (suspension := self._pending_suspension(name)) is None:
+            with self.lock:
+                if (suspension := self.pending_suspension(name)) is None:
                     self._check_capacity(name)
                     return self.hold(name)
             await _result(suspension, blocks)
@@ -178,13 +188,15 @@ class Journal:
     def hold(self, name: str) -> "Future[None]":
         """Like `enter`, for an operation that is already running."""
         ended: Future[None] = Future()
-        with self._lock:
+        with self.lock:
             self._running[ended] = name, threading.get_ident()
+            self.order.notify()
         return ended
 
     def leave(self, ended: "Future[None]") -> None:
-        with self._lock:
+        with self.lock:
             was_running = self._running.pop(ended, None)
+            self.order.notify()
         if was_running:
             ended.set_result(None)
 
@@ -202,7 +214,7 @@ class Journal:
         if not blocks:
             # The error of another branch may be about to end the handler.
             await branches.yield_turns()
-            self._check_open()
+            self.check_open()
         caught = self.errors.unreported()
         return caught if name not in self.names.stored or any(each.HasField("failure") for each in caught) else []
 
@@ -213,9 +225,10 @@ class Journal:
             request = BeginStepRequest(name=name, on_cancel=on_cancel, caught=caught)
             await self.confirmed(self.send(pb.WorkAct(begin_step=request)), blocks)
             if self.attempt.cancellation.is_requested:
-                self._check_open()
+                self.check_open()
 
     def save(self, request: SaveStepRequest) -> "Future[None]":
+        request.order = request.order or self.step_order(is_optional=request.is_marker)
         request.is_marker &= self.attempt.has_recovery
         request.has_diverged = self.attempt.has_recovery and self.names.has_diverged
         return self.send(pb.WorkAct(save_step=request))
@@ -233,85 +246,86 @@ class Journal:
                 self.leave(ended)
         return self.values[request.name]
 
-    async def wait(self, waits: Sequence[pb.Wait], for_all: bool, blocks: bool) -> None:
-        """Returns once any or all of the names have a value. Raises Suspended if they don't yet."""
-        self.check_between_steps(f"wait for {waits[0].name!r}")
-        condition = _Condition(waits, for_all, None if blocks else asyncio.current_task())
-        with self._lock:
-            self._conditions.append(condition)
-        try:
-            while not self._holds(condition):
-                if not blocks:
-                    await branches.settle(lambda: self._is_idle() and not self._holds(condition), self._parked)
-                if (event := self._next_event(condition, blocks)) is not None:
-                    await _result(event, blocks)
-        except Suspended:
-            await self.join(blocks)
-            raise
-        finally:
-            with self._lock:
-                self._conditions.remove(condition)
+    def parked(self) -> "set[asyncio.Task[object]]":
+        """The asyncio tasks that are inside an operation."""
+        with self.lock:
+            return {each.task for each in self.order.operations if each.task is not None}
 
-    def _has_ended(self, wait: pb.Wait) -> bool:
-        return wait.name in self.values and not self.values[wait.name].is_backing_off
+    @property
+    def has_running_steps(self) -> bool:
+        return bool(self._running)
 
-    def _holds(self, condition: _Condition) -> bool:
-        return (all if condition.for_all else any)(map(self._has_ended, condition.waits))
+    @property
+    def is_idle(self) -> bool:
+        return self.pending_suspension() is None and not self._running and not self.is_polling
 
-    def _parked(self) -> set[object]:
-        return {each.branch for each in list(self._conditions) if not self._holds(each)}
+    @property
+    def is_over(self) -> bool:
+        return self.interruption is not None or self._is_closed or self.attempt.cancellation.is_requested
 
-    def _is_idle(self) -> bool:
-        return self._pending_suspension() is None and not self._running
+    def check_thread_is_free(self) -> None:
+        if any(thread == threading.get_ident() for _, thread in self._running.values()):
+            raise StepError("a blocking wait would stop this event loop's steps; use await_, asleep or acall")
 
-    def _check_open(self, name: str = "") -> None:
-        if self.interruption is None and not self._is_closed and not self.attempt.cancellation.is_requested:
+    def check_open(self, name: str = "") -> None:
+        if not self.is_over:
             return
         is_unwinding = not isinstance(sys.exc_info()[1], Exception | None)
         if name and self._is_suspended and name not in self.names.stored and not is_unwinding:
             self.warn(f"{name!r} was reached after the task had suspended, and runs only once the task resumes")
         self.interrupt("the attempt was cancelled or has ended")
 
-    def _pending_suspension(self, name: str = "") -> "Future[None] | None":
+    def pending_suspension(self, name: str = "") -> "Future[None] | None":
         # In this order: a suspension records its interruption before it is done.
         pending = None if self._suspension is None or self._suspension.done() else self._suspension
-        self._check_open(name)
+        self.check_open(name)
         return pending
 
-    def _next_event(self, condition: _Condition, blocks: bool) -> "Future[None] | None":
-        """Returns the end of a running step or, if there is none, the suspension for all current waits."""
-        with self._lock:
-            if blocks and any(thread == threading.get_ident() for _, thread in self._running.values()):
-                raise StepError("a blocking wait would stop this event loop's steps; use await_, asleep or acall")
-            if self._holds(condition):
-                return None
-            if event := self._pending_suspension() or next(iter(self._running), None):
-                return event
-            unmet = [each for each in self._conditions if not self._holds(each)]
-            waits = {wait.name: wait for each in unmet for wait in each.waits if not self._has_ended(wait)}
-            request = pb.SuspendTaskRequest(waits=waits.values(), wait_for_all=len(unmet) == 1 and condition.for_all)
-            if self.attempt.has_recovery and not self.names.stored.issuperset(waits):
-                request.caught.extend(self.errors.unreported())
-            self._suspension = self.send(pb.WorkAct(suspend=request))
-            return self._suspension
+    def suspend(self, waits: Sequence[pb.Wait], for_all: bool) -> "Future[None]":
+        self._suspension = self._send_waits(pb.SuspendTaskRequest(waits=waits, wait_for_all=for_all))
+        return self._suspension
+
+    def poll(self, waits: Sequence[pb.Wait] = ()) -> "Future[None]":
+        """Opens the waits, and fetches the values of other writers. Joins a call that is in progress instead."""
+        with self.lock:
+            if suspension := self.pending_suspension():
+                return suspension
+            if not self.is_polling:
+                self.is_polling = True
+                poll = steps_pb2.StepPoll(from_number=self.order.horizon + 1)
+                self._poll = self._send_waits(pb.SuspendTaskRequest(waits=waits, keeps_lease=True, poll=poll))
+            return self._poll
+
+    def _send_waits(self, request: pb.SuspendTaskRequest) -> "Future[None]":
+        if self.attempt.has_recovery and not self.names.stored.issuperset(wait.name for wait in request.waits):
+            request.caught.extend(self.errors.unreported())
+        return self.send(pb.WorkAct(suspend=request))
 
     def send(self, act: pb.WorkAct) -> "Future[None]":
         """Sends an operation, and records its response even if the caller is cancelled in the meantime."""
         if any(each.HasField("failure") for each in (*act.begin_step.caught, *act.suspend.caught)):
             self.warn("a step whose error was caught may run again in a replay; run it with job.retrying(…).step")
+        if act.HasField("suspend"):
+            act.suspend.order = self.step_order()
         recorded: Future[None] = Future()
+        known = (
+            max((step.number for step in self.values.values()), default=-1) if act.suspend.HasField("poll") else None
+        )
 
         def record(call: "Future[Sequence[Step]]") -> None:
-            try:
-                with self._lock:
-                    self._record(act, call.result())
-            except Suspended as interruption:
-                self._is_suspended = act.HasField("suspend") and interruption.__cause__ is None
-                self.interruption = interruption
-            except Exception as error:
-                recorded.set_exception(error)
-                return
-            recorded.set_result(None)
+            with self.lock:
+                if known is not None:
+                    self.is_polling, self.polled_at = False, now()
+                try:
+                    self._record(act, call.result() if known is None else self._polled(call.result(), known))
+                except Suspended as interruption:
+                    self._is_suspended = act.HasField("suspend") and interruption.__cause__ is None
+                    self.interruption = interruption
+                except Exception as error:
+                    recorded.set_exception(error)
+                if not recorded.done():
+                    recorded.set_result(None)
+                self.order.notify()
 
         self._store.send(act).add_done_callback(record)
         return recorded
@@ -322,9 +336,16 @@ class Journal:
         if self.interruption is not None:
             raise self.interruption
 
+    def _polled(self, steps: Sequence[Step], known: int) -> list[Step]:
+        """Returns the new values of a poll. Its response may be truncated, but not to nothing."""
+        self.order.horizon = max(self.order.horizon, steps[-1].number if steps else known)
+        return [step for step in steps if not self.is_final(step.name)]
+
     def _record(self, act: pb.WorkAct, steps: Sequence[Step]) -> None:
         self.values.update({step.name: step for step in steps})
-        self.names.stored.update((step.name for step in steps), (wait.name for wait in act.suspend.waits))
+        opened = () if act.suspend.race else act.suspend.waits
+        self.names.stored.update((step.name for step in steps), (wait.name for wait in opened))
+        self.order.record(steps)
         self.errors.confirm((*act.begin_step.caught, *act.suspend.caught))
         if saves_value(act) and not act.save_step.has_diverged and not self.errors.has_reported_plain_failure:
             self.has_progress = True

@@ -10,7 +10,16 @@ from typing import Any
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.queues_pb2 import RetryBackoff
-from .._proto.steps_pb2 import ON_CANCEL_RAISE, BeginStepRequest, CaughtError, SaveStepRequest, Step
+from .._proto.steps_pb2 import (
+    ON_CANCEL_ALWAYS,
+    ON_CANCEL_RAISE,
+    STEP_ORDER_OPTIONAL,
+    STEP_ORDER_SEQUENTIAL,
+    BeginStepRequest,
+    CaughtError,
+    SaveStepRequest,
+    Step,
+)
 from .._serialization.values import VALUES
 from ..errors import StepError, Suspended
 from ..model import Task
@@ -20,6 +29,7 @@ from .journal import Attempt, Journal, saves_value
 MAX_TOTAL_BYTES = 4 << 20
 _TOO_LARGE = "the values of a task may total at most 4 MiB"
 _DEFAULT_BACKOFF = RetryBackoff(initial=1, cap=300)
+_MAX_OPENED_LOSERS = 32
 _MAX_DELAY_S = 365 * 86_400
 
 
@@ -70,6 +80,7 @@ class MemoryStore:
         """Empty while the task is live."""
         self.handles_cancel = self.is_canceling = self.was_told = False
         self._is_compensating = False
+        self._order, self._opened_losers = STEP_ORDER_SEQUENTIAL, 0
         self._clock = clock
         self._submit_child = submit_child
         self._replays = replays
@@ -93,6 +104,8 @@ class MemoryStore:
         time = self._clock.origin_ns + round(self._clock.now * 1e9)
         step = Step(name=name, source=source, number=next(self.numbers), time=time, **fields)
         step.was_awaited = self.waits.pop(name, None) is not None
+        if source not in ("worker", "failure", "pending"):
+            step.order = self._order if step.was_awaited or source != "signal" else STEP_ORDER_OPTIONAL
         step.child_uuid = self.children[name].task.uuid if name in self.children else ""
         self.values.pop(name, None)
         self.values[name] = step
@@ -109,17 +122,20 @@ class MemoryStore:
     def _begin(self, request: BeginStepRequest) -> Step:
         self.handles_cancel |= bool(request.on_cancel)
         self._record_caught(request.caught)
-        if not self._is_final(request.name) and self._may_tell(request.on_cancel):
+        failure = self.values.get(request.name, Step()).failure
+        was_caught = failure.count and not failure.has_policy
+        if not self._is_final(request.name) and not was_caught and self._may_tell(request.on_cancel):
             self.was_told = True
             return self.write(request.name, "canceled")
         return self.values.get(request.name) or self.write(request.name, "pending")
 
     def _may_tell(self, on_cancel: int) -> bool:
-        return self.is_canceling and not self.was_told and not self._is_compensating and on_cancel == ON_CANCEL_RAISE
+        is_due = on_cancel == ON_CANCEL_ALWAYS or (on_cancel == ON_CANCEL_RAISE and not self.was_told)
+        return self.is_canceling and is_due and not self._is_compensating
 
     def _record_caught(self, errors: Iterable[CaughtError]) -> None:
         for caught in errors:
-            self._is_compensating = True
+            self._is_compensating |= not caught.is_protected
             if caught.HasField("failure") and not self._is_final(caught.name):
                 source = "failure" if 0 < self.task.max_attempts <= caught.failure.count else "pending"
                 self.write(caught.name, source, failure=caught.failure, value=caught.value)
@@ -132,7 +148,7 @@ class MemoryStore:
         if request.HasField("failure"):
             failure.has_policy = True
             if 0 < request.retry.max_attempts <= failure.count:
-                return self.write(name, "failure", failure=failure)
+                return self.write(name, "failure", failure=failure, order=request.order)
             step = self.write(name, "pending", failure=failure, is_backing_off=True)
             backoff = request.retry.backoff if request.retry.backoff.initial else _DEFAULT_BACKOFF
             delay = backoff.initial * ((backoff.factor_percent or 200) / 100) ** min(failure.count - 1, 100)
@@ -140,7 +156,7 @@ class MemoryStore:
             return step
         if not self.has_capacity(request.value):
             raise StepError(f"step {name!r}: {_TOO_LARGE}")
-        step = self.write(name, "worker", value=request.value)
+        step = self.write(name, "worker", value=request.value, order=request.order)
         if request.reply_to:
             self.replies[request.reply_to] = step
         if request.is_published or request.reply_to:
@@ -154,10 +170,13 @@ class MemoryStore:
         return len(self._unmet(request)) < (1 if request.wait_for_all else len(request.waits))
 
     def _suspend(self, request: pb.SuspendTaskRequest) -> list[Step]:
-        if request.keeps_lease and request.waits[-1].topic:
-            return self._receive(request.waits[1:], before=self.values[request.waits[0].name].number)
+        self._order = request.order
+        if request.race:
+            return self._race(request)
         if len({*self.values, *self.waits, *(wait.name for wait in request.waits)}) > names.MAX_NAMES:
-            raise names.too_many(request.waits[-1].name)
+            raise names.too_many(request.waits[-1].name if request.waits else "")
+        if request.HasField("poll"):
+            return self._poll(request)
         self.handles_cancel = any(wait.on_cancel for wait in request.waits)
         self._record_caught(request.caught)
         if not all(wait.HasField("child") or wait.cancel_child or wait.name in self.values for wait in request.waits):
@@ -170,6 +189,36 @@ class MemoryStore:
         if not request.keeps_lease and not self._holds(request):
             self.suspension = request
         return [self.values[wait.name] for wait in request.waits if wait.name in self.values]
+
+    def _race(self, request: pb.SuspendTaskRequest) -> list[Step]:
+        ended = (self.values[wait.name] for wait in request.waits if wait.name in self.values)
+        winner = min(ended, key=lambda step: (step.source != "message", step.number))
+        if winner.source != "message":
+            [winner] = self._receive(self._unmet(request), before=winner.number) or [winner]
+        for wait in self._unmet(request):
+            if (
+                wait.name not in self.waits
+                and not wait.topic
+                and wait.timeout >= 0
+                and self._opened_losers < _MAX_OPENED_LOSERS
+            ):
+                self._opened_losers += 1
+                self._open(wait)
+        return [
+            winner,
+            self._save(SaveStepRequest(name=request.race, value=VALUES.encode(winner.name), order=STEP_ORDER_OPTIONAL)),
+        ]
+
+    def _poll(self, request: pb.SuspendTaskRequest) -> list[Step]:
+        self._record_caught(request.caught)
+        for wait in self._unmet(request):
+            if not self._may_tell(wait.on_cancel):
+                self._open(wait)
+        return [
+            step
+            for step in self.values.values()
+            if step.number >= request.poll.from_number and step.source != "pending"
+        ]
 
     def _deliver_cancellation(self, request: pb.SuspendTaskRequest) -> bool:
         """Returns whether the cancellation replaces the waits. The handler is told once their children have ended."""

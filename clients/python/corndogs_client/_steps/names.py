@@ -51,6 +51,10 @@ class Names:
         self._ahead.discard(name)
         self._of_failed_attempt.discard(name)
 
+    def is_ahead(self, name: str) -> bool:
+        """Whether an earlier run has reached a name, and this one hasn't."""
+        return name in self._ahead
+
     @property
     def is_replaying(self) -> bool:
         """Whether an earlier run got further than this one has."""

@@ -5,6 +5,7 @@ import contextvars
 import inspect
 import logging
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +14,7 @@ from .._proto.steps_pb2 import SaveStepRequest, Step, StepRetry
 from .._runtime import tracing
 from .._runtime.cancellation import RunningStep, running_step
 from ..errors import Canceled, StepError, Suspended
-from . import failures, step_values
+from . import failures, names, step_timeout, step_values, suspension, turns
 from .journal import Journal
 
 log = logging.getLogger("corndogs_client.worker")
@@ -36,6 +37,7 @@ class StepRun:
     call: Callable[[], Any]
     blocks: bool
     policy: RetryPolicy | None = None
+    timeout_s: float | None = None
 
     async def value(self) -> Any:
         """Returns the step's value, or raises its failure. Runs the function if there is neither."""
@@ -44,22 +46,24 @@ class StepRun:
             journal.require_recovery("job.retrying")
             journal.check_between_steps(f"retry {self.name!r}")
         self._kind = step_values.type_of(self.call)
-        try:
+        names.check(self.name)
+        await turns.refuse_if_canceled(journal, self.name in journal.values, self.blocks)
+        async with turns.InProgress(journal, [self.name], self.blocks) as own:
             journal.reserve(self.name)
             if journal.errors.forget(self.name):
                 await self._try(overwrites=True)
             while not journal.is_final(self.name):
                 if self._stored().is_backing_off:
-                    await journal.wait([pb.Wait(name=self.name, on_cancel=journal.on_cancel())], False, self.blocks)
+                    await suspension.wait(journal, own, [pb.Wait(name=self.name, on_cancel=journal.on_cancel())])
                 else:
                     await self._try(overwrites=False)
-        except Suspended:
-            await journal.join(self.blocks)
-            raise
+            await turns.take(journal, own)
+            if self._stored().source == "canceled":
+                await turns.raise_canceled(journal, own, Canceled())
+            return self._result()
 
-        step = self._stored()
-        if step.source == "canceled":
-            await journal.raise_canceled(Canceled(), self.blocks)
+    def _result(self) -> Any:
+        journal, step = self.journal, self._stored()
         if step.source == "failure":
             journal.errors.add_saved(step, error := failures.restore(step))
             if not step.failure.has_policy:
@@ -74,6 +78,7 @@ class StepRun:
         journal = self.journal
         ended = await journal.enter(self.name, self.blocks)
         try:
+            step_timeout.guard_nested(lambda: self._abandon(ended))
             if journal.attempt.cancellation.is_worker_stopping and not journal.enclosing_step:
                 # A caught failure must count, or its step would run once too often.
                 await journal.begin(self.name, self.blocks, has_function=False)
@@ -90,6 +95,10 @@ class StepRun:
         finally:
             journal.leave(ended)
 
+    def _abandon(self, ended: "Future[None]") -> None:
+        self.journal.names.used.discard(self.name)
+        self.journal.leave(ended)
+
     async def _outcome(self) -> SaveStepRequest:
         running = RunningStep(self.name, self.journal.attempt.cancellation, running_step.get())
         try:
@@ -97,9 +106,11 @@ class StepRun:
         except StepError:
             raise
         except Exception as error:
+            step_timeout.guard_nested()
             if (failure := self._failure(error)) is None:
                 raise
             return failure
+        step_timeout.guard_nested()
         if running.may_be_partial:
             self.journal.interrupt(f"the step {self.name!r} was interrupted")
         return self._success(value)
@@ -131,18 +142,23 @@ class StepRun:
     async def _call(self, running: RunningStep) -> Any:
         token = running_step.set(running)
         try:
-            is_inline = self.blocks or inspect.iscoroutinefunction(self.call)
-            value = self.call() if is_inline else await self._call_in_thread(running)
-            if self.blocks and inspect.iscoroutine(value):
-                value.close()
-                raise StepError(f"step {self.name!r}: the function is async; use `await job.astep(…)`")
-            if inspect.isawaitable(value):
-                value = await value
-                # The coroutine may have swallowed its CancelledError.
-                running.was_interrupted |= running.cancellation.was_seen
-            return value
+            if self.timeout_s is None:
+                return await self._invoke(running)
+            return await step_timeout.limit(self._invoke(running), running, self.timeout_s, self.blocks)
         finally:
             running_step.reset(token)
+
+    async def _invoke(self, running: RunningStep) -> Any:
+        is_inline = self.blocks or inspect.iscoroutinefunction(self.call)
+        value = self.call() if is_inline else await self._call_in_thread(running)
+        if self.blocks and inspect.iscoroutine(value):
+            value.close()
+            raise StepError(f"step {self.name!r}: the function is async; use `await job.astep(…)`")
+        if inspect.isawaitable(value):
+            value = await value
+            # The coroutine may have swallowed its CancelledError.
+            running.was_interrupted |= running.cancellation.was_seen
+        return value
 
     async def _call_in_thread(self, running: RunningStep) -> Any:
         is_wanted = True
@@ -152,12 +168,18 @@ class StepRun:
                 raise Suspended("the step was cancelled before it started")
             return self.call()
 
-        thread = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+        if self.timeout_s is None:
+            thread = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+        else:
+            thread = asyncio.wrap_future(step_timeout.in_own_thread(call))
         try:
             return await asyncio.shield(thread)
         except asyncio.CancelledError:
             is_wanted = False
-            self._save_later(thread, running)
+            if running.has_timed_out:
+                thread.cancel()
+            else:
+                self._save_later(thread, running)
             raise
 
     def _save_later(self, thread: "asyncio.Future[Any]", running: RunningStep) -> None:

@@ -10,8 +10,9 @@ from .._proto.steps_pb2 import SaveStepRequest, Step
 from .._protocol import scalars, wire
 from ..errors import Canceled, ChildFailed, ChildResultMissing, StepError, WaitTimeout
 from ..model import DefaultPriority, Submit
-from . import names, step_values
+from . import names, races, step_values, suspension, turns
 from .journal import Journal
+from .order import Operation
 
 NO_DEFAULT: Any = object()
 
@@ -69,93 +70,81 @@ class Waits:
         self._uuid = journal.attempt.task.uuid
 
     async def one(self, event: Alternative, timeout: timedelta | None = None, default: Any = NO_DEFAULT) -> Any:
-        journal = self._journal
+        journal, request = self._journal, self._request(event, timeout)
+        await turns.refuse_if_canceled(journal, journal.is_final(event.name), self._blocks)
         journal.reserve(event.name)
-        request = self._request(event, timeout)
         if timeout is not None and event.name in journal.names.started_children:
             raise StepError(f"the child {event.name!r} has started without a timeout; race it against a Sleep instead")
         is_over = isinstance(event, Sleep) and event.duration <= timedelta(0)
         if is_over and (not journal.attempt.has_recovery or journal.enclosing_step):
             return None
-        await journal.wait([request], False, self._blocks)
-        if default is not NO_DEFAULT and journal.values[event.name].source == "timeout":
-            return default
-        return await self._value(event)
+        async with turns.InProgress(journal, [event.name], self._blocks, is_wait=not isinstance(event, Child)) as own:
+            await suspension.wait(journal, own, [request])
+            if default is not NO_DEFAULT and journal.values[event.name].source == "timeout":
+                await turns.take(journal, own)
+                return default
+            return await self._value(own, event)
 
     async def call_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
-        children = [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
-        for each in (name, *(child.name for child in children)):
-            self._journal.reserve(each)
-        if children:
-            await self._journal.wait([self._request(child) for child in children], True, self._blocks)
-        outcomes = [self._error(child) or await self._decoded(child) for child in children]
-        # Exact types, so that a missing result doesn't hide a child that has failed.
-        for kinds in ((Canceled,), (ChildFailed,), (ChildResultMissing, WaitTimeout)):
-            if error := next((each for each in outcomes if type(each) in kinds), None):
-                vars(error)["outcomes"] = outcomes
-                await self._raise(error)
-        return outcomes
+        journal, children = self._journal, [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
+        child_names = [child.name for child in children]
+        await turns.refuse_if_canceled(journal, all(map(journal.is_final, child_names)), self._blocks)
+        for each in (name, *child_names):
+            journal.reserve(each)
+        if not children:
+            return []
+        async with turns.InProgress(journal, child_names, self._blocks) as own:
+            await suspension.wait(journal, own, [self._request(child) for child in children])
+            outcomes = await self._outcomes(own, children)
+            # Exact types, so that a missing result doesn't hide a child that has failed.
+            for kinds in ((Canceled,), (ChildFailed,), (ChildResultMissing, WaitTimeout)):
+                if error := next((each for each in outcomes if type(each) in kinds), None):
+                    vars(error)["outcomes"] = outcomes
+                    await self._raise(own, error)
+            return outcomes
 
     async def first(self, name: str, alternatives: Sequence[Alternative]) -> Winner:
         journal = self._journal
+        names.check(name)
+        await turns.refuse_if_canceled(journal, journal.is_final(name), self._blocks)
         journal.reserve(name)
         requests = {request.name: request for request in map(self._request, alternatives)}
         if not requests or len({name, *requests}) <= len(alternatives):
             raise StepError(f"first {name!r}: needs at least one alternative, and a different name for each")
-        if not journal.is_final(name):
-            await journal.wait(list(requests.values()), False, self._blocks)
-            await self._mark(name, step_values.encode(name, str, await self._decide(name, requests)))
-
-        winner = step_values.decode_saved(self._uuid, journal.values[name], str)
-        if winner not in requests:
-            raise StepError(f"first {name!r}: its winner, {winner!r}, is no longer an alternative; restore that name")
-        if winner not in journal.values:
-            # A requeue has dropped its failure.
-            await journal.wait([requests[winner]], False, self._blocks)
-        event = next(each for each in alternatives if each.name == winner)
-        if winner in journal.names.read_signals:
-            journal.warn(f"the signal {winner!r} wins again with its only value; for repeated values, use Message")
-        elif not isinstance(event, Signal) and journal.values[winner].source != "canceled":
-            # It would win every later race of a loop immediately.
-            journal.reserve(winner)
-        return Winner(winner, await self._value(event))
-
-    async def _decide(self, name: str, requests: dict[str, pb.Wait]) -> str:
-        """Returns the winner of a race that has a value. Only the server knows whether the inbox has an older message."""
-        journal = self._journal
-
-        def earliest() -> Step:
-            ended = (step for step in list(journal.values.values()) if step.name in requests)
-            return min(ended, key=lambda step: (step.source != "message", step.number, step.time))
-
-        topics = [wait for wait in requests.values() if wait.topic and not journal.is_final(wait.name)]
-        if topics and earliest().source != "message":
-            request = pb.SuspendTaskRequest(waits=[pb.Wait(name=earliest().name), *topics], keeps_lease=True)
-            ended = await journal.enter(name, self._blocks)
-            try:
-                await journal.confirmed(journal.send(pb.WorkAct(suspend=request)), self._blocks)
-            finally:
-                journal.leave(ended)
-        return earliest().name
+        async with turns.InProgress(journal, list(requests), self._blocks, needs_all=False, is_wait=True) as own:
+            winner = await races.winner(journal, own, name, requests)
+            event = next(each for each in alternatives if each.name == winner)
+            if winner in journal.names.read_signals:
+                journal.warn(f"the signal {winner!r} wins again with its only value; for repeated values, use Message")
+            elif not isinstance(event, Signal) and journal.values[winner].source != "canceled":
+                # It would win every later race of a loop immediately.
+                journal.reserve(winner)
+            return Winner(winner, await self._value(own, event))
 
     async def start(self, child: Child) -> Child:
         journal, name = self._journal, child.name
         journal.require_recovery("job.start")
         journal.check_between_steps(f"start {name!r}")
         request = pb.SuspendTaskRequest(waits=[self._request(child)], keeps_lease=True)
+        await turns.refuse_if_canceled(journal, name in journal.names.stored, self._blocks)
         if name in journal.names.started_children or name in journal.names.used:
             raise names.used_twice(name)
         journal.names.started_children.add(name)
-        if name not in journal.names.stored:
-            ended = await journal.enter(name, self._blocks)
-            try:
-                request.caught.extend(await journal.caught_before(name, self._blocks))
-                await journal.confirmed(journal.send(pb.WorkAct(suspend=request)), self._blocks)
-            finally:
-                journal.leave(ended)
-        # The outcome of a child that was submitted belongs to the operation that awaits it.
-        if name in journal.values and not journal.values[name].child_uuid:
-            await self._value(child)
+        async with turns.InProgress(journal, [], self._blocks) as own:
+            if name not in journal.names.stored:
+                ended = await journal.enter(name, self._blocks)
+                try:
+                    request.caught.extend(await journal.caught_before(name, self._blocks))
+                    await journal.confirmed(journal.send(pb.WorkAct(suspend=request)), self._blocks)
+                finally:
+                    journal.leave(ended)
+            # The outcome of a child that was submitted belongs to the operation that awaits it.
+            if name in journal.values and not journal.values[name].child_uuid:
+                with journal.lock:
+                    journal.order.watch(own, [name])
+                await self._value(own, child)
+            else:
+                await turns.take(journal, own)
         return child
 
     async def cancel_child(self, child: str) -> bool:
@@ -164,7 +153,9 @@ class Waits:
         journal.names.ask(child)
         journal.reserve(name)
         request = pb.Wait(name=name, cancel_child=child, on_cancel=journal.on_cancel(defers=True))
-        await journal.wait([request], False, self._blocks)
+        async with turns.InProgress(journal, [name], self._blocks) as own:
+            await suspension.wait(journal, own, [request])
+            await turns.take(journal, own)
         return step_values.written_by(self._uuid, journal.values[name], "child").child_outcome != "completed"
 
     def _request(self, event: Alternative, timeout: timedelta | None = None) -> pb.Wait:
@@ -192,14 +183,29 @@ class Waits:
             request.has_own_priority = has_recovery and not isinstance(event.task.priority, DefaultPriority)
         return request
 
-    async def _value(self, event: Alternative) -> Any:
-        if error := self._error(event):
-            await self._raise(error)
-        return None if isinstance(event, Sleep) else await self._decoded(event)
+    async def _outcomes(self, own: Operation, events: Sequence[Alternative]) -> list[Any]:
+        """Returns each value or error, in the operation's turn."""
+        journal = self._journal
+        outcomes = [
+            self._error(each) or (None if isinstance(each, Sleep) else await self._decoded(each)) for each in events
+        ]
+        await turns.take(journal, own)
+        for event, outcome in zip(events, outcomes, strict=True):
+            if isinstance(outcome, WaitTimeout | ChildFailed) and not isinstance(outcome, ChildResultMissing):
+                journal.errors.add_saved(journal.values[event.name], outcome)
+            elif journal.values[event.name].source == "signal":
+                journal.names.read_signals.add(event.name)
+        return outcomes
 
-    async def _raise(self, error: Exception) -> None:
+    async def _value(self, own: Operation, event: Alternative) -> Any:
+        [outcome] = await self._outcomes(own, [event])
+        if isinstance(outcome, StepError | Canceled):
+            await self._raise(own, outcome)
+        return outcome
+
+    async def _raise(self, own: Operation, error: Exception) -> None:
         if isinstance(error, Canceled):
-            await self._journal.raise_canceled(error, self._blocks)
+            await turns.raise_canceled(self._journal, own, error)
         raise error
 
     def _error(self, event: Alternative) -> Exception | None:
@@ -210,25 +216,25 @@ class Waits:
         if step.source == "canceled":
             return Canceled()
         if step.source != source:
-            error: Exception = WaitTimeout(f"the wait for {step.name!r} timed out")
-        elif source == "child" and step.child_outcome != "completed":
+            return WaitTimeout(f"the wait for {step.name!r} timed out")
+        if source == "child" and step.child_outcome != "completed":
             why = f": {step.child_error}" if step.child_error else ""
-            error = ChildFailed(child + why, step.child_uuid, step.child_outcome)
-        elif step.child_error:
+            return ChildFailed(child + why, step.child_uuid, step.child_outcome)
+        if step.child_error:
             return ChildResultMissing(f"{child}, but its result is missing: {step.child_error}", step.child_uuid)
-        else:
-            return None
-        self._journal.errors.add_saved(step, error)
-        return error
+        return None
 
     async def _decoded(self, event: Signal | Message | Child) -> Any:
         """Decodes a value. If that fills in defaults, which may be random, saves them for the replays."""
         journal, marker = self._journal, f"{event.name}/decoded"
-        if isinstance(event, Signal):
-            journal.names.read_signals.add(event.name)
         if marker not in journal.values:
             step = journal.values[event.name]
-            value = self._decode(event, step)
+            try:
+                value = self._decode(event, step)
+            except StepError:
+                # The next task could not decode it either.
+                journal.names.read_signals.add(event.name)
+                raise
             if not journal.attempt.has_recovery or len(marker.encode()) > names.MAX_NAME_BYTES:
                 return value
             if isinstance(event, Child):

@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar
 
 from .._runtime import event_loops, sentry, tracing
 from .._runtime.job_context import running, set_current_job
+from .._steps import turns
 from ..codec import Codec
 from ..errors import Suspended
 from ..job import Job
@@ -132,7 +133,7 @@ class Handler(Generic[T]):
         job = self._job(held)
         set_current_job(job)
         try:
-            return await self._function(job)
+            return await _with_branches(held, self._function(job))
         except (Exception, Suspended, asyncio.CancelledError):
             # When one step of an `asyncio.gather` fails, the others continue, and are paid for.
             if held.journal is not None:
@@ -141,7 +142,7 @@ class Handler(Generic[T]):
 
     async def _finish_in_run(self, held: HeldTask, call: Awaitable[Any]) -> None:
         with tracing.in_run(held.task.run):
-            await self._finish(held, call)
+            await self._finish(held, _with_branches(held, call))
 
     async def _finish(self, held: HeldTask, call: Awaitable[Any]) -> None:
         running.add(held)
@@ -166,8 +167,13 @@ class Handler(Generic[T]):
             try:
                 job = self._job(held)
                 set_current_job(job)
-                with django_connections.fresh():
-                    result = self._function(job)
+                held.cancelled.root = threading.get_ident()
+                try:
+                    with django_connections.fresh():
+                        result = self._function(job)
+                finally:
+                    if held.journal is not None:
+                        event_loops.run_blocking(turns.finish(held.journal, blocks=True))
                 if inspect.isawaitable(result):
                     # An ordinary function, such as a lambda, may return a coroutine.
                     context = contextvars.copy_context()
@@ -242,3 +248,12 @@ def is_async(function: Callable[..., Any]) -> bool:
     """Whether a function runs in the event loop."""
     # A callable object has its coroutine function in its class.
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
+
+
+async def _with_branches(held: HeldTask, call: Awaitable[Any]) -> Any:
+    held.cancelled.root = held.running
+    try:
+        return await call
+    finally:
+        if held.journal is not None:
+            await turns.finish(held.journal, blocks=False)

@@ -60,7 +60,7 @@ class HeldTask:
     """
 
     _lock = threading.Lock()
-    has_recovery = False
+    has_recovery = has_order = False
     """Whether the server has the capability `step_recovery`."""
     open_waits: Sequence[str] = ()
     saved_at = 0.0
@@ -198,7 +198,7 @@ class HeldTask:
 
     def attempt(self, codec: Codec[Any]) -> Attempt:
         """Returns what its journal starts with."""
-        options = self.has_recovery, self.policy.handles_cancel, self.policy.max_attempts
+        options = self.has_recovery, self.policy.handles_cancel, self.policy.max_attempts, self.has_order
         return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options)
 
     def notify(self, is_worker_stopping: bool = False, is_task_canceling: bool = False) -> None:

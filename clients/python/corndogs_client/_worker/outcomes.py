@@ -15,6 +15,7 @@ from .._protocol import scalars, wire
 from .._runtime import logs, sentry, tracing
 from .._runtime.warn_once import warn_once
 from .._steps.failures import leaves
+from .._steps.races import UnknownWinner
 from ..codec import RAW, Codec
 from ..errors import StepError, Suspended
 from ..job import Dead, Done, Gather, Next, Retry
@@ -56,7 +57,7 @@ def returned(held: HeldTask, result: Any, codec: Codec[Any]) -> pb.WorkAct | Non
     if held.has_recovery and (held.journal or held.steps or completion.complete.HasField("next_task")):
         completion.complete.read_signals.SetInParent()
         completion.complete.read_signals.names.extend(held.journal.names.read_signals if held.journal else ())
-    if (forgotten := tracing.scope().unsubmitted) and not (held.journal and held.journal.has_raised_canceled):
+    if (forgotten := tracing.scope().unsubmitted) and not (held.journal and held.journal.cancel_state.was_raised):
         warn_once(f"a handler built {forgotten}.task(…), but neither returned nor submitted it")
     return completion
 
@@ -95,6 +96,8 @@ def _with_cause(what: str, cause: BaseException) -> RuntimeError:
 def failed(held: HeldTask, error: BaseException) -> pb.WorkAct:
     """Logs the failed attempt. Returns the operation to send to the server."""
     task = held.task
+    if isinstance(error, UnknownWinner) and held.has_recovery:
+        error = Declined(pb.RELEASE_CAUSE_INVALID_ARGUMENTS, error)
     if isinstance(error, Declined):
         log.warning("%s, attempt %d: released for other workers: %s", held, task.attempt, error)
         text = wire.message(str(error))

@@ -46,7 +46,7 @@ class ServerStore:
         return answer.steps
 
     async def _suspend(self, request: pb.SuspendTaskRequest) -> Sequence[Step]:
-        name = request.waits[0].name
+        name = request.race or next((wait.name for wait in request.waits), "")
         request.used.update(self._held.used())
         if self._held.has_recovery and (progress := self._held.latest_progress) is not None:
             request.progress.CopyFrom(wire.progress_request(self._held.task, progress).progress)

@@ -1,0 +1,173 @@
+"""Returns the values of concurrent operations in their saved order, and passes a cancellation to every branch."""
+
+import asyncio
+import math
+import threading
+from collections.abc import Sequence
+from typing import NoReturn
+
+from .._proto.steps_pb2 import ON_CANCEL_RAISE, SaveStepRequest
+from ..errors import Canceled, Suspended
+from . import branches, suspension
+from .cancel_state import BRANCHES, UNPROTECTED
+from .journal import Journal, deferring_cancel
+from .names import MAX_NAMES
+from .order import Operation
+
+_POLL_S = 0.01
+# Enough for the other branches to begin. Most handlers have none.
+_FIRST_TURNS = 3
+
+
+class InProgress:
+    """Registers an operation. After `take`, the caller must return to the handler without awaiting anything."""
+
+    def __init__(
+        self, journal: Journal, names: Sequence[str], blocks: bool, needs_all: bool = True, is_wait: bool = False
+    ) -> None:
+        self._journal = journal
+        self._own = Operation(names, None if blocks else asyncio.current_task(), needs_all, journal.keeps_order(blocks))
+        self._own.outlives_handler = not is_wait or deferring_cancel.get() is journal
+
+    async def __aenter__(self) -> Operation:
+        journal, order = self._journal, self._journal.order
+        if not journal.enclosing_step:
+            with journal.lock:
+                order.add(self._own)
+            if order.has_branches and not order.skipped.isdisjoint(self._own.names):
+                journal.warn(
+                    "a replay reached a step too late for its saved order, so branches that share state may behave "
+                    "differently; move slow work into steps"
+                )
+        return self._own
+
+    async def __aexit__(self, kind: object, error: object, trace: object) -> None:
+        with self._journal.lock:
+            if self._own in self._journal.order.operations:
+                self._journal.order.remove(self._own)
+        if isinstance(error, Suspended):
+            await self._journal.join(self._own.blocks)
+
+
+async def take(journal: Journal, own: Operation) -> None:
+    """Waits until the operations with earlier values have returned, and their branches have reached the next ones."""
+    order = journal.order
+    while own.position is not None and not journal.is_over:
+        woken = own.arm()
+        with journal.lock:
+            was_head = order.head is own
+        if was_head and not own.blocks:
+            await branches.yield_turns(_FIRST_TURNS)
+            if order.has_branches:
+                await branches.yield_turns()
+        with journal.lock:
+            delay_s = _delay_s(journal, own) if was_head and order.head is own else None
+            has_gap = len(order.operations) > 1 and own.position[0] > order.horizon
+        if journal.is_over:
+            break
+        if delay_s is None or delay_s > 0:
+            await own.sleep(woken, delay_s)
+        elif own.is_held:
+            await _release_cancellation(journal, own)
+        elif has_gap:
+            await own.sleep(journal.poll())
+        else:
+            break
+    if journal.interruption is not None:
+        raise journal.interruption
+
+
+def _delay_s(journal: Journal, head: Operation) -> float | None:
+    """Returns how long the first operation must wait, or None until the next change."""
+    assert head.position is not None
+    order, number = journal.order, head.position[head.is_held]
+    if order.expects_before(number):
+        has_busy_task = not head.blocks and bool(branches.busy(journal.parked()))
+        order.has_branches |= has_busy_task
+        may_arrive = head.blocks or has_busy_task or journal.has_running_steps
+        if may_arrive and order.patience_s() > 0:
+            return _POLL_S
+        order.skip_before(number)
+    if head.is_held and not suspension.has_cancellation_spread(journal):
+        return None
+    return order.thread_turn_s()
+
+
+async def _release_cancellation(journal: Journal, own: Operation) -> None:
+    if not own.blocks:
+        await branches.settle(lambda: suspension.has_cancellation_spread(journal), journal.parked)
+    with journal.lock:
+        if not suspension.has_cancellation_spread(journal):
+            return
+        has_branches = journal.order.has_branches or (not own.blocks and bool(branches.busy(journal.parked())))
+        # An earlier run has continued from here without the marker.
+        needs_marker = has_branches and not journal.order.expects_before(math.inf)
+    number = await _mark(journal, BRANCHES, own.blocks) if needs_marker else -1
+    with journal.lock:
+        journal.order.release_cancellation(number)
+
+
+async def _mark(journal: Journal, name: str, blocks: bool) -> int:
+    return (await journal.write(SaveStepRequest(name=name, value=b"true", is_marker=True), blocks)).number
+
+
+async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> NoReturn:
+    """Delivers the task's cancellation, once the handler can know what it has to compensate."""
+    if own.position is None:
+        if not own.blocks:
+            await branches.yield_turns()
+        await journal.join(own.blocks)
+    journal.check_open()
+    state = journal.cancel_state
+    if not state.was_raised and not own.blocks and BRANCHES in journal.values:
+        tasks = journal.parked()
+        state.unaware = {*tasks, *branches.busy(tasks)} - {journal.attempt.cancellation.root}
+        for task in tasks:
+            branches.shield_from_task_groups(task, lambda: not journal.is_over)
+    state.was_raised = True
+    _tell(journal, own.blocks, error)
+
+
+def _tell(journal: Journal, blocks: bool, error: Canceled) -> NoReturn:
+    # A pool's thread keeps its context for the next branch.
+    if not blocks or journal.attempt.cancellation.root == threading.get_ident():
+        journal.cancel_state.tell_caller()
+    raise error
+
+
+async def refuse_if_canceled(journal: Journal, has_begun: bool, blocks: bool) -> None:
+    """Raises Canceled in a branch that was elsewhere when the others were told, for example behind a semaphore."""
+    state = journal.cancel_state
+    if has_begun or BRANCHES not in journal.values or journal.on_cancel() != ON_CANCEL_RAISE or state.caller_knows():
+        return
+    if blocks or asyncio.current_task() not in state.unaware:
+        if UNPROTECTED in journal.values:
+            return
+        state.refusals += 1
+        if state.refusals > MAX_NAMES:
+            await _restart_unprotected(journal, blocks)
+    _tell(journal, blocks, Canceled())
+
+
+async def _restart_unprotected(journal: Journal, blocks: bool) -> NoReturn:
+    await _mark(journal, UNPROTECTED, blocks)
+    journal.interrupt("the handler compensates outside `uncancelable`")
+
+
+async def finish(journal: Journal, blocks: bool) -> None:
+    """Ends a canceled handler. `asyncio.gather` raises its first error while the other branches still compensate."""
+    if not journal.cancel_state.was_raised or BRANCHES not in journal.values:
+        return
+    state = journal.cancel_state
+    state.has_handler_ended = True
+    while not blocks and not journal.is_over:
+        await branches.settle(
+            lambda: not suspension.is_compensating(journal), lambda: {*journal.parked(), asyncio.current_task()}
+        )
+        if not suspension.is_compensating(journal):
+            break
+        # Unlike a sleep, this doesn't count as a busy branch.
+        await asyncio.wait([asyncio.Future()], timeout=_POLL_S)
+    if state.refusals and not state.is_protected and not journal.is_over:
+        await _restart_unprotected(journal, blocks)
+    journal.check_open()
