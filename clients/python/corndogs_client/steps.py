@@ -220,9 +220,7 @@ class Steps:
     def uncancelable(self) -> Iterator[None]:
         """Defers Canceled until after the block, so that a cancellation can't replace a compensation or cleanup."""
         journal = self._journal()
-        journal.cancel_state.is_protected |= journal.cancel_state.was_raised
-        if journal.attempt.has_order and journal.order.operations and not journal.enclosing_step:
-            journal.errors.protect()
+        turns.enter_uncancelable(journal)
         token = deferring_cancel.set(journal)
         try:
             yield

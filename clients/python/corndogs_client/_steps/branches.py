@@ -43,20 +43,31 @@ def busy(parked: Container[object]) -> "list[asyncio.Task[Any]]":
     return _busy(_branches(), parked)
 
 
-def is_in_event_loop() -> bool:
+def current() -> "asyncio.Task[Any] | None":
     try:
-        asyncio.get_running_loop()
+        return asyncio.current_task()
     except RuntimeError:
-        return False
-    return True
+        return None
 
 
-def shield_from_task_groups(task: "asyncio.Task[Any]", applies: Callable[[], bool]) -> None:
+def shield_from_task_groups(
+    task: "asyncio.Task[Any]", is_needed: Callable[[], bool], parked: Callable[[], Container[object]]
+) -> None:
     """When one branch has compensated and raises Canceled again, a TaskGroup would abort the other compensations."""
 
+    def abort_later() -> bool:
+        if task.done() or not is_needed():
+            return type(task).cancel(task)
+        task.get_loop().call_later(_POLL_S, abort_later)
+        return True
+
     def cancel(msg: object = None) -> bool:
-        modules = (frame.f_globals.get("__name__") for frame, _ in traceback.walk_stack(inspect.currentframe()))
-        return (applies() and "asyncio.taskgroups" in modules) or type(task).cancel(task, msg)
+        frames = (frame for frame, _ in traceback.walk_stack(inspect.currentframe()))
+        callers = {frame.f_code.co_name for frame in frames if frame.f_globals.get("__name__") == "asyncio.taskgroups"}
+        if "_abort" in callers:
+            return abort_later()
+        # The group's own body gets Canceled from its operation instead.
+        return (bool(callers) and task in parked() and is_needed()) or type(task).cancel(task, msg)
 
     task.cancel = cancel  # type: ignore[method-assign]
 

@@ -121,7 +121,7 @@ class Journal:
 
     def keeps_order(self, blocks: bool) -> bool:
         """Whether the caller can wait for its turn. In an event loop, a blocking call would stop the other branches."""
-        return self.attempt.has_order and not self.enclosing_step and not (blocks and branches.is_in_event_loop())
+        return self.attempt.has_order and not self.enclosing_step and not (blocks and branches.current())
 
     def step_order(self, is_optional: bool = False) -> "steps_pb2.StepOrder":
         if not self.attempt.has_order:

@@ -234,7 +234,7 @@ class MemoryStore:
         return bool(told)
 
     def _open(self, wait: pb.Wait) -> None:
-        if wait.name in self.waits:
+        if (known := self.waits.get(wait.name)) and (known.is_for_child or known.deadline < math.inf):
             return
         self.waits[wait.name] = OpenWait(wait, self._clock.now + max(wait.timeout or math.inf, 0))
         if wait.HasField("child"):

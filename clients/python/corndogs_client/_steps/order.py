@@ -89,13 +89,13 @@ class Order:
         self._ties = itertools.count()
         self._numbers: set[int] = set()
         self._expected: list[tuple[int, str]] = []
-        self._changed_at, self._returned_to = now(), 0
+        self.changed_at, self._returned_to = now(), 0
         self.record(values.values())
 
     def add(self, operation: Operation) -> None:
         self.has_branches |= bool(self.operations)
         self.operations[operation] = None
-        self._changed_at = now()
+        self.changed_at = now()
         if self._returned_to == operation.thread:
             self._returned_to = 0
         self.watch(operation, operation.names)
@@ -110,7 +110,7 @@ class Order:
     def remove(self, operation: Operation) -> None:
         del self.operations[operation]
         operation.position, operation._woken = None, None
-        self._changed_at, self._returned_to = now(), operation.thread if operation.blocks else 0
+        self.changed_at, self._returned_to = now(), operation.thread if operation.blocks else 0
         self.notify()
 
     def record(self, steps: Iterable[Step]) -> None:
@@ -173,7 +173,7 @@ class Order:
     def patience_s(self) -> float:
         """How much longer to wait for such a name. A deploy may have removed it, and then many more."""
         limits = (_BRANCH_PATIENCE_S, _START_PATIENCE_S) if self.has_branches else (_START_PATIENCE_S, 0)
-        return self._changed_at + limits[bool(self.skipped)] - now()
+        return self.changed_at + limits[bool(self.skipped)] - now()
 
     def skip_before(self, number: float) -> None:
         while self.expects_before(number):
@@ -181,4 +181,4 @@ class Order:
 
     def thread_turn_s(self) -> float:
         """How much longer the thread that got the last value may use it undisturbed."""
-        return self._changed_at + THREAD_TURN_S - now() if self._returned_to and self.has_branches else 0
+        return self.changed_at + THREAD_TURN_S - now() if self._returned_to and self.has_branches else 0

@@ -4,9 +4,11 @@ import asyncio
 import math
 import threading
 from collections.abc import Sequence
+from functools import partial
 from typing import NoReturn
 
 from .._proto.steps_pb2 import ON_CANCEL_RAISE, SaveStepRequest
+from .._runtime.event_loops import now
 from ..errors import Canceled, Suspended
 from . import branches, suspension
 from .cancel_state import BRANCHES, UNPROTECTED
@@ -15,6 +17,7 @@ from .names import MAX_NAMES
 from .order import Operation
 
 _POLL_S = 0.01
+_PATIENCE_S = 1.0
 # Enough for the other branches to begin. Most handlers have none.
 _FIRST_TURNS = 3
 
@@ -63,6 +66,9 @@ async def take(journal: Journal, own: Operation) -> None:
         with journal.lock:
             delay_s = _delay_s(journal, own) if was_head and order.head is own else None
             has_gap = len(order.operations) > 1 and own.position[0] > order.horizon
+            if own.blocks and order.head and not order.head.blocks and not own.is_held:
+                # Its event loop may be blocked until this thread returns.
+                delay_s = order.changed_at + _PATIENCE_S - now()
         if journal.is_over:
             break
         if delay_s is None or delay_s > 0:
@@ -99,12 +105,24 @@ async def _release_cancellation(journal: Journal, own: Operation) -> None:
     with journal.lock:
         if not suspension.has_cancellation_spread(journal):
             return
-        has_branches = journal.order.has_branches or (not own.blocks and bool(branches.busy(journal.parked())))
-        # An earlier run has continued from here without the marker.
+    await _mark_branches(journal, own.blocks)
+
+
+async def _mark_branches(journal: Journal, blocks: bool) -> None:
+    with journal.lock:
+        has_branches = journal.order.has_branches or bool(_other_tasks(journal))
+        has_branches |= not branches.current() and journal.attempt.cancellation.root != threading.get_ident()
+        # With later values, an earlier run has continued from here without the marker.
         needs_marker = has_branches and not journal.order.expects_before(math.inf)
-    number = await _mark(journal, BRANCHES, own.blocks) if needs_marker else -1
+    number = await _mark(journal, BRANCHES, blocks) if needs_marker else -1
     with journal.lock:
         journal.order.release_cancellation(number)
+
+
+def _other_tasks(journal: Journal) -> "set[asyncio.Task[object]]":
+    """The handler's other asyncio tasks, except those that only wait for them."""
+    caller = branches.current()
+    return {*journal.parked(), *branches.busy(())} - {caller} if caller else set()
 
 
 async def _mark(journal: Journal, name: str, blocks: bool) -> int:
@@ -119,37 +137,59 @@ async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> N
         await journal.join(own.blocks)
     journal.check_open()
     state = journal.cancel_state
-    if not state.was_raised and not own.blocks and BRANCHES in journal.values:
-        tasks = journal.parked()
-        state.unaware = {*tasks, *branches.busy(tasks)} - {journal.attempt.cancellation.root}
+    if not state.was_raised and journal.attempt.has_order and not own.keeps_order and BRANCHES not in journal.values:
+        await _mark_branches(journal, own.blocks)
+    if not state.was_raised and BRANCHES in journal.values and (caller := branches.current()):
+        tasks = {caller, *_other_tasks(journal)}
+        state.unaware = tasks - {journal.attempt.cancellation.root}
         for task in tasks:
-            branches.shield_from_task_groups(task, lambda: not journal.is_over)
+            branches.shield_from_task_groups(task, partial(_may_compensate, journal), journal.parked)
     state.was_raised = True
-    _tell(journal, own.blocks, error)
-
-
-def _tell(journal: Journal, blocks: bool, error: Canceled) -> NoReturn:
-    # A pool's thread keeps its context for the next branch.
-    if not blocks or journal.attempt.cancellation.root == threading.get_ident():
-        journal.cancel_state.tell_caller()
+    _tell_caller(journal)
     raise error
+
+
+def _may_compensate(journal: Journal) -> bool:
+    is_recent = now() < journal.order.changed_at + _PATIENCE_S
+    return not journal.is_over and (is_recent or suspension.is_compensating(journal))
+
+
+def _tell_caller(journal: Journal) -> None:
+    # A pool's thread keeps its context for the next branch.
+    if branches.current() or journal.attempt.cancellation.root == threading.get_ident():
+        journal.cancel_state.tell_caller()
+
+
+def enter_uncancelable(journal: Journal) -> None:
+    state = journal.cancel_state
+    if state.was_raised:
+        state.is_protected = True
+        if state.caller_knows() or journal.attempt.cancellation.root in (branches.current(), threading.get_ident()):
+            _tell_caller(journal)
+    if journal.attempt.has_order and journal.order.operations and not journal.enclosing_step:
+        journal.errors.protect()
 
 
 async def refuse_if_canceled(journal: Journal, has_begun: bool, blocks: bool) -> None:
     """Raises Canceled in a branch that was elsewhere when the others were told, for example behind a semaphore."""
     state = journal.cancel_state
-    if has_begun or BRANCHES not in journal.values or journal.on_cancel() != ON_CANCEL_RAISE or state.caller_knows():
+    if BRANCHES not in journal.values or journal.on_cancel() != ON_CANCEL_RAISE:
         return
-    if blocks or asyncio.current_task() not in state.unaware:
-        if UNPROTECTED in journal.values:
-            return
-        state.refusals += 1
-        if state.refusals > MAX_NAMES:
-            await _restart_unprotected(journal, blocks)
-    _tell(journal, blocks, Canceled())
+    if state.caller_knows():
+        _tell_caller(journal)
+        return
+    is_unaware = branches.current() in state.unaware
+    if has_begun or (UNPROTECTED in journal.values and not is_unaware):
+        return
+    state.refusals += not is_unaware
+    if state.refusals > MAX_NAMES:
+        await _restart_unprotected(journal, blocks)
+    _tell_caller(journal)
+    raise Canceled
 
 
 async def _restart_unprotected(journal: Journal, blocks: bool) -> NoReturn:
+    journal.warn("steps that follow a cancellation are assumed to compensate; put compensations in job.uncancelable()")
     await _mark(journal, UNPROTECTED, blocks)
     journal.interrupt("the handler compensates outside `uncancelable`")
 

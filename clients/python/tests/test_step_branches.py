@@ -1,0 +1,136 @@
+"""What is specific to Python's concurrent branches: threads, task groups, and blocking calls in coroutines."""
+
+import asyncio
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+from driving import SECOND
+
+from corndogs_client import App, CancelAt, Canceled, Signal, SignalAt, StepFailed, current_job
+
+needs_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="optional: needs asyncio.TaskGroup")
+
+
+def run(handler, *inputs):
+    """Calls the handler with its job and a function that logs an effect. Returns the log."""
+    app, log = App("branches"), []
+
+    @app.task(handles_cancel=True)
+    def task():
+        return handler(current_job(), log.append)
+
+    with app.in_place(inputs=inputs):
+        task.submit()
+    return log
+
+
+def test_compensation_may_fork_outside_uncancelable():
+    async def handler(job, act):
+        try:
+            await asyncio.gather(job.await_("a"), job.await_("b"))
+        except Canceled:
+            with job.uncancelable():
+                await job.astep("notify", act, "notify")
+            await asyncio.gather(*(job.astep(f"undo-{each}", act, "undo") for each in "ab"))
+
+    assert run(handler, CancelAt(SECOND)) == ["notify", "undo", "undo"]
+
+
+def test_blocking_calls_in_coroutines_and_pools_all_stop():
+    def parcel(job, act, name):
+        try:
+            job.sleep(f"pack-{name}", 2 * SECOND)
+            job.step(f"charge-{name}", act, "charge")
+        except Canceled:
+            with job.uncancelable():
+                job.step(f"undo-{name}", act, "undo")
+
+    async def in_coroutines(job, act):
+        async def branch(name):
+            parcel(job, act, name)
+
+        await asyncio.gather(*map(branch, "abcd"))
+
+    def in_pool(job, act):
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(lambda name: parcel(job, act, name), "abcd"))
+
+    for handler in in_coroutines, in_pool:
+        assert run(handler, CancelAt(SECOND)) == ["undo"] * 4
+
+
+@needs_groups
+def test_task_group_lets_all_branches_compensate_and_then_aborts_the_rest():
+    async def handler(job, act):
+        lock = asyncio.Lock()
+
+        async def branch(name):
+            try:
+                async with lock:
+                    await job.await_(name)
+            except Canceled:
+                await asyncio.sleep(0.01)
+                with job.uncancelable():
+                    await job.astep(f"undo-{name}", act, name)
+                raise
+
+        async def consumer():
+            with suppress(Canceled):
+                await job.await_("item")
+            await asyncio.Event().wait()
+
+        async with asyncio.TaskGroup() as group:
+            for each in *map(branch, "abc"), consumer():
+                group.create_task(each)
+
+    assert sorted(run(handler, CancelAt(SECOND))) == ["a", "b", "c"]
+
+
+def test_thread_does_not_wait_for_the_event_loop_that_it_blocks():
+    async def handler(job, act):
+        async def blocking():
+            with ThreadPoolExecutor(1) as pool:
+                pool.submit(job.step, "b", act, "b").result()
+
+        await asyncio.gather(job.astep("a", asyncio.sleep, 0), blocking())
+
+    assert run(handler) == ["b"]
+
+
+def test_asyncio_wait_keeps_its_winner_in_a_replay():
+    async def handler(job, act):
+        tasks = [asyncio.create_task(job.await_(name), name=name) for name in ("slow", "fast")]
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.gather(*tasks)
+        await job.astep("report", act, [task.get_name() for task in done])
+
+    assert run(handler, SignalAt(SECOND, "fast"), SignalAt(2 * SECOND, "slow")) == [["fast"]]
+
+
+def test_loser_of_a_race_can_be_awaited_with_a_timeout():
+    def handler(job, act):
+        job.first("race", Signal("a"), Signal("b"))
+        act(job.wait("b", timeout=SECOND, default="timeout"))
+
+    assert run(handler, SignalAt(SECOND, "a")) == ["timeout"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_thread_that_times_out_is_abandoned_with_its_inner_step(is_async):
+    released = threading.Event()
+
+    async def handler(job, act):
+        limited = job.retrying(max_attempts=2, timeout=SECOND / 10)
+        try:
+            await (limited.astep if is_async else limited.step)("outer", job.step, "inner", released.wait)
+        except StepFailed as error:
+            await job.asleep("pause", SECOND)
+            act(error.error_type)
+
+    try:
+        assert run(handler) == ["TimeoutError"]
+    finally:
+        released.set()
