@@ -166,7 +166,7 @@ export class StepFailed extends Dead {
   }
 }
 
-/** The task was canceled, and its definition has `handlesCancel`. Later steps still run, so that it can compensate. */
+/** The task was canceled, and its definition has `handlesCancel`. The handler can compensate inside `uncancelable`. */
 export class Canceled extends BrandedError {
   /** @internal */
   static override readonly kind = "Canceled";
@@ -207,7 +207,7 @@ export class ChildResultMissing extends ChildFailed {
 /** Unwinds the handler of a suspended task. It is not a failure: rethrow it. The task stays suspended in any case. */
 export class Suspended extends BrandedError {
   /** @internal */
-  static override readonly kind = "Suspended";
+  static override readonly kind: string = "Suspended";
 }
 
 /** Additional options of a {@link RetryAfter}. */

@@ -139,11 +139,14 @@ export interface Fail extends Fallback {
   errorDetails?: { errorType: string; location: string; stackTrace: string };
 }
 
+export type StepOrder = "STEP_ORDER_SEQUENTIAL" | "STEP_ORDER_CONCURRENT" | "STEP_ORDER_OPTIONAL";
+
 export interface Step {
   name: string;
   value?: string;
   source: "worker" | "signal" | "message" | "child" | "timeout" | "failure" | "canceled" | "pending";
   number?: Int64;
+  order?: StepOrder;
   time?: Int64;
   attempt?: Int64;
   failure?: StepFailure;
@@ -173,9 +176,10 @@ export interface CaughtError {
   failure?: StepFailure;
   value?: string;
   fallbackMaxAttempts?: number;
+  isProtected?: boolean;
 }
 
-export type OnCancel = "ON_CANCEL_RAISE" | "ON_CANCEL_DEFER" | undefined;
+export type OnCancel = "ON_CANCEL_RAISE" | "ON_CANCEL_DEFER" | "ON_CANCEL_ALWAYS" | undefined;
 
 export interface BeginStep {
   name: string;
@@ -192,6 +196,7 @@ export interface SaveStep {
   hasDiverged?: boolean;
   isPublished?: boolean;
   replyTo?: string;
+  order?: StepOrder;
 }
 
 export interface Suspend {
@@ -199,6 +204,9 @@ export interface Suspend {
   waitForAll: boolean;
   caught?: CaughtError[];
   keepsLease?: boolean;
+  order?: StepOrder;
+  race?: string;
+  poll?: { fromNumber: number };
   progress?: Progress;
 }
 

@@ -1,5 +1,6 @@
 /** The adapter for the suite of the clients' contract: tests/clients/README.md says what it does. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { writeSync } from "node:fs";
 import { Socket } from "node:net";
@@ -17,9 +18,11 @@ import {
   type Job,
   RetryAfter,
   StepFailed,
+  Suspended,
   Worker,
 } from "corndogs-client/worker";
 import * as z from "zod/mini";
+import { Semaphore } from "../src/abort.js";
 import { parse, stringify } from "../src/json.js";
 
 // biome-ignore lint/suspicious/noExplicitAny: what the suite sends has no types
@@ -99,14 +102,36 @@ function prompt({ task }: Job, fields: Loose, signal?: AbortSignal): Promise<Loo
 
 class EffectError extends Error {}
 
-function effect({ name, tag, max_attempts, backoff_s = 1, cooperative, until_cancel }: Loose, job: Job): Promise<unknown> {
+function effect(
+  { name, tag, max_attempts, backoff_s = 1, timeout_s, cooperative, until_cancel }: Loose,
+  job: Job,
+): Promise<unknown> {
   const work = async (key: string) => {
     const { value, error } = await prompt(job, { tag, key }, cooperative ? job.signal : undefined);
     if (error !== undefined) throw new EffectError(error);
     while (until_cancel && !job.cancelRequested) await sleep(20);
     return value;
   };
-  return job.step(name, work, max_attempts ? { maxAttempts: max_attempts, backoff: { initial: { seconds: backoff_s } } } : {});
+  const policy = { maxAttempts: max_attempts, backoff: { initial: { seconds: backoff_s } } };
+  return job.step(name, work, max_attempts ? { ...policy, timeout: timeout_s && { seconds: timeout_s } } : {});
+}
+
+async function together({ steps, settles, limit }: Loose, job: Job): Promise<unknown[]> {
+  const semaphore = new Semaphore(limit || Infinity);
+  const branches = (steps as Loose[]).map((step) => semaphore.run(() => lastOf([step], job)));
+  if (settles) {
+    const errors = (await Promise.allSettled(branches)).flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
+    if (errors.length > 0) throw errors.find((error) => error instanceof Suspended) ?? errors[0];
+  }
+  return Promise.all(branches);
+}
+
+const shared = new AsyncLocalStorage<number[]>();
+const pushed = () => [...(shared.getStore() ?? [])];
+
+async function undo({ name, tag, by_item }: Loose, job: Job): Promise<void> {
+  for (const [position, item] of pushed().reverse().entries())
+    await effect({ name: `${name}-${by_item ? item : position}`, tag: `${tag}-${item}`, max_attempts: 3 }, job);
 }
 
 const CAUGHT = [
@@ -230,7 +255,11 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
   continue: ({ queue, unique_key, steps }, { next }) => next(act.with({ steps }, { queue, unique: unique_key })),
   first: ({ name, signals }, job) =>
     job.first(name, Object.fromEntries(signals.map((each: string) => [each, { signal: z.int() }]))),
-  together: ({ steps }, job) => Promise.all(steps.map((step: Loose) => lastOf([step], job))),
+  together,
+  shared: ({ steps }, job) => shared.run([], () => lastOf(steps, job)),
+  push: ({ value }) => void shared.getStore()?.push(value),
+  pushed,
+  undo,
   return: ({ value }) => value,
   return_long: ({ bytes }) => "x".repeat(bytes),
   fail: ({ text, cause }) => {

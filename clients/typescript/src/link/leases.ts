@@ -105,7 +105,15 @@ export class Leases implements Holder, LeaseOwner {
     const positions = { firstId, firstIndex, cells: cells === this.#sentCells ? undefined : cells };
     this.#sentCells = cells;
     const [isOrdered, hasRecovery] = [capabilities.includes("ordered_queues"), capabilities.includes("step_recovery")];
-    this.send({ kind: "tasks", tasks, ...positions, countsFailures, isOrdered, hasRecovery });
+    this.send({
+      kind: "tasks",
+      tasks,
+      ...positions,
+      countsFailures,
+      isOrdered,
+      hasRecovery,
+      hasOrder: capabilities.includes("step_order"),
+    });
   }
 
   #add(lease: Lease): void {

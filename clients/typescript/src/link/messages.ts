@@ -42,6 +42,7 @@ export interface HeldTask extends Cell {
   id: number;
   task: wire.Task;
   hasRecovery: boolean;
+  hasOrder: boolean;
 }
 
 /** An operation on a task's durable values. */
@@ -78,6 +79,8 @@ export interface Delivery {
   isOrdered: boolean;
   /** Whether the server has the capability `step_recovery`. */
   hasRecovery: boolean;
+  /** Whether it has `step_order`. */
+  hasOrder: boolean;
 }
 
 export type StepAnswer = wire.Answer & { refusal?: Refusal };

@@ -94,7 +94,7 @@ class InPlace implements Caller {
       case "GetStep":
         return this.#step(known, request);
       case "SignalTask":
-        return known?.isLive ? { accepted: known.signal(request.name, request.value), step: {} } : {};
+        return known?.isLive ? { accepted: known.signal(request.name, request.value, !request.uniqueKey), step: {} } : {};
       case "SendMessage":
         return this.#send(known, request);
       case "CancelTask":

@@ -4,6 +4,7 @@ import { describe, Suspended } from "../errors.js";
 import { toBase64 } from "../platform.js";
 import * as wire from "../wire.js";
 import { Attempt, MAX_RESULT_BYTES } from "../worker/job.js";
+import { UnknownWinner } from "../worker/races.js";
 import { argumentsOf, type Returned } from "../worker/registry.js";
 import type { Worker } from "../worker/worker.js";
 import { InlineTask, type TaskHost } from "./inline-task.js";
@@ -129,6 +130,8 @@ export class InlineRunner implements TaskHost {
       used: (used) => Object.assign(task, { used }),
       step: registration.batch ? undefined : (operation) => current.perform(operation),
       hasRecovery: true,
+      hasOrder: true,
+      isInline: true,
       now: () => current.clock.now,
     });
     try {
@@ -137,7 +140,7 @@ export class InlineRunner implements TaskHost {
       if ("error" in returned) throw returned.error;
       return await attempt.completion(registration.definition, returned.value);
     } catch (error) {
-      if (error instanceof Suspended) return undefined;
+      if (error instanceof Suspended && !(error instanceof UnknownWinner)) return undefined;
       throw error;
     } finally {
       attempt.hasReturned = true;

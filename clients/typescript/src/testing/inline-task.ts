@@ -2,11 +2,13 @@
 
 import { randomUUID } from "node:crypto";
 import type { StepOperation } from "../link/messages.js";
+import { toBase64 } from "../platform.js";
 import * as wire from "../wire.js";
 import { InlineValues, type Message } from "./inline-values.js";
 import type { VirtualClock } from "./virtual-clock.js";
 
 const LIVE = "submitted-working";
+const MAX_OPENED_LOSERS = 32;
 
 export interface TaskHost {
   readonly replay: boolean;
@@ -35,6 +37,7 @@ export class InlineTask {
   /** The children that were canceled because this task was. */
   readonly #canceledChildren = new Set<string>();
   #isCompensating = false;
+  #openedLosers = 0;
 
   constructor(submit: wire.Submit, clock: VirtualClock, host: TaskHost) {
     const time = String(BigInt(Math.floor(clock.now)) * 1_000_000n);
@@ -66,15 +69,20 @@ export class InlineTask {
     const { steps } = this.values;
     if (!this.isLive) return { suspended: true };
     if (operation.kind === "load") return { steps: [...steps.values()], waits: [...this.#awaited].map((name) => ({ name })) };
-    if (operation.kind === "suspend") return this.#suspend(operation);
+    if (operation.kind === "suspend") {
+      this.values.order = operation.order;
+      if (operation.race) return this.#race(operation.race, operation.waits);
+      return operation.poll ? this.#poll(operation, operation.poll.fromNumber) : this.#suspend(operation);
+    }
     if (operation.kind === "beginStep") this.#begin(operation);
     else this.#save(operation);
     const suspended = this.#host.replay && operation.kind === "saveStep" && !operation.failure && !operation.hasDiverged;
     return { steps: [steps.get(operation.name) as wire.Step], suspended };
   }
 
-  signal(name: string, value: string): boolean {
+  signal(name: string, value: string, isByUuid = false): boolean {
     if (this.values.steps.has(name) || this.#children.has(name)) return false;
+    if (isByUuid && this.#awaited.has(name)) this.values.ownSignals.add(name);
     this.#settle({ name, value, source: "signal", wasAwaited: this.#awaited.has(name) });
     return true;
   }
@@ -105,17 +113,18 @@ export class InlineTask {
   }
 
   #noteCaught(caught: wire.CaughtError[] = []): void {
-    for (const { name, failure, value } of caught) {
+    for (const { name, failure, value, isProtected } of caught) {
       const maxAttempts = Number(this.task.maxAttempts) || Infinity;
       const source = Number(failure?.count) >= maxAttempts ? "failure" : "pending";
       if (failure) this.values.write({ name, failure, value, source });
       Object.assign(this.values.steps.get(name) ?? {}, { isHandled: true });
-      this.#isCompensating = true;
+      this.#isCompensating ||= !isProtected;
     }
   }
 
   #mayCancelAt(onCancel: wire.OnCancel): boolean {
-    return onCancel === "ON_CANCEL_RAISE" && this.task.isCanceling === true && !this.wasToldOfCancel && !this.#isCompensating;
+    const isDue = onCancel === "ON_CANCEL_ALWAYS" || (onCancel === "ON_CANCEL_RAISE" && !this.wasToldOfCancel);
+    return isDue && this.task.isCanceling === true && !this.#isCompensating;
   }
 
   #tellOfCancel(name: string): void {
@@ -126,17 +135,20 @@ export class InlineTask {
   #begin({ name, onCancel, caught }: wire.BeginStep): void {
     this.#noteCaught(caught);
     this.handlesCancel ||= onCancel !== undefined;
-    if (this.values.isFinal(name)) return;
+    // A replay must get the error that the handler has caught, and not the cancellation.
+    const { failure } = this.values.steps.get(name) ?? {};
+    if (this.values.isFinal(name) || (failure && !failure.hasPolicy)) return;
     if (this.#mayCancelAt(onCancel)) this.#tellOfCancel(name);
     else if (!this.values.steps.has(name)) this.values.write({ name, source: "pending" });
   }
 
-  #save({ name, value, failure, retry, replyTo }: wire.SaveStep): void {
+  #save({ name, value, failure: reported, retry, replyTo, order }: wire.SaveStep): void {
+    const failure = reported && { ...reported, hasPolicy: true };
     if (this.values.isFinal(name) && this.values.steps.get(name)?.source !== "failure") return;
     if (replyTo) this.#host.replies.set(replyTo, { name, value, source: "worker" });
-    if (!failure) this.values.write({ name, value, source: "worker" });
+    if (!failure) this.values.write({ name, value, source: "worker", order });
     else if (Number(failure.count) >= (retry?.maxAttempts || Infinity))
-      this.values.write({ name, value, source: "failure", failure: { ...failure, hasPolicy: true } });
+      this.values.write({ name, value, source: "failure", failure, order });
     else {
       const { initial = 1, cap = 0, factorPercent = 200 } = retry?.backoff ?? {};
       const delay = Number(initial) * (Number(factorPercent) / 100) ** (Number(failure.count) - 1);
@@ -147,20 +159,42 @@ export class InlineTask {
     }
   }
 
+  #fresh(waits: wire.Wait[]): wire.Wait[] {
+    return waits.filter(({ name }) => !this.#awaited.has(name) && !this.values.steps.has(name));
+  }
+
+  #sendSignals(waits: wire.Wait[]): void {
+    for (const [name, value] of this.#host.signals) if (waits.some((wait) => wait.name === name)) this.signal(name, value);
+  }
+
+  #race(name: string, waits: wire.Wait[]): wire.Answer {
+    const winner = this.values.winnerOf(waits);
+    if (!winner) return {};
+    this.#save({ name, value: toBase64(JSON.stringify(winner.name)), order: "STEP_ORDER_OPTIONAL" });
+    for (const wait of this.#fresh(waits))
+      if (!wait.topic && wait.timeout !== -1 && this.#openedLosers++ < MAX_OPENED_LOSERS) this.#open(wait);
+    return { steps: [winner, this.values.steps.get(name) as wire.Step], suspended: this.#host.replay };
+  }
+
+  #poll({ waits, caught }: wire.Suspend, fromNumber: number): wire.Answer {
+    this.#noteCaught(caught);
+    const opened = this.#fresh(waits).filter(({ onCancel }) => !this.#mayCancelAt(onCancel));
+    for (const wait of opened) this.#open(wait);
+    this.#sendSignals(opened);
+    return { steps: [...this.values.steps.values()].filter(({ number = -1 }) => Number(number) >= fromNumber) };
+  }
+
   async #suspend(request: wire.Suspend): Promise<wire.Answer> {
     const { waits, keepsLease, caught } = request;
-    if (keepsLease && waits.some(({ topic }) => topic)) {
-      this.values.receive(waits, waits[0]?.name);
-      return { steps: waits.slice(1).flatMap(({ name }) => this.values.steps.get(name) ?? []) };
-    }
     this.#noteCaught(caught);
     this.handlesCancel = waits.some(({ onCancel }) => onCancel);
-    const fresh = waits.filter(({ name }) => !this.#awaited.has(name) && !this.values.steps.has(name));
-    if (fresh.some(({ child, cancelChild }) => !child && !cancelChild)) this.#isCompensating = false;
+    const fresh = this.#fresh(waits);
+    const isIdle = ({ name, child, cancelChild }: wire.Wait) => !child && !cancelChild && !this.values.steps.has(name);
+    if (fresh.some(isIdle) || waits.every(isIdle)) this.#isCompensating = false;
     for (const { name } of fresh) this.values.reserve(name);
     if (!this.#holds(request)) this.#deliverCancel(waits);
     for (const wait of fresh) this.#open(wait);
-    for (const [name, value] of this.#host.signals) if (waits.some((wait) => wait.name === name)) this.signal(name, value);
+    this.#sendSignals(waits);
 
     if (!keepsLease && !this.#advance(request)) await this.#block(request);
     const steps = waits.flatMap(({ name }) => this.values.steps.get(name) ?? []);
@@ -211,7 +245,8 @@ export class InlineTask {
   #advance(request: wire.Suspend): boolean {
     for (const { name, cancelChild = "" } of request.waits) {
       const ended = this.values.steps.get(cancelChild);
-      if (ended) this.values.write({ name, source: "child", childOutcome: ended.childOutcome ?? "canceled" });
+      if (ended && !this.values.isFinal(name))
+        this.values.write({ name, source: "child", childOutcome: ended.childOutcome ?? "canceled" });
     }
     if (!this.#holds(request)) this.#deliverCancel(request.waits);
     if (!this.#holds(request)) this.values.receive(request.waits);

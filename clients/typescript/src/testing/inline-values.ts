@@ -19,11 +19,16 @@ function bytesOf(values: { value?: string }[]): number {
 export class InlineValues {
   readonly steps = new Map<string, wire.Step>();
   readonly inbox: (Message & { arrival: number })[] = [];
+  /** The signals that were sent to this task's uuid after it had asked. The next task may ask a different question. */
+  readonly ownSignals = new Set<string>();
+  /** For the values that end waits. */
+  order: wire.StepOrder | undefined = "STEP_ORDER_SEQUENTIAL";
   /** Includes the names of open waits. */
   readonly #names = new Set<string>();
   /** By name, the last message that had arrived when its value was written. */
   readonly #arrivals = new Map<string, number>();
   #lastArrival = 0;
+  #nextNumber = 0;
 
   reserve(name: string): void {
     if (!this.#names.has(name) && this.#names.size >= wire.MAX_STEPS)
@@ -35,12 +40,18 @@ export class InlineValues {
     return bytesOf([{ value }]) <= wire.MAX_VALUE_BYTES && bytesOf([...this.steps.values(), { value }]) <= MAX_TOTAL_BYTES;
   }
 
-  write(step: wire.Step): void {
+  write(step: wire.Step, arrival = this.#lastArrival): void {
     this.reserve(step.name);
     if (!this.fits(step.value)) throw errorOf("invalid_argument", "a value can have 256 KiB, and all values of a task 4 MiB");
     this.steps.delete(step.name);
-    this.steps.set(step.name, step);
-    this.#arrivals.set(step.name, this.#lastArrival);
+    const isEarly = step.source === "signal" && !step.wasAwaited;
+    const order = step.source === "worker" || step.source === "failure" ? step.order : this.order;
+    const place = step.source !== "pending" && {
+      number: this.#nextNumber++,
+      order: isEarly ? ("STEP_ORDER_OPTIONAL" as const) : order,
+    };
+    this.steps.set(step.name, { ...step, ...place });
+    this.#arrivals.set(step.name, arrival);
   }
 
   /** Whether a wait for the name has ended. */
@@ -71,11 +82,22 @@ export class InlineValues {
     }
   }
 
+  /** Returns the earliest alternative of a race. A message counts from its arrival. */
+  winnerOf(waits: wire.Wait[]): wire.Step | undefined {
+    const names = new Set(waits.map(({ name }) => name));
+    const ended = () => [...this.steps.values()].filter(({ name }) => names.has(name) && this.isFinal(name));
+    const message = () => ended().find(({ source }) => source === "message");
+    const [first] = ended();
+    if (first && !message()) this.receive(waits, first.name);
+    return message() ?? first;
+  }
+
   /** Passes what the handler has not read to the task that continues it. */
   handOver(next: InlineValues, readSignals: string[]): void {
     next.inbox.push(...this.inbox.splice(0));
     next.#lastArrival = this.#lastArrival;
     for (const step of this.steps.values())
-      if (step.source === "signal" && !readSignals.includes(step.name)) next.write({ ...step, wasAwaited: false });
+      if (step.source === "signal" && !readSignals.includes(step.name) && !this.ownSignals.has(step.name))
+        next.write({ ...step, wasAwaited: false }, this.#arrivals.get(step.name));
   }
 }

@@ -18,6 +18,7 @@ import { truncate } from "../platform.js";
 import * as wire from "../wire.js";
 import { detailsOf, framesOf } from "./error-details.js";
 import { Attempt, type Listener } from "./job.js";
+import { UnknownWinner } from "./races.js";
 import { argumentsOf, type Batch, type Handlers, type Item, type Registration, type Returned } from "./registry.js";
 
 const MAX_MESSAGE_BYTES = 1024;
@@ -130,11 +131,18 @@ class TaskRunner implements Listener, Item {
       this.attempt.fallback = registration.fallback;
       if (!registration.batch) this.step = (operation) => this.#perform(operation);
     } catch (error) {
-      const { message } = error as Error;
       const cause = error instanceof InvalidValue ? "RELEASE_CAUSE_INVALID_ARGUMENTS" : "RELEASE_CAUSE_UNKNOWN_FUNCTION";
-      this.#context.log.warn(`${this.#name()}: released for another worker: ${message}`);
-      this.outcome.release = { cause, message: truncate(message, MAX_MESSAGE_BYTES) };
+      this.#decline(error as Error, cause);
     }
+  }
+
+  #decline({ message }: Error, cause: wire.Release["cause"]): void {
+    this.#context.log.warn(`${this.#name()}: released for another worker: ${message}`);
+    this.outcome.release = { cause, message: truncate(message, MAX_MESSAGE_BYTES) };
+  }
+
+  get hasOrder(): boolean {
+    return this.#held.hasOrder;
   }
 
   get hasRecovery(): boolean {
@@ -161,7 +169,8 @@ class TaskRunner implements Listener, Item {
     const { attempt } = this;
     clearTimeout(this.#reportTimer);
     if ("error" in returned) {
-      if (!attempt.isAborted && !(returned.error instanceof Suspended))
+      if (returned.error instanceof UnknownWinner) this.#decline(returned.error, "RELEASE_CAUSE_INVALID_ARGUMENTS");
+      else if (!attempt.isAborted && !(returned.error instanceof Suspended))
         this.outcome.fail = { ...attempt.within(() => this.#failed(returned.error)), failedStep: attempt.stepOf(returned.error) };
     } else if (!(attempt.isAborted && attempt.hasReadSignal)) {
       try {

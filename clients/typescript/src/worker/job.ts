@@ -12,7 +12,9 @@ import { type Part, type Task, taskOf } from "../responses.js";
 import type { AnyDefinition, Submission } from "../types.js";
 import { checkRestored } from "../values.js";
 import * as wire from "../wire.js";
+import { Cancellation } from "./cancellation.js";
 import { Journal } from "./journal.js";
+import { Scheduler } from "./scheduler.js";
 import type { DurableSteps } from "./step-types.js";
 import { Steps } from "./steps.js";
 import { Waits } from "./waits.js";
@@ -33,6 +35,7 @@ export interface Job extends DurableSteps {
   /**
    * Aborted when the task is canceled, its lease is lost, or its time limit or the worker's grace period expires. The
    * result of a handler or step that has read this property is then discarded, since it may be incomplete.
+   * Read inside a step, it is also aborted by that step's `timeout`.
    */
   readonly signal: AbortSignal;
   /** Aborted when a graceful shutdown begins, so that long-running work can stop at a convenient point. */
@@ -63,6 +66,10 @@ export interface Listener {
   step?: (operation: StepOperation) => Promise<wire.Answer>;
   /** Whether the server has the capability `step_recovery`. */
   readonly hasRecovery: boolean;
+  /** Whether it has `step_order`. */
+  readonly hasOrder: boolean;
+  /** Set by `inPlace`. */
+  readonly isInline?: boolean;
   /** Replaces `Date.now` for sleeps. */
   now?: () => number;
 }
@@ -104,6 +111,7 @@ function getterOf(read: (attempt: Attempt) => unknown): PropertyDescriptor {
 
 interface Durable {
   journal: Journal;
+  cancellation: Cancellation;
   steps: Steps;
   waits: Waits;
 }
@@ -116,7 +124,7 @@ export class Attempt implements CurrentAttempt {
     signal: getterOf((attempt) => {
       attempt.hasReadSignal = true;
       (attempt.#durable?.steps.running ?? attempt.#outsideSteps).hasReadSignal = true;
-      return attempt.#aborter.signal;
+      return attempt.#durable?.steps.running?.timeout?.signal ?? attempt.#aborter.signal;
     }),
     isLastAttempt: getterOf(
       (attempt) =>
@@ -192,12 +200,20 @@ export class Attempt implements CurrentAttempt {
       return value;
     } catch (error) {
       // The server archives the completion as a cancellation.
-      if (error instanceof Canceled && this.#durable?.journal.wasCanceled) return undefined;
+      if (error instanceof Canceled && this.#durable?.cancellation.wasThrown) return undefined;
       const unrecognized = this.#durable?.journal.errors.unrecognizedStep(error);
       if (unrecognized) await this.#durable?.steps.replayWithOriginalError(unrecognized);
       throw error;
     } finally {
-      if (this.#durable) await this.#durable.journal.close();
+      if (this.#durable) await this.#close(this.#durable);
+    }
+  }
+
+  async #close({ cancellation, journal }: Durable): Promise<void> {
+    try {
+      if (cancellation.hasToldBranches) await cancellation.finish();
+    } finally {
+      await journal.close();
     }
   }
 
@@ -228,11 +244,13 @@ export class Attempt implements CurrentAttempt {
   }
 
   #openJournal(perform: NonNullable<Listener["step"]>): Durable {
-    const { hasRecovery, now = Date.now } = this.#listener;
+    const { hasRecovery, hasOrder, isInline = false, now = Date.now } = this.#listener;
     const journal = new Journal({
       task: this.task,
       perform,
       hasRecovery,
+      hasOrder,
+      isInline,
       handlesCancel: hasRecovery && this.#definition?.options.handlesCancel === true,
       fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
       signal: this.#aborter.signal,
@@ -242,8 +260,10 @@ export class Attempt implements CurrentAttempt {
       warn: (message) => this.#warn(message),
       now,
     });
-    const steps = new Steps(journal);
-    return { journal, steps, waits: new Waits(journal, steps) };
+    const scheduler = new Scheduler(journal);
+    const cancellation = new Cancellation(journal, scheduler);
+    const steps = new Steps(journal, scheduler, cancellation);
+    return { journal, cancellation, steps, waits: new Waits(journal, scheduler, cancellation, steps) };
   }
 
   #add(units: Readonly<Record<string, number>>): Record<string, number> {

@@ -1,10 +1,12 @@
-/** The durable values of one attempt. It decides when steps run and when the task suspends. */
+/** The durable values of one attempt, and the calls that read and write them. */
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Canceled, CorndogsError, Dead, Suspended } from "../errors.js";
 import type { StepOperation } from "../link/messages.js";
+import { toBase64 } from "../platform.js";
 import type { Inherited } from "../requests.js";
 import * as wire from "../wire.js";
+import { numberOf, Order } from "./order.js";
 import { ThrownErrors } from "./step-errors.js";
 
 /** How long the steps that a handler left running may delay its outcome. */
@@ -27,6 +29,8 @@ export interface StepContext {
   task: wire.Task;
   perform(operation: StepOperation): Promise<wire.Answer>;
   hasRecovery: boolean;
+  hasOrder: boolean;
+  isInline: boolean;
   handlesCancel: boolean;
   fallbackMaxAttempts: number | undefined;
   signal: AbortSignal;
@@ -38,12 +42,6 @@ export interface StepContext {
   now(): number;
 }
 
-interface Waiter {
-  waits: wire.Wait[];
-  needsAll: boolean;
-  wake(): void;
-}
-
 let unwinding: NodeJS.Timeout | undefined;
 
 function onUnhandled(reason: unknown): void {
@@ -52,7 +50,7 @@ function onUnhandled(reason: unknown): void {
 }
 
 /** A suspension rejects all branches of a handler, including those it doesn't await yet. That must not end the process. */
-function tolerateSuspensions(): void {
+export function tolerateSuspensions(): void {
   process.off("unhandledRejection", onUnhandled).on("unhandledRejection", onUnhandled);
   clearTimeout(unwinding);
   unwinding = setTimeout(() => process.off("unhandledRejection", onUnhandled), LAST_STEPS_MS).unref();
@@ -65,22 +63,22 @@ export class Journal {
   readonly values = new Map<string, wire.Step>();
   /** Why no more steps may run. It decides the attempt's outcome even if the handler catches it. */
   halt: Error | undefined;
-  wasCanceled = false;
+  isClosed = false;
+  /** Called when work ends, and when the journal halts or closes. */
+  onChange = () => {};
   /** Set once a step was left for the next attempt. The task must not complete, even if that step is not awaited. */
   pendingRelease: Suspended | undefined;
   /** The names of the task's values and open waits. */
   readonly #stored = new Set<string>();
   /** The names that this run has used. */
   readonly #asked = new Set<string>();
+  readonly order = new Order(this.values, this.#asked);
   /** The stored names, and those that are about to be. */
   readonly #counted = new Set<string>();
   readonly #failedAttempt: number | undefined;
   readonly #running = new Set<Promise<unknown>>();
-  readonly #waiters = new Set<Waiter>();
-  readonly #idlers: (() => void)[] = [];
   /** The load or suspension in progress, during which no step may start. It never rejects. */
   #busy: Promise<unknown> | undefined;
-  #isClosed = false;
   #isWaiting = false;
   /** Positive in the turns of the event loop in which the halt is thrown. */
   #unwinding = 0;
@@ -93,14 +91,21 @@ export class Journal {
     if (Number(stepCount) > 0 || (context.hasRecovery && Number(attempt) > 1)) this.#exclusively(this.#load());
   }
 
+  get isOpen(): boolean {
+    return !(this.#busy || this.halt || this.isClosed);
+  }
+
+  get isRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
   /** Prevents further steps, and ends all waits. Returns the first reason. */
   stop(reason: Error): Error {
     this.halt ??= reason;
     if (this.halt instanceof Suspended) tolerateSuspensions();
     this.#unwinding++;
     void nextTurn().then(() => this.#unwinding--);
-    for (const { wake } of this.#waiters) wake();
-    for (const wake of this.#idlers.splice(0)) wake();
+    this.onChange();
     return this.halt;
   }
 
@@ -149,6 +154,12 @@ export class Journal {
     return this.values.has(name) && this.values.get(name)?.source !== "pending";
   }
 
+  isOver({ name, child, topic }: wire.Wait): boolean {
+    // A deploy may have turned a step that is still pending into such a wait.
+    if (child || topic) return this.isFinal(name);
+    return this.values.has(name) && !this.values.get(name)?.isBackingOff;
+  }
+
   /** Whether an earlier run got further than this one has so far. */
   get isReplaying(): boolean {
     const isEarlySignal = (step?: wire.Step) => step?.source === "signal" && !step.wasAwaited;
@@ -158,19 +169,19 @@ export class Journal {
   /** Calls `work` once the values are current. The task does not suspend until it has finished. */
   async hold<Value>(name: string, work: () => Promise<Value>): Promise<Value> {
     while (this.#busy) await this.#busy;
-    if (this.halt || this.#isClosed || this.context.signal.aborted) await this.#refuse(name);
+    if (this.halt || this.isClosed || this.context.signal.aborted) await this.#refuse(name);
     const running = work();
     this.#running.add(running);
     try {
       return await running;
     } finally {
       this.#running.delete(running);
-      this.#suspendSoon();
+      this.onChange();
     }
   }
 
   async #refuse(name: string): Promise<never> {
-    if (this.#isWaiting && (this.#isClosed || this.#unwinding === 0)) {
+    if (this.#isWaiting && (this.isClosed || this.#unwinding === 0)) {
       const hint = "a concurrent branch must await only steps and waits, so move its other asynchronous work into a step";
       this.context.warn(`step ${name} did not run, because the task was already suspended; ${hint}`);
     }
@@ -178,31 +189,6 @@ export class Journal {
     await nextTurn();
     this.throwIfHalted();
     throw new Error("step: the handler has already returned; check for a missing `await`");
-  }
-
-  /** Returns once no step is running. The caller must not be inside `hold`. */
-  async #idle(): Promise<void> {
-    this.throwIfHalted();
-    await new Promise<void>((wake) => {
-      this.#idlers.push(wake);
-      this.#suspendSoon();
-    });
-    this.throwIfHalted();
-  }
-
-  /** Ends the attempt in place of a step, once the running ones are saved. */
-  async release(): Promise<never> {
-    await this.#idle();
-    throw this.stop(this.pendingRelease as Suspended);
-  }
-
-  /** Lets the concurrent steps finish first, so that the handler knows what to compensate. */
-  async throwCanceled(error: Canceled): Promise<never> {
-    this.context.task.isCanceling = true;
-    await this.#idle();
-    this.wasCanceled = true;
-    tolerateSuspensions();
-    throw error;
   }
 
   /** Precedes a step's function. Makes caught errors durable, and may receive the cancellation as the step's value. */
@@ -214,45 +200,63 @@ export class Journal {
   }
 
   /** Returns the stored step, which is an earlier one if the name already had a value. */
-  async save(step: wire.SaveStep): Promise<wire.Step> {
+  async save(step: wire.SaveStep, isOptional = step.isMarker): Promise<wire.Step> {
     const { name, value } = step;
     const request = this.context.hasRecovery ? { ...step, hasDiverged: this.#hasDiverged() || undefined } : { name, value };
-    const { steps = [] } = await this.#send({ kind: "saveStep", ...request }, `step ${name}`);
+    const { steps = [] } = await this.#send({ kind: "saveStep", ...request, ...this.#orderField(isOptional) }, `step ${name}`);
     if (wire.isProgress(request)) this.context.task.failedAttempts = 0;
     this.#merge(steps);
     return steps[0] as wire.Step;
   }
 
+  /** Saves a value whose presence changes later runs. */
+  async mark(name: string): Promise<void> {
+    await this.hold(name, () => this.save({ name, value: toBase64("true"), isMarker: true }));
+  }
+
   /** Opens a wait without suspending the task. */
   async open(wait: wire.Wait): Promise<void> {
-    const hasCaught = this.#hasCaught(true);
-    if (hasCaught) await this.#letErrorsPropagate(wait.name);
-    this.#merge(
-      await this.#sendWithCaught({ kind: "suspend", waits: [wait], waitForAll: true, keepsLease: true }, wait.name, hasCaught),
-    );
+    if (this.#hasCaught(true)) await this.#letErrorsPropagate(wait.name);
+    this.#merge(await this.#sendWaits({ waits: [wait], waitForAll: true, keepsLease: true }));
     this.#note(wait.name);
   }
 
-  /** Gives one of the waits the oldest message that was sent before the value of `name`. */
-  async receiveBefore(name: string, topics: wire.Wait[]): Promise<void> {
-    const waits = [{ name }, ...topics];
-    this.#merge(await this.#sendWithCaught({ kind: "suspend", waits, waitForAll: false, keepsLease: true }, name, false));
+  /** Lets the server compare the alternatives of a race, one of which has a value. */
+  async resolve(name: string, request: Pick<wire.Suspend, "waits" | "race">): Promise<void> {
+    this.#merge(
+      await this.#sendWithCaught(
+        { kind: "suspend", ...request, waitForAll: false, keepsLease: true, ...this.#orderField() },
+        name,
+        false,
+      ),
+    );
   }
 
-  /** Returns once any or all of the names have values. Throws `Suspended` if the task must wait for them. */
-  async waitFor(waits: wire.Wait[], needsAll: boolean): Promise<void> {
-    if (!this.halt && !this.#isMet({ waits, needsAll })) {
-      await new Promise<void>((wake) => {
-        this.#waiters.add({ waits, needsAll, wake });
-        this.#suspendSoon();
-      });
-    }
-    if (this.halt) throw this.halt;
+  /** Opens the waits, and fetches the values of other writers. */
+  poll(waits: wire.Wait[]): Promise<void> {
+    return this.hold("poll", async () => {
+      const { horizon, latest } = this.order;
+      const steps = await this.#sendWaits({ waits, waitForAll: false, keepsLease: true, poll: { fromNumber: horizon + 1 } });
+      this.#merge(steps.filter(({ name }) => !this.isFinal(name)));
+      // The response may be truncated, but not to nothing.
+      this.order.advance(steps.map(numberOf).at(-1) ?? latest);
+    });
+  }
+
+  /** Halts the journal, unless the server already has the values. */
+  suspend(waits: wire.Wait[], waitForAll: boolean): void {
+    const record = (steps: wire.Step[]) => {
+      // An old server's races need the order of all values, but a backlog of messages must not load them for each message.
+      const suffices = this.context.hasOrder || (steps.length === 1 && steps[0]?.source === "message");
+      return suffices ? this.#merge(steps) : this.#load();
+    };
+    this.#exclusively(this.#sendWaits({ waits, waitForAll }).then(record));
   }
 
   /** Waits until running steps are saved, since they have been paid for. Throws the reason for a halt. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    this.isClosed = true;
+    this.onChange();
     await this.#busy;
     await new Promise((resolve) => {
       const timer = setTimeout(resolve, LAST_STEPS_MS);
@@ -275,7 +279,26 @@ export class Journal {
   /** An error of another branch may be about to end the handler, and has then not been caught. */
   async #letErrorsPropagate(name: string): Promise<void> {
     await nextTurn();
-    if (this.#isClosed || this.halt) await this.#refuse(name);
+    if (this.isClosed || this.halt) await this.#refuse(name);
+  }
+
+  #orderField(isOptional = false): { order?: wire.StepOrder } {
+    if (!this.context.hasOrder) return {};
+    if (isOptional) return { order: "STEP_ORDER_OPTIONAL" };
+    return { order: this.order.hasBranches ? "STEP_ORDER_CONCURRENT" : "STEP_ORDER_SEQUENTIAL" };
+  }
+
+  async #sendWaits(request: wire.Suspend): Promise<wire.Step[]> {
+    const names = request.waits.map(({ name }) => name);
+    const hasCaught = this.#hasCaught(names.some((name) => !this.has(name)));
+    const steps = await this.#sendWithCaught(
+      { kind: "suspend", ...request, ...this.#orderField() },
+      names[0] ?? "poll",
+      hasCaught,
+    );
+    // A child may not have been submitted, and `start` would then skip it.
+    if (this.context.hasOrder) for (const { name, child } of request.waits) if (!child) this.#note(name);
+    return steps;
   }
 
   async #sendWithCaught(operation: StepOperation, name: string, hasCaught: boolean): Promise<wire.Step[]> {
@@ -296,6 +319,7 @@ export class Journal {
       this.values.set(step.name, step);
       this.#note(step.name);
     }
+    this.order.record(steps);
   }
 
   #note(name: string): void {
@@ -303,54 +327,19 @@ export class Journal {
     this.#counted.add(name);
   }
 
-  #isOver({ name, child, topic }: wire.Wait): boolean {
-    // A deploy may have turned a step that is still pending into such a wait.
-    if (child || topic) return this.isFinal(name);
-    return this.values.has(name) && !this.values.get(name)?.isBackingOff;
-  }
-
-  #isMet({ waits, needsAll }: Omit<Waiter, "wake">): boolean {
-    return waits[needsAll ? "every" : "some"]((wait) => this.#isOver(wait));
-  }
-
-  /** Concurrent branches get one turn of the event loop to start their next step or wait. */
-  #suspendSoon(): void {
-    if (this.#waiters.size + this.#idlers.length === 0) return;
-    void nextTurn().then(() => {
-      if (this.#running.size > 0 || this.#busy || this.halt || this.#isClosed) return;
-      if (this.#idlers.length > 0) {
-        for (const wake of this.#idlers.splice(0)) wake();
-        this.#suspendSoon();
-      } else if (this.#waiters.size > 0) this.#exclusively(this.#suspend([...this.#waiters]));
-    });
-  }
-
   #exclusively(work: Promise<void>): void {
     this.#busy = work
       .catch((error) => this.stop(error))
       .then(() => {
         this.#busy = undefined;
-        this.#suspendSoon();
+        this.onChange();
       });
-  }
-
-  async #suspend(waiters: Waiter[]): Promise<void> {
-    const byName = new Map(waiters.flatMap(({ waits }) => waits.map((wait) => [wait.name, wait] as const)));
-    const waits = [...byName.values()].filter((wait) => !this.#isOver(wait));
-    const waitForAll = waiters.length === 1 && waiters.every(({ needsAll }) => needsAll);
-    if (!waiters.some((waiter) => this.#isMet(waiter))) {
-      const hasCaught = this.#hasCaught(waits.some(({ name }) => !this.has(name)));
-      const steps = await this.#sendWithCaught({ kind: "suspend", waits, waitForAll }, `${waits[0]?.name}`, hasCaught);
-      // Later races need the order of all values, but a backlog of messages must not load them for each message.
-      if (steps.length === 1 && steps[0]?.source === "message") this.#merge(steps);
-      else await this.#load();
-    }
-    for (const waiter of this.#waiters) if (this.#isMet(waiter) && this.#waiters.delete(waiter)) waiter.wake();
   }
 
   async #load(): Promise<void> {
     const { steps = [], waits = [] } = await this.#send({ kind: "load" }, "cannot load the steps");
     this.#merge(steps);
+    this.order.advance(this.order.latest);
     for (const { name } of waits) this.#note(name);
   }
 

@@ -110,6 +110,11 @@ export class ThrownErrors {
     return [...this.#unrecognized].find(([name, copy]) => !isExpected(copy) && isCause(name, copy))?.[0];
   }
 
+  /** Records that the handler compensates the latest errors inside `uncancelable`. */
+  protect(): void {
+    for (const caught of this.#unreported.values()) caught.isProtected = true;
+  }
+
   forget(name: string): void {
     this.#unreported.delete(name);
   }

@@ -5,7 +5,7 @@ import type { Schema } from "../schema.js";
 import type { Backoff, Submission } from "../types.js";
 
 /**
- * A step's own retry policy. With either option, the handler sees only the step's final failure, as `StepFailed`, and its
+ * A step's own retry policy. With any option, the handler sees only the step's final failure, as `StepFailed`, and its
  * failures don't count toward the task's `maxAttempts`.
  */
 export interface StepOptions {
@@ -13,6 +13,11 @@ export interface StepOptions {
   maxAttempts?: number;
   /** Default: 1 second, doubling up to one hour. */
   backoff?: Backoff;
+  /**
+   * Fails each try that takes longer, with the error type `TimeoutError`. It aborts the `job.signal` that is read inside
+   * the step, and discards a late value. Default: none.
+   */
+  timeout?: Span;
 }
 
 /** The options of a wait for a signal or a message. */
@@ -104,6 +109,6 @@ export interface DurableSteps {
   uncancelable<Value>(work: () => Value): Promise<Awaited<Value>>;
   /** Guards a code change: returns false if the task passed this point before the call was added. */
   patched(name: string): Promise<boolean>;
-  /** Waits for the earliest of several named events. Unlike `Promise.race`, it has the same winner in every run. */
+  /** Waits for the earliest of several named events, and saves the winner. A loser consumes no message. */
   first<Events extends Record<string, Alternative>>(name: string, events: Events): Promise<Winner<Events>>;
 }

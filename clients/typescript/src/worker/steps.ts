@@ -1,13 +1,18 @@
 /** The durable operations whose values the worker writes. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { seconds } from "../duration.js";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { milliseconds, seconds } from "../duration.js";
 import { Canceled, Dead, describe, RetryAfter, Suspended } from "../errors.js";
 import { backoffOf, checkNames, DEFAULT_ATTEMPTS, DEFAULT_BACKOFF } from "../requests.js";
 import type { Schema } from "../schema.js";
 import * as wire from "../wire.js";
+import type { Cancellation } from "./cancellation.js";
 import type { Journal } from "./journal.js";
+import type { Operation } from "./order.js";
+import type { Scheduler } from "./scheduler.js";
 import { failureOf, restore } from "./step-errors.js";
+import { StepTimeout } from "./step-timeout.js";
 import type { StepOptions } from "./step-types.js";
 import { decodeStep, encodeStep } from "./step-values.js";
 
@@ -15,7 +20,11 @@ interface Running {
   name: string;
   key: string;
   hasReadSignal: boolean;
+  /** Stays false for a function that was abandoned. */
   hasEnded: boolean;
+  timeout: StepTimeout | undefined;
+  /** The names used inside the outermost step, which its next try may use again. */
+  nested: string[];
 }
 
 interface StepCall {
@@ -23,9 +32,10 @@ interface StepCall {
   work: (key: string) => unknown;
   schema: Schema | undefined;
   retry: wire.StepRetry | undefined;
+  timeoutMs?: number;
 }
 
-type Tried = { value: unknown } | "backoff" | "canceled" | "stopping";
+type Tried = { value: unknown } | "failure" | "backoff" | "canceled" | "stopping";
 
 interface Scope {
   steps: Steps;
@@ -46,6 +56,12 @@ function retryOf({ maxAttempts = DEFAULT_ATTEMPTS, backoff }: StepOptions): wire
   return { maxAttempts: maxAttempts === Infinity ? 0 : maxAttempts, backoff: backoff ? backoffOf(backoff) : DEFAULT_BACKOFF };
 }
 
+function timeoutOf({ timeout }: StepOptions): number | undefined {
+  const ms = timeout === undefined ? undefined : milliseconds("timeout", timeout);
+  if (ms === 0) throw new RangeError("timeout: must be positive; omit it for a step without a timeout");
+  return ms;
+}
+
 function retryAfter(error: unknown, retry: wire.StepRetry): wire.StepRetry {
   if (error instanceof RetryAfter) {
     const initial = Math.min(seconds("delay", error.delay) || 1, wire.MAX_DELAY_S);
@@ -56,12 +72,16 @@ function retryAfter(error: unknown, retry: wire.StepRetry): wire.StepRetry {
 
 export class Steps {
   readonly #journal: Journal;
+  readonly #scheduler: Scheduler;
+  readonly #cancellation: Cancellation;
   readonly #reserved = new Set<string>();
   /** The steps without a policy that have thrown in this run, which the handler may try again. */
   readonly #failed = new Set<string>();
 
-  constructor(journal: Journal) {
+  constructor(journal: Journal, scheduler: Scheduler, cancellation: Cancellation) {
     this.#journal = journal;
+    this.#scheduler = scheduler;
+    this.#cancellation = cancellation;
   }
 
   get #scope(): Scope {
@@ -76,16 +96,31 @@ export class Steps {
   }
 
   get isCancelable(): boolean {
-    return !this.#scope.isUncancelable && !this.#journal.wasCanceled;
+    return !this.#scope.isUncancelable && !this.#cancellation.wasThrown;
   }
 
   onCancel(defers = this.#scope.isUncancelable): wire.OnCancel {
     if (!this.#journal.context.handlesCancel) return undefined;
-    return defers ? "ON_CANCEL_DEFER" : "ON_CANCEL_RAISE";
+    if (defers) return "ON_CANCEL_DEFER";
+    return this.#journal.context.hasOrder && !this.#cancellation.wasThrown ? "ON_CANCEL_ALWAYS" : "ON_CANCEL_RAISE";
   }
 
   async uncancelable(work: () => unknown): Promise<unknown> {
-    return scopes.run({ ...this.#scope, isUncancelable: true }, work);
+    return scopes.run({ ...this.#scope, isUncancelable: true }, this.running ? work : () => this.#cancellation.protect(work));
+  }
+
+  /** Runs one call of the job. A cancellation can stop it if it `begins` new work under that name. */
+  operate<Value>(
+    operation: Operation & { begins?: string | false },
+    work: (operation: Operation) => Promise<Value>,
+  ): Promise<Value> {
+    const { running } = this;
+    // An abandoned function that retries in a loop must not block the event loop.
+    if (running?.timeout?.error) return nextTurn().then(() => Promise.reject(running.timeout?.error));
+    if (running || !this.#journal.context.hasOrder) return work(operation);
+    if (!operation.begins || !this.#cancellation.stopsNewWork || this.#scope.isUncancelable)
+      return this.#scheduler.run(operation, work);
+    return this.#cancellation.stop(operation.begins, operation);
   }
 
   forbidInStep(why: string): void {
@@ -96,33 +131,48 @@ export class Steps {
     this.#journal.ask(name);
     if (this.#reserved.has(name)) this.usedTwice(name);
     this.#reserved.add(name);
+    this.running?.nested.push(name);
   }
 
   usedTwice(name: string): never {
     this.#journal.die(name, `the name is used twice; in a loop, number it, as in \`${name}-\${n}\``);
   }
 
-  async step(name: string, work: (key: string) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
+  step(name: string, work: (key: string) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
     const journal = this.#journal;
     let call: StepCall | undefined;
-    for (;;) {
-      const tried = await journal.hold(name, async () => {
-        call ??= this.#callOf(name, work, options);
-        return this.#try(call);
-      });
-      if (typeof tried === "object") return tried.value;
-      if (tried === "canceled") return journal.throwCanceled(new Canceled(`step ${name}: the task was canceled`));
-      if (tried === "stopping") return journal.release();
-      await journal.waitFor([{ name, onCancel: this.onCancel() }], true);
+    return this.operate({ names: [name], begins: !journal.values.has(name) && name }, async (operation) => {
+      for (;;) {
+        const tried = await journal.hold(name, async () => {
+          call ??= this.#callOf(name, work, options);
+          return this.#try(call);
+        });
+        if (tried !== "backoff") return this.#deliver(operation, name, tried);
+        await this.#scheduler.waitFor([{ name, onCancel: this.onCancel() }], true);
+      }
+    });
+  }
+
+  async #deliver(operation: Operation, name: string, tried: Exclude<Tried, "backoff">): Promise<unknown> {
+    const journal = this.#journal;
+    if (tried === "canceled") return this.#cancellation.deliver(operation, new Canceled(`step ${name}: the task was canceled`));
+    if (tried === "stopping") {
+      await this.#scheduler.idle();
+      throw journal.stop(journal.pendingRelease as Suspended);
     }
+    await this.#scheduler.turn(operation);
+    if (tried !== "failure") return tried.value;
+    const step = journal.values.get(name) as wire.Step;
+    if (!step.failure?.hasPolicy) this.#allowRetry(name);
+    throw journal.errors.addSaved(restore(step), step);
   }
 
   publish(name: string, value: unknown): Promise<void> {
-    return this.#journal.hold(name, () => this.#publish(name, value, { isPublished: true }));
+    return this.#write(name, () => this.#publish(name, value, { isPublished: true }));
   }
 
   reply(name: string, value: unknown): Promise<void> {
-    return this.#journal.hold(`${name}/reply`, async () => {
+    return this.#write(`${name}/reply`, async () => {
       const replyTo = this.#journal.values.get(name)?.messageId;
       if (!replyTo) this.#journal.die(name, "`reply` needs the name under which a message was received");
       await this.#publish(`${name}/reply`, value, { replyTo });
@@ -130,20 +180,30 @@ export class Steps {
   }
 
   patched(name: string): Promise<unknown> {
-    return this.#journal.hold(name, async () => {
-      this.#journal.requireRecovery(name, "`patched`");
-      this.#journal.ask(name);
-      return this.marker(name, () => !this.#journal.isReplaying);
+    const journal = this.#journal;
+    return this.#write(name, async () => {
+      journal.requireRecovery(name, "`patched`");
+      journal.ask(name);
+      const step =
+        journal.values.get(name) ??
+        (await this.#save({ name, value: await encodeStep(journal, name, !journal.isReplaying), isMarker: true }));
+      return decodeStep(journal, step, "worker");
     });
   }
 
-  /** Saves a decision of the client, unless it is already saved. The caller must be inside `hold`. */
-  async marker(name: string, decide: () => unknown): Promise<unknown> {
-    const journal = this.#journal;
-    const step =
-      journal.values.get(name) ??
-      (await journal.save({ name, value: await encodeStep(journal, name, decide()), isMarker: true }));
-    return decodeStep(journal, step, "worker");
+  /** Runs an operation that saves a value without a function. */
+  #write<Value>(name: string, work: () => Promise<Value>): Promise<Value> {
+    return this.operate({ names: [name] }, async (operation) => {
+      const value = await this.#journal.hold(name, work);
+      await this.#scheduler.turn(operation);
+      return value;
+    });
+  }
+
+  #save(step: wire.SaveStep): Promise<wire.Step> {
+    const { running } = this.#scope;
+    if (running?.timeout?.error) throw running.timeout.error;
+    return this.#journal.save(step, running !== undefined);
   }
 
   /** Ends the attempt without a failure, and makes replays call this step's function. */
@@ -152,7 +212,7 @@ export class Steps {
     if (journal.has(marker)) return;
     const why = `step ${name}: the handler did not recognize the saved copy of its error, so replays run the step again`;
     journal.context.warn(why);
-    await journal.hold(marker, () => this.marker(marker, () => true));
+    await journal.mark(marker);
     throw journal.stop(new Suspended(why));
   }
 
@@ -167,22 +227,22 @@ export class Steps {
     if (this.#mustRun(name)) {
       const encoded = await encodeStep(journal, name, value ?? null);
       await journal.begin(name, this.onCancel(true), true);
-      await journal.save({ ...fields, name, value: encoded });
+      await this.#save({ ...fields, name, value: encoded });
     }
     await decodeStep(journal, journal.values.get(name) as wire.Step, "worker");
   }
 
   #callOf(name: string, work: StepCall["work"], options: StepOptions & { schema?: Schema }): StepCall {
-    checkNames(options, ["schema", "maxAttempts", "backoff"]);
+    checkNames(options, ["schema", "maxAttempts", "backoff", "timeout"]);
     this.reserve(name);
     this.#journal.errors.forget(name);
     if (this.#needsOriginalError(name)) this.#journal.markUsed(unrecognizedMarker(name));
     const call = { name, work, schema: options.schema, retry: undefined };
-    if (options.maxAttempts === undefined && options.backoff === undefined) return call;
+    if (options.maxAttempts === undefined && options.backoff === undefined && options.timeout === undefined) return call;
     this.#journal.requireRecovery(name, "a step's retry policy");
     this.forbidInStep("a step with a retry policy cannot run inside a step; move it into the handler");
     try {
-      return { ...call, retry: retryOf(options) };
+      return { ...call, retry: retryOf(options), timeoutMs: timeoutOf(options) };
     } catch (error) {
       this.#journal.die(name, describe(error));
     }
@@ -210,25 +270,28 @@ export class Steps {
 
     const step = journal.values.get(name) as wire.Step;
     if (step.source === "pending") return "backoff";
-    if (step.source === "canceled") return "canceled";
-    if (step.source !== "failure") return { value: await decodeStep(journal, step, "worker", call.schema) };
-    if (!step.failure?.hasPolicy) this.#allowRetry(name);
-    throw journal.errors.addSaved(restore(step), step);
+    if (step.source === "canceled" || step.source === "failure") return step.source;
+    return { value: await decodeStep(journal, step, "worker", call.schema) };
   }
 
   /** Runs a step's function, and saves its outcome. */
   async #run(call: StepCall): Promise<void> {
     const [journal, { name, work, schema }, outer] = [this.#journal, call, this.running];
     const { task, signal, outsideSteps } = journal.context;
-    const running = { name, key: `${task.uuid}/${name}`, hasReadSignal: outer?.hasReadSignal ?? false, hasEnded: false };
-    const [outcome] = await Promise.allSettled([scopes.run({ ...this.#scope, running }, async () => work(running.key))]);
-    running.hasEnded = true;
+    const own = call.timeoutMs ? new StepTimeout(call.timeoutMs, signal) : undefined;
+    const { hasReadSignal = false, timeout = own, nested = [] } = outer ?? {};
+    const running = { name, key: `${task.uuid}/${name}`, hasReadSignal, hasEnded: false, timeout, nested };
+    const working = scopes.run({ ...this.#scope, running }, async () => work(running.key));
+    const [outcome] = await Promise.allSettled([timeout?.limit(working) ?? working]);
+    own?.clear();
+    running.hasEnded = !timeout?.error;
+    if (call.retry && outcome.status === "rejected") for (const each of nested) this.#reserved.delete(each);
     if (outer) outer.hasReadSignal ||= running.hasReadSignal;
 
     const mayHaveNoticed = running.hasReadSignal || outsideSteps.hasReadSignal || outcome.status === "rejected";
     if (signal.aborted && mayHaveNoticed) throw journal.stop(signal.reason);
     if (outcome.status === "rejected") await this.#fail(call, outcome.reason);
-    else await journal.save({ name, value: await encodeStep(journal, name, outcome.value, schema) });
+    else await this.#save({ name, value: await encodeStep(journal, name, outcome.value, schema) });
   }
 
   async #fail({ name, retry }: StepCall, error: unknown): Promise<void> {
@@ -241,7 +304,7 @@ export class Steps {
     const policy = error instanceof Canceled && handlesCancel && !this.running ? retryOf({}) : retry;
     if (policy) {
       if (error instanceof RetryAfter && (isUncounted || error.pause.length > 0)) throw journal.stop(error);
-      return void (await journal.save({ ...failed, retry: retryAfter(error, policy) }));
+      return void (await this.#save({ ...failed, retry: retryAfter(error, policy) }));
     }
     if (!this.running && !isUncounted)
       journal.errors.addUnsaved(error, { ...failed, fallbackMaxAttempts }, this.#needsOriginalError(name));

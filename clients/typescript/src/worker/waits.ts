@@ -6,9 +6,13 @@ import { checkNames, requestOf } from "../requests.js";
 import type { Submission } from "../types.js";
 import { jsonOf } from "../values.js";
 import * as wire from "../wire.js";
+import type { Cancellation } from "./cancellation.js";
 import type { Journal } from "./journal.js";
+import type { Operation } from "./order.js";
+import { winnerOf } from "./races.js";
+import type { Scheduler } from "./scheduler.js";
 import type { Alternative, Child, WaitOptions } from "./step-types.js";
-import { decodeStep, unusable } from "./step-values.js";
+import { decodeStep } from "./step-values.js";
 import type { Steps } from "./steps.js";
 
 type Event = (Exclude<Alternative, Child> | { cancelChild: string }) & { timeout?: Span; default?: unknown };
@@ -19,12 +23,16 @@ const OPTIONS = ["schema", "timeout", "default"];
 export class Waits {
   readonly readSignals = new Set<string>();
   readonly #journal: Journal;
+  readonly #scheduler: Scheduler;
+  readonly #cancellation: Cancellation;
   readonly #steps: Steps;
   readonly #winners = new Set<string>();
   readonly #children = new Map<string, Submission>();
 
-  constructor(journal: Journal, steps: Steps) {
+  constructor(journal: Journal, scheduler: Scheduler, cancellation: Cancellation, steps: Steps) {
     this.#journal = journal;
+    this.#scheduler = scheduler;
+    this.#cancellation = cancellation;
     this.#steps = steps;
   }
 
@@ -58,11 +66,19 @@ export class Waits {
   async start(name: string, submission: Submission): Promise<Child> {
     const journal = this.#journal;
     journal.requireRecovery(name, "`start`");
-    const [wait] = await this.#prepare(name, [[name, submission]], false);
-    await journal.hold(name, async () => journal.has(name) || journal.open(wait as wire.Wait));
-    const step = journal.values.get(name);
-    // If the child was submitted, the first run learned of the cancellation only when it awaited the child.
-    if (step?.source === "canceled" && !step.childUuid) await this.#valuesOf(name, [[name, submission]]);
+    const events: Named[] = [[name, submission]];
+    this.#addChildren(events);
+    const isNew = !journal.has(name) || this.#wasNeverSubmitted(name);
+    await this.#steps.operate({ names: [name], begins: isNew && name }, async (operation) => {
+      operation.names = [];
+      const [wait] = await this.#prepare(name, events, false);
+      await journal.hold(name, async () => journal.has(name) || journal.open(wait as wire.Wait));
+      const step = journal.values.get(name);
+      // If the child was submitted, the first run learned of the cancellation only when it awaited the child.
+      if (step?.source !== "canceled" || step.childUuid) return this.#scheduler.turn(operation);
+      operation.names = [name];
+      await this.#valuesOf(operation, name, events);
+    });
     const result = () => {
       const value = this.#one(name, submission, false);
       // The handler may await something else first.
@@ -84,16 +100,29 @@ export class Waits {
     const events = Object.entries(alternatives).map(
       ([key, each]): Named => [("name" in each && each.name) || key, "submission" in each ? each.submission : each],
     );
-    const indexes = new Map(events.map(([each], index) => [each, index]));
-    if (events.length === 0 || indexes.has(name)) journal.die(name, "`first` needs alternatives whose names differ from its own");
+    const names = events.map(([each]) => each);
+    if (names.length === 0 || names.includes(name))
+      journal.die(name, "`first` needs alternatives whose names differ from its own");
+    this.#addChildren(events);
+    return this.#steps.operate({ names, isRace: true, begins: !journal.isFinal(name) && name }, async (operation) => {
+      const index = await this.#race(operation, name, events);
+      const [value] = await this.#valuesOf(operation, name, [events[index] as Named]);
+      return { name: Object.keys(alternatives)[index], value };
+    });
+  }
+
+  /** Returns the winner's index, once it has its value. */
+  async #race(operation: Operation, name: string, events: Named[]): Promise<number> {
+    const journal = this.#journal;
     const earlierWinners = events.filter(([each]) => this.#winners.has(each));
     const waits = await this.#prepare(name, events, false);
     this.#steps.reserve(name);
-    if (!journal.values.has(name)) await journal.waitFor(waits, false);
+    if (!journal.values.has(name)) await this.#scheduler.waitFor(waits, false);
 
-    const winner = (await journal.hold(name, () => this.#decide(name, waits))) as string;
-    const index = indexes.get(winner) ?? unusable(journal, name, `its winner ${winner} is not one of the alternatives`);
+    const index = await journal.hold(name, () => winnerOf(journal, name, waits));
     const event = events[index] as Named;
+    const [winner] = event;
+    operation.names = [winner];
     if ("topic" in event[1]) this.#steps.reserve(winner);
     if (earlierWinners.includes(event))
       journal.context.warn(
@@ -101,22 +130,8 @@ export class Waits {
       );
     this.#winners.add(winner);
     // A requeue may have dropped the winner's value.
-    await journal.waitFor([waits[index] as wire.Wait], true);
-    return { name: Object.keys(alternatives)[index], value: (await this.#valuesOf(name, [event]))[0] };
-  }
-
-  /** Returns the winner of a race that has a value. Only the server knows whether the inbox has an older message. */
-  async #decide(name: string, waits: wire.Wait[]): Promise<unknown> {
-    const journal = this.#journal;
-    const names = new Set(waits.map((wait) => wait.name));
-    const earliest = () => {
-      const ended = [...journal.values.values()].filter((step) => names.has(step.name) && journal.isFinal(step.name));
-      return ended.find(({ source }) => source === "message") ?? ended[0];
-    };
-    const topics = waits.filter((wait) => wait.topic && !journal.isFinal(wait.name));
-    const leader = journal.values.has(name) || topics.length === 0 ? undefined : earliest();
-    if (leader && leader.source !== "message") await journal.receiveBefore(leader.name, topics);
-    return this.#steps.marker(name, () => earliest()?.name);
+    await this.#scheduler.waitFor([waits[index] as wire.Wait], true);
+    return index;
   }
 
   async #one(name: string, event: Event, isExclusive = true): Promise<unknown> {
@@ -124,13 +139,26 @@ export class Waits {
   }
 
   async #all(subject: string, events: Named[], isExclusive: boolean): Promise<unknown[]> {
-    await this.#journal.waitFor(await this.#prepare(subject, events, isExclusive), true);
-    return this.#valuesOf(subject, events);
+    const isNew = ([name, event]: Named) =>
+      !("cancelChild" in Object(event)) && (!this.#journal.isFinal(name) || this.#wasNeverSubmitted(name));
+    this.#addChildren(events);
+    return this.#steps.operate(
+      { names: events.map(([name]) => name), begins: events.some(isNew) && subject },
+      async (operation) => {
+        await this.#scheduler.waitFor(await this.#prepare(subject, events, isExclusive), true);
+        return this.#valuesOf(operation, subject, events);
+      },
+    );
+  }
+
+  /** `cancelChild` gives a value even to a child that the task's cancellation has stopped. */
+  #wasNeverSubmitted(name: string): boolean {
+    const step = this.#journal.values.get(name);
+    return step?.source === "child" && !step.childUuid;
   }
 
   #prepare(subject: string, events: Named[], isExclusive: boolean): Promise<wire.Wait[]> {
     const journal = this.#journal;
-    for (const [name, event] of events) if ("definition" in Object(event)) this.#addChild(name, event as Submission);
     return journal.hold(subject, async () => {
       if (this.#steps.running) journal.die(subject, "a task cannot wait inside a step; move the wait into the handler");
       for (const [name] of events) isExclusive ? this.#steps.reserve(name) : journal.ask(name);
@@ -142,6 +170,10 @@ export class Waits {
       }
       return waits;
     });
+  }
+
+  #addChildren(events: Named[]): void {
+    for (const [name, event] of events) if ("definition" in Object(event)) this.#addChild(name, event as Submission);
   }
 
   /** A child may be awaited again, but a different one under its name would never be submitted. */
@@ -177,21 +209,33 @@ export class Waits {
     return { ...wait, child, hasOwnPriority: (hasRecovery && child.priority !== undefined) || undefined };
   }
 
-  async #valuesOf(subject: string, events: Named[]): Promise<unknown[]> {
+  async #valuesOf(operation: Operation, subject: string, events: Named[]): Promise<unknown[]> {
     const journal = this.#journal;
     const outcomes = await journal.hold(subject, () => Promise.allSettled(events.map((each) => this.#valueOf(...each))));
     if (journal.halt) throw journal.halt;
     const errors = outcomes.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
-    if (errors.length === 0) return outcomes.map((each) => (each as PromiseFulfilledResult<unknown>).value);
-
     const error =
       errors.find((each) => each instanceof Canceled) ??
       errors.find((each) => each instanceof ChildFailed && each.state !== "completed") ??
       errors[0];
     // The outcomes contain the error itself, which a logger must not follow.
-    if ("outcomes" in error) Object.defineProperty(error, "outcomes", { value: outcomes, enumerable: false });
-    if (error instanceof Canceled) await journal.throwCanceled(error);
-    throw error;
+    if (error && "outcomes" in error) Object.defineProperty(error, "outcomes", { value: outcomes, enumerable: false });
+    try {
+      await (error instanceof Canceled ? this.#cancellation.deliver(operation, error) : this.#scheduler.turn(operation));
+    } finally {
+      for (const [index, [name]] of events.entries()) this.#noteDelivered(name, outcomes[index] as PromiseSettledResult<unknown>);
+    }
+    if (error) throw error;
+    return outcomes.map((each) => (each as PromiseFulfilledResult<unknown>).value);
+  }
+
+  /** Before its turn, the handler can neither have read a signal nor caught an error. */
+  #noteDelivered(name: string, outcome: PromiseSettledResult<unknown>): void {
+    const { values, errors, isClosed } = this.#journal;
+    const [step, error] = [values.get(name) as wire.Step, outcome.status === "rejected" && outcome.reason];
+    if (step.source === "signal" && !isClosed) this.readSignals.add(name);
+    if (error instanceof WaitTimeout || (error instanceof ChildFailed && error.state !== "completed"))
+      errors.addSaved(error, step);
   }
 
   async #valueOf(name: string, event: Event): Promise<unknown> {
@@ -203,18 +247,16 @@ export class Waits {
     if ("sleep" in event) return decodeStep(journal, step, "timeout");
     if ("definition" in event) {
       const message = `step ${name}: the child task ${childUuid} is ${childOutcome}${childError ? `: ${childError}` : ""}`;
-      if (source === "child" && childOutcome !== "completed")
-        throw journal.errors.addSaved(new ChildFailed(message, childUuid, childOutcome, name), step);
+      if (source === "child" && childOutcome !== "completed") throw new ChildFailed(message, childUuid, childOutcome, name);
       if (childError) throw new ChildResultMissing(message, childUuid, name);
       return decodeStep(journal, step, "child", event.definition.options.output);
     }
     if (source === "timeout") {
       if ("default" in event) return event.default;
       const message = `step ${name}: no ${"topic" in event ? "message" : "signal"} arrived before the timeout`;
-      throw journal.errors.addSaved(new WaitTimeout(message), step);
+      throw new WaitTimeout(message);
     }
     if ("topic" in event) return decodeStep(journal, step, "message", event.schema);
-    this.readSignals.add(name);
     return decodeStep(journal, step, "signal", event.signal === true ? undefined : event.signal);
   }
 }
