@@ -126,6 +126,7 @@ impl TestRun {
                 CancellationToken::new(),
             ));
             let result = handler(job.clone()).await;
+            job.journal.finish().await;
             let message = match &result {
                 Err(error) => Some(describe(error)),
                 Ok(Outcome::Failed(failure)) => Some(failure.to_string()),

@@ -1,5 +1,6 @@
 //! Interprets the durable steps of `act`.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,9 +8,14 @@ use corndogs_client::{Awaited, Error, Job, RetryBackoff, Submit};
 use futures::future::{BoxFuture, try_join_all};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::events::{prompt, say};
+
+tokio::task_local! {
+    static SHARED: RefCell<Vec<Value>>;
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -36,6 +42,9 @@ struct Fields {
     until_cancel: bool,
     rethrow: bool,
     if_last: bool,
+    settles: bool,
+    by_item: bool,
+    limit: Option<usize>,
 }
 
 /// A step as it was submitted.
@@ -59,9 +68,18 @@ pub fn run<'a>(job: &'a Job, step: &'a Durable) -> BoxFuture<'a, Result<Value, E
         match kind {
             "return" => Ok(step.value),
             "list" => run_each(job, &step.steps).await.map(Value::Array),
-            "together" => try_join_all(step.steps.iter().map(|each| run(job, each)))
-                .await
-                .map(Value::Array),
+            "together" => step.together(job).await,
+            "shared" => {
+                SHARED
+                    .scope(RefCell::default(), run_all(job, &step.steps))
+                    .await
+            }
+            "push" => {
+                SHARED.with(|list| list.borrow_mut().push(step.value));
+                Ok(Value::Null)
+            }
+            "pushed" => Ok(SHARED.get().into_inner().into()),
+            "undo" => step.undo(job).await,
             "uncancelable" => run_all(&job.uncancelable(), &step.steps).await,
             "show" => {
                 let value = run_all(job, &step.steps).await?;
@@ -162,11 +180,39 @@ impl Fields {
         };
         let backoff = RetryBackoff::starting_at(seconds(self.backoff_s.unwrap_or(1.0)));
         let retrying = self.max_attempts.map(|most| job.retrying(most, backoff));
-        retrying
-            .as_ref()
-            .unwrap_or(job)
-            .step(&self.name, work)
-            .await
+        let mut job = retrying.unwrap_or_else(|| job.clone());
+        if let Some(timeout_s) = self.timeout_s {
+            job = job.step_timeout(seconds(timeout_s));
+        }
+        job.step(&self.name, work).await
+    }
+
+    async fn together(&self, job: &Job) -> Result<Value, Error> {
+        let permits = &Semaphore::new(self.limit.unwrap_or(self.steps.len()));
+        let branches = self.steps.iter().map(|each| async move {
+            let _permit = permits.acquire().await;
+            match run(job, each).await {
+                // A cancellation must not drop the other branches, which compensate too.
+                Err(error) if !self.settles && !matches!(error, Error::Canceled) => Err(error),
+                Err(Error::Suspended) => Err(Error::Suspended),
+                outcome => Ok(outcome),
+            }
+        });
+        try_join_all(branches).await?.into_iter().collect()
+    }
+
+    async fn undo(&self, job: &Job) -> Result<Value, Error> {
+        for (at, item) in SHARED.get().into_inner().iter().rev().enumerate() {
+            let suffix = if self.by_item { item } else { &json!(at) };
+            let undo = Self {
+                name: format!("{}-{suffix}", self.name),
+                tag: format!("{}-{item}", self.tag.as_str().unwrap_or_default()).into(),
+                max_attempts: Some(3),
+                ..Self::default()
+            };
+            undo.effect(job).await?;
+        }
+        Ok(Value::Null)
     }
 
     async fn try_catch(&self, job: &Job) -> Result<Value, Error> {

@@ -2,9 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use super::order::Order;
 use super::store::Source;
 use crate::Failure;
 use crate::proto::{CaughtError, GetStepsResponse, Step, Wait};
+
+/// Marks the point at which the cancellation had reached all concurrent operations.
+pub const BRANCHES: &str = "cancellation/branches";
+/// Marks a handler that compensates outside `uncancelable`.
+pub const UNPROTECTED: &str = "cancellation/unprotected";
 
 /// What becomes of a task whose handler returns the error of a durable operation.
 #[derive(Debug, Clone)]
@@ -18,6 +24,7 @@ pub enum Uncaught {
 #[derive(Default)]
 pub struct Ledger {
     pub steps: HashMap<String, Step>,
+    pub order: Order,
     pub open_waits: HashSet<String>,
     /// The names that this run has asked for.
     pub asked: HashSet<String>,
@@ -45,7 +52,7 @@ pub fn unrecognized_marker(name: &str) -> String {
     format!("{name}/unrecognized")
 }
 
-fn is_plain_failure(step: &Step) -> bool {
+pub fn is_plain_failure(step: &Step) -> bool {
     step.source == Source::FAILURE && step.failure.as_ref().is_some_and(|each| !each.has_policy)
 }
 
@@ -58,6 +65,9 @@ impl Ledger {
             .steps
             .get(name)
             .filter(|step| step.source != Source::PENDING);
+        if let Some(step) = reached {
+            self.order.reach(step);
+        }
         self.unrecognized.retain(|failed| {
             let both = reached.zip(self.steps.get(failed));
             failed != name
@@ -77,13 +87,16 @@ impl Ledger {
             || marker.is_some_and(|marker| marker.source == Source::WORKER)
     }
 
-    pub fn load(&mut self, all: GetStepsResponse) {
+    pub fn load(&mut self, all: GetStepsResponse, has_order: bool) {
         self.open_waits = all.waits.into_iter().map(|wait| wait.name).collect();
         for (at, mut step) in (0..).zip(all.steps) {
             // Released servers don't number the values.
-            step.number = step.number.max(at);
+            if !has_order {
+                step.number = step.number.max(at);
+            }
             self.record(step);
         }
+        self.order.advance(self.order.next_number());
     }
 
     /// Keeps a value, unless a concurrent response has brought a newer one.
@@ -94,8 +107,16 @@ impl Ledger {
         });
         self.open_waits.remove(&step.name);
         if !is_stale {
+            self.order.record(&step, self.asked.contains(&step.name));
             self.steps.insert(step.name.clone(), step);
         }
+    }
+
+    /// The name's final value.
+    pub fn value(&self, name: &str) -> Option<&Step> {
+        self.steps
+            .get(name)
+            .filter(|step| step.source != Source::PENDING)
     }
 
     pub fn knows(&self, name: &str) -> bool {
@@ -116,7 +137,9 @@ impl Ledger {
 
     pub fn unasked(&self) -> impl Iterator<Item = &Step> {
         let steps = self.steps.values();
-        steps.filter(|step| !self.asked.contains(&step.name))
+        steps.filter(|step| {
+            !self.asked.contains(&step.name) && ![BRANCHES, UNPROTECTED].contains(&&*step.name)
+        })
     }
 
     /// Whether an earlier run got further than this one has.

@@ -5,11 +5,13 @@ mod journal;
 mod ledger;
 pub mod memory;
 mod messages;
+mod order;
+mod roster;
 mod signals;
 mod store;
 
 pub use awaited::{Awaited, Winner};
-pub use journal::{Halt, Journal, StepOptions};
+pub use journal::{Halt, Journal, Operation, StepOptions};
 pub use ledger::Uncaught;
 pub use messages::{Message, Receipt, TaskRef};
 pub use store::{Pending, Source, Store};

@@ -1,6 +1,7 @@
 //! The storage of a task's values: a server, or memory in tests.
 
 use std::pin::Pin;
+use std::time::Duration;
 
 use crate::Error;
 use crate::proto::{
@@ -17,6 +18,10 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send +
 pub trait Store: Send + Sync {
     /// Whether the server has the capability `step_recovery`.
     fn has_recovery(&self) -> bool;
+    /// Whether it has `step_order`.
+    fn has_order(&self) -> bool;
+    /// How long a cancellation waits for branches that are between two operations.
+    fn linger(&self) -> Duration;
     fn warn_once(&self, warning: &str);
     /// Returns all values, in the order in which they were written, and the open waits.
     fn load(&self) -> Pending<'_, GetStepsResponse>;

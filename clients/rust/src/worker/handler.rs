@@ -37,7 +37,9 @@ where
             let Some(job) = jobs.pop() else {
                 return Vec::new();
             };
+            let journal = job.journal.clone();
             let result = task_context::scope(&job.task.clone(), async { handler(job).await }).await;
+            journal.finish().await;
             vec![result.map_err(|error| Fault::of(&error))]
         })
     })
@@ -56,6 +58,7 @@ where
         let decode = |job: Job| job.json().map(|value| items.push((value, job)));
         let decoded: Vec<Result<(), Error>> = jobs.into_iter().map(decode).collect();
         let tasks: Vec<Uuid> = items.iter().map(|(_, job)| job.task.uuid).collect();
+        let journals: Vec<_> = items.iter().map(|(_, job)| job.journal.clone()).collect();
         let handling = (!items.is_empty()).then(|| handler(items));
 
         Box::pin(async move {
@@ -63,6 +66,9 @@ where
                 Some(handling) => handling.await.map_err(|error| Fault::of(&error)),
                 None => Ok(Vec::new()),
             };
+            for journal in journals {
+                journal.finish().await;
+            }
             let outcomes = outcomes.and_then(|outcomes| in_order(&tasks, outcomes));
             let mut outcomes = outcomes.map(Vec::into_iter);
             let result = |decoded| match (decoded, &mut outcomes) {

@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use prost::Message;
 use tokio::sync::watch;
@@ -64,6 +65,14 @@ impl ServerStore {
 impl Store for ServerStore {
     fn has_recovery(&self) -> bool {
         self.session.has("step_recovery")
+    }
+
+    fn has_order(&self) -> bool {
+        self.session.has("step_order")
+    }
+
+    fn linger(&self) -> Duration {
+        Duration::from_secs(1)
     }
 
     fn warn_once(&self, warning: &str) {

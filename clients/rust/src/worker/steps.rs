@@ -1,14 +1,16 @@
 //! The durable operations of a handler: steps, waits, sleeps and child tasks.
 
 use std::error::Error as StdError;
+use std::pin::pin;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::job::Job;
-use crate::proto::{SaveStepRequest, StepRetry, Wait};
-use crate::steps::{Awaited, Source, Winner};
+use crate::proto::{SaveStepRequest, Step, StepRetry, Wait};
+use crate::steps::{Awaited, Operation, Source, Winner};
+use crate::submit::DEFAULT_MAX_ATTEMPTS;
 use crate::{Error, RetryBackoff, Submit, json};
 
 impl Job {
@@ -25,8 +27,21 @@ impl Job {
         job
     }
 
-    /// Declares that this handler handles cancellation; call it before the first step. One step or wait of a canceled
-    /// task then returns [`Error::Canceled`], and later ones run normally, so that the handler can compensate.
+    /// Returns a job whose steps drop their function's future after this duration, which must be positive. That try
+    /// fails with the error type `TimeoutError`. Without [`Self::retrying`], such a step has the default retry policy.
+    #[must_use]
+    pub fn step_timeout(&self, timeout: Duration) -> Self {
+        let mut job = self.clone();
+        job.options.timeout = Some(timeout);
+        job.options.retry.get_or_insert(StepRetry {
+            max_attempts: DEFAULT_MAX_ATTEMPTS,
+            backoff: None,
+        });
+        job
+    }
+
+    /// Declares that this handler handles cancellation; call it before the first step. Each branch of a canceled task
+    /// then receives [`Error::Canceled`] from a step or wait, and can compensate with [`Self::uncancelable`].
     pub fn handle_cancel(&self) {
         self.journal.handle_cancel();
     }
@@ -130,12 +145,9 @@ impl Job {
     ) -> Result<Vec<Result<T, Error>>, Error> {
         let mut waits = Vec::new();
         for (at, child) in children.into_iter().enumerate() {
-            let wait = self.to_wait(Awaited::child(format!("{name}/{at}"), child))?;
-            self.journal.reserve(&wait.name)?;
-            waits.push(wait);
+            waits.push(self.to_wait(Awaited::child(format!("{name}/{at}"), child))?);
         }
-        self.journal.reserve(name)?;
-        self.journal.wait(name, &waits, true).await?;
+        let _operation = self.wait_all(name, &waits).await?;
         let outcome = |wait| Winner::of(&self.journal, wait)?.value();
         Ok(waits.iter().map(outcome).collect())
     }
@@ -147,9 +159,14 @@ impl Job {
     pub async fn start(&self, name: &str, child: Submit) -> Result<Awaited, Error> {
         let child = Awaited::child(name, child);
         self.journal.require_recovery(name)?;
+        self.admit(name, self.journal.knows(name)).await?;
         self.journal.reserve(&format!("{name}/start"))?;
-        self.journal.start(self.to_wait(child.clone())?).await?;
-        Ok(child)
+        let wait = self.to_wait(child.clone())?;
+        let operation = Operation::new(&self.journal, name, Vec::new());
+        match operation.run(pin!(operation.start(wait))).await? {
+            Some(step) => Err(self.journal.raise(&step, Error::Canceled)),
+            None => Ok(child),
+        }
     }
 
     /// Cancels a child, such as the loser of a race, and waits for its end. Returns false if it completed first.
@@ -180,21 +197,11 @@ impl Job {
             let why = "at least one alternative is required, and none may have the race's name";
             return Err(journal.fatal(name, why));
         }
+        self.admit(name, journal.has_value(name)).await?;
         journal.reserve(name)?;
-        drop(journal.enter(name).await?);
-        if journal.find(name).is_none() {
-            journal.wait(name, &waits, false).await?;
-            journal.receive_older(name, &waits).await?;
-        }
-        let earliest = journal.earliest(&waits).unwrap_or_default();
-        let winner = self.mark(name, earliest.name).await?;
-        let Some(wait) = waits.iter().find(|wait| wait.name == winner) else {
-            let why = format!("the winner {winner:?} is no longer an alternative");
-            return Err(journal.unusable(name, why));
-        };
-        // A requeue may have dropped the winner's value.
-        journal.wait(name, std::slice::from_ref(wait), true).await?;
-        journal.check_winner(&winner)?;
+        let operation = Operation::new(journal, name, names(&waits)).into_race();
+        let wait = operation.run(pin!(operation.race(&waits))).await?;
+        journal.check_winner(&wait.name)?;
         Winner::of(journal, wait)
     }
 
@@ -236,7 +243,7 @@ impl Job {
         let (name, mut request) = (format!("{name}/reply"), self.to_request(name, value)?);
         request.reply_to = message.message_id;
         self.journal.reserve(&name)?;
-        self.journal.write(&name, request).await.map(drop)
+        self.write(&name, || request).await.map(drop)
     }
 
     /// Saves a value that [`crate::Client::value`] returns even after the task has finished.
@@ -248,7 +255,7 @@ impl Job {
         self.journal.reserve(name)?;
         let mut request = self.to_request(name, value)?;
         request.is_published = true;
-        self.journal.write(name, request).await.map(drop)
+        self.write(name, || request).await.map(drop)
     }
 
     /// Returns false, now and in every replay, if the task passed this point before this call was deployed.
@@ -258,27 +265,56 @@ impl Job {
     pub async fn patched(&self, name: &str) -> Result<bool, Error> {
         self.journal.require_recovery(name)?;
         self.journal.ask(name)?;
-        let _active = self.journal.enter(name).await?;
-        self.mark(name, !self.journal.is_replaying()).await
+        let request = || SaveStepRequest {
+            value: (!self.journal.is_replaying()).to_string().into(),
+            is_marker: true,
+            ..Default::default()
+        };
+        self.journal.decode(&self.write(name, request).await?)
     }
 
-    /// Saves a decision, or returns the earlier one.
-    async fn mark<T: Serialize + DeserializeOwned>(
+    /// Calls `request` once the values are loaded.
+    async fn write(
         &self,
         name: &str,
-        value: T,
-    ) -> Result<T, Error> {
-        let mut request = self.to_request(name, &value)?;
-        request.is_marker = true;
-        self.journal
-            .decode(&self.journal.write(name, request).await?)
+        request: impl FnOnce() -> SaveStepRequest,
+    ) -> Result<Step, Error> {
+        self.journal.protect(self.options.is_uncancelable);
+        let operation = Operation::new(&self.journal, name, vec![name.to_owned()]);
+        let body = pin!(async {
+            let mut request = request();
+            request.set_order(self.journal.step_order(false));
+            self.journal.write(name, request).await
+        });
+        operation.run(body).await
     }
 
     async fn ended(&self, awaited: Awaited) -> Result<Winner, Error> {
         let waits = [self.to_wait(awaited)?];
-        self.journal.reserve(&waits[0].name)?;
-        self.journal.wait(&waits[0].name, &waits, true).await?;
+        let _operation = self.wait_all(&waits[0].name, &waits).await?;
         Winner::of(&self.journal, &waits[0])
+    }
+
+    /// The operation's turn lasts until it is dropped.
+    async fn wait_all<'a>(&'a self, name: &'a str, waits: &[Wait]) -> Result<Operation<'a>, Error> {
+        let is_exempt =
+            |wait: &Wait| self.journal.has_value(&wait.name) || !wait.cancel_child.is_empty();
+        self.admit(name, waits.iter().all(is_exempt)).await?;
+        for wait in waits {
+            if wait.name != name {
+                self.journal.reserve(&wait.name)?;
+            }
+        }
+        self.journal.reserve(name)?;
+        let operation = Operation::new(&self.journal, name, names(waits));
+        operation.run(pin!(operation.wait(waits))).await?;
+        Ok(operation)
+    }
+
+    async fn admit(&self, name: &str, has_begun: bool) -> Result<(), Error> {
+        self.journal
+            .admit(name, self.options.is_uncancelable, has_begun)
+            .await
     }
 
     fn to_wait(&self, awaited: Awaited) -> Result<Wait, Error> {
@@ -296,4 +332,8 @@ impl Job {
             ..Default::default()
         })
     }
+}
+
+fn names(waits: &[Wait]) -> Vec<String> {
+    waits.iter().map(|wait| wait.name.clone()).collect()
 }

@@ -1,30 +1,35 @@
 //! One attempt's view of its task's values. It orders concurrent steps and waits.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::ledger::{Ledger, Uncaught};
+use super::roster::Roster;
 use super::store::Store;
 use crate::error::rejection;
-use crate::proto::{CaughtError, OnCancel, ReadSignals, Step};
+use crate::proto::{CaughtError, ReadSignals, Step, StepOrder};
 use crate::{Error, Failure, Task};
 
+mod cancel;
+mod operation;
+mod races;
+mod scheduler;
 mod steps;
+mod turns;
 mod waits;
 
+pub use operation::Operation;
 pub use steps::StepOptions;
 
 const MAX_NAME_BYTES: usize = 255;
-/// How long an error is delayed for concurrent steps. They may be waiting for the branch that has failed.
-const SIBLING_TIMEOUT: Duration = Duration::from_secs(5);
 
 tokio::task_local! {
     /// The name of the step whose function is running.
@@ -47,6 +52,8 @@ pub enum Halt {
     Failed(String, Failure),
     /// The task must become dead with this message.
     Fatal(String),
+    /// Only a worker with other code can continue the task, for this reason.
+    Declined(String),
 }
 
 impl From<Halt> for Error {
@@ -59,28 +66,27 @@ impl From<Halt> for Error {
                 "lease_lost",
             )
             .into(),
-            Halt::Fatal(message) => Self::Invalid(message),
+            Halt::Fatal(message) | Halt::Declined(message) => Self::Invalid(message),
         }
     }
 }
 
 #[derive(Default)]
 struct State {
+    has_order: bool,
     is_loaded: bool,
     ledger: Ledger,
     used_names: HashSet<String>,
-    /// The number of operations that a suspension would interrupt.
-    active: usize,
+    roster: Roster,
+    scheduler: Option<JoinHandle<()>>,
     /// The steps that have begun and are not saved yet.
     running: HashSet<String>,
-    waiting: BTreeMap<String, waits::Condition>,
     halt: Option<Halt>,
     /// The steps that have accessed the interruption token; `None` stands for code outside of steps.
     watchers: HashSet<Option<String>>,
     saved_at: Option<Instant>,
-    handles_cancel: bool,
-    is_canceling: bool,
-    has_raised_cancel: bool,
+    polled_at: Option<Instant>,
+    cancel: cancel::CancelState,
 }
 
 pub struct Journal {
@@ -89,8 +95,7 @@ pub struct Journal {
     pub cancelled: CancellationToken,
     pub stopping: CancellationToken,
     state: Mutex<State>,
-    /// Held while values are loaded or a suspension is sent, so that no step starts in the meantime.
-    gate: tokio::sync::Mutex<()>,
+    /// Wakes the scheduler.
     changed: Notify,
 }
 
@@ -100,8 +105,8 @@ impl fmt::Debug for Journal {
     }
 }
 
-/// Cleans up after a step or a wait, whose future may be dropped at any point.
-pub struct OnDrop<F: FnMut()>(F);
+/// Cleans up after a step, whose future may be dropped at any point.
+struct OnDrop<F: FnMut()>(F);
 
 impl<F: FnMut()> Drop for OnDrop<F> {
     fn drop(&mut self) {
@@ -112,17 +117,16 @@ impl<F: FnMut()> Drop for OnDrop<F> {
 impl Journal {
     pub fn new(store: impl Store + 'static, task: Arc<Task>, stopping: CancellationToken) -> Self {
         Self {
-            store: Box::new(store),
             state: Mutex::new(State {
                 // An earlier attempt may have left open waits, which are not counted.
                 is_loaded: task.step_count == 0 && task.attempt <= 1,
-                is_canceling: task.is_canceling,
+                has_order: store.has_order(),
                 ..State::default()
             }),
+            store: Box::new(store),
             task,
             cancelled: CancellationToken::new(),
             stopping,
-            gate: tokio::sync::Mutex::default(),
             changed: Notify::new(),
         }
     }
@@ -171,30 +175,23 @@ impl Journal {
         !self.state().watchers.is_empty()
     }
 
-    pub fn handle_cancel(&self) {
-        match self.has_recovery() {
-            true => self.state().handles_cancel = true,
-            false => self.store.warn_once(
-                "handle_cancel requires cluster version 6; a canceled task ends without running its handler",
-            ),
-        }
+    fn has_order(&self) -> bool {
+        self.state().has_order
     }
 
-    pub fn on_cancel(&self, is_deferred: bool) -> OnCancel {
-        match self.state().handles_cancel {
-            false => OnCancel::Stop,
-            true if is_deferred || current_step().is_some() => OnCancel::Defer,
-            true => OnCancel::Raise,
-        }
-    }
-
-    pub fn update_canceling(&self, is_canceling: bool) {
-        self.state().is_canceling |= is_canceling;
-    }
-
-    pub fn cancel_requested(&self) -> bool {
+    pub fn step_order(&self, is_optional: bool) -> StepOrder {
         let state = self.state();
-        state.is_canceling && !state.has_raised_cancel
+        match state.has_order {
+            false => StepOrder::None,
+            true if is_optional || current_step().is_some() => StepOrder::Optional,
+            true if state.ledger.order.has_branches => StepOrder::Concurrent,
+            true => StepOrder::Sequential,
+        }
+    }
+
+    fn warn(&self, what: &str) {
+        let warning = format!("a handler of queue {:?} {what}", self.task.queue);
+        self.store.warn_once(&warning);
     }
 
     /// The signals for a completion to report.
@@ -214,7 +211,7 @@ impl Journal {
         let (has_recovery, name) = (self.has_recovery(), step.name.clone());
         let (mut state, mut uncaught) = (self.state(), Uncaught::Dead);
         if let Error::Canceled = error {
-            (state.has_raised_cancel, uncaught) = (true, Uncaught::Canceled);
+            (state.cancel.was_raised, uncaught) = (true, Uncaught::Canceled);
         } else if has_recovery && !step.is_handled && !matches!(error, Error::ResultMissing(_)) {
             let caught = CaughtError {
                 name: name.clone(),
@@ -262,20 +259,11 @@ impl Journal {
         }
     }
 
-    /// Fails if the attempt has halted, and loads the values if necessary. The caller must hold the gate.
-    async fn prepare(&self, name: &str) -> Result<(), Error> {
-        if self.cancelled.is_cancelled() || self.halt().is_some() {
-            return Err(self.stop(Halt::Lost));
+    fn check_open(&self) -> Result<(), Error> {
+        match self.cancelled.is_cancelled() || self.halt().is_some() {
+            true => Err(self.stop(Halt::Lost)),
+            false => Ok(()),
         }
-        if !self.state().is_loaded {
-            let all = self.store.load().await;
-            let all = all.map_err(|error| self.rejected(name, error))?;
-            let mut state = self.state();
-            state.ledger.load(all);
-            state.is_loaded = true;
-            self.changed.notify_waiters();
-        }
-        Ok(())
     }
 
     /// Validates a name, and records that the handler has reached it.
@@ -285,7 +273,12 @@ impl Journal {
                 format!("a name must have 1 to {MAX_NAME_BYTES} bytes, and no control characters");
             return Err(self.fatal(name, why));
         }
-        self.state().ledger.reach(name);
+        let mut state = self.state();
+        state.ledger.reach(name);
+        if state.ledger.order.has_branches && state.ledger.order.skipped.contains(name) {
+            drop(state);
+            self.warn("reached a step too late for its saved order, so branches that share state may behave differently; move slow work into steps");
+        }
         Ok(())
     }
 
@@ -300,42 +293,12 @@ impl Journal {
         ))
     }
 
-    /// Loads the values, and delays suspensions until the returned guard is dropped.
-    pub async fn enter(&self, name: &str) -> Result<OnDrop<impl FnMut() + Send>, Error> {
-        self.state().active += 1;
-        let active = OnDrop(move || {
-            self.state().active -= 1;
-            self.changed.notify_waiters();
-        });
-        let gate = self.gate.lock().await;
-        let prepared = self.prepare(name).await;
-        drop(gate);
-        if prepared.is_err() {
-            self.settle(true).await;
-        }
-        prepared.map(|()| active)
+    pub fn knows(&self, name: &str) -> bool {
+        self.state().ledger.knows(name)
     }
 
-    /// Lets concurrent steps finish before an error is returned, at which `try_join!` would drop them. The wait is
-    /// bounded unless the error unwinds the whole handler.
-    async fn settle(&self, unwinds: bool) {
-        tokio::task::yield_now().await;
-        if current_step().is_some() || self.state().running.is_empty() {
-            return;
-        }
-        let saved = async {
-            loop {
-                let changed = self.changed.notified();
-                if self.state().running.is_empty() {
-                    return;
-                }
-                changed.await;
-            }
-        };
-        match unwinds {
-            true => saved.await,
-            false => _ = timeout(SIBLING_TIMEOUT, saved).await,
-        }
+    pub fn has_value(&self, name: &str) -> bool {
+        self.state().ledger.value(name).is_some()
     }
 
     pub fn find(&self, name: &str) -> Option<Step> {

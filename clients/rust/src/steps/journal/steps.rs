@@ -1,19 +1,24 @@
 //! Runs the functions of steps, and saves their values and failures.
 
 use std::error::Error as StdError;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::Instrument;
 
-use super::{CURRENT_STEP, Halt, Journal, OnDrop, current_step};
+use super::{CURRENT_STEP, Halt, Journal, OnDrop, Operation, current_step};
 use crate::convert::truncate_utf8;
 use crate::failure::MAX_MESSAGE_BYTES;
 use crate::proto::{
-    BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepFailure, StepRetry, Wait,
+    BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepFailure, StepOrder,
+    StepRetry, Wait,
 };
 use crate::steps::ledger::{Uncaught, failures, unrecognized_marker};
+use crate::steps::roster::Phase;
 use crate::steps::store::{MAX_VALUE_BYTES, MAX_VALUES, Source};
 use crate::submit::DEFAULT_MAX_ATTEMPTS;
 use crate::{Error, Failure, json};
@@ -23,14 +28,34 @@ type AnyError = Box<dyn StdError + Send + Sync>;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct StepOptions {
     pub retry: Option<StepRetry>,
+    pub timeout: Option<Duration>,
     pub is_uncancelable: bool,
     pub fallback_max_attempts: i64,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the step has exceeded its timeout of {0:?}")]
+struct TimedOut(Duration);
+
+async fn within<T>(
+    limit: Option<Duration>,
+    work: impl Future<Output = Result<T, AnyError>>,
+) -> Result<T, AnyError> {
+    let Some(limit) = limit else {
+        return work.await;
+    };
+    let began = Instant::now();
+    match timeout(limit, work).await {
+        // A function that blocks can return late.
+        Ok(result) if began.elapsed() <= limit => result,
+        _ => Err(TimedOut(limit).into()),
+    }
 }
 
 impl Journal {
     /// Returns a step's saved value, or its saved error. If there is neither, it runs `work` first.
     pub async fn step<T, E, F>(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         options: StepOptions,
         work: impl FnOnce() -> F,
@@ -40,7 +65,12 @@ impl Journal {
         E: Into<AnyError>,
         F: Future<Output = Result<T, E>>,
     {
+        self.admit(name, options.is_uncancelable, self.knows(name))
+            .await?;
         self.reserve(name)?;
+        if options.timeout == Some(Duration::ZERO) {
+            return Err(self.fatal(name, "the timeout must be positive"));
+        }
         if options.retry.is_some() {
             self.require_recovery(name)?;
             self.check_outside_step(name)?;
@@ -51,31 +81,27 @@ impl Journal {
                 "a step did not run, because its task is already suspended"
             );
         }
-        let (on_cancel, mut work) = (self.on_cancel(options.is_uncancelable), Some(work));
-        let mut active = self.enter(name).await?;
-        let step = loop {
-            match self.find(name).filter(|step| !self.may_run(step)) {
-                Some(step) if step.is_backing_off => {
-                    drop(active);
-                    let backoff = Wait {
-                        name: step.name,
-                        on_cancel: on_cancel.into(),
-                        ..Default::default()
-                    };
-                    self.wait(name, &[backoff], true).await?;
-                    active = self.enter(name).await?;
-                }
-                Some(step) => break step,
-                None => {
-                    if let Err(error) = self.try_once(name, options, work.take()).await {
-                        self.settle(self.halt().is_some()).await;
-                        return Err(self.raise_unsaved::<E>(error, options));
+        let operation = Operation::new(self, name, vec![name.to_owned()]);
+        let body = pin!(async {
+            let mut work = Some(work);
+            loop {
+                match self.find(name).filter(|step| !self.may_run(step)) {
+                    Some(step) if step.is_backing_off => {
+                        let backoff = Wait {
+                            name: step.name,
+                            on_cancel: self.on_cancel(options.is_uncancelable).into(),
+                            ..Default::default()
+                        };
+                        operation.wait(&[backoff]).await?;
                     }
+                    Some(step) => return Ok(step),
+                    None => self.try_once(&operation, options, work.take()).await?,
                 }
             }
-        };
+        });
+        let step = operation.run(body).await;
+        let step = step.map_err(|error| self.raise_unsaved::<E>(error, options))?;
         if [Source::FAILURE, Source::CANCELED].contains(&step.source.as_str()) {
-            self.settle(step.source == Source::CANCELED).await;
             return Err(self.raise_saved(&step));
         }
         self.check_source(&step, Source::WORKER)?;
@@ -101,23 +127,37 @@ impl Journal {
             name,
             "the handler did not recognize the saved copy of a step's error, so replays run that step again"
         );
+        self.restart_with(&unrecognized_marker(&name)).await;
+    }
+
+    pub(super) async fn restart_with(&self, marker: &str) -> Error {
+        // A permanent error halts the journal, and after any other, the next run tries again.
+        _ = self.mark(marker).await;
+        self.stop(Halt::Released)
+    }
+
+    pub(super) async fn mark(&self, name: &str) -> Result<(), Error> {
         let marker = SaveStepRequest {
             value: "true".into(),
             is_marker: true,
             ..Default::default()
         };
-        // A permanent error halts the journal, and after any other, the next run tries again.
-        _ = self.write(&unrecognized_marker(&name), marker).await;
-        self.stop(Halt::Released);
+        self.write(name, marker).await.map(drop)
     }
 
     /// Runs the function, unless the server delivers a cancellation, and stores its outcome.
     async fn try_once<T: Serialize, E: Into<AnyError>, F: Future<Output = Result<T, E>>>(
         &self,
-        name: &str,
+        operation: &Operation<'_>,
         options: StepOptions,
         work: Option<impl FnOnce() -> F>,
     ) -> Result<(), Error> {
+        let name = operation.name;
+        if self.has_order() && self.task.step_count > 0 {
+            // If the step has lost a `select!`, the replay drops it here.
+            operation.pause_for_others(Phase::Starting).await;
+            self.check_open()?;
+        }
         // The backoff has ended without a suspension, but only another run can call the function again.
         let work = work.ok_or_else(|| self.stop(Halt::Released))?;
         if self.stopping.is_cancelled() && current_step().is_none() {
@@ -137,7 +177,7 @@ impl Journal {
                 .map(|value| json::encode(&value))
                 .map_err(Into::into)
         };
-        let work = CURRENT_STEP.scope(name.to_owned(), work);
+        let work = CURRENT_STEP.scope(name.to_owned(), within(options.timeout, Box::pin(work)));
         let result = work.instrument(tracing::info_span!("step", name)).await;
         let is_watcher = |step| self.state().watchers.contains(&step);
         if self.cancelled.is_cancelled() && (is_watcher(None) || is_watcher(Some(name.into())))
@@ -156,6 +196,13 @@ impl Journal {
                 ..Default::default()
             },
         };
+        if let Some((failure, retry)) = request.failure.as_ref().zip(request.retry)
+            && (1..=failure.count).contains(&retry.max_attempts)
+            && self.has_order()
+        {
+            // The values of concurrent steps must precede the failure, or `try_join!` would drop them unseen.
+            operation.settle(Phase::Failing).await;
+        }
         self.save(name, request).await.map(drop)
     }
 
@@ -171,7 +218,6 @@ impl Journal {
         state.running.insert(name.to_owned());
         Ok(OnDrop(move || {
             self.state().running.remove(name);
-            self.changed.notify_waiters();
         }))
     }
 
@@ -197,7 +243,9 @@ impl Journal {
         }
         let request = BeginStepRequest {
             name: name.to_owned(),
-            on_cancel: self.on_cancel(on_cancel != OnCancel::Raise).into(),
+            on_cancel: self
+                .on_cancel(matches!(on_cancel, OnCancel::Stop | OnCancel::Defer))
+                .into(),
             caught: caught.clone(),
             ..Default::default()
         };
@@ -210,17 +258,17 @@ impl Journal {
 
     pub(super) fn reported(&self, caught: Vec<CaughtError>) {
         if caught.iter().any(|each| each.failure.is_some()) {
-            self.store.warn_once(&format!(
-                "a handler of queue {:?} continued after a step failed, so replays may run that step again; give it a retry policy with Job::retrying",
-                self.task.queue
-            ));
+            self.warn("continued after a step failed, so replays may run that step again; give it a retry policy with Job::retrying");
         }
         self.state().ledger.reported(caught);
     }
 
     fn describe<E>(&self, name: &str, error: &AnyError) -> StepFailure {
         StepFailure {
-            error_type: std::any::type_name::<E>().to_owned(),
+            error_type: match error.is::<TimedOut>() {
+                true => "TimeoutError".to_owned(),
+                false => std::any::type_name::<E>().to_owned(),
+            },
             message: truncate_utf8(error.to_string(), MAX_MESSAGE_BYTES),
             count: self.find(name).as_ref().map_or(0, failures) + 1,
             ..Default::default()
@@ -236,7 +284,10 @@ impl Journal {
     ) -> Result<StepRetry, Error> {
         // The server delivers the cancellation at the wait for the backoff.
         if matches!(error.downcast_ref(), Some(Error::Canceled))
-            && self.on_cancel(options.is_uncancelable) == OnCancel::Raise
+            && matches!(
+                self.on_cancel(options.is_uncancelable),
+                OnCancel::Raise | OnCancel::Always
+            )
             && self.cancel_requested()
         {
             return Ok(StepRetry {
@@ -310,7 +361,7 @@ impl Journal {
 
     /// Saves a value that no function computes, unless the reserved name has one. Returns the stored step.
     pub async fn write(&self, name: &str, request: SaveStepRequest) -> Result<Step, Error> {
-        let _active = self.enter(name).await?;
+        self.check_open()?;
         let step = match self
             .find(name)
             .filter(|step| step.source != Source::PENDING)
@@ -334,6 +385,9 @@ impl Journal {
         let is_previous =
             |step: &Step| step.source == Source::WORKER && step.attempt == self.task.attempt - 1;
         request.name = name.to_owned();
+        if request.order() == StepOrder::None {
+            request.set_order(self.step_order(request.is_marker));
+        }
         request.is_marker &= self.has_recovery();
         request.has_diverged = self.task.failed_attempts > 0
             && self.has_recovery()

@@ -1,35 +1,33 @@
-//! Suspends the task once all branches of its handler are waiting.
+//! Blocks operations on their waits. They share one suspension, or polls while other branches run steps.
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{Journal, OnDrop, State, current_step};
+use super::{Journal, Operation, State, current_step};
 use crate::Error;
 use crate::proto::{CaughtError, Step, SuspendTaskRequest, Wait};
+use crate::steps::roster::{Entry, Phase};
 use crate::steps::store::Source;
 
-/// What one branch of a handler waits for.
-pub(super) struct Condition {
-    waits: Vec<Wait>,
-    for_all: bool,
-    /// The errors that preceded the wait. Later ones belong to other branches, which may not catch them.
-    caught: Vec<String>,
+const POLLS_PER_TIMEOUT: i64 = 20;
+const MAX_POLL_INTERVAL_S: i64 = 10;
+
+fn shortest_timeout(entry: &Entry) -> Option<i64> {
+    let timeouts = entry.waits.iter().map(|wait| wait.timeout);
+    timeouts
+        .filter(|timeout| *timeout > 0 && entry.phase == Phase::Blocked)
+        .min()
 }
 
 impl State {
-    /// Whether a branch of the handler can make progress, which a suspension would interrupt.
-    fn is_busy(&self) -> bool {
-        let holds = |each: &Condition| self.ledger.holds(&each.waits, each.for_all);
-        self.active > 0 || self.waiting.values().any(holds)
-    }
-
-    /// One request for all concurrent waits.
-    fn suspension(&self) -> SuspendTaskRequest {
-        let (ledger, conditions) = (&self.ledger, self.waiting.values());
+    /// One request for the waits of these blocked operations.
+    pub fn request_for(&self, includes: impl Fn(&Entry) -> bool) -> SuspendTaskRequest {
+        let (ledger, entries) = (&self.ledger, self.roster.entries.values());
+        let blocked = entries.filter(|each| each.phase == Phase::Blocked && includes(each));
         // Concurrent races may share an alternative.
         let mut names = HashSet::new();
-        let waits = conditions.clone().flat_map(|each| &each.waits);
+        let waits = blocked.clone().flat_map(|each| &each.waits);
         let waits = waits.filter(|wait| !ledger.has_ended(wait) && names.insert(&wait.name));
-        let caught: BTreeMap<_, &CaughtError> = conditions
+        let caught: BTreeMap<_, &CaughtError> = blocked
             .clone()
             .filter(|each| each.waits.iter().any(|wait| !ledger.knows(&wait.name)))
             .flat_map(|each| &each.caught)
@@ -37,10 +35,97 @@ impl State {
             .collect();
         SuspendTaskRequest {
             waits: waits.cloned().collect(),
-            wait_for_all: conditions.map(|each| each.for_all).eq([true]),
+            wait_for_all: blocked.map(|each| each.is_race).eq([false]),
             caught: caught.into_values().cloned().collect(),
             ..Default::default()
         }
+    }
+
+    /// The poll that lets deadlines run beside a step, and an operation that needs it.
+    pub fn poll_if_due(&mut self) -> Option<(u64, SuspendTaskRequest)> {
+        if !self.has_order || self.running.is_empty() {
+            return None;
+        }
+        let is_new = |each: &Entry| !each.has_opened_waits && shortest_timeout(each).is_some();
+        let entries = || self.roster.entries.values();
+        let shortest = entries()
+            .filter_map(shortest_timeout)
+            .min()
+            .unwrap_or(i64::MAX);
+        let interval_s = (shortest / POLLS_PER_TIMEOUT).clamp(1, MAX_POLL_INTERVAL_S);
+        let polled_at = self.polled_at.get_or_insert_with(tokio::time::Instant::now);
+        if polled_at.elapsed().as_secs() < interval_s.unsigned_abs() && !entries().any(is_new) {
+            return None;
+        }
+        // The deadline of a parked operation starts too.
+        let blocked = self
+            .roster
+            .entries
+            .iter()
+            .filter(|(_, each)| each.phase == Phase::Blocked);
+        let (&id, entry) = blocked.min_by_key(|(_, each)| each.is_parked)?;
+        if !entry.is_parked {
+            self.roster.settled(id)?;
+        }
+        let request = self.request_for(is_new);
+        self.roster
+            .entries
+            .values_mut()
+            .for_each(|each| each.has_opened_waits |= is_new(each));
+        Some((id, request))
+    }
+}
+
+impl Operation<'_> {
+    /// Returns once all of the waits have values, or any in a race; otherwise, suspends the task.
+    pub async fn wait(&self, waits: &[Wait]) -> Result<(), Error> {
+        self.journal.check_outside_step(self.name)?;
+        let for_all = self.update(|entry| entry.is_race) != Some(true);
+        if self.journal.state().ledger.holds(waits, for_all) {
+            // Lets the other branches of a join begin, even if the value has no order.
+            tokio::task::yield_now().await;
+            return Ok(());
+        }
+        let caught = self
+            .journal
+            .state()
+            .ledger
+            .unreported
+            .keys()
+            .cloned()
+            .collect();
+        self.update(|entry| (entry.waits, entry.caught) = (waits.to_vec(), caught));
+        self.pause(Phase::Blocked).await
+    }
+
+    /// Submits a child without waiting for it. Returns the cancellation, if that has replaced the child.
+    pub async fn start(&self, wait: Wait) -> Result<Option<Step>, Error> {
+        let (journal, name) = (self.journal, self.name);
+        if !journal.knows(name) {
+            let request = SuspendTaskRequest {
+                waits: vec![wait],
+                caught: journal
+                    .state()
+                    .ledger
+                    .unreported
+                    .values()
+                    .cloned()
+                    .collect(),
+                ..Default::default()
+            };
+            journal.send_with_lease(name, request).await?;
+            if !journal.knows(name) {
+                journal.state().ledger.open_waits.insert(name.to_owned());
+            }
+        }
+        // If the child was submitted, the cancellation was delivered at a later wait for it.
+        let is_replaced =
+            |step: &Step| step.source == Source::CANCELED && step.child_uuid.is_empty();
+        let canceled = journal.find(name).filter(is_replaced);
+        if canceled.is_some() {
+            self.update(|entry| entry.names.push(name.to_owned()));
+        }
+        Ok(canceled)
     }
 }
 
@@ -52,139 +137,24 @@ impl Journal {
         }
     }
 
-    /// The value that arrived first. A race receives a message only if that was sent before the other values.
-    pub fn earliest(&self, waits: &[Wait]) -> Option<Step> {
-        let steps = waits.iter().filter_map(|wait| self.find(&wait.name));
-        steps.min_by_key(|step| (step.source != Source::MESSAGE, step.number))
-    }
-
-    /// Receives a message that is older than a race's values. Only the server knows whether the inbox has one.
-    pub async fn receive_older(&self, name: &str, waits: &[Wait]) -> Result<(), Error> {
-        let is_open = |wait: &&Wait| !wait.topic.is_empty() && self.find(&wait.name).is_none();
-        let topics: Vec<_> = waits.iter().filter(is_open).cloned().collect();
-        let leader = self.earliest(waits).unwrap_or_default();
-        if topics.is_empty() || leader.source == Source::MESSAGE {
-            return Ok(());
-        }
-        let leader = Wait {
-            name: leader.name,
-            ..Default::default()
-        };
-        let request = SuspendTaskRequest {
-            waits: [vec![leader], topics].concat(),
-            keeps_lease: true,
-            ..Default::default()
-        };
-        let _active = self.enter(name).await?;
-        if let Some(message) = self.send_waits(name, request).await?.pop() {
-            self.state().ledger.record(message);
-        }
+    pub(super) async fn send_with_lease(
+        &self,
+        name: &str,
+        mut request: SuspendTaskRequest,
+    ) -> Result<(), Error> {
+        request.keeps_lease = true;
+        let steps = self.send_waits(name, request).await?;
+        let ledger = &mut self.state().ledger;
+        steps.into_iter().for_each(|step| ledger.record(step));
         Ok(())
     }
 
-    /// Detects a value that would win every later race of a loop immediately.
-    pub fn check_winner(&self, name: &str) -> Result<(), Error> {
-        if self.state().ledger.read_signals.contains(name) {
-            self.store.warn_once(&format!(
-                "the signal {name:?} wins again with its only value; for repeated values, use Awaited::message"
-            ));
-        }
-        match self.find(name).unwrap_or_default().source.as_str() {
-            Source::SIGNAL | Source::CANCELED => Ok(()),
-            _ => self.reserve(name),
-        }
-    }
-
-    /// Returns once any or all of the waits have values; otherwise, suspends the task.
-    pub async fn wait(&self, name: &str, waits: &[Wait], for_all: bool) -> Result<(), Error> {
-        self.check_outside_step(name)?;
-        let condition = Condition {
-            waits: waits.to_vec(),
-            for_all,
-            caught: self.state().ledger.unreported.keys().cloned().collect(),
-        };
-        self.state().waiting.insert(name.to_owned(), condition);
-        let _waiting = OnDrop(|| {
-            self.state().waiting.remove(name);
-            self.changed.notify_waiters();
-        });
-
-        let waited = self.wait_until_ended(name, waits, for_all).await;
-        let steps = || waits.iter().filter_map(|wait| self.find(&wait.name));
-        let unwinds = waited.is_err() || steps().any(|step| step.source == Source::CANCELED);
-        if unwinds || steps().any(|step| !step.child_error.is_empty()) {
-            self.settle(unwinds).await;
-        }
-        waited
-    }
-
-    async fn wait_until_ended(
+    pub(super) async fn send_waits(
         &self,
         name: &str,
-        waits: &[Wait],
-        for_all: bool,
-    ) -> Result<(), Error> {
-        loop {
-            // Lets the other branches of a join begin their steps and waits.
-            tokio::task::yield_now().await;
-            let gate = self.gate.lock().await;
-            self.prepare(name).await?;
-            if self.state().ledger.holds(waits, for_all) {
-                return Ok(());
-            }
-            let changed = self.changed.notified();
-            if self.state().is_busy() {
-                drop(gate);
-                changed.await;
-                continue;
-            }
-            let request = self.state().suspension();
-            self.state().is_loaded = false;
-            let steps = self.send_waits(name, request).await?;
-            // A backlog of messages must not cost a reload for each one.
-            if let Ok([step]) = <[Step; 1]>::try_from(steps)
-                && step.source == Source::MESSAGE
-            {
-                let mut state = self.state();
-                state.ledger.record(step);
-                state.is_loaded = true;
-                self.changed.notify_waiters();
-            }
-        }
-    }
-
-    /// Submits a child without waiting for it.
-    pub async fn start(&self, wait: Wait) -> Result<(), Error> {
-        let name = wait.name.clone();
-        let _active = self.enter(&name).await?;
-        if !self.state().ledger.knows(&name) {
-            let request = SuspendTaskRequest {
-                waits: vec![wait],
-                keeps_lease: true,
-                caught: self.state().ledger.unreported.values().cloned().collect(),
-                ..Default::default()
-            };
-            let step = self.send_waits(&name, request).await?.pop();
-            match step {
-                Some(step) => self.state().ledger.record(step),
-                None => _ = self.state().ledger.open_waits.insert(name.clone()),
-            }
-        }
-        match self.find(&name) {
-            // If the child was submitted, the cancellation was delivered at a later wait for it.
-            Some(step) if step.source == Source::CANCELED && step.child_uuid.is_empty() => {
-                self.settle(true).await;
-                Err(self.raise(&step, Error::Canceled))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    async fn send_waits(
-        &self,
-        name: &str,
-        request: SuspendTaskRequest,
+        mut request: SuspendTaskRequest,
     ) -> Result<Vec<Step>, Error> {
+        request.set_order(self.step_order(false));
         let caught = request.caught.clone();
         let response = self.store.suspend(request).await;
         if let Ok(_) | Err(Error::Suspended) = response {

@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use super::store::{Pending, Store};
 use crate::Error;
@@ -48,6 +49,14 @@ impl Store for MemoryStore {
         true
     }
 
+    fn has_order(&self) -> bool {
+        true
+    }
+
+    fn linger(&self) -> Duration {
+        Duration::from_millis(20)
+    }
+
     fn warn_once(&self, warning: &str) {
         tracing::warn!("{warning}");
     }
@@ -74,14 +83,18 @@ impl Store for MemoryStore {
     }
 
     fn suspend(&self, request: SuspendTaskRequest) -> Pending<'_, Vec<Step>> {
-        // This may change nothing, so a replay after it would repeat it indefinitely.
-        if let (true, [leader, topics @ ..]) = (request.keeps_lease, &request.waits[..])
-            && !topics.is_empty()
-        {
-            let task = &mut self.lock().tasks[self.id];
-            let message = task.receive(&Vec::from_iter(topics), Some(&leader.name));
-            return Box::pin(ready(task.check_limits().map(|()| Vec::from_iter(message))));
+        self.lock().tasks[self.id].order = Some(request.order());
+        match request.poll {
+            // This may change nothing, so a replay after it would repeat it indefinitely.
+            Some(poll) => Box::pin(ready(self.lock().poll(
+                self.id,
+                &request,
+                poll.from_number.into(),
+            ))),
+            None if request.race.is_empty() => {
+                self.change(|world| world.suspend(self.id, &request))
+            }
+            None => self.change(|world| world.race(self.id, &request)),
         }
-        self.change(|world| world.suspend(self.id, &request))
     }
 }

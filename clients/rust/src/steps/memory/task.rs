@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::failure::MAX_RETRY_S;
 use crate::proto::{
-    BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepRetry, SubmitTaskRequest,
-    SuspendTaskRequest, Wait,
+    BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepOrder, StepRetry,
+    SubmitTaskRequest, SuspendTaskRequest, Wait,
 };
 use crate::steps::store::{MAX_VALUES, Source};
 use crate::{Error, RetryBackoff, Task, Uuid, proto};
@@ -35,6 +35,9 @@ pub struct MemoryTask {
     pub is_canceling: bool,
     pub was_told: bool,
     pub is_compensating: bool,
+    /// For the values that end its waits.
+    pub order: Option<StepOrder>,
+    pub opened_losers: usize,
 }
 
 pub fn step(name: &str, source: &str) -> Step {
@@ -106,6 +109,13 @@ impl MemoryTask {
             // The journal needs to know only whether a child was submitted.
             (step.was_awaited, step.child_uuid) = (true, Uuid::nil().to_string());
         }
+        match step.source.as_str() {
+            Source::WORKER | Source::FAILURE | Source::PENDING => {}
+            Source::SIGNAL | Source::CHILD if !step.was_awaited => {
+                step.set_order(StepOrder::Optional)
+            }
+            _ => step.set_order(self.order.unwrap_or(StepOrder::Sequential)),
+        }
         self.waits.retain(|wait| wait.name != step.name);
         self.steps.retain(|known| known.name != step.name);
         self.steps.push(step.clone());
@@ -146,7 +156,13 @@ impl MemoryTask {
 
     /// A task has one attempt, so each caught failure is final.
     pub fn catch(&mut self, caught: &[CaughtError]) {
-        for CaughtError { name, failure, .. } in caught.iter().cloned() {
+        for CaughtError {
+            name,
+            failure,
+            is_protected,
+            ..
+        } in caught.iter().cloned()
+        {
             if failure.is_some() {
                 self.write(Step {
                     failure,
@@ -155,12 +171,14 @@ impl MemoryTask {
             }
             let saved = self.steps.iter_mut().filter(|step| step.name == name);
             saved.for_each(|step| step.is_handled = true);
-            self.is_compensating = true;
+            self.is_compensating |= !is_protected;
         }
     }
 
     pub fn delivers_cancel(&self, on_cancel: OnCancel) -> bool {
-        on_cancel == OnCancel::Raise && self.is_canceling && !self.was_told && !self.is_compensating
+        let is_due =
+            on_cancel == OnCancel::Always || on_cancel == OnCancel::Raise && !self.was_told;
+        is_due && self.is_canceling && !self.is_compensating
     }
 
     pub fn deliver_cancel(&mut self, name: &str) -> Step {
@@ -172,17 +190,19 @@ impl MemoryTask {
         self.catch(&request.caught);
         self.handles_cancel = request.on_cancel() != OnCancel::Stop;
         match self.find(&request.name) {
+            Some(known) if known.source != Source::PENDING => known.clone(),
+            _ if self.delivers_cancel(request.on_cancel()) => self.deliver_cancel(&request.name),
             Some(known) => known.clone(),
-            None if self.delivers_cancel(request.on_cancel()) => self.deliver_cancel(&request.name),
             None => self.write(step(&request.name, Source::PENDING)),
         }
     }
 
     pub fn save(&mut self, request: SaveStepRequest, now: Duration) -> Step {
-        let (name, value) = (request.name, request.value);
+        let (name, value, order) = (request.name, request.value, request.order);
         let (Some(mut failure), Some(retry)) = (request.failure, request.retry) else {
             return self.write(Step {
                 value,
+                order,
                 ..step(&name, Source::WORKER)
             });
         };
@@ -191,6 +211,7 @@ impl MemoryTask {
         if count >= MAX_FAILURES || (1..=count).contains(&retry.max_attempts) {
             return self.write(Step {
                 failure,
+                order,
                 ..step(&name, Source::FAILURE)
             });
         }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use super::task::{MemoryTask, OpenWait, child_step};
-use crate::Error;
-use crate::proto::{OnCancel, Step, SuspendTaskRequest, Wait};
+use super::task::{MemoryTask, OpenWait, child_step, step};
+use crate::proto::{OnCancel, Step, StepOrder, SuspendTaskRequest, Wait};
 use crate::steps::store::Source;
+use crate::{Error, json};
 
 /// The index of the task under test.
 pub const ROOT: usize = 0;
+const MAX_OPENED_LOSERS: usize = 32;
 
 #[derive(Debug, Default)]
 pub struct World {
@@ -127,6 +128,58 @@ impl World {
             .iter()
             .filter_map(|wait| self.tasks[id].find(&wait.name));
         Ok(steps.cloned().collect())
+    }
+
+    pub fn poll(
+        &mut self,
+        id: usize,
+        request: &SuspendTaskRequest,
+        from: i64,
+    ) -> Result<Vec<Step>, Error> {
+        self.tasks[id].catch(&request.caught);
+        for wait in &request.waits {
+            let task = &self.tasks[id];
+            if task.find(&wait.name).is_none() && !task.delivers_cancel(wait.on_cancel()) {
+                self.open(id, wait);
+            }
+        }
+        self.tasks[id].check_limits()?;
+        let is_new = |step: &&Step| step.number >= from && step.source != Source::PENDING;
+        Ok(self.tasks[id]
+            .steps
+            .iter()
+            .filter(is_new)
+            .cloned()
+            .collect())
+    }
+
+    /// Saves the earliest alternative as the winner, and opens the losing signals and timers.
+    pub fn race(&mut self, id: usize, request: &SuspendTaskRequest) -> Result<Vec<Step>, Error> {
+        let (task, waits) = (&mut self.tasks[id], request.waits.iter());
+        let ended = waits.clone().filter_map(|wait| task.find(&wait.name));
+        let earliest = ended.min_by_key(|step| (step.source != Source::MESSAGE, step.number));
+        let mut winner = earliest.cloned().unwrap_or_default();
+        let open: Vec<_> = waits
+            .filter(|wait| task.find(&wait.name).is_none())
+            .collect();
+        if winner.source != Source::MESSAGE {
+            winner = task.receive(&open, Some(&winner.name)).unwrap_or(winner);
+        }
+        let saved = task.write(Step {
+            value: json::encode(&winner.name)?.into(),
+            order: StepOrder::Optional.into(),
+            ..step(&request.race, Source::WORKER)
+        });
+        for wait in open {
+            let task = &mut self.tasks[id];
+            let is_new =
+                wait.topic.is_empty() && wait.timeout >= 0 && task.wait(&wait.name).is_none();
+            if is_new && task.opened_losers < MAX_OPENED_LOSERS {
+                task.opened_losers += 1;
+                self.open(id, wait);
+            }
+        }
+        Ok(vec![winner, saved])
     }
 
     /// Writes the values that are available now, opens the new waits, and returns whether the condition holds.

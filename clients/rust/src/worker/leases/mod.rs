@@ -220,6 +220,7 @@ impl HeldTask {
             Some(Halt::Released) => self.release().await,
             Some(Halt::Failed(step, failure)) => self.fail_at(step, failure, None).await,
             Some(Halt::Fatal(message)) => self.fail_permanently(message).await,
+            Some(Halt::Declined(why)) => self.report(Outcome::InvalidArguments { why }).await,
             halt => match result {
                 // The time limit cancels the handler, so its steps then consider the attempt lost.
                 Some(Err(fault)) if halt.is_none() || fault.is_time_limit() => {
