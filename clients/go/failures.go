@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -107,6 +108,9 @@ func detailsOf(err error) *wire.ErrorDetails {
 		err = errors.Unwrap(err)
 	}
 	details := &wire.ErrorDetails{ErrorType: wire.Truncate(fmt.Sprintf("%T", err), maxDetailBytes)}
+	if _, isTimeout := err.(steps.TimeoutError); isTimeout {
+		details.ErrorType = "TimeoutError"
+	}
 	if verbose := fmt.Sprintf("%+v", err); verbose != fmt.Sprint(err) {
 		details.StackTrace = wire.Truncate(verbose, maxStackBytes)
 	}

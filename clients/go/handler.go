@@ -49,6 +49,7 @@ func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done 
 		value, cause := recover(), context.Cause(ctx)
 		for at, job := range jobs {
 			job.hasEnded.Store(true)
+			job.journal.Close()
 			if ended[at].complete == nil && ended[at].fail == nil {
 				ended[at] = panicked(job.task, value)
 			}
@@ -135,10 +136,12 @@ func (h *handler) withTimeLimit(ctx context.Context, job *Job) (context.Context,
 // overrule replaces the outcome of a handler that its steps or its time limit interrupted, even if it returned nil.
 func (h *handler) overrule(job *Job, ended outcome) outcome {
 	switch halt := job.journal.Halted(); {
-	case halt == ErrSuspended, halt == ErrLeaseLost, halt == ErrStopped, halt == steps.ErrReplay:
+	case halt == ErrSuspended, halt == ErrLeaseLost, halt == ErrStopped, errors.As(halt, &steps.Replay{}):
 		return outcome{cause: halt}
 	case errors.As(halt, &steps.Fatal{}):
 		return failed(job.task, Dead(halt))
+	case errors.As(halt, &steps.Declined{}):
+		return declined(job.task, wire.InvalidArguments, halt)
 	case halt != nil && ended.cause == nil:
 		return failed(job.task, halt)
 	case ended.cause != ErrTimeLimit || ended.isDirective || ended.stack != nil:

@@ -3,6 +3,7 @@ package corndogs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -98,7 +99,7 @@ func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 		return memory.Ending{State: StateDead, Err: err}
 	}
 	switch ended := h.runHandler(known, task); {
-	case ended.cause == ErrSuspended, ended.cause == steps.ErrReplay:
+	case ended.cause == ErrSuspended, errors.As(ended.cause, &steps.Replay{}):
 		return memory.Ending{}
 	case ended.complete == nil:
 		err := cmp.Or(ended.err, ended.cause)

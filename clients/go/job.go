@@ -226,6 +226,7 @@ func (j *Job) usedSoFar() map[string]wire.Int {
 
 // outcome ends the job with the error that its handler returned.
 func (j *Job) outcome(err error) outcome {
+	j.journal.AwaitCompensations(j.watched.Context)
 	j.hasEnded.Store(true)
 	if j.journal.HasRaisedCancel.Load() && isOnlyCanceled(err) {
 		// The server archives the task as canceled.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -91,32 +92,34 @@ func (c *Client) send(ctx context.Context, request fields, message Message) (rec
 
 // Reply replies to the message that the handler has received under this name. It is saved as NAME/reply.
 func Reply(ctx context.Context, name string, value any) error {
-	job, err := askStep(ctx, name, false)
-	if err != nil {
-		return err
-	}
-	message := job.journal.Find(name)
-	if message.Source != wire.FromMessage {
-		return job.journal.Fail(name, "no message was received under this name")
-	}
-	return publish(ctx, wire.SaveStep{Name: name + "/reply", ReplyTo: message.MessageID}, value)
+	return publish(ctx, name+"/reply", value, func(journal *steps.Journal) (wire.SaveStep, error) {
+		if message := journal.Find(name); message.Source == wire.FromMessage {
+			return wire.SaveStep{ReplyTo: message.MessageID}, journal.Ask(name, false)
+		}
+		return wire.SaveStep{}, journal.Fail(name, "no message was received under this name")
+	})
 }
 
 // Publish saves a value that [Value] returns even after the task has finished.
 func Publish(ctx context.Context, name string, value any) error {
-	return publish(ctx, wire.SaveStep{Name: name, IsPublished: true}, value)
+	return publish(ctx, name, value, func(*steps.Journal) (wire.SaveStep, error) { return wire.SaveStep{IsPublished: true}, nil })
 }
 
-func publish(ctx context.Context, request wire.SaveStep, value any) error {
-	job, err := askStep(ctx, request.Name, true)
+func publish(ctx context.Context, name string, value any, newRequest func(*steps.Journal) (wire.SaveStep, error)) error {
+	job, own := JobFrom(ctx), &steps.Operation{Name: name, Events: []string{name}}
+	if _, err := job.begin(job.nested(ctx, name), own, true); err != nil {
+		return err
+	}
+	defer own.Leave()
+	request, err := newRequest(job.journal)
 	if err != nil {
 		return err
 	}
 	if request.Value, err = encodeAny(value); err != nil {
-		return job.journal.Fail(request.Name, err)
+		return job.journal.Fail(name, err)
 	}
-	if err = job.journal.RequireRecovery(request.Name); err == nil {
-		_, err = job.journal.Write(request, job.onCancel(ctx))
+	if err = job.journal.RequireRecovery(name); err == nil {
+		_, err = own.Write(request)
 	}
 	return err
 }

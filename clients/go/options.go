@@ -224,13 +224,13 @@ func CancelIfPartFails() Option {
 }
 
 // TimeLimit cancels the handler's context after the given duration, which fails the attempt. Each saved [Step]
-// restarts it. It is valid only in definitions.
+// restarts it. It is valid only in definitions, and as the timeout of a [Step].
 func TimeLimit(span time.Duration) Option {
 	return option(func(s *settings) { s.timeLimit = span })
 }
 
-// HandlesCancel lets the handler compensate when its task is canceled: one step or wait returns [ErrCanceled], later
-// ones run normally, and the context stays valid. It is valid only in definitions.
+// HandlesCancel lets the handler compensate when its task is canceled: a step or wait of each goroutine returns
+// [ErrCanceled], and the context stays valid. Compensations use [Uncancelable]. It is valid only in definitions.
 func HandlesCancel() Option {
 	return option(func(s *settings) { s.handlesCancel = true })
 }

@@ -72,7 +72,7 @@ func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 	case ended.cause == ErrLeaseLost, job.held.Context.Err() != nil:
 		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
 		job.held.Follow(false)
-	case ended.cause == steps.ErrReplay:
+	case errors.As(ended.cause, &steps.Replay{}):
 		job.Logger().Warn(ended.cause.Error())
 		r.end(job, &wire.Release{Lease: job.task.Lease(), HasBegun: true, Used: job.usedSoFar()})
 	case ended.cause == ErrStopped:

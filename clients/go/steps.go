@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"strconv"
+	"sync"
+	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/contexts"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
@@ -24,27 +27,26 @@ type (
 //
 // The options [MaxAttempts] (default: 25) and [Backoff] give the step its own retry policy. It then returns
 // [ErrSuspended] during its backoff, and a [*StepError] after its last failure or an error from [Dead].
+// [TimeLimit] adds a timeout for each try to that policy: the context of work ends, work is abandoned, and the try
+// fails with the error type "TimeoutError", which matches [context.DeadlineExceeded].
 //
 // The task becomes dead if its handler uses a name twice, or if the value can't be saved or decoded.
 func Step[T any](ctx context.Context, name string, work func(context.Context) (T, error), options ...Option) (value T, err error) {
 	if job := JobFrom(ctx); job.held != nil && job.journal.Halted() == ErrSuspended && job.journal.Find(name).Source == "" {
 		job.journal.Store.WarnOnce(fmt.Sprintf("step %q did not run, because its task was already suspended", name))
 	}
-	job, err := askStep(ctx, name, true)
-	if err != nil {
+	job, own := JobFrom(ctx), &steps.Operation{Name: name, Events: []string{name}}
+	if ctx, err = job.beginWork(job.nested(ctx, name), own); err != nil {
 		return value, err
 	}
-	if StepKey(ctx) == "" && job.journal.IsRunning() && isInStep() {
-		// A nested step that was given the handler's context must not wait for the step around it.
-		ctx = context.WithValue(ctx, stepKey{}, job.Task.UUID+"/"+name)
-	}
-	retry, err := job.stepPolicy(ctx, name, options)
+	defer own.Leave()
+	retry, timeout, err := job.stepPolicy(ctx, name, options)
 	if err != nil {
 		return value, err
 	}
 	call := func() (request wire.SaveStep, err error) {
 		var result T
-		isInterrupted, err := job.callStep(ctx, name, func(ctx context.Context) (err error) {
+		isInterrupted, err := job.callStepWithin(ctx, name, timeout, func(ctx context.Context) (err error) {
 			result, err = work(ctx)
 			return err
 		})
@@ -59,9 +61,7 @@ func Step[T any](ctx context.Context, name string, work func(context.Context) (T
 		request.Value, _ = withGeneratedDefaults[T](request.Value)
 		return request, nil
 	}
-	step, err := job.journal.Run(steps.Work{
-		Name: name, OnCancel: job.onCancel(ctx), IsNested: StepKey(ctx) != "", FallbackMaxAttempts: job.fallbackMaxAttempts, Call: call,
-	})
+	step, err := own.Run(steps.Work{FallbackMaxAttempts: job.fallbackMaxAttempts, Call: call})
 	switch {
 	case err != nil:
 	case step.Source == wire.FromCanceled:
@@ -85,8 +85,15 @@ func StepKey(ctx context.Context) string {
 }
 
 // Uncancelable returns a context whose steps and waits leave [ErrCanceled] to a later operation.
+// It keeps the deadline of ctx and ends with the handler's context, but not with that of an errgroup.
 func Uncancelable(ctx context.Context) context.Context {
-	return context.WithValue(ctx, uncancelableKey{}, true)
+	protect := func() {}
+	if job := JobFrom(ctx); job.watched != nil && StepKey(ctx) == "" {
+		job.journal.Protect()
+		// A handler may create the context long before it compensates, so the first use counts too.
+		ctx, protect = contexts.Detach(ctx, job.watched), sync.OnceFunc(job.journal.Protect)
+	}
+	return context.WithValue(ctx, uncancelableKey{}, protect)
 }
 
 // CancelRequested reports whether a cancellation is pending, as of the last heartbeat. A long step can then return
@@ -97,26 +104,75 @@ func CancelRequested(ctx context.Context) bool {
 }
 
 // Patched returns false, now and in every replay, if the task passed this point before this call was deployed.
-func Patched(ctx context.Context, name string) (bool, error) {
-	job, err := askStep(ctx, name, false)
-	if err != nil {
+func Patched(ctx context.Context, name string) (isPatched bool, err error) {
+	job, own := JobFrom(ctx), &steps.Operation{Name: name, Events: []string{name}}
+	if _, err := job.begin(job.nested(ctx, name), own, false); err != nil {
 		return false, err
 	}
+	defer own.Leave()
 	if err := job.journal.RequireRecovery(name); err != nil {
 		return false, err
 	}
-	return mark(job.journal, name, !job.journal.IsReplaying())
+	step, err := own.Write(wire.SaveStep{Value: strconv.AppendBool(nil, !job.journal.IsReplaying()), IsMarker: true})
+	if err == nil {
+		err = decodeStep(job.journal, step, &isPatched)
+	}
+	return isPatched, err
 }
 
-func askStep(ctx context.Context, name string, reserves bool) (*Job, error) {
-	job := JobFrom(ctx)
-	if job.journal == nil || job.hasEnded.Load() {
-		return nil, errorf(ErrInvalid, "step %q requires the context of a running handler of a single task", name)
+// nested marks the handler's context if a step's function uses it. Such a call must not wait for the step around it.
+func (j *Job) nested(ctx context.Context, name string) context.Context {
+	if j.journal != nil && StepKey(ctx) == "" && (j.journal.IsRunning() || j.journal.HasTries.Load()) && isInStep() {
+		return context.WithValue(ctx, stepKey{}, j.Task.UUID+"/"+name)
+	}
+	return ctx
+}
+
+// beginWork is like begin, for a step, wait or child, which a cancellation prevents.
+func (j *Job) beginWork(ctx context.Context, own *steps.Operation) (context.Context, error) {
+	if j.journal != nil {
+		own.OnCancel = j.onCancel(ctx)
+		if err := j.journal.StopIfCanceled(own); err != nil {
+			return nil, err
+		}
+	}
+	return j.begin(ctx, own, true)
+}
+
+// begin enters an operation, which must leave unless there is an error. It returns the operation's context.
+func (j *Job) begin(ctx context.Context, own *steps.Operation, reserves bool) (context.Context, error) {
+	if j.journal == nil || j.hasEnded.Load() {
+		return nil, errorf(ErrInvalid, "step %q requires the context of a running handler of a single task", own.Name)
+	}
+	own.OnCancel, own.IsNested = cmp.Or(own.OnCancel, j.onCancel(ctx)), StepKey(ctx) != ""
+	if protect, ok := ctx.Value(uncancelableKey{}).(func()); ok {
+		protect()
+	} else if !own.IsNested && j.journal.CompensatesUnprotected() {
+		ctx = contexts.Detach(ctx, j.watched)
 	}
 	if ctx.Err() != nil {
-		return nil, cmp.Or(job.journal.Halted(), context.Cause(ctx))
+		return nil, cmp.Or(j.journal.Halted(), j.cause(ctx))
 	}
-	return job, job.journal.Ask(name, reserves)
+	if try := j.journal.TryAround(ctx); try != nil {
+		if err := try.Admit(own.Name); err != nil {
+			return nil, err
+		}
+	}
+	j.journal.Enter(own)
+	err := j.journal.Ask(own.Name, reserves)
+	if err != nil {
+		own.Leave()
+	}
+	return ctx, err
+}
+
+// cause is like context.Cause, but a branch that has canceled its siblings doesn't hide ErrCanceled from them.
+func (j *Job) cause(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if cause == context.Canceled && j.journal.HasRaisedCancel.Load() && j.onCancel(ctx) == wire.Raise && j.watched.Context.Err() == nil {
+		return ErrCanceled
+	}
+	return cause
 }
 
 func (j *Job) onCancel(ctx context.Context) string {
@@ -128,23 +184,53 @@ func (j *Job) onCancel(ctx context.Context) string {
 		return ""
 	case ctx.Value(uncancelableKey{}) != nil, StepKey(ctx) != "":
 		return wire.Defer
+	case j.journal.Store.HasOrder() && !j.journal.HasRaisedCancel.Load():
+		return wire.Always
 	}
 	return wire.Raise
 }
 
-func (j *Job) stepPolicy(ctx context.Context, name string, options []Option) (*wire.StepRetry, error) {
+func (j *Job) stepPolicy(ctx context.Context, name string, options []Option) (_ *wire.StepRetry, timeout time.Duration, _ error) {
 	if len(options) == 0 {
-		return nil, nil
+		return nil, Forever, nil
 	}
-	given := defaults(name).with(options)
-	reset := []Option{MaxAttempts(0), Backoff{}}
+	given := defaults(name).with([]Option{TimeLimit(Forever)}).with(options)
+	reset := []Option{MaxAttempts(0), Backoff{}, TimeLimit(0)}
 	switch {
 	case !reflect.DeepEqual(given.with(reset), defaults(name).with(reset)):
-		return nil, j.journal.Fail(name, "a step accepts only the options MaxAttempts and Backoff")
+		return nil, 0, j.journal.Fail(name, "a step accepts only the options MaxAttempts, Backoff and TimeLimit")
+	case given.timeLimit <= 0:
+		return nil, 0, j.journal.Fail(name, fmt.Sprintf("a step's TimeLimit must be positive, got %v", given.timeLimit))
 	case StepKey(ctx) != "":
-		return nil, j.journal.Fail(name, "a task cannot wait for a retry inside a step")
+		return nil, 0, j.journal.Fail(name, "a task cannot wait for a retry inside a step")
 	}
-	return &wire.StepRetry{MaxAttempts: given.request.MaxAttempts, Backoff: given.request.RetryBackoff}, j.journal.RequireRecovery(name)
+	return &wire.StepRetry{MaxAttempts: given.request.MaxAttempts, Backoff: given.request.RetryBackoff}, given.timeLimit, j.journal.RequireRecovery(name)
+}
+
+// callStepWithin is like callStep, with the timeout of this step or of one around it.
+func (j *Job) callStepWithin(ctx context.Context, name string, timeout time.Duration, work func(context.Context) error) (bool, error) {
+	try := j.journal.TryAround(ctx)
+	if timeout != Forever {
+		try = j.journal.NewTry(timeout)
+	} else if try == nil {
+		return j.callStep(ctx, name, work)
+	}
+	var isInterrupted bool
+	var err error
+	// The wrapper keeps the timer from counting as a check by the handler.
+	late := try.Run(&contexts.Watched{Context: ctx, Handler: j.watched}, func(ctx context.Context) { isInterrupted, err = j.callStep(ctx, name, work) })
+	if timeout != Forever && (late != nil || err != nil) {
+		try.FreeNames()
+	}
+	if late == nil {
+		return isInterrupted, err
+	} else if cause := context.Cause(j.watched.Context); cause != nil {
+		if !j.hasEnded.Load() {
+			j.journal.Halt(cause)
+		}
+		return true, cause
+	}
+	return false, late
 }
 
 // callStep calls a step's function, and reports whether that may have returned before its work was done.
@@ -187,7 +273,7 @@ func (j *Job) stepFailure(ctx context.Context, retry *wire.StepRetry, err error)
 	fail := failure(j.task, err)
 	request := wire.SaveStep{Failure: &wire.StepFailure{ErrorType: fail.ErrorDetails.ErrorType, Message: fail.Message}, Value: encodeCauses(err, retry == nil), Retry: retry}
 	switch {
-	case errors.Is(err, ErrCanceled) && j.onCancel(ctx) == wire.Raise && CancelRequested(ctx):
+	case errors.Is(err, ErrCanceled) && j.onCancel(ctx) != "" && StepKey(ctx) == "" && CancelRequested(ctx):
 		// The server delivers the cancellation at the wait for the backoff.
 		request.Retry = &wire.StepRetry{MaxAttempts: defaults("").request.MaxAttempts}
 	case retry == nil:
@@ -201,19 +287,6 @@ func (j *Job) stepFailure(ctx context.Context, retry *wire.StepRetry, err error)
 		request.Retry = &wire.StepRetry{MaxAttempts: retry.MaxAttempts, Backoff: &wire.Backoff{Initial: fail.RetryAfter, FactorPercent: 100}}
 	}
 	return request, nil
-}
-
-// mark saves a decision, or returns the earlier one.
-func mark[T any](journal *steps.Journal, name string, value T) (saved T, err error) {
-	encoded, err := encode(&value)
-	if err != nil {
-		return saved, journal.Fail(name, err)
-	}
-	step, err := journal.Write(wire.SaveStep{Name: name, Value: encoded, IsMarker: true}, "")
-	if err == nil {
-		err = decodeStep(journal, step, &saved)
-	}
-	return saved, err
 }
 
 func decodeStep[T any](journal *steps.Journal, step wire.Step, into *T) (err error) {

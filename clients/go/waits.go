@@ -34,7 +34,7 @@ func Receive[T any](ctx context.Context, name, topic string, timeout time.Durati
 // Sleep returns [ErrSuspended] until the duration, rounded up to whole seconds, has elapsed since the first call.
 func Sleep(ctx context.Context, name string, span time.Duration) error {
 	if journal := JobFrom(ctx).journal; span <= 0 && journal != nil && !journal.Store.HasRecovery() {
-		_, err := askStep(ctx, name, true)
+		_, err := awaitAll(ctx, name)
 		return err
 	}
 	return Await(ctx, OnTimer(name, span))
@@ -69,19 +69,16 @@ func CallAll[R any](ctx context.Context, name string, children ...Submission) ([
 
 // Start is like [OnChild], and submits the child now, without waiting. Pass the result to [Await] or [First].
 func Start[R any](ctx context.Context, name string, child Submission, into *R) (Awaited, error) {
-	started := OnChild(name, child, into)
-	journal, waits, err := askWaits(ctx, name+"/start", []Awaited{started}, false)
-	if err != nil {
-		return started, err
-	}
-	if err := cmp.Or(journal.RequireRecovery(name), journal.Start(waits[0])); err != nil {
-		return started, err
-	}
-	// If the child was submitted, the cancellation was delivered at a later wait for it.
-	if step := journal.Find(name); step.Source == wire.FromCanceled && step.ChildUUID == "" {
-		return started, journal.RaiseCancel()
-	}
-	return started, nil
+	started, own := OnChild(name, child, into), &steps.Operation{Name: name + "/start"}
+	return started, withWaits(ctx, own, []Awaited{started}, false, func(journal *steps.Journal, waits []wire.Wait) error {
+		if err := journal.RequireRecovery(name); err != nil {
+			return err
+		}
+		if isCanceled, err := own.Start(waits[0]); err != nil || !isCanceled {
+			return err
+		}
+		return journal.RaiseCancel()
+	})
 }
 
 // CancelChild cancels a child, such as the loser of a race, and returns [ErrSuspended] until that has ended. It returns
@@ -91,7 +88,11 @@ func CancelChild(ctx context.Context, name string) (isCanceled bool, err error) 
 		isCanceled = step.ChildOutcome != StateCompleted
 		return nil
 	}
-	err = Await(Uncancelable(ctx), Awaited{wait: wire.Wait{Name: name + "/cancel", CancelChild: name}, source: wire.FromChild, decode: decode})
+	if ctx.Value(uncancelableKey{}) == nil {
+		// Uncancelable would imply that the handler protects its compensations.
+		ctx = context.WithValue(ctx, uncancelableKey{}, true)
+	}
+	err = Await(ctx, Awaited{wait: wire.Wait{Name: name + "/cancel", CancelChild: name}, source: wire.FromChild, decode: decode})
 	return isCanceled, err
 }
 
@@ -104,36 +105,23 @@ func Await(ctx context.Context, awaited Awaited) error {
 // First returns the name of the alternative that occurred first, or [ErrSuspended] until one has. It saves the winner
 // under its own name, so every replay has the same one. The losers can be awaited again.
 func First(ctx context.Context, name string, alternatives ...Awaited) (winner string, err error) {
-	journal, waits, err := askWaits(ctx, name, alternatives, false)
-	if err != nil {
-		return "", err
-	}
-	var names []string
-	for _, wait := range waits {
-		names = append(names, wait.Name)
-	}
-	if len(names) == 0 || slices.Contains(names, name) {
-		return "", journal.Fail(name, "First requires alternatives, whose names differ from its own")
-	}
-	if journal.Find(name).Source == "" {
-		if err := journal.Race(name, waits); err != nil {
-			return "", err
+	own := &steps.Operation{Name: name, IsRace: true}
+	err = withWaits(ctx, own, alternatives, false, func(journal *steps.Journal, waits []wire.Wait) error {
+		if len(waits) == 0 || slices.Contains(own.Events, name) {
+			return journal.Fail(name, "First requires alternatives, whose names differ from its own")
 		}
-	}
-	if winner, err = mark(journal, name, journal.Find(names...).Name); err != nil {
-		return "", err
-	}
-	at := slices.Index(names, winner)
-	if at < 0 {
-		return "", journal.Unusable(name, fmt.Sprintf("the winner %q is no longer an alternative", winner))
-	}
-	// A requeue may have dropped the winner's value.
-	if err := cmp.Or(journal.Wait(name, waits[at:at+1], true), journal.CheckWinner(winner)); err != nil {
-		return "", err
-	}
-	if err = alternatives[at].resolve(journal); err == ErrCanceled {
-		return "", err
-	}
+		at, err := own.Race(waits)
+		if err != nil {
+			return err
+		}
+		if err := journal.CheckWinner(waits[at].Name); err != nil {
+			return err
+		}
+		if err = alternatives[at].resolve(journal); err != ErrCanceled {
+			winner = waits[at].Name
+		}
+		return err
+	})
 	return winner, err
 }
 
@@ -206,7 +194,9 @@ func decoderInto[T any](into *T) func(*steps.Journal, wire.Step) error {
 		marker := step.Name + "/decoded"
 		if value, isGenerated := withGeneratedDefaults[T](step.Value); isGenerated || journal.Find(marker).Source != "" {
 			if err = journal.Ask(marker, false); err == nil {
-				step.Value, err = mark(journal, marker, Raw(value))
+				var saved wire.Step
+				saved, err = journal.Mark(marker, value)
+				step.Value = saved.Value
 			}
 		}
 		if err != nil {
@@ -218,44 +208,53 @@ func decoderInto[T any](into *T) func(*steps.Journal, wire.Step) error {
 
 // awaitAll returns each event's error once all have occurred.
 func awaitAll(ctx context.Context, name string, all ...Awaited) (errs []error, err error) {
-	journal, waits, err := askWaits(ctx, name, all, true)
-	if err == nil {
-		err = journal.Wait(name, waits, true)
+	own := &steps.Operation{Name: name}
+	err = withWaits(ctx, own, all, true, func(journal *steps.Journal, waits []wire.Wait) error {
+		if err := own.Wait(waits); err != nil {
+			return err
+		}
+		for _, awaited := range all {
+			errs = append(errs, awaited.resolve(journal))
+		}
+		return nil
+	})
+	if err == ErrCanceled {
+		errs = slices.Repeat([]error{err}, len(all))
 	}
-	if err != nil {
-		return nil, err
-	}
-	for _, awaited := range all {
-		errs = append(errs, awaited.resolve(journal))
-	}
-	return errs, nil
+	return errs, err
 }
 
-// askWaits reserves the operation's name, and with reserves, also those of its events.
-func askWaits(ctx context.Context, name string, all []Awaited, reserves bool) (*steps.Journal, []wire.Wait, error) {
-	job, err := askStep(ctx, name, true)
-	if err != nil {
-		return nil, nil, err
+// withWaits runs an operation on events. It reserves the operation's name, and with reserves, also theirs.
+func withWaits(ctx context.Context, own *steps.Operation, all []Awaited, reserves bool, run func(*steps.Journal, []wire.Wait) error) (err error) {
+	job, waits := JobFrom(ctx), make([]wire.Wait, len(all))
+	for _, awaited := range all {
+		own.Events = append(own.Events, awaited.wait.Name)
 	}
-	if StepKey(ctx) != "" {
-		return nil, nil, job.journal.Fail(name, "a task cannot wait inside a step")
+	if ctx, err = job.beginWork(ctx, own); err != nil {
+		return err
 	}
-	waits := make([]wire.Wait, len(all))
+	defer own.Leave()
+	if own.IsNested && len(all) > 0 {
+		return job.journal.Fail(own.Name, "a task cannot wait inside a step")
+	}
 	for at, awaited := range all {
+		awaited.wait.OnCancel = own.OnCancel
 		waits[at], err = awaited.request(ctx, job)
-		if err = cmp.Or(err, job.journal.Ask(awaited.wait.Name, reserves && awaited.wait.Name != name)); err != nil {
-			return nil, nil, err
+		if err = cmp.Or(err, job.journal.Ask(awaited.wait.Name, reserves && awaited.wait.Name != own.Name)); err != nil {
+			return err
 		}
 	}
-	return job.journal, waits, nil
+	return run(job.journal, waits)
 }
 
 func (a Awaited) request(ctx context.Context, job *Job) (wire.Wait, error) {
 	wait, hasRecovery := a.wait, job.journal.Store.HasRecovery()
-	switch wait.OnCancel = job.onCancel(ctx); {
+	switch {
 	case a.source == wire.FromMessage && wait.Topic == "":
 		return wait, job.journal.Fail(wait.Name, "the topic must not be empty")
-	case wait.Topic != "", wait.CancelChild != "":
+	case wait.CancelChild != "":
+		return wait, cmp.Or(job.journal.RequireRecovery(wait.Name), job.journal.Ask(wait.CancelChild, false))
+	case wait.Topic != "":
 		return wait, job.journal.RequireRecovery(wait.Name)
 	case wait.Timeout < 0 && !hasRecovery:
 		wait.Timeout = 1

@@ -54,6 +54,7 @@ func TestMisusedStepsFailTheTaskEvenIfTheErrorIsIgnored(t *testing.T) {
 		"requires alternatives": func(ctx context.Context) { corndogs.First(ctx, "race") },
 		"control characters":    func(ctx context.Context) { corndogs.Step[int](ctx, "a\n", nil) },
 		"only the options":      func(ctx context.Context) { corndogs.Step[int](ctx, "a", nil, corndogs.Priority(1)) },
+		"must be positive":      func(ctx context.Context) { corndogs.Step[int](ctx, "a", nil, corndogs.TimeLimit(0)) },
 		"at most 1000 values": func(ctx context.Context) {
 			for n := range 999 {
 				countStep(ctx, fmt.Sprint(n), new(atomic.Int32))

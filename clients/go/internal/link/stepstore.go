@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
@@ -22,6 +23,14 @@ type StepStore struct {
 func (s StepStore) HasRecovery() bool {
 	return s.Held.link.capabilities.Load().Has(wire.CanStepRecovery)
 }
+
+// HasOrder implements steps.Store.
+func (s StepStore) HasOrder() bool {
+	return s.Held.link.capabilities.Load().Has(wire.CanStepOrder)
+}
+
+// Linger implements steps.Store.
+func (StepStore) Linger() time.Duration { return time.Second }
 
 // IsCanceling implements steps.Store.
 func (s StepStore) IsCanceling() bool {

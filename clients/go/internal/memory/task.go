@@ -30,6 +30,9 @@ type Task struct {
 	awaited *wire.Suspend
 	inputs  []wire.Input
 	inbox   []wire.Step
+	// The order of the values that end waits.
+	order        string
+	openedLosers int
 
 	isRunning, handlesCancel, isCanceling, wasTold, isCompensating bool
 }
@@ -44,6 +47,12 @@ func (t *Task) Parent() *wire.Submit {
 
 // HasRecovery implements steps.Store.
 func (*Task) HasRecovery() bool { return true }
+
+// HasOrder implements steps.Store.
+func (*Task) HasOrder() bool { return true }
+
+// Linger implements steps.Store.
+func (*Task) Linger() time.Duration { return 20 * time.Millisecond }
 
 // IsStopping implements steps.Store.
 func (*Task) IsStopping() bool { return false }
@@ -84,10 +93,10 @@ func (t *Task) Begin(request wire.BeginStep) (wire.Step, error) {
 	t.catch(request.Caught)
 	t.handlesCancel = request.OnCancel != ""
 	switch known := t.steps[request.Name]; {
-	case known.Source != "":
+	case known.IsFinal():
 	case t.deliversCancel(request.OnCancel):
 		t.deliverCancel(request.Name)
-	default:
+	case known.Source == "":
 		t.write(wire.Step{Name: request.Name, Source: wire.Pending})
 	}
 	return t.steps[request.Name], nil
@@ -96,11 +105,11 @@ func (t *Task) Begin(request wire.BeginStep) (wire.Step, error) {
 // Save implements steps.Store.
 func (t *Task) Save(request wire.SaveStep) (wire.Step, error) {
 	defer t.lock()()
-	step := wire.Step{Name: request.Name, Value: request.Value, Source: wire.FromWorker}
+	step := wire.Step{Name: request.Name, Value: request.Value, Source: wire.FromWorker, Order: request.Order}
 	if request.Failure != nil {
 		step.Source, step.Failure = wire.FromFailure, *request.Failure
 		if step.Failure.HasPolicy = true; step.Failure.Count < cmp.Or(request.Retry.MaxAttempts, maxFailures) {
-			step.Source, step.IsBackingOff = wire.Pending, true
+			step.Source, step.IsBackingOff, step.Order = wire.Pending, true, ""
 		}
 	}
 	if t.write(step); step.IsBackingOff {
@@ -112,10 +121,12 @@ func (t *Task) Save(request wire.SaveStep) (wire.Step, error) {
 // Suspend implements steps.Store. The root's handler runs the other tasks meanwhile, so that it needs no replay.
 func (t *Task) Suspend(request wire.Suspend) (found []wire.Step, err error) {
 	defer t.lock()()
-	if topics := request.Waits[1:]; request.KeepsLease && len(topics) > 0 {
-		return t.receive(topics, t.steps[request.Waits[0].Name].Number), t.checkLimits()
-	}
 	t.catch(request.Caught)
+	if t.order = request.Order; request.Race != "" {
+		return t.race(request), t.response()
+	} else if request.Poll != nil {
+		return t.poll(request), t.checkLimits()
+	}
 	t.handlesCancel = request.Waits[0].OnCancel != ""
 	t.isCompensating = t.isCompensating && !slices.ContainsFunc(request.Waits, func(wait wire.Wait) bool {
 		return wait.Child == nil && wait.CancelChild == "" && t.steps[wait.Name].Source == ""
@@ -165,6 +176,11 @@ func (t *Task) write(step wire.Step) {
 	}
 	t.number, t.bytes = t.number+1, t.bytes+len(step.Value)-len(t.steps[step.Name].Value)
 	step.Number, step.WasAwaited = t.number, wait != nil
+	if step.Source == wire.FromSignal && wait == nil {
+		step.Order = wire.Optional
+	} else if step.IsFinal() && step.Source != wire.FromFailure {
+		step.Order = cmp.Or(step.Order, t.order, wire.Sequential)
+	}
 	t.steps[step.Name] = step
 	delete(t.waits, step.Name)
 }
@@ -176,13 +192,13 @@ func (t *Task) catch(all []wire.Caught) {
 			t.write(wire.Step{Name: caught.Name, Source: wire.FromFailure, Failure: *caught.Failure, Value: caught.Value})
 		}
 		step := t.steps[caught.Name]
-		step.IsHandled, t.isCompensating = true, true
+		step.IsHandled, t.isCompensating = true, t.isCompensating || !caught.IsProtected
 		t.steps[caught.Name] = step
 	}
 }
 
 func (t *Task) deliversCancel(onCancel string) bool {
-	return onCancel == wire.Raise && t.isCanceling && !t.wasTold && !t.isCompensating
+	return (onCancel == wire.Always || onCancel == wire.Raise && !t.wasTold) && t.isCanceling && !t.isCompensating
 }
 
 func (t *Task) deliverCancel(name string) {

@@ -2,11 +2,15 @@ package memory
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
+
+const maxOpenedLosers = 32
 
 type openWait struct {
 	task, child *Task
@@ -44,9 +48,7 @@ func (t *Task) timeOut(name string) {
 func (t *Task) resolve(request *wire.Suspend) bool {
 	var open []wire.Wait
 	holds := func() bool {
-		open = slices.DeleteFunc(slices.Clone(request.Waits), func(wait wire.Wait) bool {
-			return t.steps[wait.Name].Source != "" && !t.steps[wait.Name].IsBackingOff
-		})
+		open = t.unmet(request.Waits)
 		return len(open) == 0 || len(open) < len(request.Waits) && !request.WaitForAll
 	}
 	if holds() || t.passCancel(open) || t.receive(open, t.number+1) != nil {
@@ -56,6 +58,38 @@ func (t *Task) resolve(request *wire.Suspend) bool {
 		t.open(wait)
 	}
 	return holds()
+}
+
+func (t *Task) unmet(waits []wire.Wait) []wire.Wait {
+	return slices.DeleteFunc(slices.Clone(waits), func(wait wire.Wait) bool {
+		return t.steps[wait.Name].Source != "" && !t.steps[wait.Name].IsBackingOff
+	})
+}
+
+// race saves the earliest alternative, and starts the deadlines of the others.
+func (t *Task) race(request wire.Suspend) []wire.Step {
+	if leader := steps.Earliest(t.steps, request.Waits); leader.Source != wire.FromMessage {
+		t.receive(t.unmet(request.Waits), leader.Number)
+	}
+	winner := steps.Earliest(t.steps, request.Waits)
+	value, _ := json.Marshal(winner.Name)
+	t.write(wire.Step{Name: request.Race, Source: wire.FromWorker, Value: value, Order: wire.Optional})
+	for _, wait := range t.unmet(request.Waits) {
+		if t.waits[wait.Name] == nil && wait.Topic == "" && wait.Timeout >= 0 && t.openedLosers < maxOpenedLosers {
+			t.openedLosers++
+			t.open(wait)
+		}
+	}
+	return []wire.Step{winner, t.steps[request.Race]}
+}
+
+func (t *Task) poll(request wire.Suspend) []wire.Step {
+	for _, wait := range t.unmet(request.Waits) {
+		if !t.deliversCancel(wait.OnCancel) {
+			t.open(wait)
+		}
+	}
+	return slices.DeleteFunc(t.values(), func(step wire.Step) bool { return !step.IsFinal() || step.Number < request.Poll.FromNumber })
 }
 
 // passCancel delivers a pending cancellation once the awaited children have ended. It reports whether there is one.

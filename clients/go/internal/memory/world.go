@@ -77,7 +77,10 @@ func (w *World) after(span time.Duration) time.Duration {
 }
 
 func (w *World) add(t *Task) {
-	t.world, t.steps, t.waits = w, map[string]wire.Step{}, map[string]*openWait{}
+	t.world, t.waits = w, map[string]*openWait{}
+	if t.steps == nil {
+		t.steps = map[string]wire.Step{}
+	}
 	for _, input := range t.Request.Inputs {
 		t.inputs = append(t.inputs, wire.Input{At: w.after(input.At), Step: input.Step})
 	}
@@ -206,7 +209,7 @@ func (t *Task) hasFunctionOf(next *wire.Submit) bool {
 
 // handOver submits a next task. With the same unique key, it inherits what this task has left unread.
 func (t *Task) handOver(request *wire.Submit) {
-	next := &Task{Request: request, parent: t.parent}
+	next := &Task{Request: request, parent: t.parent, steps: map[string]wire.Step{}}
 	if t.parent != nil {
 		t.parent.child, request.KeepResult = next, true
 	}
@@ -216,10 +219,12 @@ func (t *Task) handOver(request *wire.Submit) {
 	if t.hasKeyOf(request) {
 		for _, step := range t.values() {
 			if step.Source == wire.FromSignal && !slices.Contains(t.ending.Complete.ReadSignals.Names, step.Name) {
-				next.inputs = append(next.inputs, wire.Input{Step: step})
+				// It keeps its number, which races compare with those of the inherited messages.
+				step.Order, step.WasAwaited = wire.Optional, false
+				next.steps[step.Name], next.bytes = step, next.bytes+len(step.Value)
 			}
 		}
-		next.inputs, next.inbox, next.number = append(next.inputs, t.inputs...), t.inbox, t.number
+		next.inputs, next.inbox, next.number = slices.Clone(t.inputs), t.inbox, t.number
 		next.handlesCancel, next.isCanceling = t.handlesCancel && t.hasFunctionOf(request), t.isCanceling
 	}
 	t.world.add(next)

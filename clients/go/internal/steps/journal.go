@@ -30,15 +30,26 @@ var (
 	ErrSuspended = errors.New("the task is suspended")
 	ErrStopped   = errors.New("the worker is shutting down")
 	ErrCanceled  = errors.New("the task was canceled")
+	errEnded     = errors.New("the handler has ended")
 )
 
 // Fatal is an error that makes the task dead, whatever its handler returns.
 type Fatal struct{ error }
 
+// Declined is an error that leaves the task to a worker with other code.
+type Declined struct{ error }
+
+// Replay is an error that releases the task, so that its handler starts again.
+type Replay struct{ error }
+
 // Store holds the values of one task. It adds the lease to each request.
 type Store interface {
 	// HasRecovery reports whether the server has the capability step_recovery.
 	HasRecovery() bool
+	// HasOrder reports whether it has step_order.
+	HasOrder() bool
+	// Linger returns how long a cancellation waits for branches that are between operations.
+	Linger() time.Duration
 	IsCanceling() bool
 	IsStopping() bool
 	WarnOnce(warning string)
@@ -59,29 +70,52 @@ type Journal struct {
 	// ReplaysLastAttempt means that the latest failure of a step without a policy was final.
 	ReplaysLastAttempt atomic.Bool
 	HasRaisedCancel    atomic.Bool
+	// HasTries means that a step with a timeout has begun, whose function may outlive it.
+	HasTries atomic.Bool
 
 	task    *wire.Task
 	halt    atomic.Pointer[error]
 	savedAt atomic.Pointer[time.Time]
 	// The number of running steps, for callers that must not wait for the lock.
-	runningCount atomic.Int32
+	runningCount     atomic.Int32
+	triesByGoroutine sync.Map
+	closed           chan struct{}
+	closing          sync.Once
 
 	// Also held while values are loaded or a suspension is sent, so that no step starts in the meantime.
 	mu      sync.Mutex
 	changed sync.Cond
 	ledger
+	turns
+	cancellation
 	isLoaded           bool
 	usedNames, running map[string]bool
-	waiting            map[string]condition
-	activeAt           time.Time
+	activeAt, polledAt time.Time
 }
 
 // New creates a journal, which loads the task's values when they are first needed.
 func New(store Store, task *wire.Task) *Journal {
 	// An earlier attempt may have left open waits, which are not counted.
 	j := &Journal{Store: store, task: task, isLoaded: task.StepCount == 0 && task.Attempt <= 1}
-	j.changed.L = &j.mu
+	j.changed.L, j.closed = &j.mu, make(chan struct{})
 	return j
+}
+
+// prepare allocates what only handlers with steps need.
+func (j *Journal) prepare() {
+	if j.usedNames == nil {
+		j.ledger, j.usedNames, j.running = newLedger(j.Store.HasOrder()), map[string]bool{}, map[string]bool{}
+		j.leftAt, j.told, j.polledAt = map[string]time.Time{}, map[string]bool{}, time.Now()
+	}
+}
+
+// Close ends all waits for a value or a turn. Running steps are still saved.
+func (j *Journal) Close() {
+	j.closing.Do(func() { close(j.closed) })
+}
+
+func (j *Journal) warn(text string) {
+	j.Store.WarnOnce(fmt.Sprintf("function %q: %s", j.task.Metadata["function"], text))
 }
 
 // Halted returns the reason why no more steps run, or nil.
@@ -92,6 +126,7 @@ func (j *Journal) Halted() error {
 // Halt prevents further steps, and returns the first reason for that.
 func (j *Journal) Halt(reason error) error {
 	j.halt.CompareAndSwap(nil, &reason)
+	j.Close()
 	return j.Halted()
 }
 
@@ -155,7 +190,8 @@ func (j *Journal) load(name string) error {
 		return j.rejected(name, err)
 	}
 	j.recordAll(all)
-	j.isLoaded, j.activeAt = true, time.Now()
+	j.isLoaded = true
+	j.touch()
 	return nil
 }
 
@@ -169,33 +205,19 @@ func (j *Journal) Ask(name string, reserves bool) error {
 		return j.Fail(name, fmt.Sprintf("a name must be 1 to %d bytes of valid UTF-8, without control characters", maxNameBytes))
 	case reserves && j.usedNames[name]:
 		return j.Fail(name, `the name is used twice; in a loop, use a name such as fmt.Sprint("page-", n)`)
-	case j.usedNames == nil:
-		j.ledger, j.usedNames, j.running, j.waiting = newLedger(), map[string]bool{}, map[string]bool{}, map[string]condition{}
 	}
-	j.usedNames[name], j.activeAt = j.usedNames[name] || reserves, time.Now()
+	j.prepare()
+	j.usedNames[name] = j.usedNames[name] || reserves
 	err := j.load(name)
 	j.reach(name)
 	return err
 }
 
-// Find returns the value that arrived first under any of these names. Its source is empty if there is none.
-func (j *Journal) Find(names ...string) wire.Step {
+// Find returns a name's value. Its source is empty if there is none.
+func (j *Journal) Find(name string) wire.Step {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.earliest(names)
-}
-
-// earliest prefers a message, which a race receives only if it was sent before the other values.
-func (j *Journal) earliest(names []string) (earliest wire.Step) {
-	for _, name := range names {
-		if j.steps[name].Source == wire.FromMessage {
-			return j.steps[name]
-		}
-		if step, ok := j.steps[name]; ok && (earliest.Source == "" || step.Number < earliest.Number) {
-			earliest = step
-		}
-	}
-	return earliest
+	return j.steps[name]
 }
 
 // IsReplaying reports whether an earlier run got further than this one has.
@@ -240,17 +262,6 @@ func (j *Journal) Raise(step wire.Step, err error) error {
 		j.unreported[step.Name] = wire.Caught{Name: step.Name}
 	}
 	return err
-}
-
-// RaiseCancel returns ErrCanceled once the concurrent steps are saved.
-func (j *Journal) RaiseCancel() error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for !j.settle() {
-	}
-	j.HasRaisedCancel.Store(true)
-	j.activeAt = time.Now()
-	return ErrCanceled
 }
 
 // FailedStep returns the name of the operation whose error a failure's message contains.

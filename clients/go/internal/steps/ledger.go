@@ -1,6 +1,7 @@
 package steps
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -19,14 +20,23 @@ type ledger struct {
 	unrecognized map[string]bool
 	// Whether the handler has continued after the failure of a step without a policy.
 	hasCaught bool
+
+	hasOrder, hasBranches bool
+	// All values up to the horizon are known.
+	horizon, lastNumber wire.Int
+	numbers             map[wire.Int]bool
+	// The values that an earlier run has reached, in their order, and those that this run no longer waits for.
+	expected []wire.Step
+	skipped  map[string]bool
 }
 
 type raisedError struct{ name, text string }
 
-func newLedger() ledger {
+func newLedger(hasOrder bool) ledger {
 	return ledger{
 		steps: map[string]wire.Step{}, unreported: map[string]wire.Caught{}, unrecognized: map[string]bool{},
-		openWaits: map[string]bool{}, asked: map[string]bool{}, readSignals: map[string]bool{},
+		openWaits: map[string]bool{}, asked: map[string]bool{branchesMarker: true, unprotectedMarker: true}, readSignals: map[string]bool{},
+		hasOrder: hasOrder, horizon: -1, lastNumber: -1, numbers: map[wire.Int]bool{}, skipped: map[string]bool{},
 	}
 }
 
@@ -35,15 +45,39 @@ func (l *ledger) recordAll(all wire.Steps) {
 		l.openWaits[wait.Name] = true
 	}
 	for at, step := range all.Steps {
-		// Released servers don't number the values.
-		step.Number = max(step.Number, wire.Int(at))
+		if !l.hasOrder {
+			// Released servers don't number the values.
+			step.Number = max(step.Number, wire.Int(at))
+		}
 		l.record(step)
 	}
+	l.horizon = l.lastNumber
 }
 
 func (l *ledger) record(step wire.Step) {
-	l.steps[step.Name] = step
+	if l.hasOrder && isOrdered(step) && step.Order != wire.Optional && !l.asked[step.Name] && !l.steps[step.Name].IsFinal() {
+		at, _ := slices.BinarySearchFunc(l.expected, step, func(a, b wire.Step) int { return cmp.Compare(a.Number, b.Number) })
+		l.expected, l.hasBranches = slices.Insert(l.expected, at, step), l.hasBranches || step.Order == wire.Concurrent
+	}
+	l.steps[step.Name], l.numbers[step.Number], l.lastNumber = step, true, max(l.lastNumber, step.Number)
 	delete(l.openWaits, step.Name)
+	for l.numbers[l.horizon+1] {
+		l.horizon++
+	}
+}
+
+// expectsBefore reports whether this run has yet to reach a name with an earlier value.
+func (l *ledger) expectsBefore(number wire.Int) bool {
+	for len(l.expected) > 0 && l.asked[l.expected[0].Name] {
+		l.expected = l.expected[1:]
+	}
+	return len(l.expected) > 0 && l.expected[0].Number < number
+}
+
+func (l *ledger) skipBefore(number wire.Int) {
+	for ; l.expectsBefore(number); l.expected = l.expected[1:] {
+		l.skipped[l.expected[0].Name] = true
+	}
 }
 
 func (l *ledger) knows(name string) bool {

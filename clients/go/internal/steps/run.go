@@ -10,8 +10,6 @@ import (
 
 // Work is a step's function.
 type Work struct {
-	Name, OnCancel      string
-	IsNested            bool
 	FallbackMaxAttempts wire.Int
 	// Call returns the request to send. With an error, nothing is sent, and the request describes the step's failure,
 	// unless the function was interrupted.
@@ -19,36 +17,58 @@ type Work struct {
 }
 
 // Run returns the final value of a reserved name. While there is none, it calls the function and saves its outcome.
-func (j *Journal) Run(work Work) (step wire.Step, err error) {
+func (o *Operation) Run(work Work) (step wire.Step, err error) {
+	j := o.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for err == nil {
-		switch step = j.steps[work.Name]; {
+		switch step = j.steps[o.Name]; {
 		case step.IsBackingOff:
-			err = j.wait(work.Name, []wire.Wait{{Name: work.Name, OnCancel: work.OnCancel}}, true)
-		case !j.mayRun(work.Name):
-			return step, nil
+			err = o.wait([]wire.Wait{{Name: o.Name, OnCancel: o.OnCancel}}, true)
+		case !j.mayRun(o.Name):
+			return step, o.takeTurn()
 		case j.Halted() != nil:
 			err = j.Halted()
-		case j.Store.IsStopping() && !work.IsNested:
-			err = j.whileRunning(work.Name, func() error { return j.flush(work.Name, work.OnCancel) })
+		case j.Store.IsStopping() && !o.IsNested:
+			err = j.whileRunning(o.Name, func() error { return j.flush(o.Name, o.OnCancel) })
 			for len(j.running) > 0 {
 				j.changed.Wait()
 			}
 			err = cmp.Or(err, j.Halt(ErrStopped))
 		default:
-			err = j.whileRunning(work.Name, func() error { return j.try(work) })
+			err = j.whileRunning(o.Name, func() error { return o.try(work) })
 		}
 	}
 	// The handler may retry a step that has failed.
-	j.usedNames[work.Name] = false
+	j.usedNames[o.Name] = false
 	return step, err
 }
 
 // Write saves a value that no function computes, unless the name has one. It returns the stored step.
-func (j *Journal) Write(request wire.SaveStep, onCancel string) (step wire.Step, err error) {
+func (o *Operation) Write(request wire.SaveStep) (step wire.Step, err error) {
+	j := o.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	request.Name, request.Order = o.Name, j.stepOrder(o.IsNested)
+	if step, err = j.write(request, o.OnCancel); err == nil {
+		err = o.takeTurn()
+	}
+	return step, err
+}
+
+// Mark is like Write, for a decision within another operation.
+func (j *Journal) Mark(name string, value []byte) (wire.Step, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.write(wire.SaveStep{Name: name, Value: value, IsMarker: true, Order: j.stepOrder(true)}, "")
+}
+
+// setMarker halts the journal if it fails. The caller must hold the lock, as for all functions below.
+func (j *Journal) setMarker(name string) {
+	_, _ = j.write(wire.SaveStep{Name: name, Value: []byte("true"), IsMarker: true, Order: j.stepOrder(true)}, "")
+}
+
+func (j *Journal) write(request wire.SaveStep, onCancel string) (step wire.Step, err error) {
 	if err = j.Halted(); err == nil && j.mayRun(request.Name) {
 		err = j.whileRunning(request.Name, func() error {
 			if !request.IsMarker && j.flush(request.Name, onCancel) != nil {
@@ -63,7 +83,7 @@ func (j *Journal) Write(request wire.SaveStep, onCancel string) (step wire.Step,
 	return step, j.CheckSource(step, wire.FromWorker)
 }
 
-// whileRunning delays suspensions. The caller must hold the lock, as for all functions below.
+// whileRunning delays suspensions.
 func (j *Journal) whileRunning(name string, action func() error) error {
 	count := len(j.steps) + len(j.openWaits)
 	for other := range j.running {
@@ -76,31 +96,32 @@ func (j *Journal) whileRunning(name string, action func() error) error {
 	}
 	j.running[name] = true
 	j.runningCount.Add(1)
+	j.touch()
 	defer func() {
 		delete(j.running, name)
 		j.runningCount.Add(-1)
-		j.activeAt = time.Now()
+		j.touch()
 		j.changed.Broadcast()
 	}()
 	return action()
 }
 
-func (j *Journal) try(work Work) (err error) {
-	name := work.Name
-	if caught := j.dueBefore(name); len(caught) > 0 || work.OnCancel != "" {
-		if err := j.begin(wire.BeginStep{Name: name, OnCancel: work.OnCancel, Caught: caught}); err != nil || !j.mayRun(name) {
+func (o *Operation) try(work Work) (err error) {
+	j, name := o.journal, o.Name
+	if caught := j.dueBefore(name); len(caught) > 0 || o.OnCancel != "" {
+		if err := j.begin(wire.BeginStep{Name: name, OnCancel: o.OnCancel, Caught: caught}); err != nil || !j.mayRun(name) {
 			return err
 		}
 	}
 	var request wire.SaveStep
 	j.unlocked(func() { request, err = work.Call() })
-	if request.Name = name; request.Failure != nil {
+	if request.Name, request.Order = name, j.stepOrder(o.IsNested); request.Failure != nil {
 		request.Failure.Count = j.steps[name].Failure.Count + 1
 	}
 	if err == nil {
 		return j.save(request)
 	}
-	if request.Failure != nil && !work.IsNested {
+	if request.Failure != nil && !o.IsNested {
 		j.raised = append(j.raised, raisedError{name, request.Failure.Message})
 		j.ReplaysLastAttempt.Store(j.steps[name].Source == wire.FromFailure)
 		if j.Store.HasRecovery() {

@@ -7,9 +7,6 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// ErrReplay means that the task must be released, so that its handler starts again.
-var ErrReplay = errors.New("the handler did not recognize the saved copy of a step's error, so replays run that step again")
-
 // unrecognizedMarker names the value whose presence makes replays run a step despite its final failure.
 func unrecognizedMarker(name string) string {
 	return name + "/unrecognized"
@@ -39,15 +36,13 @@ func (j *Journal) MarkRecognized(name string) {
 	delete(j.unrecognized, name)
 }
 
-// ReplayIfUnrecognized halts with ErrReplay if the handler has failed with the copy of an error that it caught before.
+// ReplayIfUnrecognized halts with a Replay if the handler has failed with the copy of an error that it caught before.
 func (j *Journal) ReplayIfUnrecognized(message string) {
 	name := j.FailedStep(message)
 	j.mu.Lock()
-	isDue := j.unrecognized[name]
-	j.mu.Unlock()
-	if isDue {
-		// A failed write has already halted the journal.
-		_, _ = j.Write(wire.SaveStep{Name: unrecognizedMarker(name), Value: []byte("true"), IsMarker: true}, "")
-		j.Halt(ErrReplay)
+	defer j.mu.Unlock()
+	if j.unrecognized[name] {
+		j.setMarker(unrecognizedMarker(name))
+		j.Halt(Replay{errors.New("the handler did not recognize the saved copy of a step's error, so replays run that step again")})
 	}
 }

@@ -16,8 +16,16 @@ const (
 
 // The values of OnCancel. It is empty if the handler doesn't handle cancellation.
 const (
-	Raise = "ON_CANCEL_RAISE"
-	Defer = "ON_CANCEL_DEFER"
+	Raise  = "ON_CANCEL_RAISE"
+	Defer  = "ON_CANCEL_DEFER"
+	Always = "ON_CANCEL_ALWAYS"
+)
+
+// The values of StepOrder that give a value a place in a replay.
+const (
+	Sequential = "STEP_ORDER_SEQUENTIAL"
+	Concurrent = "STEP_ORDER_CONCURRENT"
+	Optional   = "STEP_ORDER_OPTIONAL"
 )
 
 // The server's limits on the values of a task.
@@ -44,6 +52,12 @@ type Step struct {
 	Topic        string      `json:"topic"`
 	MessageID    string      `json:"messageId"`
 	IsBackingOff bool        `json:"isBackingOff"`
+	Order        string      `json:"order"`
+}
+
+// IsFinal reports whether the step exists and is not pending.
+func (s Step) IsFinal() bool {
+	return s.Source != "" && s.Source != Pending
 }
 
 // StepFailure is the error of a step's function.
@@ -66,6 +80,7 @@ type Caught struct {
 	Failure             *StepFailure `json:"failure,omitempty"`
 	FallbackMaxAttempts Int          `json:"fallbackMaxAttempts,omitempty"`
 	Value               []byte       `json:"value,omitempty"`
+	IsProtected         bool         `json:"isProtected,omitempty"`
 }
 
 // BeginStep is BeginStepRequest.
@@ -90,6 +105,7 @@ type SaveStep struct {
 	HasDiverged bool         `json:"hasDiverged,omitempty"`
 	IsPublished bool         `json:"isPublished,omitempty"`
 	ReplyTo     string       `json:"replyTo,omitempty"`
+	Order       string       `json:"order,omitempty"`
 }
 
 // Names implements Operation.
@@ -98,17 +114,25 @@ func (*SaveStep) Names() (field, method string) { return "saveStep", "SaveStep" 
 // Suspend is SuspendTaskRequest.
 type Suspend struct {
 	Lease
-	Waits      []Wait         `json:"waits"`
+	Waits      []Wait         `json:"waits,omitempty"`
 	WaitForAll bool           `json:"waitForAll,omitempty"`
 	Used       map[string]Int `json:"used,omitempty"`
 	Caught     []Caught       `json:"caught,omitempty"`
 	KeepsLease bool           `json:"keepsLease,omitempty"`
 	Progress   *Progress      `json:"progress,omitempty"`
 	Handler    *HandlerReport `json:"handler,omitempty"`
+	Order      string         `json:"order,omitempty"`
+	Race       string         `json:"race,omitempty"`
+	Poll       *StepPoll      `json:"poll,omitempty"`
 }
 
 // Names implements Operation.
 func (*Suspend) Names() (field, method string) { return "suspend", "SuspendTask" }
+
+// StepPoll asks for the values that other writers have added.
+type StepPoll struct {
+	FromNumber Int `json:"fromNumber"`
+}
 
 // Wait is a name that a task waits for.
 type Wait struct {

@@ -290,6 +290,7 @@ const (
 	CanReasons       = "reasons"
 	CanSteps         = "steps"
 	CanStepRecovery  = "step_recovery"
+	CanStepOrder     = "step_order"
 	CanRelease       = "release"
 	CanRetryFallback = "retry_fallback"
 	CanQueueWeights  = "queue_weights"

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	corndogs "github.com/catalystcommunity/corndogs/clients/go"
@@ -32,7 +31,16 @@ func (s step) runDurable(ctx context.Context) (any, error) {
 	case "list":
 		return runEach(ctx, s.Steps)
 	case "together":
-		return together(ctx, s.Steps)
+		return s.together(ctx)
+	case "shared":
+		return runAll(context.WithValue(ctx, sharedKey{}, &sharedList{}), s.Steps)
+	case "push":
+		push(ctx, s.Value)
+		return nil, nil
+	case "pushed":
+		return push(ctx), nil
+	case "undo":
+		return nil, s.undo(ctx)
 	case "uncancelable":
 		return runAll(corndogs.Uncancelable(ctx), s.Steps)
 	case "show":
@@ -118,6 +126,9 @@ func (s step) effect(ctx context.Context) (any, error) {
 	if s.MaxAttempts > 0 {
 		options = append(options, corndogs.MaxAttempts(s.MaxAttempts), corndogs.Backoff{Initial: cmp.Or(s.Backoff, 1).span()})
 	}
+	if s.Timeout > 0 {
+		options = append(options, corndogs.TimeLimit(s.Timeout.span()))
+	}
 	return corndogs.Step(ctx, s.Name, func(ctx context.Context) (int64, error) {
 		var interrupted <-chan struct{}
 		if s.Cooperative {
@@ -171,18 +182,4 @@ func (s step) race(ctx context.Context) (any, error) {
 	}
 	then, err := runAll(ctx, s.Then[winner])
 	return []any{winner, value, then}, err
-}
-
-func together(ctx context.Context, all []step) (any, error) {
-	results, errs := make([]any, len(all)), make([]error, len(all))
-	var running sync.WaitGroup
-	for at, step := range all {
-		running.Add(1)
-		go func() {
-			defer running.Done()
-			results[at], errs[at] = step.runDurable(ctx)
-		}()
-	}
-	running.Wait()
-	return results, errors.Join(errs...)
 }

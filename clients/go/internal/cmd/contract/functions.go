@@ -59,7 +59,7 @@ type step struct {
 	Times  int             `json:"times,omitempty"`
 	Queue  string          `json:"queue,omitempty"`
 	Tokens int64           `json:"tokens,omitempty"`
-	Limit  string          `json:"limit,omitempty"`
+	Limit  any             `json:"limit,omitempty"`
 	Value  json.RawMessage `json:"value,omitempty"`
 	Bytes  int             `json:"bytes,omitempty"`
 	Text   string          `json:"text,omitempty"`
@@ -83,6 +83,9 @@ type step struct {
 	UntilCancel bool              `json:"until_cancel,omitempty"`
 	Rethrow     bool              `json:"rethrow,omitempty"`
 	IfLast      bool              `json:"if_last,omitempty"`
+	Settles     bool              `json:"settles,omitempty"`
+	Group       bool              `json:"group,omitempty"`
+	ByItem      bool              `json:"by_item,omitempty"`
 	Of          []step            `json:"of,omitempty"`
 	Catch       map[string][]step `json:"catch,omitempty"`
 	Then        map[string][]step `json:"then,omitempty"`
@@ -149,7 +152,7 @@ func (s step) run(ctx context.Context) (err error) {
 		}
 	case "refuse":
 		if isEarly {
-			return corndogs.Throttled(s.S.span(), nil, s.Limit)
+			return corndogs.Throttled(s.S.span(), nil, s.Limit.(string))
 		}
 	}
 	return err

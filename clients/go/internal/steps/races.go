@@ -1,0 +1,99 @@
+package steps
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
+)
+
+// Race is like Wait for any of the waits. It returns the index of the winner, which is saved under the operation's name.
+func (o *Operation) Race(waits []wire.Wait) (at int, err error) {
+	j := o.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	winner, err := o.winner(waits)
+	if err != nil {
+		return 0, err
+	}
+	if at = slices.Index(o.Events, winner); at < 0 {
+		return 0, j.Halt(Declined{fmt.Errorf("step %q: the winner %q is no longer an alternative; restore that name", o.Name, winner)})
+	}
+	// A requeue may have dropped the winner's value.
+	o.Events = []string{winner}
+	if err := o.wait(waits[at:at+1], true); err != nil {
+		return 0, err
+	}
+	return at, o.takeTurn()
+}
+
+func (o *Operation) winner(waits []wire.Wait) (name string, err error) {
+	j := o.journal
+	if !j.steps[o.Name].IsFinal() {
+		if err := o.wait(waits, false); err != nil {
+			return "", err
+		} else if j.hasOrder {
+			o.decide(waits)
+		} else {
+			o.decideForOldServer(waits)
+		}
+	}
+	step := j.steps[o.Name]
+	if !step.IsFinal() {
+		return "", j.Fail(o.Name, "an alternative has the name of an unfinished step; rename it")
+	}
+	if j.CheckSource(step, wire.FromWorker) == nil {
+		if err := json.Unmarshal(step.Value, &name); err != nil {
+			return "", j.Unusable(o.Name, err)
+		}
+	}
+	return name, j.Halted()
+}
+
+func (o *Operation) decide(waits []wire.Wait) {
+	request := wire.Suspend{KeepsLease: true, Race: o.Name}
+	for _, wait := range waits {
+		if wait.Child != nil {
+			// The server needs no child here, and doesn't open a wait with this timeout.
+			wait = wire.Wait{Name: wait.Name, Timeout: -1, OnCancel: wait.OnCancel}
+		}
+		request.Waits = append(request.Waits, wait)
+	}
+	o.journal.sendWaits(o.Name, request)
+}
+
+// decideForOldServer applies the server's rule where that lacks the capability step_order.
+func (o *Operation) decideForOldServer(waits []wire.Wait) {
+	j := o.journal
+	topics := slices.DeleteFunc(slices.Clone(waits), func(wait wire.Wait) bool { return wait.Topic == "" || j.hasEnded(wait) })
+	if leader := Earliest(j.steps, waits); len(topics) > 0 && leader.Source != wire.FromMessage {
+		j.sendWaits(o.Name, wire.Suspend{Waits: append([]wire.Wait{{Name: leader.Name}}, topics...), KeepsLease: true})
+	}
+	value, _ := json.Marshal(Earliest(j.steps, waits).Name)
+	// A failed write halts the journal.
+	_, _ = j.write(wire.SaveStep{Name: o.Name, Value: value, IsMarker: true}, "")
+}
+
+// Earliest prefers a message, which a race receives only if it was sent before the other values.
+func Earliest(values map[string]wire.Step, waits []wire.Wait) (earliest wire.Step) {
+	for _, wait := range waits {
+		if step, ok := values[wait.Name]; step.Source == wire.FromMessage {
+			return step
+		} else if ok && (earliest.Source == "" || step.Number < earliest.Number) {
+			earliest = step
+		}
+	}
+	return earliest
+}
+
+// CheckWinner detects a value that would win every later race of a loop immediately.
+func (j *Journal) CheckWinner(name string) error {
+	j.mu.Lock()
+	source, isRead := j.steps[name].Source, j.readSignals[name]
+	j.mu.Unlock()
+	if isRead {
+		j.Store.WarnOnce(fmt.Sprintf("the signal %q wins again with its only value; for repeated values, use OnMessage", name))
+	}
+	return j.Ask(name, source != wire.FromSignal && source != wire.FromCanceled)
+}
