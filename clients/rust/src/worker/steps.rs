@@ -49,6 +49,7 @@ impl Job {
     /// Returns a job whose steps and waits leave a cancellation to a later operation.
     #[must_use]
     pub fn uncancelable(&self) -> Self {
+        self.journal.protect(true);
         let mut job = self.clone();
         job.options.is_uncancelable = true;
         job

@@ -20,7 +20,7 @@ pub struct CancelState {
     pub is_unmarked: bool,
     pub was_raised: bool,
     pub has_handler_ended: bool,
-    /// Whether the handler has begun an uncancelable operation since it was told.
+    /// Whether the handler has used `uncancelable` since it was told.
     is_protected: bool,
     /// The operations that did not begin, although they may have been compensations.
     stopped: Vec<String>,
@@ -90,7 +90,7 @@ impl Journal {
         state.cancel.was_raised && state.ledger.knows(BRANCHES)
     }
 
-    /// Precedes each operation. `Job::uncancelable` itself proves nothing, because a handler may call it in advance.
+    /// Records a call of `Job::uncancelable`, or an operation of such a job, which the handler may have made in advance.
     pub fn protect(&self, is_uncancelable: bool) {
         if is_uncancelable && current_step().is_none() {
             let state = &mut *self.state();
