@@ -70,9 +70,9 @@ nav:
       - guides/workflows.md
       - guides/durable-steps.md
       - guides/step-failures.md
+      - guides/step-branches.md
       - guides/step-messages.md
       - guides/step-versioning.md
-      - guides/step-testing.md
       - guides/batch-handlers.md
       - guides/http-push.md
       - guides/rate-limits.md
@@ -147,6 +147,7 @@ nav:
       - design/guarantees.md
       - design/performance.md
       - design/background-work.md
+      - design/step-order.md
       - design/alternatives.md
       - design/testing.md
       - ARCHITECTURE.md

@@ -20,6 +20,25 @@ from workers import Run, Worker
 Json = dict[str, Any]
 
 
+def call(cluster: Cluster, method: str, **request: Any) -> Json:
+    """Retries through any outage, with one idempotency key."""
+    headers = {"content-type": "application/json", "idempotency-key": uuid4().hex}
+
+    def try_nodes() -> list[Json]:
+        for port in cluster.http_ports:
+            url = f"http://127.0.0.1:{port}/corndogs.v1alpha1.CorndogsService/{method}"
+            try:
+                with urllib.request.urlopen(urllib.request.Request(url, json.dumps(request).encode(), headers), timeout=10) as response:
+                    return [json.load(response)]
+            except urllib.error.HTTPError as error:
+                assert error.code >= 500, f"{method}: {error.read()}"
+            except (OSError, HTTPException):
+                pass
+        return []
+
+    return until(try_nodes, method, 120)[0]
+
+
 class Application(ExitStack):
     def __init__(self, plan: Plan, cluster: Cluster, home: Path) -> None:
         super().__init__()
@@ -35,22 +54,7 @@ class Application(ExitStack):
         """The name of a worker that was frozen before it had any task, and when it continued."""
 
     def call(self, method: str, **request: Any) -> Json:
-        """Retries through any outage, with one idempotency key."""
-        headers = {"content-type": "application/json", "idempotency-key": uuid4().hex}
-
-        def try_nodes() -> list[Json]:
-            for port in self.cluster.http_ports:
-                url = f"http://127.0.0.1:{port}/corndogs.v1alpha1.CorndogsService/{method}"
-                try:
-                    with urllib.request.urlopen(urllib.request.Request(url, json.dumps(request).encode(), headers), timeout=10) as response:
-                        return [json.load(response)]
-                except urllib.error.HTTPError as error:
-                    assert error.code >= 500, f"{method}: {error.read()}"
-                except (OSError, HTTPException):
-                    pass
-            return []
-
-        return until(try_nodes, method, 120)[0]
+        return call(self.cluster, method, **request)
 
     def configure(self) -> None:
         settings = {"concurrency": {"maxInFlight": CONCURRENCY_LIMIT}, "order": {"orderBy": ["key"]}}

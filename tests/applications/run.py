@@ -14,14 +14,16 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / path) for path in ("tests/clients", "tests/python/support", "clients/python")]
 
+import sagas  # noqa: E402
 import scenario  # noqa: E402
 from application import Application  # noqa: E402
 from checker import Checker  # noqa: E402
-from harness import until  # noqa: E402
+from harness import ADAPTERS, until  # noqa: E402
 from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
 from servers import Cluster  # noqa: E402
 
 SETTLE_S = 3
+SAGA_INTERVAL = 4
 
 
 def run_application(app: Application, all_ready: threading.Barrier) -> list[str]:
@@ -80,6 +82,8 @@ def main() -> None:
         until(lambda: any("raising the cluster version" in cluster.stderr(node) for node in range(3)), "the upgrade")
         for seed in itertools.count(options.seed):
             failures += not run_seed(seed, options.runtimes, cluster, home / str(seed))
+            if seed % SAGA_INTERVAL == 1 and (clients := [name for name in options.runtimes if name in ADAPTERS]):
+                failures += not sagas.run_seed(seed, clients, cluster, home)
             if time.monotonic() >= end:
                 break
     finally:

@@ -60,7 +60,8 @@ class Saga(Generator):
         together |= {"steps": branches} | ({"limit": limit} if limit < count else {})
         if self.is_local:
             program.state = None
-            return [together]
+            # As the manual requires, the handler enters the block even if no branch has anything to undo.
+            return [{"do": "try", "steps": [together], "catch": {"canceled": self.compensation([])}, "rethrow": True}]
 
         self.time, fails = max(ends) + 1, self.chance(0.6)
         pay = self.effect("pay", math.inf if fails else 0, has_policy=True)

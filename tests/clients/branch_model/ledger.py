@@ -10,6 +10,8 @@ from step_model.run import Run
 @dataclass(eq=False)
 class BranchRun(Run):
     requeues: bool = False
+    may_repeat: bool = False
+    """Whether faults can interrupt its steps. The calls with one key then count as one effect."""
     begun: set | None = None
     """The names that may have begun before the cancellation."""
     saved: list | None = None
@@ -47,7 +49,8 @@ class BranchRun(Run):
                 yield f"{tag} began after the cancellation"
 
     def _wrong_compensation(self):
-        done = Counter(each["tag"] for each in self.prompts if "key" in each and "failed" not in each)
+        calls = [(each["key"], each["tag"]) for each in self.prompts if "key" in each and "failed" not in each]
+        done = Counter(tag for _, tag in (set(calls) if self.may_repeat else calls))
         for item, name in self.program.pushes.items():
             effects = [0, 1] if name.startswith("signal") else [done[f"work-{item}"]]
             if max(effects) > 1 or done[f"undo-{item}"] not in ([0] if self.state == "completed" else effects):

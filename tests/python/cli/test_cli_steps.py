@@ -116,3 +116,9 @@ def test_failed_step_is_named_until_the_next_attempt(node):
     node.run("task", "retry", uuid)
     node.claim("orders")
     assert "grade" not in node.text("task", "steps", uuid)
+
+
+def test_failed_requeue_names_the_holder_of_the_key(node):
+    dead = claimed(node, "carts", uniqueKey="cart")
+    node.call("FailTask", uuid=dead, retryAfter=-1)
+    assert claimed(node, "carts", uniqueKey="cart") in error_of(node, "requeue", dead)

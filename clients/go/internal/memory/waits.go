@@ -131,6 +131,8 @@ func (t *Task) open(wait wire.Wait) {
 	case known != nil:
 		if known.child != nil && known.child.ending.State != "" {
 			known.reportChild()
+		} else if known.child == nil && known.deadline == never && wait.Timeout != 0 {
+			known.deadline = t.world.after(max(wait.Timeout, 0).Duration())
 		}
 	case wait.Timeout < 0:
 		t.timeOut(wait.Name)

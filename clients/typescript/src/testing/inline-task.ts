@@ -33,6 +33,7 @@ export class InlineTask {
   readonly #host: TaskHost;
   /** All names that the task has waited for. */
   readonly #awaited = new Set<string>();
+  readonly #timed = new Set<string>();
   readonly #children = new Map<string, InlineTask>();
   /** The children that were canceled because this task was. */
   readonly #canceledChildren = new Set<string>();
@@ -194,6 +195,8 @@ export class InlineTask {
     for (const { name } of fresh) this.values.reserve(name);
     if (!this.#holds(request)) this.#deliverCancel(waits);
     for (const wait of fresh) this.#open(wait);
+    // The loser of a race may get its first timeout now.
+    for (const wait of waits) if (wait.timeout && !wait.child && !this.#timed.has(wait.name)) this.#open(wait);
     this.#sendSignals(waits);
 
     if (!keepsLease && !this.#advance(request)) await this.#block(request);
@@ -217,6 +220,7 @@ export class InlineTask {
     const { name, timeout, child, cancelChild } = wait;
     if (this.values.steps.has(name)) return;
     this.#awaited.add(name);
+    if (timeout) this.#timed.add(name);
     if (timeout) this.clock.after(1000 * Math.max(timeout, 0), () => this.#settle({ name, source: "timeout" }));
     if (child) this.#children.set(name, this.#host.startChild(this, wait));
     if (!cancelChild) return;

@@ -231,8 +231,6 @@ impl Cascade {
             } else if let Some(task) = self.stopped.pop_front() {
                 let task = store.live(task)?;
                 Vec::from_iter(task.and_then(|task| cancellation::cancel_softly(&*store, task)))
-            } else if let Some(dead) = self.displaced.pop_front() {
-                handover::pass_on_from_dead(&*store, dead)?
             } else if let Some(revival) = self.revivals.pop_front() {
                 revival.plan(&*store)?
             } else if let Some(ended) = self.children.pop_front() {
@@ -253,6 +251,9 @@ impl Cascade {
                 let canceled =
                     task.map(|task| cancel_run::cancel_task(&*store, task, &Canceling::default()));
                 Vec::from_iter(canceled.transpose()?.flatten())
+            } else if let Some(dead) = self.displaced.pop_front() {
+                // Last, because the key's new holder may have been submitted to a canceled run.
+                handover::pass_on_from_dead(&*store, dead)?
             } else {
                 retained_parts::release(store, self.released)?;
                 let remembered = std::mem::take(&mut self.runs).into_changes(&*store)?;

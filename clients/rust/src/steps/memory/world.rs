@@ -229,6 +229,14 @@ impl World {
         } else if let Some(child) = self.tasks[id].wait(&wait.name).map(|known| known.child) {
             if child.is_some_and(|child| self.tasks[child].has_ended) {
                 self.tasks[id].write(child_step(&wait.name, "canceled"));
+            } else if child.is_none() && wait.timeout != 0 {
+                let timeout = Duration::from_secs(wait.timeout.max(0).unsigned_abs());
+                let waits = self.tasks[id].waits.iter_mut();
+                for known in waits.filter(|known| known.name == wait.name) {
+                    known
+                        .deadline
+                        .get_or_insert(self.now.saturating_add(timeout));
+                }
             }
         } else if wait.timeout < 0 {
             self.tasks[id].time_out(&wait.name);

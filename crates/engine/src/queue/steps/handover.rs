@@ -110,7 +110,9 @@ pub(crate) fn displaced_by(view: &impl View, change: &Change) -> Option<Uuid> {
     let Change::Amend { before, after } = change else {
         return None;
     };
-    let has_messages = !after.extras.step_state.as_ref()?.inbox.topics.is_empty();
+    let unread = &after.extras.step_state.as_ref()?.inbox;
+    // If every task dies before it receives, the inbox would grow with each send.
+    let has_messages = !unread.topics.is_empty() && !inbox::is_overfull(unread);
     let loses_key =
         after.is_dead() && before.unique_key().is_some() && after.unique_key().is_none();
     (has_messages && loses_key && view.has(version::STEP_HANDOVERS)).then_some(after.uuid)

@@ -14,7 +14,7 @@ use crate::queue::Rejection;
 use crate::queue::base::interned_names;
 use crate::store::reserved::SEPARATOR;
 use crate::store::rows::encoding::decode;
-use crate::store::rows::{ExpiringKey, Name, StepSource, Task};
+use crate::store::rows::{ExpiringKey, Inbox, Name, StepSource, Task};
 use crate::store::{StoreError, View};
 
 const MAX_MESSAGES: u32 = 1000;
@@ -96,6 +96,11 @@ pub(crate) fn deliver(editor: &mut StepEditor, message: Message) -> Result<(), E
         .into());
     }
     Ok(append(editor, message)?)
+}
+
+/// Only inherited messages can exceed the limits. A single message may exceed the size.
+pub(super) fn is_overfull(inbox: &Inbox) -> bool {
+    inbox.count() > MAX_MESSAGES || inbox.count() > 1 && inbox.bytes > MAX_INBOX_BYTES
 }
 
 pub(super) fn append(editor: &mut StepEditor, mut message: Message) -> Result<(), StoreError> {

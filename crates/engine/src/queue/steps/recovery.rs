@@ -13,7 +13,7 @@ use super::rows;
 use crate::queue::TaskRow;
 use crate::queue::base::interned_names;
 use crate::store::rows::{
-    Name, OpenWait, ParentLink, StepFailure, StepRow, StepSource, StepValue, Task,
+    Name, OpenWait, ParentLink, StepFailure, StepOrder, StepRow, StepSource, StepValue, Task,
 };
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -279,6 +279,26 @@ pub fn dropped_from(
     }))
 }
 
+/// A replay may now reach the remaining signals and messages only after steps with higher numbers.
+fn loosen_order(editor: &mut StepEditor, rows: &[StepRow]) -> Result<(), StoreError> {
+    for row in rows {
+        if let Some(mut step) = editor.get_value(row.name())?
+            && matches!(
+                step.source,
+                StepSource::Signal { .. } | StepSource::Message { .. }
+            )
+            && matches!(
+                step.details.placement.order,
+                StepOrder::Sequential | StepOrder::Concurrent
+            )
+        {
+            step.details.placement.order = StepOrder::Optional;
+            editor.put(StepRow::Written(step))?;
+        }
+    }
+    Ok(())
+}
+
 impl DroppedSteps {
     /// Drops the steps from a task that is being requeued. Returns its row, and the changes to its steps.
     pub(crate) fn apply(
@@ -299,6 +319,7 @@ impl DroppedSteps {
         for name in &self.names {
             editor.remove(name)?;
         }
+        loosen_order(&mut editor, &rows)?;
         let (mut has_cancellation, mut has_handled) = (false, false);
         for row in &rows {
             if let Some(step) = editor

@@ -27,6 +27,21 @@ pub(crate) fn deadline_of(editor: &StepEditor, wait: &Wait) -> Option<Now> {
         .then(|| editor.deadline_after(wait.timeout_s.max(0).saturating_mul(NS_PER_S)))
 }
 
+/// Applies a timeout to a wait for a signal or message that has none, such as the loser of a race.
+pub(crate) fn add_deadline(editor: &mut StepEditor, wait: &Wait) -> Result<(), StoreError> {
+    if wait.timeout_s != 0
+        && editor.has_order()
+        && let Some(open) = editor.get_open(&wait.name)?
+        && open.deadline.is_none()
+        && open.child.is_none()
+        && open.details.pending.is_none()
+    {
+        let deadline = deadline_of(editor, wait);
+        editor.put(StepRow::Open(OpenWait { deadline, ..open }))?;
+    }
+    Ok(())
+}
+
 /// The next message of a wait's topic, if it arrived by the wait's deadline.
 fn next_message(
     editor: &StepEditor,

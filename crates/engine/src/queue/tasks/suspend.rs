@@ -12,7 +12,7 @@ use crate::queue::limits::{consumption, paid_costs};
 use crate::queue::rules::release::{Retry, to_released};
 use crate::queue::steps::children::{ChildOperation, ChildOperationKind};
 use crate::queue::steps::editor::{EditError, StepEditor};
-use crate::queue::steps::waits::{Condition, deadline_of};
+use crate::queue::steps::waits::{Condition, add_deadline, deadline_of};
 use crate::queue::steps::{failures, races, timeouts};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, Task, TransitionKind};
@@ -97,6 +97,7 @@ fn open_beside_steps(
     failures::record_caught(editor, &poll.caught)?;
     let mut new = Vec::new();
     for wait in &poll.waits {
+        add_deadline(editor, wait)?;
         if wait.on_cancel() != OnCancel::Stop {
             editor.set_handles_cancel(true);
         }
@@ -179,6 +180,10 @@ fn wait(
     condition: &Condition,
     operations: &mut Vec<ChildOperation>,
 ) -> Result<Vec<Change>, EditError> {
+    suspend
+        .waits
+        .iter()
+        .try_for_each(|wait| add_deadline(editor, wait))?;
     let unresolved = condition.unresolved(editor)?.into_iter();
     let new: Vec<_> = unresolved
         .filter_map(|(wait, open)| open.is_none().then_some(wait))

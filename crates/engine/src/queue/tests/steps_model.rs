@@ -58,25 +58,33 @@ struct Model {
 }
 
 impl Model {
-    fn time_out(&mut self, name: u8) {
-        if self
-            .waits
-            .get(&name)
-            .is_some_and(|wait| wait.0 <= self.now_s)
-        {
-            self.sources.entry(name).or_insert("timeout");
+    fn time_out(&mut self) {
+        for (name, _) in self.waits.iter().filter(|(_, wait)| wait.0 <= self.now_s) {
+            self.sources.entry(*name).or_insert("timeout");
         }
     }
 
     fn write(&mut self, name: u8, source: &'static str) {
-        self.time_out(name);
         self.sources.entry(name).or_insert(source);
     }
 
-    fn is_satisfied(&mut self, (names, all): &(Vec<u8>, bool)) -> bool {
-        names.iter().for_each(|name| self.time_out(*name));
-        let written = names.iter().filter(|name| self.sources.contains_key(name));
-        written.count() >= if *all { names.len() } else { 1 }
+    fn missing(&self, names: &[u8]) -> usize {
+        names
+            .iter()
+            .filter(|name| !self.sources.contains_key(name))
+            .count()
+    }
+
+    fn is_satisfied(&self, (names, all): &(Vec<u8>, bool)) -> bool {
+        self.missing(names) < if *all { 1 } else { names.len() }
+    }
+
+    fn signal(&mut self, name: u8) {
+        if !self.sources.contains_key(&name) && !self.waits.contains_key(&name) {
+            self.suspension
+                .take_if(|(names, all)| !*all && names.len() > 1);
+        }
+        self.write(name, "signal");
     }
 
     fn has_child(&self, name: u8) -> bool {
@@ -86,8 +94,8 @@ impl Model {
     fn apply(&mut self, action: &Action) {
         match *action {
             Action::Save(name) => self.write(name, "worker"),
-            Action::Signal(name) if self.has_child(name) => self.time_out(name),
-            Action::Signal(name) => self.write(name, "signal"),
+            Action::Signal(name) if self.has_child(name) => {}
+            Action::Signal(name) => self.signal(name),
             Action::Suspend(ref waits, all) if self.is_held => {
                 let suspension = (waits.keys().copied().collect(), all);
                 if !self.is_satisfied(&suspension) {
@@ -100,7 +108,10 @@ impl Model {
                         } else {
                             self.now_s + timeout_s
                         };
-                        self.waits.entry(*name).or_insert((deadline_s, *child));
+                        let wait = self.waits.entry(*name).or_insert((deadline_s, *child));
+                        if *wait == (i64::MAX, false) {
+                            wait.0 = deadline_s;
+                        }
                     }
                     (self.is_held, self.suspension) = (false, Some(suspension));
                 }
@@ -114,6 +125,7 @@ impl Model {
             Action::PassSecond => self.now_s += 1,
             _ => {}
         }
+        self.time_out();
         self.suspension = self
             .suspension
             .take()
@@ -211,8 +223,13 @@ proptest! {
             model.apply(action);
             let state = stores.store().lock();
             let task = state.live(uuid_of("parent")).unwrap().unwrap();
-            let (values, _) = rows::list(&*state, &task).unwrap();
-            let sources: BTreeMap<u8, _> = values.iter().map(|step| (step.name.parse().unwrap(), step.source.name())).collect();
+            let (values, waits) = rows::list(&*state, &task).unwrap();
+            // The model applies a deadline immediately, and the state machine before the next value.
+            let overdue = || waits.iter().filter(|wait| wait.is_due(stores.now));
+            let times = values.iter().map(|step| step.details.overdue_since_ns.unwrap_or(step.at_ns));
+            prop_assert!(times.chain(overdue().filter_map(|wait| Some(wait.deadline?.wall_ns)).min()).is_sorted());
+            let sources = values.iter().map(|step| (&step.name, step.source.name())).chain(overdue().map(|wait| (&wait.name, "timeout")));
+            let sources: BTreeMap<u8, _> = sources.map(|(name, source)| (name.parse().unwrap(), source)).collect();
             prop_assert_eq!(&sources, &model.sources);
             prop_assert_eq!((task.is_in_flight(), task.is_suspended()), (model.is_held, model.suspension.is_some()));
             prop_assert_eq!(state.counts().suspended("default"), u64::from(task.is_suspended()));

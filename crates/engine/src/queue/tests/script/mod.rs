@@ -165,6 +165,8 @@ scripts!(
     steps_handover,
     steps_inbox,
     steps_limits,
+    steps_order,
+    steps_recipients,
     steps_published,
     steps_requeue,
     steps_scheduling,

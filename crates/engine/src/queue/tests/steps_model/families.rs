@@ -70,7 +70,7 @@ fn target_of(task: &Task) -> Option<Target> {
 
 fn worker_command(id: &str, task: &Task, (kind, _, one, other, options): Choice) -> Kind {
     let (target, name) = (target_of(task), (10 + one % 3).to_string());
-    let on_cancel = [1, 1, 0, 2][task.seq as usize % 4];
+    let on_cancel = [3, 1, 0, 2][task.seq as usize % 4];
     let failure = (options & 1 > 0).then(durable::StepFailure::default);
     let caught = Vec::from_iter((options < 40).then(|| durable::CaughtError {
         name: other.to_string(),
@@ -83,6 +83,13 @@ fn worker_command(id: &str, task: &Task, (kind, _, one, other, options): Choice)
             waits: vec![wait(id, one, on_cancel), wait(id, other, on_cancel)],
             wait_for_all: options & 2 > 0,
             keeps_lease: kind == 0,
+            order: (on_cancel == 3).into(),
+            poll_from: (kind == 0 && options & 12 == 4).then_some(one.into()),
+            race: if kind == 0 && options & 12 == 8 {
+                format!("race-{one}")
+            } else {
+                String::new()
+            },
             caught,
             ..Default::default()
         }),
@@ -199,6 +206,17 @@ fn check_task(view: &impl View, task: &Task) {
 struct Inboxes(BTreeMap<uuid::Uuid, (VecDeque<String>, Option<u32>)>);
 
 impl Inboxes {
+    /// Moves the messages of a task that has just lost its key.
+    fn follow_key(&mut self, view: &impl View, before: &Task) {
+        let holder = view.unique_key_holder(&before.queue, &before.extras.unique_key);
+        if let Some(heir) = holder.unwrap().filter(|uuid| *uuid != before.uuid)
+            && before.is_dead()
+        {
+            let unread = std::mem::take(&mut self.0.entry(before.uuid).or_default().0);
+            self.0.entry(heir).or_default().0.extend(unread);
+        }
+    }
+
     fn check(&mut self, view: &impl View, task: &Task) {
         let previous = task
             .extras
@@ -220,7 +238,7 @@ impl Inboxes {
             .step_state
             .as_ref()
             .map_or(0, |state| state.inbox.count());
-        assert_eq!(count as usize, unread.len());
+        assert_eq!(count as usize, unread.len(), "{task:?}");
     }
 }
 
@@ -230,6 +248,7 @@ fn run(choices: Vec<Choice>) {
         let id = number.to_string();
         while !stores.apply(claim("default")).is_empty() {}
         let mut tasks: Vec<Arc<Task>> = stores.memory.live_tasks().cloned().collect();
+        let before = tasks.clone();
         tasks.retain(|task| choice.0 >= 12 || task.is_in_flight());
         match (tasks.get(choice.1 % tasks.len().max(1)), choice.0) {
             (None, _) => stores.submit_all([new_task(&id, &id)]),
@@ -247,6 +266,9 @@ fn run(choices: Vec<Choice>) {
                 stores.now = Now::from_ns(stores.now.wall_ns + S);
                 stores.pass_time();
             }
+        }
+        for task in &before {
+            inboxes.follow_key(&stores.memory, task);
         }
         for task in stores.memory.live_tasks() {
             check_task(&stores.memory, task);
