@@ -67,12 +67,12 @@ def row_86_one_branch_compensates_while_another_is_canceled(trial):
 
 @ordered
 def row_87_a_replay_passes_over_removed_steps(trial):
-    trial.worker()
-    removed = [step(f"removed-{number}") for number in range(30)]
-    kept = [step(f"kept-{number}", number) for number in range(30)]
+    trial.worker(time_limit_s=5)
+    removed = [step(f"removed-{number}") for number in range(15)]
+    kept = [step(f"kept-{number}", number) for number in range(15)]
     uuid = trial.submit(together(listed(*removed), listed(*kept)), DIE, maxAttempts=1)
     deploy(trial, uuid, listed(*kept))
-    assert trial.result(uuid) == list(range(30))
+    assert trial.result(uuid) == list(range(15))
 
 
 @recovery

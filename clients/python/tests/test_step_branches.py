@@ -134,3 +134,24 @@ def test_thread_that_times_out_is_abandoned_with_its_inner_step(is_async):
         assert run(handler) == ["TimeoutError"]
     finally:
         released.set()
+
+
+def test_replay_does_not_start_the_canceled_loser_of_a_race():
+    app, log = App("branches"), []
+
+    async def slow():
+        log.append("book")
+        await asyncio.Event().wait()
+
+    @app.task
+    async def race():
+        job = current_job()
+        tasks = [asyncio.create_task(each) for each in (job.astep("slow", slow), job.astep("fast", asyncio.sleep, 0))]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        tasks[0].cancel()
+        await job.astep("undo", log.append, "undo")
+        await job.asleep("pause", SECOND)
+
+    with app.in_place():
+        race.submit()
+    assert log == ["book", "undo"]

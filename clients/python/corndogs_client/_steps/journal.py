@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from datetime import timedelta
 from typing import Any, NoReturn, Protocol
 
 from .._proto import corndogs_pb2 as pb
@@ -58,6 +59,7 @@ class Attempt:
     fallback_max_attempts: int = 0
     has_order: bool = True
     """Whether it has `step_order`."""
+    time_limit: timedelta | None = None
 
 
 class Journal:

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from datetime import timedelta
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import STEP_ORDER_CONCURRENT, STEP_ORDER_SEQUENTIAL, Step
@@ -79,7 +80,8 @@ class Order:
         self.operations: dict[Operation, None] = {}
         self.blocked: dict[Operation, None] = {}
         self.has_branches = any(step.order == STEP_ORDER_CONCURRENT for step in values.values())
-        self.horizon = max((step.number for step in values.values()), default=-1)
+        self.loaded = max((step.number for step in values.values()), default=-1)
+        self.horizon = self.loaded
         """All values up to this number are known."""
         self.skipped: set[str] = set()
         self._values, self._names = values, names
@@ -170,10 +172,11 @@ class Order:
             heapq.heappop(self._expected)
         return bool(self._expected) and self._expected[0][0] < number
 
-    def patience_s(self) -> float:
+    def patience_s(self, time_limit: timedelta | None) -> float:
         """How much longer to wait for such a name. A deploy may have removed it, and then many more."""
         limits = (_BRANCH_PATIENCE_S, _START_PATIENCE_S) if self.has_branches else (_START_PATIENCE_S, 0)
-        return self.changed_at + limits[bool(self.skipped)] - now()
+        most_s = time_limit.total_seconds() / 4 if time_limit else math.inf
+        return self.changed_at + min(limits[bool(self.skipped)], most_s) - now()
 
     def skip_before(self, number: float) -> None:
         while self.expects_before(number):

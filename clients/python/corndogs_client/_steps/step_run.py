@@ -83,6 +83,8 @@ class StepRun:
                 # A caught failure must count, or its step would run once too often.
                 await journal.begin(self.name, self.blocks, has_function=False)
                 journal.interrupt("the worker is shutting down")
+            if not self.blocks and not journal.enclosing_step:
+                await turns.let_replay_pass(journal)
             await journal.begin(self.name, self.blocks)
             may_run = not journal.is_final(self.name) or (overwrites and self._stored().source == "failure")
             if may_run and not self._stored().is_backing_off:

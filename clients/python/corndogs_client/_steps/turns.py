@@ -83,6 +83,24 @@ async def take(journal: Journal, own: Operation) -> None:
         raise journal.interruption
 
 
+async def let_replay_pass(journal: Journal) -> None:
+    """Precedes an unsaved step. The handler may have cancelled it after a saved value, and will do so again."""
+    order = journal.order
+
+    def can_advance() -> bool:
+        with journal.lock:
+            position = order.head.position if order.head and not order.head.blocks else None
+            return position is not None and position[0] <= order.loaded and not order.expects_before(position[0])
+
+    with journal.lock:
+        is_replaying = order.expects_before(math.inf) or can_advance()
+    while is_replaying:
+        changed_at = order.changed_at
+        await branches.yield_turns()
+        journal.check_open()
+        is_replaying = can_advance() or order.changed_at != changed_at
+
+
 def _delay_s(journal: Journal, head: Operation) -> float | None:
     """Returns how long the first operation must wait, or None until the next change."""
     assert head.position is not None
@@ -91,7 +109,7 @@ def _delay_s(journal: Journal, head: Operation) -> float | None:
         has_busy_task = not head.blocks and bool(branches.busy(journal.parked()))
         order.has_branches |= has_busy_task
         may_arrive = head.blocks or has_busy_task or journal.has_running_steps
-        if may_arrive and order.patience_s() > 0:
+        if may_arrive and order.patience_s(journal.attempt.time_limit) > 0:
             return _POLL_S
         order.skip_before(number)
     if head.is_held and not suspension.has_cancellation_spread(journal):

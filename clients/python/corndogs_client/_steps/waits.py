@@ -71,7 +71,7 @@ class Waits:
 
     async def one(self, event: Alternative, timeout: timedelta | None = None, default: Any = NO_DEFAULT) -> Any:
         journal, request = self._journal, self._request(event, timeout)
-        await turns.refuse_if_canceled(journal, journal.is_final(event.name), self._blocks)
+        await turns.refuse_if_canceled(journal, self._has_own_value(event.name), self._blocks)
         journal.reserve(event.name)
         if timeout is not None and event.name in journal.names.started_children:
             raise StepError(f"the child {event.name!r} has started without a timeout; race it against a Sleep instead")
@@ -88,7 +88,7 @@ class Waits:
     async def call_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
         journal, children = self._journal, [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
         child_names = [child.name for child in children]
-        await turns.refuse_if_canceled(journal, all(map(journal.is_final, child_names)), self._blocks)
+        await turns.refuse_if_canceled(journal, all(map(self._has_own_value, child_names)), self._blocks)
         for each in (name, *child_names):
             journal.reserve(each)
         if not children:
@@ -126,7 +126,8 @@ class Waits:
         journal.require_recovery("job.start")
         journal.check_between_steps(f"start {name!r}")
         request = pb.SuspendTaskRequest(waits=[self._request(child)], keeps_lease=True)
-        await turns.refuse_if_canceled(journal, name in journal.names.stored, self._blocks)
+        has_begun = self._has_own_value(name) if name in journal.values else name in journal.names.stored
+        await turns.refuse_if_canceled(journal, has_begun, self._blocks)
         if name in journal.names.started_children or name in journal.names.used:
             raise names.used_twice(name)
         journal.names.started_children.add(name)
@@ -157,6 +158,11 @@ class Waits:
             await suspension.wait(journal, own, [request])
             await turns.take(journal, own)
         return step_values.written_by(self._uuid, journal.values[name], "child").child_outcome != "completed"
+
+    def _has_own_value(self, name: str) -> bool:
+        """`cancel_child` also gives a value to a child that was never submitted."""
+        values = self._journal.values
+        return self._journal.is_final(name) and (values[name].source != "child" or bool(values[name].child_uuid))
 
     def _request(self, event: Alternative, timeout: timedelta | None = None) -> pb.Wait:
         if not isinstance(event, Alternative):

@@ -199,7 +199,7 @@ class HeldTask:
     def attempt(self, codec: Codec[Any]) -> Attempt:
         """Returns what its journal starts with."""
         options = self.has_recovery, self.policy.handles_cancel, self.policy.max_attempts, self.has_order
-        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options)
+        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options, self.policy.time_limit)
 
     def notify(self, is_worker_stopping: bool = False, is_task_canceling: bool = False) -> None:
         """Informs its durable steps, without interrupting its function."""

@@ -22,6 +22,10 @@ pub trait Store: Send + Sync {
     fn has_order(&self) -> bool;
     /// How long a cancellation waits for branches that are between two operations.
     fn linger(&self) -> Duration;
+    /// The longest wait for branches that may not exist. It must not exhaust the time limit.
+    fn max_pause(&self) -> Duration {
+        Duration::MAX
+    }
     fn warn_once(&self, warning: &str);
     /// Returns all values, in the order in which they were written, and the open waits.
     fn load(&self) -> Pending<'_, GetStepsResponse>;

@@ -72,7 +72,12 @@ impl Store for ServerStore {
     }
 
     fn linger(&self) -> Duration {
-        Duration::from_secs(1)
+        Duration::from_secs(1).min(self.max_pause())
+    }
+
+    fn max_pause(&self) -> Duration {
+        let limit = self.session.settings.time_limit;
+        limit.map_or(Duration::MAX, |limit| limit / 4)
     }
 
     fn warn_once(&self, warning: &str) {

@@ -29,7 +29,8 @@ export class Cancellation {
   constructor(journal: Journal, scheduler: Scheduler) {
     this.#journal = journal;
     this.#scheduler = scheduler;
-    this.#lingerMs = journal.context.isInline ? INLINE_LINGER_MS : LINGER_MS;
+    const { outside, inside } = journal.context.isInline ? INLINE_LINGER_MS : LINGER_MS;
+    this.#lingerMs = { outside: Math.min(outside, journal.context.maxPauseMs), inside };
     for (const marker of [BRANCHES, UNPROTECTED]) journal.markUsed(marker);
   }
 

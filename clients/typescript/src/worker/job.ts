@@ -3,6 +3,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client, ResultOptions } from "../client.js";
 import { CURRENT, type CurrentAttempt, currentAttempt } from "../current-task.js";
+import { milliseconds } from "../duration.js";
 import { Canceled, Dead, describe } from "../errors.js";
 import { stringify } from "../json.js";
 import type { StepOperation } from "../link/messages.js";
@@ -245,12 +246,14 @@ export class Attempt implements CurrentAttempt {
 
   #openJournal(perform: NonNullable<Listener["step"]>): Durable {
     const { hasRecovery, hasOrder, isInline = false, now = Date.now } = this.#listener;
+    const timeLimit = this.#definition?.options.timeLimit;
     const journal = new Journal({
       task: this.task,
       perform,
       hasRecovery,
       hasOrder,
       isInline,
+      maxPauseMs: timeLimit === undefined ? Infinity : milliseconds("timeLimit", timeLimit) / 4,
       handlesCancel: hasRecovery && this.#definition?.options.handlesCancel === true,
       fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
       signal: this.#aborter.signal,

@@ -31,6 +31,8 @@ export interface StepContext {
   hasRecovery: boolean;
   hasOrder: boolean;
   isInline: boolean;
+  /** The longest wait for branches that may not exist. It must not exhaust the time limit. */
+  maxPauseMs: number;
   handlesCancel: boolean;
   fallbackMaxAttempts: number | undefined;
   signal: AbortSignal;

@@ -104,7 +104,8 @@ export class Scheduler {
     const { order, context } = this.#journal;
     if (!order.expectsBefore(number)) return 0;
     if (order.skipped.size > 0) return order.hasBranches ? PATIENCE_MS.brief : 0;
-    return order.hasBranches ? PATIENCE_MS[context.isInline ? "inline" : "branches"] : PATIENCE_MS.brief;
+    if (!order.hasBranches) return PATIENCE_MS.brief;
+    return Math.min(PATIENCE_MS[context.isInline ? "inline" : "branches"], context.maxPauseMs);
   }
 
   async #park<Key>(parked: Map<Key, () => void>, key: Key): Promise<void> {

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
@@ -74,6 +75,7 @@ impl From<Halt> for Error {
 #[derive(Default)]
 struct State {
     has_order: bool,
+    max_pause: Duration,
     is_loaded: bool,
     ledger: Ledger,
     used_names: HashSet<String>,
@@ -121,6 +123,7 @@ impl Journal {
                 // An earlier attempt may have left open waits, which are not counted.
                 is_loaded: task.step_count == 0 && task.attempt <= 1,
                 has_order: store.has_order(),
+                max_pause: store.max_pause(),
                 ..State::default()
             }),
             store: Box::new(store),

@@ -104,7 +104,7 @@ impl State {
     fn has_reached(&mut self, id: u64, number: i64) -> bool {
         let (order, roster) = (&mut self.ledger.order, &mut self.roster);
         let patience = match (order.has_branches, order.skipped.is_empty()) {
-            (true, true) => PATIENCE,
+            (true, true) => PATIENCE.min(self.max_pause),
             (false, false) => Duration::ZERO,
             _ => SHORT_PATIENCE,
         };
