@@ -54,11 +54,7 @@ impl TaskLookup {
     }
 }
 
-pub async fn find_by_key(
-    client: &ClientFlags,
-    queue: &str,
-    key: &str,
-) -> Result<Task, CommandError> {
+async fn find_by_key(client: &ClientFlags, queue: &str, key: &str) -> Result<Task, CommandError> {
     let request = GetTaskRequest {
         unique_key: key.to_owned(),
         queue: queue.to_owned(),

@@ -8,7 +8,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use super::list_and_history::fetch_task_page;
-use super::lookup::{TaskLookup, find_by_key};
+use super::lookup::TaskLookup;
 use super::state_names::SCHEDULED;
 use super::steps::{format_dropped, preview_rewind};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
@@ -17,7 +17,7 @@ use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::text_format::format_task;
 use crate::proto::v1alpha1::{
     BulkTarget, GetTaskStateByIdRequest, ListTasksRequest, ListedTask, RequeueTasksRequest,
-    RequeueTasksResponse, Task, TaskFilter,
+    RequeueTasksResponse, TaskFilter,
 };
 
 /// Run a scheduled task now, ahead of its time
@@ -97,7 +97,6 @@ impl RequeueTask {
                 ));
             }
         }
-        let task = listed.task.clone().unwrap_or_default();
         let starts_early = self.as_retry && is_scheduled(&listed);
         let request = build_request(listed, self.include_in_flight || self.dry_run);
         let mut request = request.map_err(CommandError::Failed)?;
@@ -113,7 +112,7 @@ impl RequeueTask {
 
         let response = self.client.mutate(request, TaskService::requeue_tasks);
         if response.await?.changed == 0 {
-            return Err(explain_unchanged(client, &task).await);
+            return Err(explain_unchanged(client, uuid).await);
         }
         if starts_early {
             print_note(
@@ -230,19 +229,20 @@ pub async fn requeue_delayed(
     Ok(sum)
 }
 
-async fn explain_unchanged(client: &ClientFlags, task: &Task) -> CommandError {
-    if task.current_state == DEAD
-        && !task.unique_key.is_empty()
-        && let Ok(holder) = find_by_key(client, &task.queue, &task.unique_key).await
-        && holder.uuid != task.uuid
-    {
-        return CommandError::Failed(format!(
-            "the task was not requeued: the task {} now holds its unique key {}\nhint: requeue it once that task has finished, or cancel that task",
-            holder.uuid,
-            escape_name(&task.unique_key)
-        ));
-    }
-    CommandError::Failed(
-        "the task was not requeued: it has changed meanwhile, has lost its payload, or is blocked by dependencies\nhint: check it with `corndogs task get`".to_owned(),
-    )
+/// The server names the holder of the task's unique key only in the task's last error.
+async fn explain_unchanged(client: &ClientFlags, uuid: String) -> CommandError {
+    let request = GetTaskStateByIdRequest {
+        uuid,
+        ..GetTaskStateByIdRequest::default()
+    };
+    let response = client.read(request, TaskService::get_task_state_by_id);
+    let task = response.await.unwrap_or_default().task.unwrap_or_default();
+    let note = task.last_error.strip_suffix(" has its unique key)");
+    CommandError::Failed(match note.and_then(|note| note.rsplit(' ').next()) {
+        Some(holder) if task.current_state == DEAD => format!(
+            "the task was not requeued: task {} now holds its unique key\nhint: requeue it once that task has finished, or cancel that task",
+            escape_name(holder)
+        ),
+        _ => "the task was not requeued: it has changed meanwhile, has lost its payload, or is blocked by dependencies\nhint: check it with `corndogs task get`".to_owned(),
+    })
 }

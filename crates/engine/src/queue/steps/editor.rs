@@ -331,10 +331,14 @@ impl<'a> StepEditor<'a> {
         Ok(open)
     }
 
-    /// Resumes a task that may be suspended on a race, to which a deploy may have added an alternative.
+    /// Resumes a task that may be suspended on a race, to which a deploy may have added an alternative. Workers that
+    /// request no order rely on resuming only once their condition holds.
     pub fn resume_if_racing(&mut self) -> Result<(), StoreError> {
         let may_race = self.totals.missing == 1 && self.totals.names - self.totals.values > 1;
-        if may_race && self.has_order() && rows::awaited(self.view, &self.before)?.len() > 1 {
+        if may_race
+            && self.waits.order != StepOrder::None
+            && rows::awaited(self.view, &self.before)?.len() > 1
+        {
             self.resume();
         }
         Ok(())

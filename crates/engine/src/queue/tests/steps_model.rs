@@ -79,14 +79,6 @@ impl Model {
         self.missing(names) < if *all { 1 } else { names.len() }
     }
 
-    fn signal(&mut self, name: u8) {
-        if !self.sources.contains_key(&name) && !self.waits.contains_key(&name) {
-            self.suspension
-                .take_if(|(names, all)| !*all && names.len() > 1);
-        }
-        self.write(name, "signal");
-    }
-
     fn has_child(&self, name: u8) -> bool {
         self.waits.get(&name).is_some_and(|wait| wait.1)
     }
@@ -95,7 +87,7 @@ impl Model {
         match *action {
             Action::Save(name) => self.write(name, "worker"),
             Action::Signal(name) if self.has_child(name) => {}
-            Action::Signal(name) => self.signal(name),
+            Action::Signal(name) => self.write(name, "signal"),
             Action::Suspend(ref waits, all) if self.is_held => {
                 let suspension = (waits.keys().copied().collect(), all);
                 if !self.is_satisfied(&suspension) {
