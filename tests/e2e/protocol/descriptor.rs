@@ -417,6 +417,7 @@ fn type_name(field: &FieldDescriptorProto, message: &DescriptorProto) -> String 
         Type::Int64 => "int64".to_owned(),
         Type::Uint64 => "uint64".to_owned(),
         Type::Int32 => "int32".to_owned(),
+        Type::Uint32 => "uint32".to_owned(),
         Type::Bool => "bool".to_owned(),
         Type::Double => "double".to_owned(),
         Type::Message | Type::Enum => field.type_name().rsplit('.').next().unwrap().to_owned(),
