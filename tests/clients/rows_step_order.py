@@ -96,3 +96,40 @@ def row_88_a_signal_that_lost_its_race_passes_on_only_if_it_was_sent_to_the_key(
     worker.do("signal", queue=trial.queue, unique_key="agent", name="cancel", value=2)
     signal(trial, uuid, "go", 0)
     assert trial.result(trial.ends(uuid)["nextUuid"]) == [2, "timeout"]
+
+
+@ordered
+def row_87_a_patch_in_one_branch_keeps_the_saved_order(trial):
+    def program(*patch):
+        first = listed(*patch, step("a"), {"do": "push", "value": 1})
+        second = listed(sleep("b"), {"do": "push", "value": 2})
+        return {"do": "shared", "steps": [together(first, second), {"do": "pushed"}]}
+
+    worker = trial.worker()
+    uuid = trial.submit(program(), effect("bug"), maxAttempts=1)
+    respond(worker, uuid, "bug", error="bug")
+    deploy(trial, uuid, program({"do": "patched", "name": "patch"}))
+    assert trial.result(uuid) == [1, 2]
+
+
+@ordered
+def row_86_a_poll_opens_a_deadline_that_has_passed_and_the_signal_beside_it(trial):
+    worker = trial.worker()
+    alarm = listed(sleep("start"), sleep("deadline") | {"s": 0}, effect("alarm"))
+    uuid = trial.submit(together(effect("work"), wait("approve"), alarm))
+    respond(worker, uuid, "alarm", value=1)
+    signal(trial, uuid, "approve", 1)
+    assert [each.get("wasAwaited") for each in trial.call("GetSteps", uuid=uuid)["steps"] if each["name"] == "approve"] == [True]
+    respond(worker, uuid, "work", value=2)
+    trial.ends(uuid)
+
+
+@ordered
+def row_86_a_step_whose_error_was_caught_does_not_run_again_after_a_cancellation(trial):
+    worker = trial.worker(functions=BOTH)
+    uuid = trial.submit({"do": "try", "steps": [effect("charge")], "catch": {"step": [wait("card")]}}, function="cancelable")
+    respond(worker, uuid, "charge", error="declined")
+    suspended_on(trial, uuid, "card")
+    worker.do("cancel", uuid=uuid)
+    trial.ends(uuid, "canceled")
+    assert prompts(worker, uuid) == ["charge"]

@@ -255,5 +255,7 @@ async def _write(journal: Journal, request: SaveStepRequest, blocks: bool) -> St
     async with turns.InProgress(journal, [request.name], blocks) as own:
         request.order = journal.step_order()
         step = await journal.write(request, blocks)
-        await turns.take(journal, own)
+        # Such a patch was saved later than the values that follow it in the code.
+        if not (request.is_marker and step.value == b"false"):
+            await turns.take(journal, own)
         return step

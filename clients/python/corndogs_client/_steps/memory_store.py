@@ -107,7 +107,8 @@ class MemoryStore:
         if source not in ("worker", "failure", "pending"):
             step.order = self._order if step.was_awaited or source != "signal" else STEP_ORDER_OPTIONAL
         step.child_uuid = self.children[name].task.uuid if name in self.children else ""
-        self.values.pop(name, None)
+        if (earlier := self.values.pop(name, None)) and source == "pending":
+            step.number = earlier.number
         self.values[name] = step
         if self.suspension is not None and self._holds(self.suspension):
             self.suspension = None
@@ -122,9 +123,10 @@ class MemoryStore:
     def _begin(self, request: BeginStepRequest) -> Step:
         self.handles_cancel |= bool(request.on_cancel)
         self._record_caught(request.caught)
-        failure = self.values.get(request.name, Step()).failure
-        was_caught = failure.count and not failure.has_policy
-        if not self._is_final(request.name) and not was_caught and self._may_tell(request.on_cancel):
+        step = self.values.get(request.name, Step())
+        later = (each for each in self.values.values() if each.number > step.number and each.source != "canceled")
+        must_run = step.failure.count and not step.failure.has_policy and any(later)
+        if not self._is_final(request.name) and not must_run and self._may_tell(request.on_cancel):
             self.was_told = True
             return self.write(request.name, "canceled")
         return self.values.get(request.name) or self.write(request.name, "pending")

@@ -75,15 +75,24 @@ def _next_event(journal: Journal, own: Operation, is_settled: bool) -> "tuple[Fu
 def _poll_if_due(journal: Journal) -> "tuple[Future[None] | None, float | None]":
     if journal.is_polling:
         return None, None
-    timed = [each for each in journal.order.blocked if any(wait.timeout > 0 for wait in each.waits)]
+    timed = [each for each in journal.order.blocked if any(wait.timeout for wait in each.waits)]
     new = [each for each in timed if not each.was_polled and not _holds(journal, each)]
     intervals = (wait.timeout / _POLLS_PER_TIMEOUT for each in timed for wait in each.waits if wait.timeout > 0)
     delay_s = journal.polled_at + max(min([_MAX_POLL_S, *intervals]), _MIN_POLL_S) - now()
     if delay_s > 0 and not new:
         return None, delay_s
+    # The server must know which signals were awaited, because those that lose don't pass on to a next task.
+    new += (each for each in journal.order.blocked if not each.was_polled and _awaits_signals(journal, each))
     for each in new:
         each.was_polled = True
     return journal.poll(list({wait.name: wait for each in new for wait in _unmet(journal, each)}.values())), None
+
+
+def _awaits_signals(journal: Journal, operation: Operation) -> bool:
+    return not any(
+        wait.topic or wait.cancel_child or wait.HasField("child") or wait.name in journal.values
+        for wait in operation.waits
+    )
 
 
 def _is_stalled(journal: Journal, blocked_thread: int = 0) -> bool:

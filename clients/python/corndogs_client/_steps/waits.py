@@ -111,10 +111,11 @@ class Waits:
         requests = {request.name: request for request in map(self._request, alternatives)}
         if not requests or len({name, *requests}) <= len(alternatives):
             raise StepError(f"first {name!r}: needs at least one alternative, and a different name for each")
+        was_read = {each for each in requests if each in journal.names.read_signals}
         async with turns.InProgress(journal, list(requests), self._blocks, needs_all=False, is_wait=True) as own:
             winner = await races.winner(journal, own, name, requests)
             event = next(each for each in alternatives if each.name == winner)
-            if winner in journal.names.read_signals:
+            if winner in was_read:
                 journal.warn(f"the signal {winner!r} wins again with its only value; for repeated values, use Message")
             elif not isinstance(event, Signal) and journal.values[winner].source != "canceled":
                 # It would win every later race of a loop immediately.

@@ -136,9 +136,10 @@ export class InlineTask {
   #begin({ name, onCancel, caught }: wire.BeginStep): void {
     this.#noteCaught(caught);
     this.handlesCancel ||= onCancel !== undefined;
-    // A replay must get the error that the handler has caught, and not the cancellation.
+    // A replay must get the error that the handler has caught, to reach the later values.
+    const isLast = () => [...this.values.steps.values()].findLast(({ source }) => source !== "canceled")?.name === name;
     const { failure } = this.values.steps.get(name) ?? {};
-    if (this.values.isFinal(name) || (failure && !failure.hasPolicy)) return;
+    if (this.values.isFinal(name) || (failure && !failure.hasPolicy && !isLast())) return;
     if (this.#mayCancelAt(onCancel)) this.#tellOfCancel(name);
     else if (!this.values.steps.has(name)) this.values.write({ name, source: "pending" });
   }

@@ -43,7 +43,7 @@ export class InlineValues {
   write(step: wire.Step, arrival = this.#lastArrival): void {
     this.reserve(step.name);
     if (!this.fits(step.value)) throw errorOf("invalid_argument", "a value can have 256 KiB, and all values of a task 4 MiB");
-    this.steps.delete(step.name);
+    if (step.source !== "pending") this.steps.delete(step.name);
     const isEarly = step.source === "signal" && !step.wasAwaited;
     const order = step.source === "worker" || step.source === "failure" ? step.order : this.order;
     const place = step.source !== "pending" && {

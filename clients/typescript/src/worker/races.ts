@@ -26,7 +26,7 @@ export async function winnerOf(journal: Journal, name: string, waits: wire.Wait[
 function decide(journal: Journal, race: string, waits: wire.Wait[]): Promise<void> {
   // The server needs no child here, and doesn't open a wait with this timeout.
   const brief = waits.map((wait) => (wait.child ? { name: wait.name, onCancel: wait.onCancel, timeout: -1 } : wait));
-  return journal.resolve(race, { race, waits: brief });
+  return journal.resolve(race, { race, waits: [...new Map(brief.map((wait) => [wait.name, wait])).values()] });
 }
 
 async function decideForOldServer(journal: Journal, name: string, waits: wire.Wait[]): Promise<void> {

@@ -173,11 +173,15 @@ export class Scheduler {
 
   /** Lets deadlines start and pass while other branches run steps. */
   #pollIfDue(): void {
-    const isTimed = ({ timeout = 0, isSleep }: wire.Wait) => timeout > 0 || isSleep;
+    const isTimed = ({ timeout = 0, isSleep }: wire.Wait) => timeout !== 0 || isSleep;
     const fresh = this.waiters.filter(({ waits, wasPolled }) => !wasPolled && waits.some(isTimed));
     const timed = this.#unmet(this.waiters).filter(isTimed);
     const intervalS = Math.max(MIN_POLL_S, Math.min(MAX_POLL_S, ...timed.map(({ timeout = 0 }) => timeout / POLLS_PER_TIMEOUT)));
-    if (!this.#isPolling && (fresh.length > 0 || this.#hasPassed(this.#polledAt + 1000 * intervalS))) void this.#poll(fresh);
+    if (this.#isPolling || (fresh.length === 0 && !this.#hasPassed(this.#polledAt + 1000 * intervalS))) return;
+    // The server must know which signals were awaited, because those that lose don't pass on to a next task.
+    const isSignal = ({ name, topic, child, cancelChild }: wire.Wait) =>
+      !(topic || child || cancelChild || this.#journal.values.has(name));
+    void this.#poll([...fresh, ...this.waiters.filter(({ waits, wasPolled }) => !wasPolled && waits.every(isSignal))]);
   }
 
   async #poll(waiters: Waiter[]): Promise<void> {

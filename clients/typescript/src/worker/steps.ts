@@ -41,6 +41,8 @@ interface Scope {
   steps: Steps;
   running?: Running;
   isUncancelable?: boolean;
+  /** Whether the calling function has compensated the cancellation, so that its later steps are deliberate. */
+  knowsCancel?: boolean;
 }
 
 const scopes = new AsyncLocalStorage<Scope>();
@@ -106,6 +108,7 @@ export class Steps {
   }
 
   async uncancelable(work: () => unknown): Promise<unknown> {
+    if (this.#cancellation.stopsNewWork) scopes.enterWith({ ...this.#scope, knowsCancel: true });
     return scopes.run({ ...this.#scope, isUncancelable: true }, this.running ? work : () => this.#cancellation.protect(work));
   }
 
@@ -118,7 +121,7 @@ export class Steps {
     // An abandoned function that retries in a loop must not block the event loop.
     if (running?.timeout?.error) return nextTurn().then(() => Promise.reject(running.timeout?.error));
     if (running || !this.#journal.context.hasOrder) return work(operation);
-    if (!operation.begins || !this.#cancellation.stopsNewWork || this.#scope.isUncancelable)
+    if (!operation.begins || !this.#cancellation.stopsNewWork || this.#scope.isUncancelable || this.#scope.knowsCancel)
       return this.#scheduler.run(operation, work);
     return this.#cancellation.stop(operation.begins, operation);
   }
@@ -195,7 +198,8 @@ export class Steps {
   #write<Value>(name: string, work: () => Promise<Value>): Promise<Value> {
     return this.operate({ names: [name] }, async (operation) => {
       const value = await this.#journal.hold(name, work);
-      await this.#scheduler.turn(operation);
+      // Such a patch was saved later than the values that follow it in the code.
+      if (value !== false) await this.#scheduler.turn(operation);
       return value;
     });
   }

@@ -134,14 +134,10 @@ pub(crate) fn report_to_parent(
         return Ok(Vec::new());
     }
     timeouts::catch_up(&mut editor)?;
-    let may_deliver_cancel = match editor.waits.order {
-        StepOrder::None => editor.cancellation.is_undelivered(),
-        _ => editor.cancellation.is_canceling(),
-    };
     if wait.is_due(editor.now) {
         let still_open = editor.get_open(&wait.name)?;
         editor.time_out_due(Vec::from_iter(still_open))?;
-    } else if is_canceled && may_deliver_cancel && !wait.details.is_abandoned {
+    } else if is_canceled && !wait.details.is_abandoned && may_deliver_cancel(&editor, &wait) {
         // Only the handler's next wait shows whether it can learn of its own cancellation under this name.
         wait.details.is_child_canceled = true;
         editor.end_wait(wait)?;
@@ -149,6 +145,19 @@ pub(crate) fn report_to_parent(
         write_outcome(&mut editor, &wait, &child, "")?;
     }
     Ok(editor.finish().1)
+}
+
+/// Whether a wait may yet receive its task's cancellation. One that began after the first delivery is a compensation.
+fn may_deliver_cancel(editor: &StepEditor, wait: &OpenWait) -> bool {
+    if editor.waits.order == StepOrder::None {
+        return editor.cancellation.is_undelivered();
+    }
+    let was_delivered_before = editor
+        .totals
+        .timeline
+        .iter()
+        .any(|value| value.source == StepSource::Canceled && value.number < wait.values_before);
+    editor.cancellation.is_canceling() && !was_delivered_before
 }
 
 /// Writes the outcome of a wait's child. `missing` is the error if it has completed without a stored result.

@@ -7,6 +7,8 @@ use crate::store::rows::{StepOrder, StepRow, StepSource, StepValue, ValueDetails
 
 /// Each of these waits uses a name, and a loop that drains a backlog may have a new timer in each round.
 const MAX_OPENED_LOSERS: u8 = 32;
+/// Such timers must leave room for signals, which would otherwise pass on to the next task.
+const MAX_WITH_SIGNALS: u8 = 64;
 
 /// Saves the winner under the race's name, unless that has a value. Returns both values, or none while the race is open.
 pub(crate) fn decide(
@@ -72,10 +74,15 @@ fn open_losers(editor: &mut StepEditor, race: &Condition) -> Result<(), StoreErr
             && wait.topic.is_empty()
             && wait.cancel_child.is_empty()
             && wait.timeout_s >= 0;
-        let fits =
-            editor.waits.opened_losers < MAX_OPENED_LOSERS && editor.check_capacity(1, 0).is_ok();
+        let limit = match wait.is_sleep {
+            true => MAX_OPENED_LOSERS,
+            false => MAX_WITH_SIGNALS,
+        };
+        let fits = editor.waits.opened_losers < limit && editor.check_capacity(1, 0).is_ok();
         if known.is_none() && is_signal_or_timer && fits {
             let mut open = editor.new_wait(&wait.name);
+            // It began before the winner was saved, so it must not keep a requeue from deciding the race again.
+            open.values_before -= 1;
             (open.deadline, open.is_sleep) = (deadline_of(editor, wait), wait.is_sleep);
             editor.waits.opened_losers += 1;
             editor.put(StepRow::Open(open))?;

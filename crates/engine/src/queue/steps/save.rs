@@ -6,7 +6,7 @@ use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
 use crate::queue::base::step::Step;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{OpenWait, PendingStep, StepRow, StepSource, StepValue, ValueDetails};
+use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, ValueDetails};
 use crate::store::{StoreError, View};
 use crate::version;
 
@@ -60,14 +60,13 @@ pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreEr
         }
 
         let on_cancel = begin.on_cancel();
-        let (must_run, is_backing_off) = match current_row(editor, &begin.name)? {
+        let wait = match current_row(editor, &begin.name)? {
             Some(StepRow::Written(_)) => return Ok(true),
-            Some(StepRow::Open(wait)) => wait.details.pending.map_or((false, false), |step| {
-                (must_run_again(&step, on_cancel), wait.deadline.is_some())
-            }),
-            None => (false, false),
+            Some(StepRow::Open(wait)) => wait,
+            None => OpenWait::default(),
         };
-        if editor.must_deliver_cancel(on_cancel) && !must_run {
+        let is_backing_off = wait.details.pending.is_some() && wait.deadline.is_some();
+        if editor.must_deliver_cancel(on_cancel) && !must_run_again(editor, &wait, on_cancel)? {
             editor.deliver_cancel(&begin.name, on_cancel)?;
         } else if !is_backing_off {
             failures::put_pending(editor, &begin.name, None, None)?;
@@ -77,13 +76,25 @@ pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreEr
 }
 
 /// Whether a step runs despite a cancellation. One that was cut off may have had its effect, which the handler can only
-/// undo if it gets the value. One whose error was caught precedes other steps, which the replay must reach to undo them.
-fn must_run_again(step: &PendingStep, on_cancel: OnCancel) -> bool {
+/// undo if it gets the value. One whose error was caught may precede other values, which the replay must reach to undo them.
+fn must_run_again(
+    editor: &mut StepEditor,
+    wait: &OpenWait,
+    on_cancel: OnCancel,
+) -> Result<bool, StoreError> {
+    let Some(step) = &wait.details.pending else {
+        return Ok(false);
+    };
     let was_caught = step
         .failure
         .as_ref()
         .is_some_and(|failure| !failure.has_policy);
-    step.is_running || was_caught && on_cancel == OnCancel::Always
+    if step.is_running || !was_caught || on_cancel != OnCancel::Always {
+        return Ok(step.is_running);
+    }
+    let mut values = editor.scan()?.filter_map(StepRow::to_value);
+    Ok(values
+        .any(|value| value.number > wait.values_before && value.source != StepSource::Canceled))
 }
 
 /// The lease may have expired: work that was paid for is kept until another attempt has begun.
@@ -160,7 +171,15 @@ pub(crate) fn signal(view: &impl View, signal: &Signal) -> Result<Step, StoreErr
         let row = current_row(editor, name)?;
         let is_ready = row.as_ref().is_some_and(StepRow::is_ready);
         match row {
-            Some(StepRow::Written(_)) => return Ok(false),
+            Some(StepRow::Written(mut step)) => {
+                // The sender takes this response to mean that the key has the signal, so it must pass on.
+                let is_for_key = !signal.unique_key.is_empty() && !signal.ends_wait;
+                if step.details.placement.is_by_uuid && is_for_key && step.value == signal.value {
+                    step.details.placement.is_by_uuid = false;
+                    editor.put(StepRow::Written(step))?;
+                }
+                return Ok(false);
+            }
             Some(StepRow::Open(wait)) if signal.ends_wait && !is_ready => {
                 editor.time_out(wait)?;
                 return Ok(true);

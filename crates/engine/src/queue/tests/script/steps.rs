@@ -138,6 +138,7 @@ fn read_suspend(waits: &str, on_cancel: i32, args: &mut ArgumentConsumer) -> Res
         queue,
         ..read_submit("", args)?
     };
+    let has_order = args.take_key("order") == Some("yes");
     let has_own_priority = args.take_key("own_priority") == Some("yes");
     let numbered = (0..read_number(args, "more")?).map(|number| format!("n{number}"));
     let waits = waits.split(' ').map(str::to_owned).chain(numbered);
@@ -159,7 +160,7 @@ fn read_suspend(waits: &str, on_cancel: i32, args: &mut ArgumentConsumer) -> Res
             || poll_from.is_some(),
         race,
         poll_from,
-        order: (on_cancel == i32::from(OnCancel::Always)).into(),
+        order: (on_cancel == i32::from(OnCancel::Always) || has_order).into(),
         ..Suspend::default()
     })
 }
