@@ -87,6 +87,9 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 	}
 	call := func(ctx context.Context) error {
 		setContexts(ctx)
+		if known.settings.handlesCancel {
+			jobs[0].journal.SetRoot()
+		}
 		return known.call(ctx, jobs)
 	}
 	for _, around := range slices.Backward(w.around) {

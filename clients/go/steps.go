@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"runtime"
 	"strconv"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/contexts"
@@ -85,13 +85,14 @@ func StepKey(ctx context.Context) string {
 }
 
 // Uncancelable returns a context whose steps and waits leave [ErrCanceled] to a later operation.
-// It keeps the deadline of ctx and ends with the handler's context, but not with that of an errgroup.
+// It ends with ctx, unless that is canceled with the cause ErrCanceled, as by an errgroup.
 func Uncancelable(ctx context.Context) context.Context {
 	protect := func() {}
 	if job := JobFrom(ctx); job.watched != nil && StepKey(ctx) == "" {
-		job.journal.Protect()
-		// A handler may create the context long before it compensates, so the first use counts too.
-		ctx, protect = contexts.Detach(ctx, job.watched), sync.OnceFunc(job.journal.Protect)
+		job.journal.Protect(true)
+		// A handler may create the context long before it compensates, so each use counts too.
+		var wasUsed atomic.Bool
+		ctx, protect = contexts.Detach(ctx, job.watched, ErrCanceled), func() { job.journal.Protect(!wasUsed.Swap(true)) }
 	}
 	return context.WithValue(ctx, uncancelableKey{}, protect)
 }
@@ -145,12 +146,13 @@ func (j *Job) begin(ctx context.Context, own *steps.Operation, reserves bool) (c
 		return nil, errorf(ErrInvalid, "step %q requires the context of a running handler of a single task", own.Name)
 	}
 	own.OnCancel, own.IsNested = cmp.Or(own.OnCancel, j.onCancel(ctx)), StepKey(ctx) != ""
-	if protect, ok := ctx.Value(uncancelableKey{}).(func()); ok {
+	if protect, ok := ctx.Value(uncancelableKey{}).(func()); ok && !own.IsNested {
 		protect()
 	} else if !own.IsNested && j.journal.CompensatesUnprotected() {
-		ctx = contexts.Detach(ctx, j.watched)
+		ctx = contexts.Detach(ctx, j.watched, ErrCanceled)
 	}
-	if ctx.Err() != nil {
+	// A replay may reach a saved step only after a sibling's failure, and the handler needs its value to undo it.
+	if ctx.Err() != nil && (j.watched.Context.Err() != nil || !j.journal.HasSaved(own.Name)) {
 		return nil, cmp.Or(j.journal.Halted(), j.cause(ctx))
 	}
 	if try := j.journal.TryAround(ctx); try != nil {

@@ -56,8 +56,8 @@ func TestCompensationsOutlastAHandlerThatCancelsItsGoroutines(t *testing.T) {
 	}
 	corndogstest.Work(t, client, func(worker *corndogs.Worker) {
 		flow.Handle(worker, func(ctx context.Context, _ number) (int64, error) {
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
+			ctx, cancel := context.WithCancelCause(ctx)
+			defer cancel(corndogs.ErrCanceled)
 			return 0, <-fanOut(3, func(n int) error { return branch(ctx, n) })
 		})
 	})
@@ -106,4 +106,12 @@ func TestAnInheritedSignalPrecedesALaterMessage(t *testing.T) {
 		return 0, err
 	}, key, corndogs.InPlaceSignalAt(0, "done", 1), corndogs.InPlaceMessageAt(0, "t", 2)))(t)
 	equal(t, winner, "done")
+}
+
+func TestARaceMayRepeatAnAlternative(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	workOnNotes(t, client, func(ctx context.Context, _ number) error {
+		return errorOf(corndogs.First(ctx, "race", corndogs.OnTimer("now", 0), corndogs.OnTimer("now", 0)))
+	})
+	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}))(t).UUID), nil)
 }

@@ -25,10 +25,19 @@ type cancellation struct {
 	// The operations that did not begin, although they may have been compensations.
 	stopped   int
 	hasWarned sync.Once
-	// Whether the handler has entered Uncancelable since it was told.
-	isProtected bool
+	// The handler's own goroutine.
+	root string
+	// Whether any goroutine, and the root, has used Uncancelable since the handler was told.
+	isProtected, isRootProtected bool
 
 	isReleased, hasHandlerEnded bool
+}
+
+// SetRoot records that this goroutine calls the handler.
+func (j *Journal) SetRoot() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.root = goroutineID()
 }
 
 // cancelNumber returns the number after which canceled operations return.
@@ -56,7 +65,7 @@ func (o *Operation) releaseCancelIfDue() {
 	case left > 0:
 		o.linger(left)
 	// With a later value, an earlier run has continued from here without the marker.
-	case len(j.operations) > 1 && !j.expectsBefore(afterAll):
+	case (len(j.operations) > 1 || goroutineID() != j.root) && !j.expectsBefore(afterAll):
 		j.setMarker(branchesMarker)
 	default:
 		j.isReleased = true
@@ -78,7 +87,7 @@ func (j *Journal) StopIfCanceled(o *Operation) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	hasBegun := j.steps[o.Name].Source != "" || !o.IsRace && slices.ContainsFunc(o.Events, func(name string) bool { return j.steps[name].Source != "" })
-	if hasBegun || o.OnCancel != wire.Raise || !j.hasToldBranches() || j.knows(unprotectedMarker) {
+	if hasBegun || o.OnCancel != wire.Raise || !j.hasToldBranches() || j.knows(unprotectedMarker) || j.isRootProtected && goroutineID() == j.root {
 		return nil
 	}
 	if j.isProtected {
@@ -100,13 +109,14 @@ func (j *Journal) CompensatesUnprotected() bool {
 	return j.knows(unprotectedMarker) && j.told[goroutineID()]
 }
 
-// Protect records that a branch enters Uncancelable. Its errors then don't defer the cancellation of the others.
-func (j *Journal) Protect() {
+// Protect records a use of Uncancelable. The errors of a branch that enters it don't defer the cancellation of the others.
+func (j *Journal) Protect(enters bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.isProtected = j.HasRaisedCancel.Load()
+	j.isRootProtected = j.isRootProtected || j.isProtected && goroutineID() == j.root
 	for name, caught := range j.unreported {
-		caught.IsProtected = caught.IsProtected || j.hasOrder && len(j.operations) > 0
+		caught.IsProtected = caught.IsProtected || enters && j.hasOrder && len(j.operations) > 0
 		j.unreported[name] = caught
 	}
 }
@@ -141,7 +151,8 @@ func (j *Journal) hasToldBranches() bool {
 
 func (j *Journal) isCompensating() bool {
 	return slices.ContainsFunc(j.operations, func(o *Operation) bool {
-		return !o.isBlocked() || o.OnCancel == wire.Defer || j.steps[o.Name].IsBackingOff
+		return !o.isBlocked() || o.OnCancel == wire.Defer || j.steps[o.Name].IsBackingOff ||
+			o.blockedOn.forAll && slices.ContainsFunc(o.blockedOn.waits, func(wait wire.Wait) bool { return wait.Child != nil })
 	})
 }
 

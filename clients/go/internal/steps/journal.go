@@ -220,6 +220,14 @@ func (j *Journal) Find(name string) wire.Step {
 	return j.steps[name]
 }
 
+// HasSaved reports whether a step has a final outcome, which it returns without running.
+func (j *Journal) HasSaved(name string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.prepare()
+	return j.load(name) == nil && !j.mayRun(name) && slices.Contains([]string{wire.FromWorker, wire.FromFailure}, j.steps[name].Source)
+}
+
 // IsReplaying reports whether an earlier run got further than this one has.
 func (j *Journal) IsReplaying() bool {
 	j.mu.Lock()
@@ -281,7 +289,7 @@ func (j *Journal) reported(caught []wire.Caught) {
 	for _, each := range caught {
 		delete(j.unreported, each.Name)
 		if each.Failure != nil && j.steps[each.Name].Source != wire.FromWorker {
-			j.record(wire.Step{Name: each.Name, Source: wire.Pending, Failure: *each.Failure})
+			j.record(wire.Step{Name: each.Name, Number: -1, Source: wire.Pending, Failure: *each.Failure})
 		}
 	}
 	if hasUnsaved(caught) {

@@ -53,7 +53,10 @@ func (o *Operation) winner(waits []wire.Wait) (name string, err error) {
 
 func (o *Operation) decide(waits []wire.Wait) {
 	request := wire.Suspend{KeepsLease: true, Race: o.Name}
-	for _, wait := range waits {
+	for at, wait := range waits {
+		if slices.Contains(o.Events[:at], wait.Name) {
+			continue
+		}
 		if wait.Child != nil {
 			// The server needs no child here, and doesn't open a wait with this timeout.
 			wait = wire.Wait{Name: wait.Name, Timeout: -1, OnCancel: wait.OnCancel}

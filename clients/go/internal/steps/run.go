@@ -50,7 +50,8 @@ func (o *Operation) Write(request wire.SaveStep) (step wire.Step, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	request.Name, request.Order = o.Name, j.stepOrder(o.IsNested)
-	if step, err = j.write(request, o.OnCancel); err == nil {
+	// A false patch was saved later than the values that follow it in the code.
+	if step, err = j.write(request, o.OnCancel); err == nil && !(request.IsMarker && string(step.Value) == "false") {
 		err = o.takeTurn()
 	}
 	return step, err

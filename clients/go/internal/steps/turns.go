@@ -115,6 +115,10 @@ func (o *Operation) takeTurn() error {
 		case len(j.operations) > 1 && p.at > j.horizon:
 			j.poll(o.Name, nil)
 		default:
+			// Turns must not use up the time limit. Only reserved names count, which an endless loop cannot repeat.
+			if now := time.Now(); j.hasBranches && j.usedNames[o.Name] {
+				j.savedAt.Store(&now)
+			}
 			return nil
 		}
 	}

@@ -127,7 +127,7 @@ func (o *Operation) pollIfDue() {
 	var opening []*Operation
 	for _, each := range j.blocked() {
 		for _, wait := range each.blockedOn.waits {
-			if wait.Timeout <= 0 {
+			if wait.Timeout == 0 {
 				continue
 			}
 			if interval = min(interval, wait.Timeout.Duration()/pollsPerTimeout); !each.blockedOn.wasPolled {
@@ -137,9 +137,17 @@ func (o *Operation) pollIfDue() {
 	}
 	if left := max(interval, minPollInterval) - time.Since(j.polledAt); left > 0 && opening == nil {
 		o.sleep(left)
-	} else {
-		j.poll(o.Name, opening)
+		return
 	}
+	// The server must know which signals were awaited, because those that lose don't pass on to a next task.
+	for _, each := range j.blocked() {
+		if !each.blockedOn.wasPolled && !slices.ContainsFunc(each.blockedOn.waits, func(wait wire.Wait) bool {
+			return wait.Topic != "" || wait.Child != nil || wait.CancelChild != "" || j.steps[wait.Name].IsBackingOff
+		}) {
+			each.blockedOn.wasPolled, opening = true, append(opening, each)
+		}
+	}
+	j.poll(o.Name, opening)
 }
 
 // poll opens the waits of these operations, and fetches the values of other writers.
