@@ -1,6 +1,8 @@
 //! Runs a handler and its durable steps without a server.
 
 use std::fmt;
+use std::panic::resume_unwind;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::proto::Step;
 use crate::steps::memory::{MemoryStore, MemoryTask, ROOT, child_step, step};
-use crate::steps::{Halt, Journal, Source, Uncaught};
+use crate::steps::{Halt, Journal, Source, Uncaught, catch_panic};
 use crate::{Error, Job, Outcome, Submit, json};
 
 /// One attempt at a task in the test's own process. Whenever the task waits, a virtual clock jumps to the next deadline
@@ -125,8 +127,13 @@ impl TestRun {
                 task,
                 CancellationToken::new(),
             ));
-            let result = handler(job.clone()).await;
+            let result = catch_panic(pin!(handler(job.clone()))).await;
             job.journal.finish().await;
+            let result = match result {
+                Ok(result) => result,
+                Err(_) if job.journal.has_stopped_compensation() => Err(Error::Canceled.into()),
+                Err(panic) => resume_unwind(panic),
+            };
             let message = match &result {
                 Err(error) => Some(describe(error)),
                 Ok(Outcome::Failed(failure)) => Some(failure.to_string()),

@@ -25,6 +25,8 @@ pub enum Uncaught {
 pub struct Ledger {
     pub steps: HashMap<String, Step>,
     pub order: Order,
+    /// The names that were recorded since the scheduler last ran.
+    pub changed: HashSet<String>,
     pub open_waits: HashSet<String>,
     /// The names that this run has asked for.
     pub asked: HashSet<String>,
@@ -108,6 +110,7 @@ impl Ledger {
         self.open_waits.remove(&step.name);
         if !is_stale {
             self.order.record(&step, self.asked.contains(&step.name));
+            self.changed.insert(step.name.clone());
             self.steps.insert(step.name.clone(), step);
         }
     }

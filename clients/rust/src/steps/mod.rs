@@ -11,7 +11,7 @@ mod signals;
 mod store;
 
 pub use awaited::{Awaited, Winner};
-pub use journal::{Halt, Journal, Operation, StepOptions};
+pub use journal::{Halt, Journal, Operation, StepOptions, catch_panic};
 pub use ledger::Uncaught;
 pub use messages::{Message, Receipt, TaskRef};
 pub use store::{Pending, Source, Store};

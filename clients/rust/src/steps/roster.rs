@@ -1,6 +1,6 @@
 //! The operations in progress, and which of their futures the handler still polls.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
@@ -15,6 +15,9 @@ use crate::proto::Wait;
 const TURN: Duration = Duration::from_millis(5);
 /// How long a branch waits for another one, which may never continue.
 pub const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The number at which an operation returns, and that of its value. They differ only for a cancellation.
+pub type Position = (i64, i64);
 
 /// Where a future is polled.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -52,6 +55,9 @@ pub struct Entry {
     /// The names whose values determine its position. Without any, it precedes all others.
     pub names: Vec<String>,
     pub is_race: bool,
+    pub is_unordered: bool,
+    /// Its key in the roster's queue.
+    pub queued_at: Option<Position>,
     pub phase: Phase,
     pub resumer: Option<oneshot::Sender<Result<(), Error>>>,
     pub waits: Vec<Wait>,
@@ -87,9 +93,68 @@ pub struct Roster {
     pub entries: BTreeMap<u64, Entry>,
     pub version: u64,
     last_change: Option<(Instant, Poller)>,
+    last_return: Option<(Instant, Poller)>,
+    /// Whether the next operation only waits for the end of another branch's turn.
+    pub awaits_turn: bool,
+    /// The operations whose position or condition may have changed.
+    pub stale: BTreeSet<u64>,
+    by_name: HashMap<String, Vec<u64>>,
+    queue: BTreeSet<(Position, u64)>,
+}
+
+fn has_had_turn(event: Option<(Instant, Poller)>, next: Option<Poller>) -> bool {
+    event.is_none_or(|(at, poller)| next == Some(poller) || at.elapsed() >= TURN)
 }
 
 impl Roster {
+    pub fn insert(&mut self, id: u64, entry: Entry) {
+        for name in &entry.names {
+            let ids = self.by_name.entry(name.clone()).or_default();
+            ids.retain(|id| self.entries.contains_key(id));
+            ids.push(id);
+        }
+        self.entries.insert(id, entry);
+        self.stale.insert(id);
+    }
+
+    pub fn remove(&mut self, id: u64) {
+        self.place(id, None);
+        self.entries.remove(&id);
+        self.stale.remove(&id);
+    }
+
+    pub fn invalidate(&mut self, name: &str) {
+        self.stale
+            .extend(self.by_name.get(name).into_iter().flatten());
+    }
+
+    pub fn invalidate_all(&mut self) {
+        self.stale.extend(self.entries.keys());
+    }
+
+    pub fn place(&mut self, id: u64, position: Option<Position>) -> Option<&mut Entry> {
+        let entry = self.entries.get_mut(&id)?;
+        if let Some(old) = std::mem::replace(&mut entry.queued_at, position) {
+            self.queue.remove(&(old, id));
+        }
+        self.queue.extend(position.map(|at| (at, id)));
+        Some(entry)
+    }
+
+    /// The active operation with the earliest position.
+    pub fn head(&self) -> Option<(Position, u64)> {
+        let mut queue = self.queue.iter().copied();
+        queue.find(|(_, id)| !self.entries[id].is_parked)
+    }
+
+    pub fn begin_turn(&mut self) {
+        self.last_return = Some((Instant::now(), Poller::current()));
+    }
+
+    pub fn may_begin_turn(&self) -> bool {
+        has_had_turn(self.last_return, Some(Poller::current()))
+    }
+
     /// Records that the calling branch has made progress.
     pub fn touch(&mut self) -> u64 {
         self.last_change = Some((Instant::now(), Poller::current()));
@@ -119,7 +184,7 @@ impl Roster {
 
     /// Returns an operation once the branches beside it have had their turn since the last change.
     pub fn settled(&mut self, id: u64) -> Option<&mut Entry> {
-        let (entry, (changed_at, poller)) = (self.entries.get_mut(&id)?, self.last_change?);
+        let entry = self.entries.get_mut(&id)?;
         if entry
             .response
             .is_none_or(|(_, version)| version != self.version)
@@ -127,7 +192,9 @@ impl Roster {
             entry.ping();
             return None;
         }
-        (entry.poller == Some(poller) || changed_at.elapsed() >= TURN).then_some(entry)
+        self.awaits_turn = !has_had_turn(self.last_change, entry.poller)
+            || !has_had_turn(self.last_return, entry.poller);
+        (!self.awaits_turn).then_some(entry)
     }
 
     /// Parks the operations that ignore pings while others respond. If none responds, their thread is merely busy.

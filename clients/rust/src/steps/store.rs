@@ -26,6 +26,10 @@ pub trait Store: Send + Sync {
     fn max_pause(&self) -> Duration {
         Duration::MAX
     }
+    /// Whether every call completes immediately.
+    fn is_in_memory(&self) -> bool {
+        false
+    }
     fn warn_once(&self, warning: &str);
     /// Returns all values, in the order in which they were written, and the open waits.
     fn load(&self) -> Pending<'_, GetStepsResponse>;

@@ -4,7 +4,8 @@ use std::any::Any;
 use std::collections::HashMap;
 use std::error::Error as StdError;
 use std::fmt;
-use std::pin::Pin;
+use std::panic::resume_unwind;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::sleep;
 
 use super::job::{Job, Outcome};
+use crate::steps::catch_panic;
 use crate::{Error, Uuid, task_context};
 
 /// How long a handler may take to end after it is cancelled or aborted.
@@ -37,9 +39,13 @@ where
             let Some(job) = jobs.pop() else {
                 return Vec::new();
             };
-            let journal = job.journal.clone();
-            let result = task_context::scope(&job.task.clone(), async { handler(job).await }).await;
+            let (journal, task) = (job.journal.clone(), job.task.clone());
+            let result = catch_panic(pin!(task_context::scope(&task, async {
+                handler(job).await
+            })))
+            .await;
             journal.finish().await;
+            let result = result.unwrap_or_else(|panic| resume_unwind(panic));
             vec![result.map_err(|error| Fault::of(&error))]
         })
     })
@@ -63,12 +69,14 @@ where
 
         Box::pin(async move {
             let outcomes = match handling {
-                Some(handling) => handling.await.map_err(|error| Fault::of(&error)),
-                None => Ok(Vec::new()),
+                Some(handling) => catch_panic(pin!(handling)).await,
+                None => Ok(Ok(Vec::new())),
             };
             for journal in journals {
                 journal.finish().await;
             }
+            let outcomes = outcomes.unwrap_or_else(|panic| resume_unwind(panic));
+            let outcomes = outcomes.map_err(|error| Fault::of(&error));
             let outcomes = outcomes.and_then(|outcomes| in_order(&tasks, outcomes));
             let mut outcomes = outcomes.map(Vec::into_iter);
             let result = |decoded| match (decoded, &mut outcomes) {

@@ -285,7 +285,13 @@ impl Job {
         let body = pin!(async {
             let mut request = request();
             request.set_order(self.journal.step_order(false));
-            self.journal.write(name, request).await
+            let is_patch = request.is_marker;
+            let step = self.journal.write(name, request).await?;
+            // Such a patch was saved later than the values that follow it in the code.
+            if is_patch && step.value == "false" {
+                operation.skip_turn();
+            }
+            Ok(step)
         });
         operation.run(body).await
     }

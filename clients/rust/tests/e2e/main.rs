@@ -5,6 +5,7 @@
 mod common;
 
 mod batches;
+mod branches;
 mod client;
 mod failures;
 mod fan_out;

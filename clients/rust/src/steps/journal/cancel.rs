@@ -1,5 +1,9 @@
 //! What a run knows about its task's cancellation, and which operations may follow it.
 
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use super::{Journal, State, current_step};
@@ -11,6 +15,15 @@ use crate::steps::store::MAX_VALUES;
 
 /// How long a spawned branch may take from one compensation to its next, once the handler has ended.
 const COMPENSATION_GAP: Duration = Duration::from_millis(20);
+
+/// Lets [`Journal::finish`] follow a handler that has unwrapped the error of a stopped compensation.
+pub async fn catch_panic<F: Future>(mut handler: Pin<&mut F>) -> std::thread::Result<F::Output> {
+    poll_fn(|context| {
+        let polled = catch_unwind(AssertUnwindSafe(|| handler.as_mut().poll(context).map(Ok)));
+        polled.unwrap_or_else(|panic| Poll::Ready(Err(panic)))
+    })
+    .await
+}
 
 #[derive(Default)]
 pub struct CancelState {
@@ -28,6 +41,11 @@ pub struct CancelState {
 }
 
 impl CancelState {
+    fn is_retrying(&self, name: &str) -> bool {
+        self.stopped.len() >= MAX_VALUES
+            || !self.is_protected && self.stopped.iter().any(|each| each == name)
+    }
+
     fn warn_if_stopped(&mut self) {
         if let Some(name) = self
             .stopped
@@ -115,7 +133,7 @@ impl Journal {
             return Ok(());
         }
         // A loop may retry its compensation indefinitely.
-        if self.state().cancel.stopped.len() >= MAX_VALUES {
+        if self.state().cancel.is_retrying(name) {
             return Err(self.restart_with(UNPROTECTED).await);
         }
         self.state().cancel.stopped.push(name.to_owned());
@@ -125,6 +143,12 @@ impl Journal {
             ..Default::default()
         };
         Err(self.raise(&step, Error::Canceled))
+    }
+
+    /// Whether an operation that did not begin counts as a compensation, so that the handler must run again.
+    pub fn has_stopped_compensation(&self) -> bool {
+        let cancel = &self.state().cancel;
+        !cancel.is_protected && !cancel.stopped.is_empty()
     }
 
     /// Follows the handler's end, at which the branches that it has spawned may still be compensating.
@@ -141,8 +165,7 @@ impl Journal {
         while is_busy() {
             tokio::time::sleep(COMPENSATION_GAP).await;
         }
-        let is_protected = self.state().cancel.is_protected;
-        if !is_protected && !self.state().cancel.stopped.is_empty() {
+        if self.has_stopped_compensation() {
             Box::pin(self.restart_with(UNPROTECTED)).await;
         }
     }

@@ -27,6 +27,7 @@ mod steps;
 mod turns;
 mod waits;
 
+pub use cancel::catch_panic;
 pub use operation::Operation;
 pub use steps::StepOptions;
 
@@ -87,6 +88,7 @@ struct State {
     /// The steps that have accessed the interruption token; `None` stands for code outside of steps.
     watchers: HashSet<Option<String>>,
     saved_at: Option<Instant>,
+    latest_turn: i64,
     polled_at: Option<Instant>,
     cancel: cancel::CancelState,
 }
@@ -99,6 +101,8 @@ pub struct Journal {
     state: Mutex<State>,
     /// Wakes the scheduler.
     changed: Notify,
+    /// Held from a scheduling decision until its call has ended.
+    deciding: tokio::sync::Mutex<()>,
 }
 
 impl fmt::Debug for Journal {
@@ -131,6 +135,7 @@ impl Journal {
             cancelled: CancellationToken::new(),
             stopping,
             changed: Notify::new(),
+            deciding: tokio::sync::Mutex::default(),
         }
     }
 

@@ -39,7 +39,7 @@ impl<'a> Operation<'a> {
         let id = current_step().is_none().then(|| state.roster.touch());
         if let Some(id) = id {
             state.ledger.order.has_branches |= !state.roster.entries.is_empty();
-            state.roster.entries.insert(id, entry);
+            state.roster.insert(id, entry);
         }
         Self {
             journal,
@@ -53,12 +53,13 @@ impl<'a> Operation<'a> {
     }
 
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Entry) -> T) -> Option<T> {
-        self.journal
-            .state()
-            .roster
-            .entries
-            .get_mut(&self.id?)
-            .map(change)
+        let (id, roster) = (self.id?, &mut self.journal.state().roster);
+        roster.stale.insert(id);
+        roster.entries.get_mut(&id).map(change)
+    }
+
+    pub fn skip_turn(&self) {
+        self.update(|entry| entry.is_unordered = true);
     }
 
     /// Loads the values, runs `body`, and waits for the operation's turn. The caller must not await anything afterwards.
@@ -121,7 +122,8 @@ impl<'a> Operation<'a> {
         let paused = self.update(|entry| (entry.phase, entry.resumer) = (phase, Some(resumer)));
         if paused.is_some() {
             self.journal.state().roster.touch();
-            self.journal.schedule();
+            let is_paused = || self.update(|entry| entry.resumer.is_some()) == Some(true);
+            self.journal.schedule(is_paused).await;
             resumed.await.map_err(|_| Halt::Lost)??;
         }
         self.journal.check_open()
@@ -154,9 +156,13 @@ impl<'a> Operation<'a> {
         let (position, is_canceled, has_failed) = {
             let state = self.journal.state();
             let entry = &state.roster.entries[&id];
-            let mut values = state.values(entry);
+            let position = state.position(entry);
+            // A handled failure goes first, because the handler may have dropped and undone the unfinished steps.
+            let mut values = state
+                .values(entry)
+                .filter(|step| !step.is_handled || position.is_none());
             (
-                state.position(entry),
+                position,
                 state
                     .values(entry)
                     .any(|step| step.source == Source::CANCELED),
@@ -166,12 +172,18 @@ impl<'a> Operation<'a> {
         if has_failed {
             self.settle(Phase::Settling).await;
         }
-        let is_next = |number| !self.journal.state().ledger.order.expects_before(number);
+        let is_next = |number| {
+            let state = self.journal.state();
+            !state.ledger.order.expects_before(number) && state.roster.may_begin_turn()
+        };
         match position {
             None if is_canceled => self.pause_for_others(Phase::Settling).await,
             None => {}
             Some((at, _)) if !is_canceled && self.is_alone().await && is_next(at) => {}
             Some(_) => self.pause(Phase::Ready).await?,
+        }
+        if position.is_some() {
+            self.journal.state().roster.begin_turn();
         }
         Ok(())
     }
@@ -181,7 +193,7 @@ impl Drop for Operation<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
         let mut state = self.journal.state();
-        state.roster.entries.remove(&id);
+        state.roster.remove(id);
         state.roster.touch();
         let follows_error =
             state.ledger.raised.len() > self.earlier_errors || state.cancel.was_raised;

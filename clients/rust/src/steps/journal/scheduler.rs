@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 use tracing::Instrument;
 
@@ -16,9 +18,14 @@ use crate::steps::store::Source;
 
 const MIN_TICK: Duration = Duration::from_millis(3);
 const MAX_TICK: Duration = Duration::from_millis(500);
+/// Enough for a lone operation to suspend, reload and resume.
+const INLINE_ROUNDS: usize = 32;
 
 impl Journal {
-    pub(super) fn schedule(self: &Arc<Self>) {
+    pub(super) async fn schedule(self: &Arc<Self>, is_paused: impl Fn() -> bool) {
+        if self.store.is_in_memory() && Box::pin(self.run_inline(is_paused)).await {
+            return;
+        }
         let scheduler = &mut self.state().scheduler;
         match scheduler {
             Some(task) if !task.is_finished() => self.changed.notify_one(),
@@ -26,10 +33,25 @@ impl Journal {
         }
     }
 
+    /// Serves tests that have no Tokio runtime, or no timers. Returns whether the operation has resumed.
+    async fn run_inline(&self, is_paused: impl Fn() -> bool) -> bool {
+        let (has_runtime, mut rounds) = (Handle::try_current().is_ok(), 0..INLINE_ROUNDS);
+        while is_paused() {
+            yield_now().await;
+            if !has_runtime {
+                self.ping_all();
+            } else if self.state().ledger.order.has_branches || rounds.next().is_none() {
+                return false;
+            }
+            self.advance().await;
+        }
+        true
+    }
+
     /// Runs while any operation is paused.
     async fn run(self: Arc<Self>) {
         loop {
-            let (call, tick) = {
+            let tick = {
                 let mut state = self.state();
                 if state
                     .roster
@@ -40,30 +62,47 @@ impl Journal {
                     state.scheduler = None;
                     return;
                 }
-                let call = if state.halt.is_some() || self.cancelled.is_cancelled() {
-                    state.unwind();
-                    None
-                } else {
-                    state.advance(self.store.linger())
-                };
-                let call =
-                    call.map(|(id, call)| (id, state.roster.entries[&id].name.clone(), call));
-                (
-                    call,
-                    (state.roster.quiet_time() / 4).clamp(MIN_TICK, MAX_TICK),
-                )
+                (state.roster.quiet_time() / 4).clamp(MIN_TICK, MAX_TICK)
             };
-            if let Some((id, name, call)) = call {
-                if let Err(error) = self.call(&name, call).await
-                    && let Some(entry) = self.state().roster.entries.get_mut(&id)
-                {
-                    entry.resume(Err(error));
-                }
-            } else if timeout(tick, self.changed.notified()).await.is_err() {
-                let state = &mut *self.state();
-                state.roster.ping_all(|name| state.running.contains(name));
+            if !self.advance().await
+                && timeout(tick, self.changed.notified()).await.is_err()
+                && !self.state().roster.awaits_turn
+            {
+                self.ping_all();
             }
         }
+    }
+
+    fn ping_all(&self) {
+        let state = &mut *self.state();
+        let is_running =
+            |name: &str| state.running.contains(name) && state.ledger.value(name).is_none();
+        state.roster.ping_all(is_running);
+    }
+
+    /// Returns whether it has made a call.
+    async fn advance(&self) -> bool {
+        let Ok(_deciding) = self.deciding.try_lock() else {
+            return false;
+        };
+        let (id, name, call) = {
+            let mut state = self.state();
+            state.roster.awaits_turn = false;
+            if state.halt.is_some() || self.cancelled.is_cancelled() {
+                state.unwind();
+                return false;
+            }
+            let Some((id, call)) = state.advance(self.store.linger()) else {
+                return false;
+            };
+            (id, state.roster.entries[&id].name.clone(), call)
+        };
+        if let Err(error) = self.call(&name, call).await
+            && let Some(entry) = self.state().roster.entries.get_mut(&id)
+        {
+            entry.resume(Err(error));
+        }
+        true
     }
 
     async fn call(&self, name: &str, call: Call) -> Result<(), Error> {

@@ -1,6 +1,7 @@
 //! Runs the functions of steps, and saves their values and failures.
 
 use std::error::Error as StdError;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,10 +45,16 @@ async fn within<T>(
     let Some(limit) = limit else {
         return work.await;
     };
-    let began = Instant::now();
-    match timeout(limit, work).await {
-        // A function that blocks can return late.
-        Ok(result) if began.elapsed() <= limit => result,
+    let (began, mut work, mut has_overrun) = (Instant::now(), pin!(work), false);
+    // A function that blocks can return late. One that is only polled late may have finished in time.
+    let watched = poll_fn(|context| {
+        let was_in_time = began.elapsed() <= limit;
+        let poll = work.as_mut().poll(context);
+        has_overrun |= was_in_time && began.elapsed() > limit;
+        poll
+    });
+    match timeout(limit, watched).await {
+        Ok(result) if !has_overrun => result,
         _ => Err(TimedOut(limit).into()),
     }
 }
@@ -157,6 +164,11 @@ impl Journal {
             // If the step has lost a `select!`, the replay drops it here.
             operation.pause_for_others(Phase::Starting).await;
             self.check_open()?;
+        }
+        if !options.is_uncancelable {
+            // The other branches may have been canceled while this one was parked.
+            let admitted = self.admit(name, false, self.knows(name)).await;
+            admitted.inspect_err(|_| _ = self.state().used_names.remove(name))?;
         }
         // The backoff has ended without a suspension, but only another run can call the function again.
         let work = work.ok_or_else(|| self.stop(Halt::Released))?;

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::State;
 use crate::proto::{OnCancel, Step, StepOrder, SuspendTaskRequest};
 use crate::steps::ledger::{BRANCHES, is_plain_failure};
-use crate::steps::roster::{Entry, PATIENCE, Phase};
+use crate::steps::roster::{Entry, PATIENCE, Phase, Position};
 use crate::steps::store::Source;
-
-/// The number at which an operation returns, and that of its value. They differ only for a cancellation.
-type Position = (i64, i64);
 
 /// The position of a cancellation that has yet to reach the other branches.
 const HELD: i64 = i64::MAX;
@@ -35,7 +34,7 @@ impl State {
         let is_canceled = |step: &Step| step.source == Source::CANCELED;
         let values = || self.values(entry);
         let step = match entry.is_race {
-            _ if !self.has_order => return None,
+            _ if !self.has_order || entry.is_unordered => return None,
             _ if entry.names.is_empty() => return Some((-1, -1)),
             true => values().min_by_key(|step| step.number)?,
             false if values().count() < entry.names.len() => return None,
@@ -69,16 +68,8 @@ impl State {
             let mut active = self.roster.active();
             return active.find_map(|(id, entry)| entry.resumer.as_ref().map(|_| (id, Call::Load)));
         }
-        self.roster.resume_all(|entry| match entry.phase {
-            Phase::Blocked => self.ledger.holds(&entry.waits, !entry.is_race),
-            phase => phase == Phase::Loading,
-        });
-
-        let placed = self
-            .roster
-            .active()
-            .filter_map(|(id, entry)| Some((self.position(entry)?, id)));
-        let Some(((at, number), id)) = placed.min() else {
+        self.refresh();
+        let Some(((at, number), id)) = self.roster.head() else {
             return match self.is_stalled() {
                 true => self.suspend(),
                 false => self.continue_steps(),
@@ -92,6 +83,30 @@ impl State {
                 self.spread_cancellation(id, linger)
             }
             _ => self.continue_steps(),
+        }
+    }
+
+    /// Updates the positions that may have changed, and resumes the operations whose values have arrived.
+    fn refresh(&mut self) {
+        for name in std::mem::take(&mut self.ledger.changed) {
+            match name.as_str() {
+                BRANCHES => self.roster.invalidate_all(),
+                name => self.roster.invalidate(name),
+            }
+        }
+        while let Some(id) = self.roster.stale.pop_first() {
+            let position = self
+                .roster
+                .entries
+                .get(&id)
+                .and_then(|entry| self.position(entry));
+            if let Some(entry) = self.roster.place(id, position)
+                && (entry.phase == Phase::Loading
+                    || entry.phase == Phase::Blocked
+                        && self.ledger.holds(&entry.waits, !entry.is_race))
+            {
+                entry.resume(Ok(()));
+            }
         }
     }
 
@@ -122,6 +137,10 @@ impl State {
             return Some((id, Call::Poll(SuspendTaskRequest::default())));
         }
         self.roster.settled(id)?.resume(Ok(()));
+        // Restarts the time limit, which the pauses between many turns would exhaust.
+        if at > self.latest_turn {
+            (self.latest_turn, self.saved_at) = (at, Some(Instant::now()));
+        }
         None
     }
 
@@ -173,6 +192,7 @@ impl State {
             return Some((id, Call::MarkBranches));
         }
         self.cancel.is_unmarked = true;
+        self.roster.invalidate_all();
         self.advance(linger)
     }
 }

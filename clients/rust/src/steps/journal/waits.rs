@@ -14,7 +14,7 @@ const MAX_POLL_INTERVAL_S: i64 = 10;
 fn shortest_timeout(entry: &Entry) -> Option<i64> {
     let timeouts = entry.waits.iter().map(|wait| wait.timeout);
     timeouts
-        .filter(|timeout| *timeout > 0 && entry.phase == Phase::Blocked)
+        .filter(|timeout| *timeout != 0 && entry.phase == Phase::Blocked)
         .min()
 }
 
@@ -67,11 +67,21 @@ impl State {
         if !entry.is_parked {
             self.roster.settled(id)?;
         }
-        let request = self.request_for(is_new);
+        // The server must know which signals were awaited, because those that lose don't pass on to a next task.
+        let is_signal = |wait: &Wait| {
+            Source::of(wait) == Source::SIGNAL && !self.ledger.steps.contains_key(&wait.name)
+        };
+        let opens = |each: &Entry| {
+            is_new(each)
+                || each.phase == Phase::Blocked
+                    && !each.has_opened_waits
+                    && each.waits.iter().all(is_signal)
+        };
+        let request = self.request_for(opens);
         self.roster
             .entries
             .values_mut()
-            .for_each(|each| each.has_opened_waits |= is_new(each));
+            .for_each(|each| each.has_opened_waits |= opens(each));
         Some((id, request))
     }
 }

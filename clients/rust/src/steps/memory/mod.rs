@@ -57,6 +57,10 @@ impl Store for MemoryStore {
         Duration::from_millis(20)
     }
 
+    fn is_in_memory(&self) -> bool {
+        true
+    }
+
     fn warn_once(&self, warning: &str) {
         tracing::warn!("{warning}");
     }
