@@ -110,6 +110,16 @@ func TestAHandlerMayRunAStepAfterItsCompensation(t *testing.T) {
 	equal(t, calls.Load(), 2)
 }
 
+func TestASingleGoroutineMayRunAStepAfterItsCompensation(t *testing.T) {
+	var calls atomic.Int32
+	canceledInPlace(t, func(ctx context.Context) error {
+		return <-fanOut(1, func(n int) error {
+			return errors.Join(nap(ctx, n), countStep(corndogs.Uncancelable(ctx), "refund", &calls), countStep(ctx, "notify", &calls))
+		})
+	})
+	equal(t, calls.Load(), 2)
+}
+
 func TestACancellationStopsABranchBehindAMutex(t *testing.T) {
 	var charged, refunded atomic.Int32
 	canceledInPlace(t, func(ctx context.Context) error {

@@ -87,7 +87,7 @@ func (j *Journal) StopIfCanceled(o *Operation) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	hasBegun := j.steps[o.Name].Source != "" || !o.IsRace && slices.ContainsFunc(o.Events, func(name string) bool { return j.steps[name].Source != "" })
-	if hasBegun || o.OnCancel != wire.Raise || !j.hasToldBranches() || j.knows(unprotectedMarker) || j.isRootProtected && goroutineID() == j.root {
+	if hasBegun || o.OnCancel != wire.Raise || !j.hasToldBranches() || j.knows(unprotectedMarker) || j.hasCallerCompensated() {
 		return nil
 	}
 	if j.isProtected {
@@ -100,6 +100,12 @@ func (j *Journal) StopIfCanceled(o *Operation) error {
 		j.replayUnprotected()
 	}
 	return cmp.Or(j.Halted(), ErrCanceled)
+}
+
+// hasCallerCompensated applies to the root, and to a goroutine that was told alone, which may run a sequential handler.
+func (j *Journal) hasCallerCompensated() bool {
+	caller := goroutineID()
+	return j.isRootProtected && caller == j.root || j.isProtected && len(j.told) == 1 && j.told[caller]
 }
 
 // CompensatesUnprotected reports whether this goroutine was told together with others, and omits Uncancelable.

@@ -15,6 +15,8 @@ use crate::steps::store::MAX_VALUES;
 
 /// How long a spawned branch may take from one compensation to its next, once the handler has ended.
 const COMPENSATION_GAP: Duration = Duration::from_millis(20);
+/// A late branch may retry its forward step a few times, and must stay stopped.
+const MAX_STOPPED_TRIES: usize = 10;
 
 /// Lets [`Journal::finish`] follow a handler that has unwrapped the error of a stopped compensation.
 pub async fn catch_panic<F: Future>(mut handler: Pin<&mut F>) -> std::thread::Result<F::Output> {
@@ -42,8 +44,8 @@ pub struct CancelState {
 
 impl CancelState {
     fn is_retrying(&self, name: &str) -> bool {
-        self.stopped.len() >= MAX_VALUES
-            || !self.is_protected && self.stopped.iter().any(|each| each == name)
+        let tries = self.stopped.iter().filter(|each| *each == name).count();
+        self.stopped.len() >= MAX_VALUES || !self.is_protected && tries >= MAX_STOPPED_TRIES
     }
 
     fn warn_if_stopped(&mut self) {
