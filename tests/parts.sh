@@ -3,6 +3,8 @@
 
 summary=
 failed=
+background_jobs=()
+background_logs=()
 
 # record RESULT NAME DETAILS
 record() {
@@ -27,6 +29,33 @@ part() {
     record $result "$name" "$(printf '%4d s, %4d s of CPU time' "$elapsed" $((user + system)))"
 }
 
+# background_part NAME COMMAND…: a part that runs beside the following ones. `report` waits for it, and prints its output.
+background_part() {
+    local log
+    log=$(mktemp)
+    part_with_own_summary "$log.summary" "$@" >"$log" 2>&1 &
+    background_jobs+=($!)
+    background_logs+=("$log")
+}
+
+part_with_own_summary() {
+    local summary='' failed=''
+    part "${@:2}"
+    printf '%s' "$summary" >"$1"
+    [ -z "$failed" ]
+}
+
+wait_for_background_parts() {
+    local index log
+    for ((index = 0; index < ${#background_jobs[@]}; index++)); do
+        log=${background_logs[index]}
+        wait "${background_jobs[index]}" || failed+="${failed:+, }$(sed -n '2s/^== //p' "$log")"
+        cat "$log"
+        summary+="$(cat "$log.summary"), in the background"$'\n'
+        rm "$log" "$log.summary"
+    done
+}
+
 # prerequisite NAME COMMAND…: a part without which the later ones cannot run.
 prerequisite() {
     local failed_before=$failed
@@ -45,6 +74,7 @@ skipped() {
 
 # Prints the summary, and exits if a part has failed.
 report() {
+    wait_for_background_parts
     printf '\n== summary\n%s' "$summary"
     if [ -n "$failed" ]; then
         printf 'FAILED after %d s: %s\n' "$SECONDS" "$failed"

@@ -56,16 +56,17 @@ full_tier() {
     prerequisite "Build" cargo build --workspace --lib --tests --examples
     export CORNDOGS_BIN=$target/optimized/corndogs
     skip_unsupported_tests
+    # Its clock is simulated, so it can use the CPU time that the other tests leave idle.
+    background_part "Simulation" simulation nice -n 19
     part "Rust tests" rust_tests --workspace
     part "Rust doctests" cargo test --workspace --doc --quiet
     part "Python tests" python_tests
-    part "Lowest versions" clients/python/test_lowest.sh
     # Only if a cluster is named: starting a control plane doesn't fit the time budget.
     [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
     part "Applications" applications
+    background_part "Lowest versions" clients/python/test_lowest.sh
     celery_programs_part
     part "jepsen-lite" jepsen_lite
-    part "Simulation" simulation
     printf '\n== the 30 slowest tests\n'
     "$venv/bin/python" tests/slowest.py 30 "${reports[@]}"
 }
@@ -189,10 +190,11 @@ celery_programs_part() {
         --programs "${CORNDOGS_TEST_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
 }
 
+# simulation [WRAPPER…]
 simulation() {
     local seeds=${CORNDOGS_SIMULATION_SEEDS:-22}
-    "$target/optimized/simulation" --seeds "0..$seeds"
-    "$target/optimized/simulation" --seeds "0..$((seeds * 2 / 5))" --restores
+    "$@" "$target/optimized/simulation" --seeds "0..$seeds"
+    "$@" "$target/optimized/simulation" --seeds "0..$((seeds * 2 / 5))" --restores
 }
 
 parts=
@@ -207,7 +209,8 @@ done
 target=$(target_directory)
 venv=$target/venv-tests
 reports=("$target/nextest/default/junit.xml" "$target/pytest.xml")
-threads=$((2 * $(getconf _NPROCESSORS_ONLN)))
+# Most tests spend more time waiting than computing.
+threads=$((3 * $(getconf _NPROCESSORS_ONLN)))
 # `tests/reliability.sh compatibility` runs this test.
 rust_skips=(--skip an_earlier_release_is_upgraded_without_an_error)
 # The tests are for this tree's binary, even if the environment names another one.
