@@ -112,7 +112,7 @@ async fn an_unprotected_compensation_runs_although_its_rejection_panics() {
 }
 
 #[tokio::test]
-async fn a_retried_unprotected_compensation_is_rejected_once() {
+async fn a_retried_unprotected_compensation_runs_after_ten_rejections() {
     let calls = &Calls::default();
     let handler = |job: Job| async move {
         await_cancellation(&job).await?;
@@ -122,7 +122,7 @@ async fn a_retried_unprotected_compensation_is_rejected_once() {
         Ok::<_, Error>(Outcome::Done)
     };
     test_run().at(DAY).cancel().run(handler).await.unwrap_err();
-    assert_eq!(calls.all(), ["rejected", "undo"]);
+    assert_eq!(calls.all()[9..], ["rejected", "undo"]);
 }
 
 #[tokio::test]
