@@ -120,6 +120,15 @@ func TestASingleGoroutineMayRunAStepAfterItsCompensation(t *testing.T) {
 	equal(t, calls.Load(), 2)
 }
 
+func TestACancellationStopsAHandlerAfterItsUncancelableWork(t *testing.T) {
+	var charged, shipped atomic.Int32
+	canceledInPlace(t, func(ctx context.Context) error {
+		other, safe := fanOut(1, func(n int) error { return nap(ctx, n) }), corndogs.Uncancelable(ctx)
+		return cmp.Or(nap(safe, 1), countStep(safe, "charge", &charged), countStep(ctx, "ship", &shipped), <-other)
+	})
+	equal(t, []int32{charged.Load(), shipped.Load()}, []int32{1, 0})
+}
+
 func TestACancellationStopsABranchBehindAMutex(t *testing.T) {
 	var charged, refunded atomic.Int32
 	canceledInPlace(t, func(ctx context.Context) error {

@@ -125,27 +125,3 @@ test("an inherited signal keeps its order among inherited messages", async () =>
   await stateOf(handler, { inputs: [{ topic: "add" }, { signal: "stop" }, { topic: "add" }] });
   assert.deepEqual(winners, ["item", "stop"]);
 });
-
-test("a function that has compensated may run further steps, but the loop of its pool may not", async () => {
-  const effects: string[] = [];
-  const handler = async ({ step, sleep, uncancelable }: Job) => {
-    const effect = (name: string) => step(name, () => effects.push(name));
-    const book = async (part: string) => {
-      await effect(`book-${part}`);
-      try {
-        await sleep(`hold-${part}`, DAY);
-      } catch (error) {
-        if (!(error instanceof Canceled)) throw error;
-        await uncancelable(() => effect(`undo-${part}`));
-        await effect(`notify-${part}`);
-      }
-    };
-    const parts = ["a", "b", "c", "d"].values();
-    const work = async () => {
-      for (const part of parts) await book(part);
-    };
-    await Promise.all([work(), work()]);
-  };
-  assert.equal(await stateOf(handler, { inputs: CANCEL }), "canceled");
-  assert.deepEqual(effects, ["book-a", "book-b", "undo-a", "undo-b", "notify-a", "notify-b"]);
-});

@@ -29,6 +29,8 @@ type cancellation struct {
 	root string
 	// Whether any goroutine, and the root, has used Uncancelable since the handler was told.
 	isProtected, isRootProtected bool
+	// Whether a goroutine, possibly the root, was waiting inside Uncancelable when the first one was told.
+	hasUnaware bool
 
 	isReleased, hasHandlerEnded bool
 }
@@ -77,7 +79,9 @@ func (o *Operation) releaseCancelIfDue() {
 func (j *Journal) RaiseCancel() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.HasRaisedCancel.Store(true)
+	if !j.HasRaisedCancel.Swap(true) {
+		j.hasUnaware = slices.ContainsFunc(j.operations, func(o *Operation) bool { return o.OnCancel == wire.Defer })
+	}
 	j.told[goroutineID()] = true
 	return ErrCanceled
 }
@@ -105,7 +109,7 @@ func (j *Journal) StopIfCanceled(o *Operation) error {
 // hasCallerCompensated applies to the root, and to a goroutine that was told alone, which may run a sequential handler.
 func (j *Journal) hasCallerCompensated() bool {
 	caller := goroutineID()
-	return j.isRootProtected && caller == j.root || j.isProtected && len(j.told) == 1 && j.told[caller]
+	return j.isRootProtected && !j.hasUnaware && caller == j.root || j.isProtected && len(j.told) == 1 && j.told[caller]
 }
 
 // CompensatesUnprotected reports whether this goroutine was told together with others, and omits Uncancelable.

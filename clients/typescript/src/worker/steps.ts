@@ -41,8 +41,6 @@ interface Scope {
   steps: Steps;
   running?: Running;
   isUncancelable?: boolean;
-  /** Whether the calling function has compensated the cancellation, so that its later steps are deliberate. */
-  knowsCancel?: boolean;
 }
 
 const scopes = new AsyncLocalStorage<Scope>();
@@ -108,7 +106,6 @@ export class Steps {
   }
 
   async uncancelable(work: () => unknown): Promise<unknown> {
-    if (this.#cancellation.stopsNewWork) scopes.enterWith({ ...this.#scope, knowsCancel: true });
     return scopes.run({ ...this.#scope, isUncancelable: true }, this.running ? work : () => this.#cancellation.protect(work));
   }
 
@@ -121,7 +118,7 @@ export class Steps {
     // An abandoned function that retries in a loop must not block the event loop.
     if (running?.timeout?.error) return nextTurn().then(() => Promise.reject(running.timeout?.error));
     if (running || !this.#journal.context.hasOrder) return work(operation);
-    if (!operation.begins || !this.#cancellation.stopsNewWork || this.#scope.isUncancelable || this.#scope.knowsCancel)
+    if (!operation.begins || !this.#cancellation.stopsNewWork || this.#scope.isUncancelable)
       return this.#scheduler.run(operation, work);
     return this.#cancellation.stop(operation.begins, operation);
   }
