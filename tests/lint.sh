@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: tests/lint.sh [sources] [reference] [macos]
 #
-# Runs the deterministic checks, the cheapest first. The default is `sources reference`.
+# Runs the deterministic checks. The default is `sources reference`.
 #   sources     formatters, linters, type checkers, dependencies and planted patches
 #   reference   builds the server, and checks that docs/reference is up to date
 #   macos       checks on Linux that the server and the quick tier's tests compile for macOS
@@ -21,9 +21,12 @@ sources() {
     part "Python" python_client
     part "Go" other_client go
     part "TypeScript" other_client typescript
-    prerequisite "Clippy" cargo clippy --locked --workspace --all-targets --features corndogs-client/tls -- -D warnings
+}
+
+clippy_and_rustdoc() {
+    cargo clippy --locked --workspace --all-targets --features corndogs-client/tls -- -D warnings
     # Naming an example enables the features of dev-dependencies, so rustdoc reuses the dependencies that Clippy has checked.
-    part "rustdoc" env RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --bin simulation --example hello \
+    RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --bin simulation --example hello \
         --features corndogs-client/tls --no-deps --document-private-items
 }
 
@@ -84,6 +87,8 @@ macos() {
 }
 
 [ $# -gt 0 ] || set -- sources reference
+# The other checks, and the installation of their tools, use only one processor.
+[[ $* != *sources* ]] || background_part "Clippy and rustdoc" clippy_and_rustdoc
 [ "$*" = macos ] || prerequisite "Packages" tests/install.sh "$venv" --python
 for check in "$@"; do
     case $check in

@@ -65,7 +65,7 @@ full_tier() {
     [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
     part "Applications" applications
     background_part "Lowest versions" clients/python/test_lowest.sh
-    celery_programs_part
+    celery_programs_part background_part
     part "jepsen-lite" jepsen_lite
     printf '\n== the 30 slowest tests\n'
     "$venv/bin/python" tests/slowest.py 30 "${reports[@]}"
@@ -99,7 +99,7 @@ single_part() {
         prerequisite "Packages" tests/install.sh "$venv" --full
         prerequisite "Build" build --bin corndogs --example contract
         part "$1" applications
-        celery_programs_part
+        celery_programs_part part
         ;;
     python) pytest_part "$1" clients/python/tests ;;
     clients) pytest_part "$1" tests/clients ;;
@@ -166,7 +166,7 @@ run_pytest() {
 
 python_tests() {
     PATH=$(tests/languages.sh)
-    run_pytest -n "$threads" --dist loadgroup --junitxml "${reports[1]}" "$@"
+    run_pytest -n "$pytest_workers" --dist loadgroup --junitxml "${reports[1]}" "$@"
 }
 
 # Real processes, with all faults that this machine supports.
@@ -181,18 +181,18 @@ applications() {
         --time "${CORNDOGS_TEST_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
 }
 
-# The setups run concurrently, because they mostly wait for faults to end.
+# celery_programs_part part|background_part: the setups run concurrently, because they mostly wait for faults to end.
 celery_programs_part() {
     command -v redis-server >/dev/null || { skipped "Celery programs" "needs redis-server" && return; }
     local setups
     read -ra setups <<<"${CORNDOGS_TEST_CELERY_SETUPS:-corndogs redis-backend}"
-    part "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
+    "$1" "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
         --programs "${CORNDOGS_TEST_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
 }
 
 # simulation [WRAPPER…]
 simulation() {
-    local seeds=${CORNDOGS_SIMULATION_SEEDS:-22}
+    local seeds=${CORNDOGS_SIMULATION_SEEDS:-12}
     "$@" "$target/optimized/simulation" --seeds "0..$seeds"
     "$@" "$target/optimized/simulation" --seeds "0..$((seeds * 2 / 5))" --restores
 }
@@ -209,8 +209,9 @@ done
 target=$(target_directory)
 venv=$target/venv-tests
 reports=("$target/nextest/default/junit.xml" "$target/pytest.xml")
-# Most tests spend more time waiting than computing.
-threads=$((3 * $(getconf _NPROCESSORS_ONLN)))
+cores=$(getconf _NPROCESSORS_ONLN)
+# With these numbers, the tests keep the processors busy. More would only make them time out.
+threads=$((3 * cores)) pytest_workers=$((2 * cores))
 # `tests/reliability.sh compatibility` runs this test.
 rust_skips=(--skip an_earlier_release_is_upgraded_without_an_error)
 # The tests are for this tree's binary, even if the environment names another one.

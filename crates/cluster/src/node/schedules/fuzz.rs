@@ -14,7 +14,10 @@ const MAX_BYTES: usize = 255;
 fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
     let (cron, zone, moment_ns) = (input.text(), input.text(), input.number());
-    if cron.len() > MAX_BYTES || zone.len() > MAX_BYTES {
+    // The API rejects an empty list, for whose ticks croner would search for a long time.
+    let is_empty_list = |field: &str| field.trim_matches(',').is_empty();
+    let has_empty_list = cron.split_whitespace().any(is_empty_list);
+    if cron.len() > MAX_BYTES || zone.len() > MAX_BYTES || has_empty_list {
         return;
     }
     let Ok(calendar) = Calendar::parse(&cron, &zone) else {
