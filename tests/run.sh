@@ -65,7 +65,7 @@ full_tier() {
     [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
     part "Applications" applications
     background_part "Lowest versions" clients/python/test_lowest.sh
-    celery_programs_part background_part
+    celery_programs_part
     part "jepsen-lite" jepsen_lite
     printf '\n== the 30 slowest tests\n'
     "$venv/bin/python" tests/slowest.py 30 "${reports[@]}"
@@ -99,7 +99,7 @@ single_part() {
         prerequisite "Packages" tests/install.sh "$venv" --full
         prerequisite "Build" build --bin corndogs --example contract
         part "$1" applications
-        celery_programs_part part
+        celery_programs_part
         ;;
     python) pytest_part "$1" clients/python/tests ;;
     clients) pytest_part "$1" tests/clients ;;
@@ -181,12 +181,12 @@ applications() {
         --time "${CORNDOGS_TEST_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
 }
 
-# celery_programs_part part|background_part: the setups run concurrently, because they mostly wait for faults to end.
+# The setups run concurrently, because they mostly wait for faults to end.
 celery_programs_part() {
     command -v redis-server >/dev/null || { skipped "Celery programs" "needs redis-server" && return; }
     local setups
     read -ra setups <<<"${CORNDOGS_TEST_CELERY_SETUPS:-corndogs redis-backend}"
-    "$1" "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
+    part "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
         --programs "${CORNDOGS_TEST_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
 }
 

@@ -104,12 +104,13 @@ def programs_below(pid):
     return found + [one for child in children for one in programs_below(int(child))]
 
 
-@pytest.fixture
-def npm_home(packages, tmp_path):
+@pytest.fixture(scope="module")
+def npm_home(packages, tmp_path_factory):
     if shutil.which("npm") is None:
         pytest.skip("there is no npm here")
-    run("npm", "install", "--offline", "--no-audit", "--no-fund", *sorted(map(str, packages.glob("*.tgz"))), cwd=tmp_path)
-    return tmp_path
+    home = tmp_path_factory.mktemp("npm")
+    run("npm", "install", "--offline", "--no-audit", "--no-fund", *sorted(map(str, packages.glob("*.tgz"))), cwd=home)
+    return home
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
