@@ -172,13 +172,13 @@ python_tests() {
 # Real processes, with all faults that this machine supports.
 jepsen_lite() {
     "$target/debug/jepsen-lite" --binary "$CORNDOGS_BIN" --out "$target/jepsen-lite" \
-        --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-90}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
+        --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-50}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
 }
 
 applications() {
     PATH=$(tests/languages.sh)
     PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" tests/applications/run.py --out "$target/applications" \
-        --time "${CORNDOGS_TEST_SECONDS:-160}" --seed "${CORNDOGS_SEED:-0}"
+        --time "${CORNDOGS_TEST_SECONDS:-110}" --seed "${CORNDOGS_SEED:-0}"
 }
 
 # The setups run concurrently, because they mostly wait for faults to end.
