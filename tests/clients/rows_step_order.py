@@ -133,3 +133,19 @@ def row_86_a_step_whose_error_was_caught_does_not_run_again_after_a_cancellation
     worker.do("cancel", uuid=uuid)
     trial.ends(uuid, "canceled")
     assert prompts(worker, uuid) == ["charge"]
+
+
+@ordered
+def row_86_a_stopped_wait_stays_stopped_when_its_signal_arrives(trial):
+    worker = trial.worker(functions=BOTH)
+    branches = together(wait("a"), wait("b"), listed(wait("late"), {"do": "push", "value": 1}), limit=2, settles=True)
+    undo = [{"do": "uncancelable", "steps": [wait("go"), {"do": "undo", "name": "undo", "tag": "undo"}]}]
+    saga = {"do": "try", "steps": [branches], "catch": {"canceled": undo}, "rethrow": True}
+    uuid = trial.submit({"do": "shared", "steps": [saga]}, function="cancelable")
+    suspended_on(trial, uuid, "b")
+    worker.do("cancel", uuid=uuid)
+    suspended_on(trial, uuid, "go")
+    signal(trial, uuid, "late", 1)
+    signal(trial, uuid, "go", 1)
+    until(lambda: prompts(worker, uuid) or trial.task(uuid)["task"]["currentState"] == "canceled", "the end")
+    assert not prompts(worker, uuid)

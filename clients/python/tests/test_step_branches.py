@@ -155,3 +155,32 @@ def test_replay_does_not_start_the_canceled_loser_of_a_race():
     with app.in_place():
         race.submit()
     assert log == ["book", "undo"]
+
+
+@needs_groups
+def test_a_task_group_does_not_abort_a_compensation_when_its_run_is_released():
+    app, log = App("branches"), []
+
+    async def undo(name, delay_s):
+        log.append(name)
+        await asyncio.sleep(delay_s)
+
+    async def branch(name, delay_s):
+        try:
+            await current_job().await_(name)
+        except Canceled:
+            if delay_s:
+                await current_job().astep(f"undo-{name}", undo, name, delay_s)
+                await current_job().astep(f"log-{name}", undo, "log", 0)
+            raise
+
+    @app.task(handles_cancel=True)
+    async def task():
+        with suppress(ExceptionGroup):  # noqa: F821
+            async with asyncio.TaskGroup() as group:
+                for each in {"none": 0, "quick": 0.05, "slow": 0.3}.items():
+                    group.create_task(branch(*each))
+
+    with app.in_place(inputs=[CancelAt(SECOND)], replay=True):
+        task.submit()
+    assert sorted(log) == ["log", "log", "quick", "slow"]

@@ -91,6 +91,7 @@ func (j *Journal) StopIfCanceled(o *Operation) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	hasBegun := j.steps[o.Name].Source != "" || !o.IsRace && slices.ContainsFunc(o.Events, func(name string) bool { return j.steps[name].Source != "" })
+	hasBegun = hasBegun && (o.IsRace || !slices.ContainsFunc(o.Events, j.followsCancel))
 	if hasBegun || o.OnCancel != wire.Raise || !j.hasToldBranches() || j.knows(unprotectedMarker) || j.hasCallerCompensated() {
 		return nil
 	}
@@ -104,6 +105,12 @@ func (j *Journal) StopIfCanceled(o *Operation) error {
 		j.replayUnprotected()
 	}
 	return cmp.Or(j.Halted(), ErrCanceled)
+}
+
+// followsCancel reports whether a wait's value arrived after the marker. If that wait was stopped, replays must agree.
+func (j *Journal) followsCancel(name string) bool {
+	step := j.steps[name]
+	return step.Number > j.cancelNumber() && !slices.Contains([]string{wire.FromWorker, wire.FromFailure, wire.Pending}, step.Source)
 }
 
 // hasCallerCompensated applies to the root, and to a goroutine that was told alone, which may run a sequential handler.

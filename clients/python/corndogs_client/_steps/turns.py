@@ -168,6 +168,9 @@ async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> N
 
 
 def _may_compensate(journal: Journal) -> bool:
+    if journal.interruption is not None and not journal.attempt.cancellation.is_requested:
+        # A run that is released still saves its running steps.
+        return journal.has_running_steps
     is_recent = now() < journal.order.changed_at + _PATIENCE_S
     return not journal.is_over and (is_recent or suspension.is_compensating(journal))
 

@@ -11,6 +11,7 @@ from .._protocol import scalars, wire
 from ..errors import Canceled, ChildFailed, ChildResultMissing, StepError, WaitTimeout
 from ..model import DefaultPriority, Submit
 from . import names, races, step_values, suspension, turns
+from .cancel_state import BRANCHES
 from .journal import Journal
 from .order import Operation
 
@@ -71,7 +72,7 @@ class Waits:
 
     async def one(self, event: Alternative, timeout: timedelta | None = None, default: Any = NO_DEFAULT) -> Any:
         journal, request = self._journal, self._request(event, timeout)
-        await turns.refuse_if_canceled(journal, self._has_own_value(event.name), self._blocks)
+        await turns.refuse_if_canceled(journal, self._ended_in_time(event.name), self._blocks)
         journal.reserve(event.name)
         if timeout is not None and event.name in journal.names.started_children:
             raise StepError(f"the child {event.name!r} has started without a timeout; race it against a Sleep instead")
@@ -88,7 +89,7 @@ class Waits:
     async def call_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
         journal, children = self._journal, [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
         child_names = [child.name for child in children]
-        await turns.refuse_if_canceled(journal, all(map(self._has_own_value, child_names)), self._blocks)
+        await turns.refuse_if_canceled(journal, all(map(self._ended_in_time, child_names)), self._blocks)
         for each in (name, *child_names):
             journal.reserve(each)
         if not children:
@@ -159,6 +160,11 @@ class Waits:
             await suspension.wait(journal, own, [request])
             await turns.take(journal, own)
         return step_values.written_by(self._uuid, journal.values[name], "child").child_outcome != "completed"
+
+    def _ended_in_time(self, name: str) -> bool:
+        """A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later."""
+        values = self._journal.values
+        return self._has_own_value(name) and (BRANCHES not in values or values[name].number < values[BRANCHES].number)
 
     def _has_own_value(self, name: str) -> bool:
         """`cancel_child` also gives a value to a child that was never submitted."""

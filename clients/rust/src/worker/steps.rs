@@ -305,7 +305,7 @@ impl Job {
     /// The operation's turn lasts until it is dropped.
     async fn wait_all<'a>(&'a self, name: &'a str, waits: &[Wait]) -> Result<Operation<'a>, Error> {
         let is_exempt =
-            |wait: &Wait| self.journal.has_value(&wait.name) || !wait.cancel_child.is_empty();
+            |wait: &Wait| self.journal.ended_in_time(&wait.name) || !wait.cancel_child.is_empty();
         self.admit(name, waits.iter().all(is_exempt)).await?;
         for wait in waits {
             if wait.name != name {

@@ -76,6 +76,11 @@ export class Order {
     return { operation, number, at: isCanceled ? Math.max(number, this.cancelsAt) : number };
   }
 
+  /** A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later. */
+  followsCancel(name: string): boolean {
+    return Number(this.#values.get(name)?.number) > this.cancelsAt;
+  }
+
   /** The operation that returns next. It is never one that holds back a cancellation. */
   get head(): Position | undefined {
     let head: Position | undefined;

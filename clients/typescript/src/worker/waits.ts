@@ -140,7 +140,8 @@ export class Waits {
 
   async #all(subject: string, events: Named[], isExclusive: boolean): Promise<unknown[]> {
     const isNew = ([name, event]: Named) =>
-      !("cancelChild" in Object(event)) && (!this.#journal.isFinal(name) || this.#wasNeverSubmitted(name));
+      !("cancelChild" in Object(event)) &&
+      (!this.#journal.isFinal(name) || this.#wasNeverSubmitted(name) || this.#journal.order.followsCancel(name));
     this.#addChildren(events);
     return this.#steps.operate(
       { names: events.map(([name]) => name), begins: events.some(isNew) && subject },

@@ -110,6 +110,15 @@ impl Journal {
         state.cancel.was_raised && state.ledger.knows(BRANCHES)
     }
 
+    /// A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later.
+    pub fn ended_in_time(&self, name: &str) -> bool {
+        let ledger = &self.state().ledger;
+        let limit = ledger
+            .value(BRANCHES)
+            .map_or(i64::MAX, |marker| marker.number);
+        ledger.value(name).is_some_and(|step| step.number < limit)
+    }
+
     /// Records a call of `Job::uncancelable`, or an operation of such a job, which the handler may have made in advance.
     pub fn protect(&self, is_uncancelable: bool) {
         if is_uncancelable && current_step().is_none() {
