@@ -49,6 +49,15 @@ access:
   # Additional callers and issuers, in access file syntax. With existingSecret, add them to its access.toml instead.
   rules: ""
 
+# Messages about incidents: see docs/operations/notifications.md.
+notifications:
+  # An existing secret whose key `url` is the webhook's URL.
+  secretName: ""
+  # Whether messages are signed with that secret's key `signing-key`.
+  signed: false
+  # The address at which people reach the dashboard, for the links in messages.
+  dashboardUrl: ""
+
 # Additional options of `corndogs run`, by name: {snapshot-every: 200000, as-original: true}.
 options:
   log-format: json

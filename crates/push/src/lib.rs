@@ -1,5 +1,5 @@
-//! Delivers tasks to an HTTP endpoint, for `corndogs work --post`: one signed request for each attempt, whose response
-//! determines the outcome.
+//! Delivers tasks to an HTTP endpoint, for `corndogs work --post` and notifications: one signed request for each attempt,
+//! whose response determines the outcome.
 
 mod endpoint;
 mod headers;

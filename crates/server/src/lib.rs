@@ -4,6 +4,7 @@
 //! - [`api`]: the public API: translates and validates requests, and maps errors to gRPC codes
 //! - [`http`]: metrics, probes and the dashboard
 //! - `failure_counts`: counts live tasks that have failed, by cause
+//! - `incident_log`: stored incidents, and the rules for their notifications
 //! - [`access`]: authentication and authorization
 //! - [`config`]: options from the command line, the environment and a file
 //! - [`traces`]: spans, and their export to a collector
@@ -14,6 +15,7 @@ pub mod config;
 mod error_causes;
 mod failure_counts;
 pub mod http;
+mod incident_log;
 pub mod server;
 pub mod traces;
 mod worker_roster;

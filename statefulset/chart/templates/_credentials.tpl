@@ -71,6 +71,12 @@ may = [{ roles = ["submit", "work"], queues = ["*"] }]
     secretName: {{ . }}
     defaultMode: 0440
 {{- end }}
+{{- with ($root.Values.notifications).secretName }}
+- name: notifications
+  secret:
+    secretName: {{ . }}
+    defaultMode: 0440
+{{- end }}
 {{- with $root.Values.tls.peer.secretName }}
 - name: peer-tls
   secret:
@@ -86,6 +92,11 @@ may = [{ roles = ["submit", "work"], queues = ["*"] }]
 {{- if include "corndogs.clientTls" . }}
 - name: client-tls
   mountPath: /tls/client
+  readOnly: true
+{{- end }}
+{{- if (.Values.notifications).secretName }}
+- name: notifications
+  mountPath: /notifications
   readOnly: true
 {{- end }}
 {{- if .Values.tls.peer.secretName }}

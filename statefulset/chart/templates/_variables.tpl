@@ -62,6 +62,18 @@
 - name: CORNDOGS_PEER_TLS_CA
   value: /tls/peer/ca.crt
 {{- end }}
+{{- if (.Values.notifications).secretName }}
+- name: CORNDOGS_NOTIFY_URL_FILE
+  value: /notifications/url
+{{- if .Values.notifications.signed }}
+- name: CORNDOGS_NOTIFY_SECRET_FILE
+  value: /notifications/signing-key
+{{- end }}
+{{- end }}
+{{- with (.Values.notifications).dashboardUrl }}
+- name: CORNDOGS_DASHBOARD_URL
+  value: {{ quote . }}
+{{- end }}
 {{- range $name, $value := .Values.options }}
 - name: {{ include "corndogs.variable" $name }}
   value: {{ include "corndogs.text" $value | quote }}

@@ -141,12 +141,17 @@ def test_failures_are_resolved_by_a_success_and_not_by_silence(shop, others):
         if others:
             shop.work(others, function="charge")
             shop.next_minute()
+    # Only a stored incident stays one after its end. The marker shows when the leader has stored both periods.
+    shop.submit("marker")
+    shop.call("SetQueue", queue="marker", paused=True)
+    until(lambda: shop.clock.advance(10) or shop.incidents()["paused"]["id"])
+    shop.call("CancelTasks", target={"filter": {"queue": "marker"}})
     [incident] = shop.json("overview")["incidents"]
     assert (incident["until"], incident["tasks"], incident["dead"]) == (0, 12, 12)
     assert incident["text"].endswith("no success since")
     shop.work(1, function="render")
-    incidents = shop.json("overview")["incidents"]
-    assert [one["until"] > 0 and "program" not in one["text"] for one in incidents] == [True, True]
+    [incident] = shop.json("overview")["incidents"]
+    assert incident["until"] > 0 and incident["tasks"] == 12 and "program" not in incident["text"]
 
 
 def test_trend_under_a_limit_omits_retrying_tasks(shop):

@@ -249,6 +249,24 @@ fn unavailable_reason(node: &Node, status: &GroupStatus) -> Option<String> {
     }
 }
 
+impl Node {
+    /// Why this node cannot commit, if it is a member that lacks a quorum.
+    pub fn quorum_problem(&self) -> Option<String> {
+        if self.removed.load(Ordering::Relaxed) || self.peers.is_replaced() {
+            return None;
+        }
+        match self.health.get() {
+            health @ (Health::Cut(_) | Health::CannotCommit) => health.write_rejection(),
+            // A node that restarts during an outage never becomes ready.
+            Health::Starting(_) => {
+                let status = self.raft.status();
+                unavailable_reason(self, &status).filter(|_| status.members.len() > 1)
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Why no leader is known, as far as this node can determine.
 pub(super) fn no_leader_reason(node: &Node, status: &GroupStatus) -> String {
     let id = status.id;

@@ -5,6 +5,7 @@
 
 mod log_format;
 mod node_id;
+mod notifications;
 mod options;
 mod origin;
 mod package_defaults;
@@ -18,6 +19,7 @@ pub mod toml_text;
 mod url_template;
 pub mod value;
 mod warnings;
+mod webhook_url;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,6 +32,7 @@ use settings::ConfigBuilder;
 pub use settings::{ClusterConfig, Config, LogFormat};
 use sources::{Sources, host_name, parse_config_file, read_env_vars};
 use value::QuotedValue;
+pub use webhook_url::{NotifyConfig, WebhookUrl};
 
 use crate::reload::read_text;
 
@@ -114,18 +117,19 @@ impl Config {
             let first = given.into_iter().next().or(usual);
             let (value, origin) =
                 first.unwrap_or_else(|| (option.default.to_owned(), Origin::Default));
+            let shown = webhook_url::displayed(option.name, &value);
             if origin != Origin::Default {
                 let doubt = warnings::value_warning(option.value_name, &value);
                 (option.set)(&mut draft, &value).map_err(|reason| {
                     let reason = doubt.map_or(reason.clone(), |doubt| format!("{doubt}; {reason}"));
-                    invalid_value(&origin, &value, reason)
+                    invalid_value(&origin, shown, reason)
                 })?;
                 let doubts = &mut draft.config.doubts;
-                doubts.extend(doubt.map(|doubt| invalid_value(&origin, &value, doubt.to_owned())));
+                doubts.extend(doubt.map(|doubt| invalid_value(&origin, shown, doubt.to_owned())));
             }
             draft.config.settings.push(Setting {
                 name: option.name,
-                value,
+                value: shown.to_owned(),
                 origin,
             });
         }
@@ -164,6 +168,7 @@ impl ConfigBuilder {
     /// Runs the checks that involve more than one option.
     fn finish(mut self, host_name: &str) -> Result<Config, ConfigError> {
         self.config.cluster = self.build_cluster_config(host_name)?;
+        self.config.notify = self.build_notify_config()?;
         let insecure_peers = self.insecure_peers;
         let mut config = self.config;
         config.tls = config.client_side_tls()?;

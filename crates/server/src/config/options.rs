@@ -11,6 +11,7 @@ use super::value::{
     is_keyword, parse_bool, parse_duration, parse_duration_or_keyword, parse_log_level,
     parse_members, parse_name, parse_positive, parse_seconds, parse_size, parse_socket_addr,
 };
+use super::webhook_url::{WebhookUrl, check_secret_path, parse_dashboard_url};
 use crate::node::history::SizeLimit;
 
 /// An option of `corndogs run`: the flag `--name`, the environment variable `CORNDOGS_NAME`, and the TOML key `name`.
@@ -62,6 +63,10 @@ options! {
     "listen", "ADDR", "127.0.0.1:5080", "Address for client connections (gRPC and HTTP/JSON)", |d, t| parse_socket_addr(t).map(|v| d.config.listen = v);
     "admin-listen", "ADDR", "", "Separate address for cluster administration and backups, which are then not served on --listen", |d, t| parse_socket_addr(t).map(|v| d.config.admin_listen = Some(v));
     "http-listen", "ADDR", "127.0.0.1:8080", "Address for the dashboard, Prometheus metrics (/metrics) and health checks (/livez, /readyz)", |d, t| parse_socket_addr(t).map(|v| d.config.http_listen = v);
+    "notify-url", "WEBHOOK_URL", "", "Webhook that receives a message when an incident opens or resolves, such as an incoming webhook of Slack. It is never logged", |d, t| WebhookUrl::parse(t).map(|_| d.notify_url = Some(t.to_owned()));
+    "notify-url-file", "FILE", "", "File with the value of --notify-url, which keeps it out of the process list; read for each message", |_, t| check_secret_path(t);
+    "notify-secret-file", "FILE", "", "File with the key that signs notifications (Standard Webhooks); read for each message", |_, t| check_secret_path(t);
+    "dashboard-url", "URL", "", "Address at which people reach the dashboard, for the links in notifications; the default is derived from --http-listen", |d, t| parse_dashboard_url(t).map(|v| d.config.dashboard_url = Some(v));
     "logs-url", "URL", "", "URL template for the dashboard's link from a task to its logs, with placeholders such as `{uuid}`, `{from}` and `{to}`", |d, t| parse_url_template(t).map(|v| d.config.logs_url = Some(v));
     "traces-url", "URL", "", "URL template for the dashboard's link from a task to its trace, with placeholders such as `{trace_id}`", |d, t| parse_url_template(t).map(|v| d.config.traces_url = Some(v));
     "mask-fields", "NAME,...", "", "JSON fields that the dashboard masks in payloads, results and step values, such as `password,token`. The API still returns them", |d, t| { d.config.mask_fields = t.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect(); Ok(()) };

@@ -79,7 +79,7 @@ impl OverriddenValue {
             return Vec::new();
         };
         let told = |(value, origin): &(String, Origin)| match value_name {
-            "FILE" => origin.to_string(),
+            "FILE" | "WEBHOOK_URL" => origin.to_string(),
             _ => format!("{origin} {}", QuotedValue::new(value)),
         };
         let lost = others.iter().filter(|(value, _)| *value != first.0);

@@ -9,6 +9,7 @@ use tracing::level_filters::LevelFilter;
 
 use super::node_id::NodeId;
 use super::origin::{ConfigError, Origin, OverriddenValue, Setting};
+use super::webhook_url::NotifyConfig;
 use crate::node::history::SizeLimit;
 use crate::reload::NamedFile;
 use crate::tls::{PeerFiles, ServerFiles};
@@ -27,6 +28,10 @@ pub struct Config {
     pub admin_listen: Option<SocketAddr>,
     /// Where metrics, probes and the dashboard are served.
     pub http_listen: SocketAddr,
+    /// Where notifications are sent.
+    pub notify: Option<NotifyConfig>,
+    /// The dashboard's public URL.
+    pub dashboard_url: Option<String>,
     /// The URL template for the dashboard's link from a task to its logs.
     pub logs_url: Option<String>,
     /// The URL template for the dashboard's link from a task to its trace.
@@ -136,6 +141,8 @@ impl Default for Config {
             listen: SocketAddr::from(([127, 0, 0, 1], 5080)),
             admin_listen: None,
             http_listen: SocketAddr::from(([127, 0, 0, 1], 8080)),
+            notify: None,
+            dashboard_url: None,
             logs_url: None,
             traces_url: None,
             mask_fields: Vec::new(),
@@ -206,4 +213,5 @@ pub struct ConfigBuilder {
     pub peer_listen: Option<SocketAddr>,
     pub members: Option<BTreeMap<u64, String>>,
     pub insecure_peers: bool,
+    pub notify_url: Option<String>,
 }

@@ -10,6 +10,7 @@ use super::origin::{
 use super::package_defaults::PackageDefaults;
 use super::toml_text;
 use super::value::QuotedValue;
+use super::webhook_url::displayed;
 
 /// All sources that can supply an option's value.
 pub(super) struct Sources<'a> {
@@ -75,7 +76,7 @@ pub(super) fn parse_config_file(
             other => {
                 return Err(invalid_value(
                     &origin,
-                    &other.to_string(),
+                    displayed(option.name, &other.to_string()),
                     "must be a string, a whole number, true or false".to_owned(),
                 ));
             }

@@ -10,9 +10,15 @@ use serde::de::DeserializeOwned;
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
-        match find_confusable_char(line_at(text, at)) {
+        // The parser's error quotes the line.
+        let line = line_at(text, at);
+        let error = match line.contains("notify") && line.contains("://") {
+            true => format!("{} in the line of notify-url\n", error.message()),
+            false => error.to_string(),
+        };
+        match find_confusable_char(line) {
             Some((c, why)) => format!("{error}in this line, U+{:04X} {why}", u32::from(c)),
-            None => error.to_string(),
+            None => error,
         }
     })
 }

@@ -67,6 +67,8 @@ pub struct CauseGroup {
     pub first_ns: i64,
     /// The time of the last failure, in nanoseconds since 1970.
     pub last_ns: i64,
+    /// The time of the last failure that made a task dead, in nanoseconds since 1970.
+    pub last_death_ns: i64,
     /// The full error of the last failure.
     pub last_error: Name,
     /// The task that failed last.
@@ -146,7 +148,10 @@ impl FailureTable {
                 _ => group.first_ns.min(task.failed_ns),
             };
             match task.is_dead {
-                true => group.dead += 1,
+                true => {
+                    group.dead += 1;
+                    group.last_death_ns = group.last_death_ns.max(task.failed_ns);
+                }
                 false => group.retried += 1,
             }
             group.values.add(task);

@@ -30,7 +30,11 @@ pub fn check(
     config.reject_misspelled_variables()?;
     if missing == MissingFiles::Allow {
         skip_missing_tls_files(&mut config)?;
+        config
+            .notify
+            .take_if(|notify| notify.files().any(|file| !file.path.exists()));
     }
+    config_checks::check_webhook(&config)?;
     config_checks::check_settings(&config, false)?;
     NodeTls::load(&config)?;
     if let Some(file) = &config.access {

@@ -19,12 +19,14 @@ use crate::access::{AccessGuard, ListenerPolicy};
 use crate::api::convert::results::ResultLimits;
 use crate::api::convert::translator::{RequestDefaults, Translator};
 use crate::api::grpc_router::GrpcRouter;
+use crate::api::notifications;
 use crate::api::request::audit::AuditTrail;
 use crate::api::request::authorization::Authorizer;
 use crate::api::request::backend::Backend;
 use crate::api::routes::Calls;
 use crate::config::Config;
 use crate::connection::Connection;
+use crate::incident_log::Webhook;
 use crate::net::TcpListener;
 use crate::node::Node;
 use crate::proto::{PUBLIC_DESCRIPTORS, SCALER_DESCRIPTORS};
@@ -155,14 +157,16 @@ fn build_services(
         },
         as_original: config.as_original,
     };
-    let backend = Backend::new(
+    let backend = Arc::new(Backend::new(
         permits.clone(),
         translator,
         config.idempotency_window,
         config.archive_retention,
-    );
+        Webhook::of(config),
+    ));
+    notifications::start(&backend);
     let corndogs = GrpcRouter {
-        calls: Arc::new(Calls::new(Arc::new(backend))),
+        calls: Arc::new(Calls::new(backend)),
         max_message: config.max_message,
     };
     let reflection = || {

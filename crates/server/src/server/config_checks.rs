@@ -5,6 +5,7 @@ use super::data_dir::is_initialized;
 use super::error::ServerError;
 use crate::api::convert::page_token::CLIENT_MAX_MESSAGE_BYTES;
 use crate::config::Config;
+use crate::incident_log::Webhook;
 use crate::reload::FileError;
 use crate::tls::PeerFiles;
 use crate::tls::secret_warnings::{self, SecretWarning};
@@ -14,7 +15,18 @@ use crate::tls::secret_warnings::{self, SecretWarning};
 /// # Errors
 /// The problem that must be fixed, if the data directory is new.
 pub(super) fn check_config(config: &Config) -> Result<(), ServerError> {
-    check_settings(config, !is_initialized(&config.data_dir))
+    check_settings(config, !is_initialized(&config.data_dir))?;
+    check_webhook(config)
+}
+
+/// Checks the files of the webhook, without calling it.
+pub(super) fn check_webhook(config: &Config) -> Result<(), ServerError> {
+    let loaded = Webhook::of(config)
+        .map(|webhook| webhook.load())
+        .transpose();
+    loaded
+        .map(drop)
+        .map_err(super::error::start_error("cannot set up notifications"))
 }
 
 /// Checks the configuration for a node that is new, or for one that has run before.

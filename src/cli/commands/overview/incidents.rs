@@ -3,6 +3,7 @@
 use corndogs_console::escape::escape_control;
 
 use crate::cli::output::table::format_paragraph;
+use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::group_digits;
 use crate::cli::output::time_format::format_short_time;
 use crate::proto::v1alpha1::{Cause, GetOverviewResponse, Incident};
@@ -75,7 +76,14 @@ fn format_cause(cause: &Cause) -> String {
         0 => cause.dead + cause.retried,
         failures => failures,
     };
-    let tasks = group_digits(tasks.unsigned_abs());
+    let unit = match (is_terminal(), cause.failures, tasks) {
+        (false, ..) => "",
+        (_, 0, 1) => " task",
+        (_, 0, _) => " tasks",
+        (_, 1, _) => " failed attempt",
+        _ => " failed attempts",
+    };
+    let tasks = group_digits(tasks.unsigned_abs()) + unit;
     match cause.cause.as_str() {
         "" => format!("{tasks} without an error"),
         text => format!("{tasks}: {}", escape_control(text)),

@@ -34,6 +34,12 @@ pub struct ShowOverview {
     /// Maximum number of queues to show, up to 200.
     #[arg(long = "max", value_name = "N", default_value_t = 50)]
     max_queues: i32,
+    /// Show all incidents of the last week.
+    #[arg(long)]
+    history: bool,
+    /// Exit with status 1 if an incident is active, for use in monitoring systems.
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
     #[command(flatten)]
     watch: WatchFlag,
     #[command(flatten)]
@@ -52,6 +58,7 @@ impl ShowOverview {
             search: self.search.clone(),
             max_queues: self.max_queues,
             with_incidents: true,
+            with_history: self.history,
             ..GetOverviewRequest::default()
         };
         let mut response = self.client.read(request, TaskService::get_overview).await?;
@@ -62,8 +69,16 @@ impl ShowOverview {
             .retain(|incident| is_asked || incident.queues.iter().any(is_found));
         let warning = self.cluster_warning().await;
         let answer = self.client.render(&response, |response| {
-            format_overview(response, warning.as_deref())
+            format_overview(response, warning.as_deref(), self.history)
         })?;
+        let active = response
+            .incidents
+            .iter()
+            .filter(|one| one.until == 0)
+            .count();
+        if self.check && active > 0 {
+            return Ok(answer.with_failure(&format!("active incidents: {active}")));
+        }
         Ok(match response.queues.is_empty() && !is_asked {
             true => unknown_queue::fail_if_unknown(&self.client, &self.search, answer).await,
             false => answer,
@@ -130,7 +145,11 @@ fn storage_pairs(response: &GetOverviewResponse) -> Vec<(&'static str, String)> 
     pairs
 }
 
-fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>) -> String {
+fn format_overview(
+    response: &GetOverviewResponse,
+    cluster_warning: Option<&str>,
+    history: bool,
+) -> String {
     let total = StatusCounts::of(&QueueOverview {
         statuses: response.statuses.clone(),
         waiting: response.waiting,
@@ -156,7 +175,7 @@ fn format_overview(response: &GetOverviewResponse, cluster_warning: Option<&str>
     sums.extend(storage_pairs(response));
     let incidents = match cluster_warning {
         None => incidents::format_incidents(response),
-        Some(warning) if response.incidents.iter().all(|one| one.until != 0) => {
+        Some(warning) if !history && response.incidents.iter().all(|one| one.until != 0) => {
             format_paragraph("", &escape_control(warning)) + "\n"
         }
         Some(warning) => {

@@ -38,6 +38,7 @@ pub struct OverviewSnapshot {
     activity: BTreeMap<Name, Activity>,
     paused: BTreeSet<Name>,
     configured: Vec<Name>,
+    preferred: Option<BTreeSet<Name>>,
     is_complete: bool,
 }
 
@@ -156,7 +157,17 @@ impl OverviewSnapshot {
             activity,
             paused: paused.map(|(name, _)| (*name).clone()).collect(),
             configured: controls.iter().map(|(name, _)| (*name).clone()).collect(),
+            preferred: None,
             is_complete,
+        }
+    }
+
+    /// Selects only queues with waiting tasks, and these first.
+    #[must_use]
+    pub fn only_backlogs(self, preferred: BTreeSet<Name>) -> Self {
+        Self {
+            preferred: Some(preferred),
+            ..self
         }
     }
 
@@ -170,6 +181,7 @@ impl OverviewSnapshot {
             mut activity,
             paused,
             configured,
+            preferred,
             is_complete,
         } = self;
         let is_meant =
@@ -201,7 +213,13 @@ impl OverviewSnapshot {
             }
             let needs = attention::evaluate(&tasks, activity, paused.contains(name));
             let size = attention::affected_tasks(&tasks, activity, needs);
-            ranked.push((needs.contains(&true), size, name, tasks, needs));
+            match &preferred {
+                Some(_) if tasks.waiting == 0 => {}
+                Some(names) if names.contains(name) => {
+                    ranked.push((true, u64::MAX, name, tasks, needs))
+                }
+                _ => ranked.push((needs.contains(&true), size, name, tasks, needs)),
+            }
         }
         overview.has_more = sort_and_truncate(&mut ranked, choice);
         let chosen: Vec<_> = ranked
@@ -364,6 +382,7 @@ mod tests {
             activity,
             paused: BTreeSet::from(["paused".into()]),
             configured: vec!["paused".into()],
+            preferred: None,
             is_complete: true,
         }
     }

@@ -14,6 +14,7 @@ use crate::api::convert::translator::Translator;
 use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::failure_counts::FailureCounter;
+use crate::incident_log::Webhook;
 use crate::node::Node;
 use crate::proto::durable::{WriteRecords, command::Kind};
 use crate::proto::v1alpha1::Task;
@@ -41,6 +42,8 @@ pub struct Backend {
     pub tally: Arc<FailureCounter>,
     /// The workers of all nodes.
     pub roster: RosterCache,
+    /// The recipient of notifications.
+    pub webhook: Option<Webhook>,
 }
 
 impl Backend {
@@ -50,6 +53,7 @@ impl Backend {
         translator: Translator,
         idempotency_window: Duration,
         archive_retention: Option<Duration>,
+        webhook: Option<Webhook>,
     ) -> Self {
         Self {
             tally: FailureCounter::start(&permits.node),
@@ -59,6 +63,7 @@ impl Backend {
             translator,
             idempotency_window,
             archive_retention,
+            webhook,
             lists: Semaphore::new(MAX_CONCURRENT_LISTS),
         }
     }

@@ -1,6 +1,6 @@
 //! The incident for values that were lost to disk corruption.
 
-use crate::api::monitoring::formatting::format_count;
+use crate::api::convert::formatting::format_count;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::maintenance::lost_values;
 use crate::store::{StoreError, View};

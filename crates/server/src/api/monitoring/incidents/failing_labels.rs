@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::failure_message;
 use super::failures::MAX_CAUSES;
+use crate::api::convert::formatting::{format_count, format_list};
 use crate::api::convert::responses::saturating_i64;
-use crate::api::monitoring::formatting::{format_count, format_list};
 use crate::api::monitoring::live_causes;
 use crate::failure_counts::{FailureEntry, FailureTable, labels};
+use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::incidents::QueueIncident;
 use crate::store::rows::{Direction, Name, SharedExtras, Status, TaskList};
 use crate::store::{StoreError, View};
 
@@ -38,18 +38,29 @@ pub struct Suspects {
 /// Selects the queues with the most failures since `since_ns` that no episode covers.
 pub fn select(
     table: &FailureTable,
-    episodes: &[QueueIncident],
+    episodes: &[Episode],
     sees: &dyn Fn(&str) -> bool,
     since_ns: i64,
 ) -> Vec<Suspects> {
     let mut queues: BTreeMap<&Name, Vec<FailureEntry>> = BTreeMap::new();
-    // Episodes are in chronological order, so each queue's last one remains.
+    // Each queue's latest episode remains. The sort is stable, so its current state replaces the stored one.
+    let mut episodes: Vec<_> = episodes.iter().collect();
+    episodes.sort_by_key(|one| one.until_ns);
     let reported: BTreeMap<_, _> = episodes
         .iter()
-        .map(|one| (&one.queue, one.until_ns.unwrap_or(i64::MAX)))
+        .map(|one| {
+            (
+                &*one.queue,
+                if one.has_ended {
+                    one.until_ns.max(since_ns)
+                } else {
+                    i64::MAX
+                },
+            )
+        })
         .collect();
     for task in table.recent.values() {
-        if task.failed_ns >= *reported.get(&task.queue).unwrap_or(&since_ns)
+        if task.failed_ns >= *reported.get(&*task.queue).unwrap_or(&since_ns)
             && labels(&task.extras).next().is_some()
         {
             queues.entry(&task.queue).or_default().push(task.clone());

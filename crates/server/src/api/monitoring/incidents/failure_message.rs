@@ -2,33 +2,38 @@
 
 use corndogs_clock::durations;
 
-use crate::api::monitoring::formatting::{format_count, format_list, format_number, quote};
+use crate::api::convert::formatting::{format_count, format_list, format_number, quote};
 use crate::failure_counts::{CauseGroup, MetadataCounts, WORKER_KEY};
 use crate::proto::v1alpha1::Incident;
 
 /// An ongoing incident mentions its last failure once that is this long ago.
 const QUIET_NS: i64 = 60_000_000_000;
 
-/// Sets the incident's text and, if all failures occurred on one worker, its subject.
-pub fn describe(incident: &mut Incident, queues: &[&str], groups: &[&CauseGroup], now_ns: i64) {
+/// Sets the incident's text. `affected` comes from [`describe_affected`], and `none_left` is whether all of the failed
+/// tasks have recovered or finished.
+pub fn describe(
+    incident: &mut Incident,
+    queues: &[&str],
+    affected: &[String],
+    none_left: bool,
+    now_ns: i64,
+) {
     let tasks = incident.tasks.unsigned_abs();
     let mut facts = Vec::from_iter(describe_causes(incident));
-    if groups
-        .iter()
-        .all(|group| group.series.after_ns < incident.since)
-    {
-        facts.extend(describe_affected(incident, groups));
-    }
+    facts.extend_from_slice(affected);
     match incident.dead.unsigned_abs() {
         0 => {}
+        dead if incident.until != 0 => facts.push(format!("{} died", format_number(dead))),
         1 => facts.push("1 is dead".to_owned()),
         dead => facts.push(format!("{} are dead", format_number(dead))),
     }
-    let none_left = groups.iter().all(|group| group.task_count() == 0);
-    let quiet_ns = groups
+    let last_ns = incident
+        .causes
         .iter()
-        .map(|group| now_ns.saturating_sub(group.last_ns).max(0))
-        .min();
+        .map(|cause| cause.last_time)
+        .max()
+        .filter(|at_ns| *at_ns != 0);
+    let quiet_ns = last_ns.map(|at_ns| now_ns.saturating_sub(at_ns).max(0));
     let verb = match quiet_ns {
         _ if incident.until != 0 => "failed",
         Some(quiet_ns) if none_left || quiet_ns >= QUIET_NS => {
@@ -61,8 +66,9 @@ pub fn describe_causes(incident: &Incident) -> Option<String> {
     })
 }
 
-/// Names every label that all or most failures share, the label with the most values, and the workers.
-fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<String> {
+/// Names every label that all or most failures share, the label with the most values, and the workers. If all failures
+/// occurred on one worker, it becomes the subject.
+pub fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<String> {
     let mut all = MetadataCounts::default();
     groups
         .iter()

@@ -1,111 +1,110 @@
-//! Incidents for unusual failure rates and for dead tasks.
+//! Incidents for unusual failure rates.
 //!
-//! Incidents of several queues at about the same time are merged if their tasks failed with the same cause.
+//! Episodes of several queues at about the same time form one incident if their tasks failed with the same cause.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::failure_message;
+use super::{deaths, episode_causes, failure_message};
 use crate::api::convert::responses::saturating_i64;
-use crate::api::monitoring::formatting::{format_count, format_list, quote};
 use crate::api::monitoring::live_causes;
 use crate::failure_counts::{CauseGroup, FailureTable};
+use crate::incident_log::{DAY_NS, Entry, MINUTE_NS};
+use crate::proto::durable::{Episode, EpisodeCounts};
 use crate::proto::v1alpha1::{Cause, Incident};
-use crate::queue::read::incidents::{LastSuccesses, QueueIncident};
+use crate::queue::read::incidents::{LastSuccesses, sum};
 use crate::store::rows::Name;
 use crate::store::stats::Subject;
 
-/// The maximum number of queue incidents to correlate. The largest are kept.
-const MAX_QUEUE_INCIDENTS: usize = 200;
-/// A cause with less than 1/n of the failures, where n is this number, is treated as unrelated background noise.
-const MIN_CAUSE_SHARE_DIVISOR: u64 = 100;
+/// The maximum number of new episodes to correlate, and of episodes in an incident. The largest are kept.
+const MAX_EPISODES: usize = 200;
 /// The maximum number of causes listed in an incident.
 pub const MAX_CAUSES: usize = 5;
 /// The maximum number of queues listed in an incident.
-const MAX_QUEUES: usize = 100;
-/// An incident that starts within this time after the end of another can be merged with it.
-const MERGE_GAP_NS: i64 = 180_000_000_000;
+pub const MAX_QUEUES: usize = 100;
+/// An episode that starts within this time after the end of another can be merged with it.
+const MERGE_GAP_NS: i64 = 3 * MINUTE_NS;
+/// Fewer failed attempts may be ordinary retries in a quiet queue.
+const MIN_SERIOUS_FAILURES: u64 = 5;
 
 /// The inputs for analyzing the queues' failures.
 pub struct FailureAnalysis<'a> {
-    /// The queues' periods of unusual failures, restricted to the queues that the caller may read.
-    pub episodes: &'a [QueueIncident],
     pub successes: &'a LastSuccesses,
     pub now_ns: i64,
-    pub book: &'a FailureTable,
-    pub sees: &'a dyn Fn(&str) -> bool,
+    pub table: &'a FailureTable,
 }
 
-/// The number of failures for each cause.
-type FailuresByCause<'a> = BTreeMap<&'a Name, u64>;
-
-/// A group of related queue incidents.
-#[derive(Default)]
-struct IncidentGroup<'a> {
-    episodes: Vec<&'a QueueIncident>,
-    causes: FailuresByCause<'a>,
+/// Related episodes, and their incident if it is stored already.
+struct Group<'a> {
+    stored: Option<&'a Entry>,
+    episodes: Vec<Episode>,
     /// Whether the failures of an episode stopped only because its attempts did.
     is_unresolved: bool,
 }
 
-impl<'a> FailureAnalysis<'a> {
-    /// Returns one incident for each group of related failures, and one for the dead tasks that those do not cover.
-    pub fn incidents(&self) -> Vec<Incident> {
-        let together = self.correlate();
-        let mut told = BTreeSet::new();
-        for one in &together {
-            for episode in &one.episodes {
-                told.extend(one.causes.keys().map(|cause| (&***cause, &*episode.queue)));
-            }
-        }
-        let incidents = together.iter().map(|one| self.build_incident(one));
-        incidents.chain(self.dead_tasks_incident(&told)).collect()
-    }
+pub fn open_incidents(stored: &[Entry]) -> impl Iterator<Item = &Entry> {
+    stored
+        .iter()
+        .filter(|one| one.kind == "failing" && one.is_open() && !one.state.episodes.is_empty())
+}
 
-    fn correlate(&self) -> Vec<IncidentGroup<'a>> {
-        let mut largest: Vec<_> = self.episodes.iter().collect();
-        largest.sort_by_key(|episode| Reverse(episode.tasks));
-        largest.truncate(MAX_QUEUE_INCIDENTS);
-        let mut together: Vec<IncidentGroup<'a>> = Vec::new();
-        for episode in largest {
-            let causes = self.causes_of(episode);
-            let mut new = IncidentGroup {
-                episodes: vec![episode],
-                is_unresolved: self.is_unresolved(episode, &causes),
-                causes,
-            };
-            // The new incident may connect several existing groups.
-            let (ours, others) = together.into_iter().partition(|one| new.is_related_to(one));
-            let ours: Vec<IncidentGroup<'a>> = ours;
-            for one in ours {
-                new.merge(one);
-            }
-            together = others;
-            together.push(new);
+impl FailureAnalysis<'_> {
+    /// Continues the stored incidents with the detected episodes, and adds incidents for the others.
+    pub fn incidents(&self, stored: &[Entry], detected: &[Episode]) -> Vec<Entry> {
+        let mut new: BTreeMap<_, _> = detected
+            .iter()
+            .map(|one| ((&one.queue, one.since_ns), one))
+            .collect();
+        let mut groups = Vec::new();
+        for entry in open_incidents(stored) {
+            let current = entry.state.episodes.iter().map(|old| {
+                new.remove(&(&old.queue, old.since_ns))
+                    .unwrap_or(old)
+                    .clone()
+            });
+            groups.push(Group::new(Some(entry), current.collect()));
         }
-        together
+        let mut new: Vec<_> = new.into_values().collect();
+        new.sort_by_key(|one| (one.has_ended, Reverse(sum(&one.total).failed)));
+        groups.extend(
+            new.into_iter()
+                .take(MAX_EPISODES)
+                .map(|one| Group::new(None, vec![one.clone()])),
+        );
+        episode_causes::update(
+            groups.iter_mut().flat_map(|one| &mut one.episodes),
+            self.table,
+        );
+        for group in &mut groups {
+            group.is_unresolved = self.table.percent < 100 && group.stored.is_some()
+                || group.episodes.iter().any(|one| self.is_unresolved(one));
+        }
+        correlate(groups)
+            .into_iter()
+            .map(|one| self.build_entry(one))
+            .collect()
     }
 
     /// Whether an episode that has ended left failed tasks, and their queue or their functions have not succeeded since.
-    fn is_unresolved(&self, episode: &QueueIncident, causes: &FailuresByCause<'a>) -> bool {
-        let is_earlier = |success: Option<&i64>| {
-            success
-                .zip(episode.until_ns)
-                .is_some_and(|(success_ns, until_ns)| *success_ns < until_ns)
-        };
+    fn is_unresolved(&self, episode: &Episode) -> bool {
+        let is_earlier =
+            |success: Option<&i64>| success.is_some_and(|at_ns| *at_ns < episode.until_ns);
         let has_not_succeeded = |name: &String| {
             is_earlier(self.successes.functions.get(&Subject::function(
-                episode.queue.clone(),
+                episode.queue.as_str().into(),
                 name.as_str().into(),
             )))
         };
-        let groups = causes
-            .keys()
-            .flat_map(|cause| self.book.queues_with_cause(cause));
+        let groups = episode
+            .causes
+            .iter()
+            .flat_map(|one| self.table.queues_with_cause(&one.cause));
         let mut groups = groups
-            .filter(|(queue, group)| **queue == episode.queue && group.task_count() > 0)
+            .filter(|(queue, group)| ***queue == *episode.queue && group.task_count() > 0)
             .peekable();
-        groups.peek().is_some()
+        episode.has_ended
+            && episode.until_ns > self.now_ns - DAY_NS
+            && groups.peek().is_some()
             && groups.all(|(queue, group)| {
                 let functions = group.values.get("function").filter(|it| !it.is_empty());
                 is_earlier(self.successes.queues.get(queue))
@@ -113,182 +112,231 @@ impl<'a> FailureAnalysis<'a> {
             })
     }
 
-    fn causes_of(&self, episode: &QueueIncident) -> FailuresByCause<'a> {
-        let until_ns = episode.until_ns.unwrap_or(i64::MAX);
-        let found = self.book.causes().filter_map(|(cause, queues)| {
-            let group = queues.get(&episode.queue)?;
-            let failures = group.failures_between(episode.since_ns, until_ns);
-            (failures > 0).then_some((cause, failures))
-        });
-        let mut causes: FailuresByCause<'a> = found.collect();
-        let all: u64 = causes.values().sum();
-        causes.retain(|_, failures| *failures * MIN_CAUSE_SHARE_DIVISOR >= all);
-        causes
-    }
-
     /// The counts of a cause in the affected queues.
-    fn cause_groups<'s>(
-        &'s self,
-        one: &'s IncidentGroup<'a>,
-        cause: &'s str,
-    ) -> impl Iterator<Item = (&'s Name, &'s CauseGroup)> + Clone {
-        let groups = self.book.queues_with_cause(cause);
-        groups.filter(|(queue, _)| one.episodes.iter().any(|episode| episode.queue == **queue))
+    fn cause_groups(&self, queues: &[&str], cause: &str) -> Vec<(&Name, &CauseGroup)> {
+        let groups = self.table.queues_with_cause(cause);
+        groups
+            .filter(|(queue, _)| queues.contains(&&***queue))
+            .collect()
     }
 
-    fn build_incident(&self, one: &IncidentGroup<'a>) -> Incident {
-        let mut queues: BTreeMap<&str, u64> = BTreeMap::new();
-        for episode in &one.episodes {
-            let until_ns = episode.counted_until_ns;
-            let repeats =
-                self.book
-                    .repeats
-                    .count_between(&episode.queue, episode.since_ns, until_ns);
-            *queues.entry(&episode.queue).or_default() +=
-                episode.tasks.saturating_sub(repeats).max(1);
+    fn build_entry(&self, mut group: Group) -> Entry {
+        episode_causes::combine_ended(&mut group.episodes);
+        let (mut incident, queues) = summarize(&group.episodes);
+        let has_stopped = incident.until != 0;
+        if group.is_unresolved {
+            incident.until = 0;
         }
-        let dead = self.count_dead(one);
-        // A task that died in the incident may have first failed before it.
-        let tasks = saturating_i64(dead.max(queues.values().sum()));
-        let mut queues: Vec<_> = queues.into_iter().collect();
-        queues.sort_by_key(|(queue, tasks)| (Reverse(*tasks), *queue));
-        let queues: Vec<&str> = queues.into_iter().map(|(queue, _)| queue).collect();
-        let mut causes: Vec<_> = one.causes.iter().collect();
-        causes.sort_by_key(|(cause, failures)| (Reverse(**failures), **cause));
-        let causes: Vec<&Name> = causes.into_iter().map(|(cause, _)| *cause).collect();
-        let until = one.episodes.iter().map(|one| one.until_ns);
-        let until = until
-            .reduce(|a, b| a.zip(b).map(|(a, b)| a.max(b)))
-            .flatten();
-        let shown = causes.iter().take(MAX_CAUSES);
-        let shown = shown.map(|cause| Cause {
-            failures: saturating_i64(one.causes.get(cause).copied().unwrap_or(0)),
-            ..live_causes::cause_to_proto(cause, self.cause_groups(one, cause), false)
-        });
-        let mut incident = Incident {
-            kind: "failing".to_owned(),
-            since: one
-                .episodes
-                .iter()
-                .map(|one| one.since_ns)
-                .min()
-                .unwrap_or(0),
-            until: until.filter(|_| !one.is_unresolved).unwrap_or(0),
-            tasks,
-            dead: saturating_i64(dead),
-            causes: shown.collect(),
-            cause_count: saturating_i64(causes.len() as u64),
-            queues: queues
-                .iter()
-                .take(MAX_QUEUES)
-                .map(|queue| (*queue).to_owned())
-                .collect(),
-            ..Incident::default()
-        };
-        let groups = causes
-            .iter()
-            .flat_map(|cause| self.cause_groups(one, cause));
-        let groups: Vec<_> = groups.map(|(_, group)| group).collect();
-        failure_message::describe(&mut incident, &queues, &groups, self.now_ns);
-        if one.is_unresolved && until.is_some() {
+        let causes = failures_by_cause(&group.episodes);
+        let mut named = Vec::new();
+        for (cause, _) in &causes {
+            named.extend(
+                self.cause_groups(&queues, cause)
+                    .into_iter()
+                    .map(|(queue, group)| (*cause, &**queue, group)),
+            );
+        }
+        let live: Vec<_> = named.iter().map(|(.., group)| *group).collect();
+        let dead = incident
+            .dead
+            .min(saturating_i64(live.iter().map(|it| it.dead).sum()));
+        if incident.until == 0 {
+            incident.dead = dead;
+        }
+        for cause in &mut incident.causes {
+            self.add_details(cause, &queues, group.stored);
+        }
+        let affected = affected(&mut incident, &live, &group);
+        let none_left = live.iter().all(|it| it.task_count() == 0);
+        failure_message::describe(&mut incident, &queues, &affected, none_left, self.now_ns);
+        if group.is_unresolved && has_stopped {
             incident.text += "; no success since";
         }
-        incident
-    }
-
-    /// The number of the incident's tasks that are dead now, capped at the number that died during the incident.
-    fn count_dead(&self, one: &IncidentGroup<'a>) -> u64 {
-        let groups = one
-            .causes
-            .keys()
-            .flat_map(|cause| self.cause_groups(one, cause));
-        let dead: u64 = groups.map(|(_, group)| group.dead).sum();
-        dead.min(one.episodes.iter().map(|one| one.dead).sum())
-    }
-
-    /// The incident for dead tasks that no other incident covers.
-    fn dead_tasks_incident(&self, told: &BTreeSet<(&str, &str)>) -> Option<Incident> {
-        let mut queues: BTreeMap<&str, u64> = BTreeMap::new();
-        let mut causes: Vec<(u64, &Name)> = Vec::new();
-        let mut since = i64::MAX;
-        for (cause, groups) in self.book.causes() {
-            let mut dead = 0;
-            for (queue, group) in groups {
-                let is_ours =
-                    group.dead > 0 && (self.sees)(queue) && !told.contains(&(&**cause, &**queue));
-                if is_ours {
-                    *queues.entry(queue).or_default() += group.dead;
-                    dead += group.dead;
-                    since = since.min(group.first_ns);
-                }
-            }
-            if dead > 0 {
-                causes.push((dead, cause));
-            }
-        }
-        causes.sort_unstable_by_key(|(dead, cause)| (Reverse(*dead), *cause));
-        let mut queues: Vec<_> = queues.into_iter().collect();
-        queues.sort_by_key(|(queue, dead)| (Reverse(*dead), *queue));
-        let dead: u64 = causes.iter().map(|(dead, _)| dead).sum();
-        let are = if dead == 1 { "is" } else { "are" };
-        let why = match causes.first()? {
-            (_, cause) if causes.len() == 1 && cause.is_empty() => String::new(),
-            (_, cause) if causes.len() == 1 => format!(": {}", quote(cause)),
-            _ => format!(": {}", format_count(causes.len() as u64, "cause")),
+        incident.id = group.stored.map(|old| old.id.clone()).unwrap_or_default();
+        let total = sum(group.episodes.iter().flat_map(|one| &one.total));
+        let is_serious = !none_left && group.episodes.iter().any(is_beyond_retries);
+        let mut entry =
+            Entry::from(incident).with_key_suffix(causes.first().map_or("", |(cause, _)| cause));
+        entry.notify_after = if dead > 0 {
+            Some(0)
+        } else {
+            entry.notify_after.filter(|_| is_serious)
         };
-        let in_queues = format_list(queues.iter().map(|(queue, _)| *queue), "queue");
-        let shown = causes.iter().take(MAX_CAUSES).map(|(_, cause)| {
-            let groups = self.book.queues_with_cause(cause);
-            live_causes::cause_to_proto(cause, groups.filter(|(queue, _)| (self.sees)(queue)), true)
-        });
-        Some(Incident {
-            kind: "dead".to_owned(),
-            text: format!(
-                "{} {are} dead in {in_queues}{why}",
-                format_count(dead, "task")
-            ),
-            since,
-            tasks: saturating_i64(dead),
-            dead: saturating_i64(dead),
-            causes: shown.collect(),
-            cause_count: saturating_i64(causes.len() as u64),
-            queues: queues
-                .iter()
-                .take(MAX_QUEUES)
-                .map(|(queue, _)| (*queue).to_owned())
-                .collect(),
-            ..Incident::default()
-        })
+        entry.recent_deaths = deaths::recent(named, self.now_ns);
+        entry.is_tentative = !has_stopped && total.dead == 0 && total.failed < MIN_SERIOUS_FAILURES;
+        (entry.state.episodes, entry.state.affected) = (group.episodes, affected);
+        entry
+    }
+
+    fn add_details(&self, cause: &mut Cause, queues: &[&str], stored: Option<&Entry>) {
+        let groups = self.cause_groups(queues, &cause.cause).into_iter();
+        *cause = Cause {
+            failures: cause.failures,
+            ..live_causes::cause_to_proto(&cause.cause, groups, false)
+        };
+        let Some(old) = stored.and_then(|old| old.causes.iter().find(|it| it.cause == cause.cause))
+        else {
+            return;
+        };
+        cause.first_time = old.first_time;
+        if old.last_time > cause.last_time {
+            (cause.last_time, cause.last_error, cause.last_uuid) =
+                (old.last_time, old.last_error.clone(), old.last_uuid.clone());
+        }
     }
 }
 
-impl<'a> IncidentGroup<'a> {
-    fn is_related_to(&self, other: &Self) -> bool {
-        let is_near = |a: &&QueueIncident, b: &&QueueIncident| {
-            let end_ns = |one: &QueueIncident, group: &Self| {
-                one.until_ns
-                    .filter(|_| !group.is_unresolved)
-                    .unwrap_or(i64::MAX)
-                    .saturating_add(MERGE_GAP_NS)
-            };
-            a.since_ns <= end_ns(b, other) && b.since_ns <= end_ns(a, self)
-        };
-        let are_near = self
-            .episodes
+/// Whether a third of the attempts fail, or the retries fail too.
+fn is_beyond_retries(episode: &Episode) -> bool {
+    let counts = sum(&episode.total);
+    // A deployment that kills a worker makes its leases expire together.
+    let is_brief = episode.until_ns - episode.since_ns <= 2 * MINUTE_NS;
+    counts
+        .failed
+        .saturating_sub(if is_brief { counts.timed_out } else { 0 })
+        >= MIN_SERIOUS_FAILURES
+        && (counts.failed * 2 >= counts.succeeded || counts.failed >= counts.first_failed * 2)
+}
+
+/// Describes whom the failures affected, if this node has counted exactly those, or the stored description still holds.
+fn affected(incident: &mut Incident, live: &[&CauseGroup], group: &Group) -> Vec<String> {
+    let count = |episodes: &[Episode]| {
+        episodes
             .iter()
-            .any(|a| other.episodes.iter().any(|b| is_near(a, b)));
-        are_near
-            && self
-                .causes
-                .keys()
-                .any(|cause| other.causes.contains_key(cause))
+            .flat_map(|one| &one.causes)
+            .map(|it| it.failures)
+            .sum::<u64>()
+    };
+    let counted: u64 = live.iter().map(|it| it.series.failures).sum();
+    if counted >= count(&group.episodes)
+        && live.iter().all(|it| it.series.after_ns < incident.since)
+    {
+        return failure_message::describe_affected(incident, live);
+    }
+    let stored = group
+        .stored
+        .filter(|old| count(&old.state.episodes) == count(&group.episodes));
+    incident.subject = stored.map(|old| old.subject.clone()).unwrap_or_default();
+    stored
+        .map(|old| old.state.affected.clone())
+        .unwrap_or_default()
+}
+
+fn failures_by_cause(episodes: &[Episode]) -> Vec<(&str, u64)> {
+    let causes = episodes.iter().flat_map(|one| &one.causes);
+    sum_by_name(causes.map(|one| (&*one.cause, one.failures)))
+}
+
+/// The largest sum comes first.
+fn sum_by_name<'a>(counts: impl Iterator<Item = (&'a str, u64)>) -> Vec<(&'a str, u64)> {
+    let mut sums: BTreeMap<&str, u64> = BTreeMap::new();
+    counts.for_each(|(name, count)| *sums.entry(name).or_default() += count);
+    let mut sums: Vec<_> = sums.into_iter().collect();
+    sums.sort_by_key(|(_, count)| Reverse(*count));
+    sums
+}
+
+/// The incident as far as its episodes determine it, without a text, and all its queues.
+pub fn summarize(episodes: &[Episode]) -> (Incident, Vec<&str>) {
+    let total = sum(episodes.iter().flat_map(|one| &one.total));
+    // Before cluster version 4, only failed attempts are counted, not tasks.
+    let count = |it: EpisodeCounts| {
+        if total.first_failed == 0 {
+            it.failed
+        } else {
+            it.first_failed
+        }
+    };
+    let queues = sum_by_name(episodes.iter().map(|one| {
+        (
+            &*one.queue,
+            count(sum(&one.total)).saturating_sub(one.repeats),
+        )
+    }));
+    let repeats: u64 = episodes.iter().map(|one| one.repeats).sum();
+    // A task that died in the incident may have first failed before it.
+    let tasks = total
+        .dead
+        .saturating_sub(repeats)
+        .max(queues.iter().map(|(_, tasks)| tasks.max(&1)).sum());
+    let causes = failures_by_cause(episodes);
+    let shown = causes
+        .iter()
+        .take(MAX_CAUSES)
+        .map(|(cause, failures)| Cause {
+            cause: (*cause).to_owned(),
+            failures: saturating_i64(*failures),
+            ..Cause::default()
+        });
+    let until = episodes.iter().map(|one| one.until_ns).max();
+    let incident = Incident {
+        kind: "failing".to_owned(),
+        since: episodes.iter().map(|one| one.since_ns).min().unwrap_or(0),
+        until: until
+            .filter(|_| episodes.iter().all(|one| one.has_ended))
+            .unwrap_or(0),
+        tasks: saturating_i64(tasks),
+        dead: saturating_i64(total.dead.min(tasks)),
+        causes: shown.collect(),
+        cause_count: saturating_i64(causes.len() as u64),
+        queues: queues
+            .iter()
+            .take(MAX_QUEUES)
+            .map(|(queue, _)| (*queue).to_owned())
+            .collect(),
+        ..Incident::default()
+    };
+    (
+        incident,
+        queues.into_iter().map(|(queue, _)| queue).collect(),
+    )
+}
+
+/// Merges related groups. Stored incidents stay apart, because each has been given out under its own id.
+fn correlate(groups: Vec<Group>) -> Vec<Group> {
+    let mut merged: Vec<Group> = Vec::new();
+    for mut new in groups {
+        // The new group may connect several existing ones.
+        merged.retain_mut(|old| {
+            let is_related = new.stored.and(old.stored).is_none()
+                && new.episodes.len() + old.episodes.len() <= MAX_EPISODES
+                && new.is_related_to(old);
+            if is_related {
+                new.stored = new.stored.or(old.stored);
+                new.episodes.append(&mut old.episodes);
+                new.is_unresolved |= old.is_unresolved;
+            }
+            !is_related
+        });
+        merged.push(new);
+    }
+    merged
+}
+
+impl<'a> Group<'a> {
+    fn new(stored: Option<&'a Entry>, episodes: Vec<Episode>) -> Self {
+        Self {
+            stored,
+            episodes,
+            is_unresolved: false,
+        }
     }
 
-    fn merge(&mut self, other: Self) {
-        self.episodes.extend(other.episodes);
-        self.is_unresolved |= other.is_unresolved;
-        for (cause, failures) in other.causes {
-            *self.causes.entry(cause).or_default() += failures;
-        }
+    fn is_related_to(&self, other: &Self) -> bool {
+        let reaches = |one: &Episode, group: &Self, later: &Episode| {
+            !one.has_ended || group.is_unresolved || later.since_ns <= one.until_ns + MERGE_GAP_NS
+        };
+        let share_cause = |a: &Episode, b: &Episode| {
+            a.causes
+                .iter()
+                .take(2 * MAX_CAUSES)
+                .any(|x| b.causes.iter().any(|y| x.cause == y.cause))
+        };
+        self.episodes.iter().any(|a| {
+            other
+                .episodes
+                .iter()
+                .any(|b| reaches(a, self, b) && reaches(b, other, a) && share_cause(a, b))
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! Incidents at the size limit of records.
 
+use crate::api::convert::formatting::{format_count, quote};
 use crate::api::monitoring::archive_status::format_bytes;
-use crate::api::monitoring::formatting::{format_count, quote};
 use crate::node::{Node, NodeError};
 use crate::proto::durable::RecordEviction;
 use crate::proto::v1alpha1::Incident;

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::convert::responses::saturating_i64;
-use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
-use crate::api::monitoring::formatting::{
+use crate::api::convert::formatting::{
     format_count, format_limit_key, format_list, format_number, quote,
 };
+use crate::api::convert::responses::saturating_i64;
+use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::monitoring::status_messages;
 use crate::failure_counts::OrphanedTask;
-use crate::proto::durable::Schedule;
+use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::incidents::QueueIncident;
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::Task;
 
@@ -40,8 +39,11 @@ pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Opt
         return Some(incident("paused", text, settings.paused_since_ns));
     }
     let (since_ns, holds) = (queue.late.as_ref()?.1.began_ns, &delay.limits);
+    if delay.is_function_paused {
+        return Some(incident("paused_function", delay.text.clone(), since_ns));
+    }
     if let Some(paused) = holds.iter().find(|hold| hold.is_paused) {
-        let limit = quote(&paused.limit.name);
+        let (limit, tasks) = (quote(&paused.limit.name), delay.paused_limit_tasks);
         let are = if tasks == 1 { "is" } else { "are" };
         let text = format!(
             "{} in {name} {are} blocked by the limit {limit}{}, which is paused",
@@ -51,6 +53,7 @@ pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Opt
         let subject = paused.limit.name.to_string();
         return Some(Incident {
             subject,
+            tasks: saturating_i64(tasks),
             ..incident("paused", text, since_ns)
         });
     }
@@ -74,55 +77,27 @@ fn format_reason(reason: &str) -> String {
 }
 
 /// The incident for a period in which a queue was full.
-pub fn full_queue_incident(episode: &QueueIncident) -> Incident {
-    let queue = &episode.queue;
+pub fn full_queue_incident(episode: &Episode) -> Incident {
+    let (queue, total) = (&episode.queue, episode.total.unwrap_or_default());
     let refused = format!(
         "{} of {}",
-        format_number(episode.tasks),
-        format_count(episode.of, "task")
+        format_number(total.rejected),
+        format_count(total.submitted + total.rejected, "task")
     );
     Incident {
         kind: "full".to_owned(),
-        text: match episode.until_ns {
-            None => format!("{queue} is full and has rejected {refused}"),
-            Some(_) => format!("{queue} was full and rejected {refused}"),
+        text: match episode.has_ended {
+            false => format!("{queue} is full and has rejected {refused}"),
+            true => format!("{queue} was full and rejected {refused}"),
         },
         since: episode.since_ns,
-        until: episode.until_ns.unwrap_or(0),
-        tasks: saturating_i64(episode.tasks),
-        queues: vec![queue.to_string()],
-        ..Incident::default()
-    }
-}
-
-/// The incident for a schedule that skips its ticks.
-pub fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Incident {
-    let queue = schedule.task.as_ref().map(|task| task.queue.clone());
-    let is_over = schedule.last_ns > schedule.last_skipped_ns;
-    let reason = &schedule.skip_reason;
-    let sum = match schedule.skipped {
-        1 => String::new(),
-        skipped => format!(
-            "; at least {} so far",
-            format_count(skipped, "skipped tick")
-        ),
-    };
-    Incident {
-        kind: "skipped".to_owned(),
-        text: match is_over {
-            true => format!("schedule {name} skipped one or more ticks: {reason}{sum}"),
-            false => format!("schedule {name} is skipping ticks: {reason}{sum}"),
+        until: if episode.has_ended {
+            episode.until_ns
+        } else {
+            0
         },
-        // The schedule last submitted a task at this time.
-        since: match schedule.last_ns {
-            last_ns @ 1.. if !is_over => last_ns,
-            _ => schedule.last_skipped_ns,
-        },
-        // Only the latest submit is stored, not the first one after the skipped tick.
-        until: if is_over { schedule.last_skipped_ns } else { 0 },
-        tasks: 1,
-        queues: queue.into_iter().collect(),
-        subject: name.to_owned(),
+        tasks: saturating_i64(total.rejected),
+        queues: vec![queue.clone()],
         ..Incident::default()
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use corndogs_clock::durations;
 
+use crate::api::convert::formatting::{format_count, format_list};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message;
-use crate::api::monitoring::formatting::{format_count, format_list};
 use crate::failure_counts::FailureEntry;
+use crate::incident_log::Entry;
 use crate::now::Now;
 use crate::proto::durable::Hold;
 use crate::proto::v1alpha1::Incident;
@@ -50,7 +51,7 @@ pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) ->
 }
 
 /// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause.
-pub fn add_hung(incidents: &mut Vec<Incident>, roster: &Roster, sees: &dyn Fn(&str) -> bool) {
+pub fn add_hung(incidents: &mut Vec<Entry>, roster: &Roster, sees: &dyn Fn(&str) -> bool) {
     for (queue, workers) in roster.queues.iter().filter(|(queue, _)| sees(queue)) {
         let Some(overdue) = &workers.overdue else {
             continue;
@@ -62,19 +63,19 @@ pub fn add_hung(incidents: &mut Vec<Incident>, roster: &Roster, sees: &dyn Fn(&s
             continue;
         }
         let text = delay_message::describe_overdue(overdue, roster.read_at);
-        let is_backlog = |one: &mut Incident| {
+        let is_backlog = |one: &mut Entry| {
             one.kind == "late" && one.queues.contains(queue) && one.text.contains(&text)
         };
         let backlog = incidents.extract_if(.., is_backlog).next();
-        incidents.push(Incident {
+        incidents.push(Entry::from(Incident {
             kind: "hung".to_owned(),
             since: overdue.longest.claim_time,
             tasks: saturating_i64(overdue.tasks) + backlog.as_ref().map_or(0, |late| late.tasks),
-            text: backlog.map_or_else(|| format!("{queue}: {text}"), |late| late.text),
+            text: backlog.map_or_else(|| format!("{queue}: {text}"), |late| late.incident.text),
             queues: vec![queue.clone()],
             subject: overdue.worker.clone(),
             ..Incident::default()
-        });
+        }));
     }
 }
 

@@ -1,0 +1,118 @@
+//! The incident for the dead tasks that no failure incident covers.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::deaths;
+use super::failures::{MAX_CAUSES, MAX_QUEUES};
+use crate::api::convert::formatting::{format_count, format_list, quote};
+use crate::api::convert::responses::saturating_i64;
+use crate::api::monitoring::live_causes;
+use crate::failure_counts::FailureTable;
+use crate::incident_log::{DAY_NS, Entry, MAX_EPISODE_CAUSES};
+use crate::proto::v1alpha1::Incident;
+use crate::store::rows::Name;
+
+pub fn incident(
+    table: &FailureTable,
+    observed: &[Entry],
+    stored: &[Entry],
+    sees: &dyn Fn(&str) -> bool,
+    now_ns: i64,
+) -> Option<Entry> {
+    let covered = coverage(observed.iter().chain(stored), now_ns);
+    // Tasks that were reported here stay here, or they would be reported as resolved.
+    let reported = stored
+        .iter()
+        .find(|one| one.kind == "dead" && one.awaits_notice());
+    let mut queues: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut causes: Vec<(u64, &Name)> = Vec::new();
+    let (mut since, mut ours) = (i64::MAX, Vec::new());
+    for (cause, groups) in table.causes() {
+        let mut dead = 0;
+        for (queue, group) in groups {
+            let is_covered = || {
+                [Some(&**cause), None]
+                    .iter()
+                    .any(|cause| covered.get(&(*cause, &**queue)) >= Some(&group.last_death_ns))
+            };
+            let is_reported =
+                || reported.is_some_and(|one| one.has_reported(&deaths::describe(cause, queue)));
+            if group.dead > 0 && sees(queue) && (!is_covered() || is_reported()) {
+                *queues.entry(queue).or_default() += group.dead;
+                dead += group.dead;
+                since = since.min(group.first_ns);
+                ours.push((&**cause, &**queue, group));
+            }
+        }
+        causes.extend((dead > 0).then_some((dead, cause)));
+    }
+    causes.sort_unstable_by_key(|(dead, cause)| (Reverse(*dead), *cause));
+    let mut queues: Vec<_> = queues.into_iter().collect();
+    queues.sort_by_key(|(queue, dead)| (Reverse(*dead), *queue));
+    let dead: u64 = causes.iter().map(|(dead, _)| dead).sum();
+    let are = if dead == 1 { "is" } else { "are" };
+    let why = match causes.first()? {
+        (_, cause) if causes.len() == 1 && cause.is_empty() => String::new(),
+        (_, cause) if causes.len() == 1 => format!(": {}", quote(cause)),
+        _ => format!(": {}", format_count(causes.len() as u64, "cause")),
+    };
+    let in_queues = format_list(queues.iter().map(|(queue, _)| *queue), "queue");
+    let shown = causes.iter().take(MAX_CAUSES).map(|(_, cause)| {
+        let groups = table.queues_with_cause(cause);
+        live_causes::cause_to_proto(cause, groups.filter(|(queue, _)| sees(queue)), true)
+    });
+    let incident = Incident {
+        kind: "dead".to_owned(),
+        text: format!(
+            "{} {are} dead in {in_queues}{why}",
+            format_count(dead, "task")
+        ),
+        since,
+        tasks: saturating_i64(dead),
+        dead: saturating_i64(dead),
+        causes: shown.collect(),
+        cause_count: saturating_i64(causes.len() as u64),
+        queues: queues
+            .iter()
+            .take(MAX_QUEUES)
+            .map(|(queue, _)| (*queue).to_owned())
+            .collect(),
+        ..Incident::default()
+    };
+    let recent_deaths = deaths::recent(ours, now_ns);
+    Some(Entry {
+        notify_after: (!recent_deaths.is_empty()).then_some(0),
+        recent_deaths,
+        ..Entry::from(incident)
+    })
+}
+
+/// Until when failure incidents of the last day account for the deaths of each cause and queue. An episode
+/// with more causes than are stored covers all, which is `None`.
+fn coverage<'a>(
+    incidents: impl Iterator<Item = &'a Entry>,
+    now_ns: i64,
+) -> BTreeMap<(Option<&'a str>, &'a str), i64> {
+    let mut covered = BTreeMap::new();
+    for episode in incidents
+        .flat_map(|one| &one.state.episodes)
+        .filter(|one| one.until_ns > now_ns - DAY_NS)
+    {
+        let others = (episode.causes.len() >= MAX_EPISODE_CAUSES).then_some(None);
+        for cause in episode
+            .causes
+            .iter()
+            .map(|one| Some(&*one.cause))
+            .chain(others)
+        {
+            let until_ns: &mut i64 = covered.entry((cause, &*episode.queue)).or_default();
+            *until_ns = if episode.has_ended {
+                episode.until_ns.max(*until_ns)
+            } else {
+                i64::MAX
+            };
+        }
+    }
+    covered
+}

@@ -1,0 +1,326 @@
+//! Runs all detectors, and applies their observations to the stored incidents.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tonic::Status;
+
+use super::failures::{self, FailureAnalysis};
+use super::{
+    backlogs, data_loss, dead_tasks, failing_labels, records, schedules, stalls, visibility,
+    workers,
+};
+use crate::access::{Caller, RoleScope};
+use crate::api::convert::formatting;
+use crate::api::monitoring::delay_message::describe_slowdown;
+use crate::api::monitoring::{archive_status, selected_queues};
+use crate::api::request::authorization::READ;
+use crate::api::request::backend::Backend;
+use crate::api::wire::status::to_status;
+use crate::incident_log::{DAY_NS, Entry, IncidentLog, NOTIFICATION_QUEUE, notices};
+use crate::now::Now;
+use crate::proto::durable::Episode;
+use crate::proto::v1alpha1::Incident;
+use crate::queue::base::payloads::{self, PayloadBudget};
+use crate::queue::read::incidents::{self, Episodes, LastSuccesses};
+use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
+use crate::queue::read::{functions, stuck};
+use crate::store::rows::{Name, Task};
+use crate::store::{StoreError, View};
+use crate::worker_roster::Roster;
+
+/// The maximum number of queues examined for new backlogs. Those that most need attention are chosen.
+const MAX_EXAMINED_QUEUES: usize = 200;
+/// Shorter run times vary severalfold with the load of the network and the disks, which is no incident.
+const MIN_SLOW_US: u64 = 250_000;
+const MIN_WEBHOOK_FAILURES: i64 = 3;
+
+/// Returns the incidents that the caller may read, as of now, and the percentage of live tasks scanned so far. Only the
+/// leader observes `unreachable` nodes.
+///
+/// # Errors
+/// If the node cannot serve the read.
+pub async fn current_log(
+    backend: &Backend,
+    roster: &Roster,
+    caller: &Arc<Caller>,
+    now: Now,
+    unreachable: Option<Vec<Entry>>,
+) -> Result<(IncidentLog, u64), Status> {
+    let log = backend
+        .node
+        .read(|view| IncidentLog::read(view, now.wall_ns));
+    let mut log = log.await.map_err(to_status)?;
+    visibility::restrict(&mut log.entries, caller, now.wall_ns);
+    let detector = Detector {
+        backend,
+        roster,
+        caller,
+        now,
+        stored: &log.entries,
+    };
+    let (mut observed, percent) = detector.observe().await?;
+    for one in &mut observed {
+        one.text = formatting::escape_bidi(&one.text);
+    }
+    let has_nodes = unreachable.is_some();
+    observed.extend(unreachable.into_iter().flatten());
+    let members = backend.node.status().members;
+    let was_examined = |one: &Entry| match &*one.kind {
+        "node" => has_nodes,
+        // Each member resolves its own.
+        "disk" | "quorum" => !members
+            .iter()
+            .any(|member| member.id.id().to_string() == one.subject),
+        "failing" | "dead" | "poison" | "stuck" => percent == 100,
+        _ => true,
+    };
+    log.update(observed, was_examined, now.wall_ns);
+    Ok((log, percent))
+}
+
+struct Detector<'a> {
+    backend: &'a Backend,
+    roster: &'a Roster,
+    caller: &'a Arc<Caller>,
+    now: Now,
+    stored: &'a [Entry],
+}
+
+impl Detector<'_> {
+    /// Incidents of the notifications' own queue would cause further notifications.
+    fn sees(&self, queue: &str) -> bool {
+        queue != NOTIFICATION_QUEUE && self.caller.has_role(READ, RoleScope::Queue(queue))
+    }
+
+    /// Yields first, so that calls wait for one detector at most.
+    async fn read<T>(
+        &self,
+        query: impl FnOnce(&dyn View) -> Result<T, StoreError>,
+    ) -> Result<T, Status> {
+        tokio::task::yield_now().await;
+        self.backend.node.read_local(query).map_err(to_status)
+    }
+
+    async fn observe(&self) -> Result<(Vec<Entry>, u64), Status> {
+        let (now_ns, sees) = (self.now.wall_ns, |queue: &str| self.sees(queue));
+        let stored = |kind: &str| {
+            let entries = self.stored.iter().filter(|one| one.kind == kind);
+            entries.flat_map(|one| one.state.episodes.clone()).collect()
+        };
+        let known = Episodes {
+            failing: stored("failing"),
+            full: stored("full"),
+        };
+        let mut episodes = self
+            .read(|view| Ok(incidents::detect(view, now_ns, &known)))
+            .await?;
+        episodes.failing.retain(|one| sees(&one.queue));
+        episodes.full.retain(|one| sees(&one.queue));
+        let (mut found, percent) = self.failures(&episodes.failing).await?;
+        self.add_backlogs(&mut found).await?;
+        let mut others = self
+            .failing_labels(&[known.failing, episodes.failing].concat())
+            .await?;
+        let mut skipped = Vec::new();
+        if self.caller.has_role(READ, RoleScope::AllQueues) {
+            skipped = self
+                .read(|view| schedules::skipping(view, now_ns - DAY_NS))
+                .await?;
+            others.extend(self.read(schedules::failed).await?);
+            others.extend(
+                self.read(|view| data_loss::incident(view, now_ns - DAY_NS, now_ns))
+                    .await?,
+            );
+            let archive = self.backend.node.archive_stats().map_err(to_status)?;
+            others.extend(archive_status::retention_incident(&archive));
+            found.extend(self.read(|view| webhook_incident(view, now_ns)).await?);
+        }
+        backlogs::add_full_queues(&mut found, episodes.full, skipped);
+        others.extend(
+            self.read(|view| Ok(slowdown_incidents(view, &sees, now_ns)))
+                .await?,
+        );
+        let mut orphans = self
+            .backend
+            .tally
+            .orphaned_tasks()
+            .await
+            .map_err(to_status)?;
+        orphans.retain(|(task, _)| sees(&task.queue));
+        others.extend(stalls::missing_worker_incidents(&orphans));
+        others.extend(
+            records::incidents(&self.backend.node, &sees, now_ns - DAY_NS, now_ns)
+                .map_err(to_status)?,
+        );
+        found.extend(others.into_iter().map(Entry::from));
+        workers::add_hung(&mut found, self.roster, &sees);
+        let holds = self
+            .read(|view| Ok(workers::hold_incidents(view, self.now, &sees)))
+            .await?;
+        found.extend(
+            holds
+                .into_iter()
+                .map(|one| Entry::from(one).with_key_suffix("hold")),
+        );
+        Ok((found, percent))
+    }
+
+    /// The incidents that need the failure table, and the percentage of tasks that it covers.
+    async fn failures(&self, episodes: &[Episode]) -> Result<(Vec<Entry>, u64), Status> {
+        let (now_ns, sees) = (self.now.wall_ns, |queue: &str| self.sees(queue));
+        let open = failures::open_incidents(self.stored).flat_map(|one| &one.state.episodes);
+        let all: Vec<_> = open.chain(episodes).collect();
+        let successes = self
+            .read(|view| Ok(LastSuccesses::find(view, all.into_iter(), now_ns)))
+            .await?;
+        let found = self.backend.tally.read(|table| {
+            let analysis = FailureAnalysis {
+                successes: &successes,
+                now_ns,
+                table,
+            };
+            let mut found = analysis.incidents(self.stored, episodes);
+            found.extend(dead_tasks::incident(
+                table,
+                &found,
+                self.stored,
+                &sees,
+                now_ns,
+            ));
+            let poison = table
+                .poison
+                .values()
+                .filter(|task| sees(&task.queue) && task.failed_ns > now_ns - DAY_NS);
+            found.extend(
+                workers::poison_incidents(poison)
+                    .into_iter()
+                    .map(Entry::from),
+            );
+            (found, table.dead_parts().collect::<Vec<_>>(), table.percent)
+        });
+        let (mut found, parts, percent) = found.await.map_err(to_status)?;
+        let joins = self.read(|view| blocked_joins(view, &parts)).await?;
+        let joins = joins.iter().filter(|(join, _)| sees(&join.queue));
+        let joins = joins.map(|(join, part)| (&**join, &**part));
+        found.extend(
+            stalls::stuck_join_incidents(joins, &sees)
+                .into_iter()
+                .map(Entry::from),
+        );
+        Ok((found, percent))
+    }
+
+    async fn add_backlogs(&self, found: &mut Vec<Entry>) -> Result<(), Status> {
+        let now_ns = self.now.wall_ns;
+        // An incident would appear resolved if larger queues displaced its own.
+        let open = self.stored.iter().filter(|one| {
+            one.is_open() && matches!(&*one.kind, "late" | "paused" | "paused_function")
+        });
+        let open: BTreeSet<Name> = open
+            .flat_map(|one| &one.queues)
+            .map(|queue| queue.as_str().into())
+            .collect();
+        let choice = QueueSelection {
+            limit: open.len() + MAX_EXAMINED_QUEUES,
+            ..QueueSelection::default()
+        };
+        let snapshot = self
+            .read(|view| Ok(OverviewSnapshot::last_hour(view, now_ns, None)))
+            .await?;
+        let (overview, delays) = selected_queues::read(
+            self.backend,
+            snapshot.only_backlogs(open),
+            choice,
+            self.roster,
+            self.caller,
+            self.now,
+        )
+        .await?;
+        let queues: Vec<_> = overview
+            .queues
+            .iter()
+            .zip(&delays)
+            .filter(|(queue, _)| self.sees(&queue.name))
+            .collect();
+        backlogs::add(found, &queues, self.roster, now_ns);
+        backlogs::add_largest_groups(self.backend, found)
+    }
+
+    async fn failing_labels(&self, episodes: &[Episode]) -> Result<Vec<Incident>, Status> {
+        let (tally, sees) = (&self.backend.tally, |queue: &str| self.sees(queue));
+        let queues = tally.read(|table| {
+            failing_labels::select(table, episodes, &sees, self.now.wall_ns - DAY_NS)
+        });
+        let mut queues = queues.await.map_err(to_status)?;
+        for queue in &mut queues {
+            self.read(|view| queue.sample_successes(view)).await?;
+        }
+        let incidents = tally.read(|table| {
+            queues
+                .iter()
+                .filter_map(|queue| queue.incident(table))
+                .collect()
+        });
+        incidents.await.map_err(to_status)
+    }
+}
+
+fn webhook_incident(view: &dyn View, now_ns: i64) -> Result<Option<Entry>, StoreError> {
+    let task = notices::message_task(view)?.filter(|task| {
+        task.extras.failures >= MIN_WEBHOOK_FAILURES || task.submit_time_ns < now_ns - DAY_NS / 24
+    });
+    Ok(task.map(|task| Entry {
+        notify_after: None,
+        ..Entry::from(Incident {
+            kind: "webhook".to_owned(),
+            text: match &*task.extras.last_error {
+                "" => format!("a notification has waited in {NOTIFICATION_QUEUE} for over an hour"),
+                error => format!("notifications cannot be delivered: {error}"),
+            },
+            since: task.submit_time_ns,
+            queues: vec![NOTIFICATION_QUEUE.to_owned()],
+            ..Incident::default()
+        })
+    }))
+}
+
+fn slowdown_incidents(view: &dyn View, sees: &dyn Fn(&str) -> bool, now_ns: i64) -> Vec<Incident> {
+    let mut found = functions::slowdowns(view, now_ns, |it| sees(&it.queue));
+    found.retain(|_, slowdown| slowdown.now_us >= MIN_SLOW_US);
+    let incidents = found.into_iter().map(|(subject, slowdown)| {
+        let (function, queue) = (subject.worker.to_string(), subject.queue.to_string());
+        let change = describe_slowdown(slowdown, now_ns);
+        Incident {
+            kind: "slower".to_owned(),
+            text: format!("{function} in {queue} has become slower: its {change}"),
+            since: slowdown.since_ns,
+            queues: vec![queue],
+            subject: function,
+            ..Incident::default()
+        }
+    });
+    incidents.collect()
+}
+
+type BlockedJoin = (Arc<Task>, Arc<Task>);
+
+/// The joins that are blocked by dead tasks, each with one of those tasks.
+fn blocked_joins(view: &dyn View, parts: &[uuid::Uuid]) -> Result<Vec<BlockedJoin>, StoreError> {
+    let mut found = BTreeMap::new();
+    let mut budget = PayloadBudget::for_read();
+    for uuid in parts {
+        if budget.is_spent() {
+            break;
+        }
+
+        let joins = stuck::joins_blocked_by(view, *uuid, &mut budget)?;
+        if let Some(part) = view.live(*uuid)?.filter(|_| !joins.is_empty()) {
+            let part = payloads::strip(&part);
+            for join in joins {
+                found.entry(join.uuid).or_insert((join, part.clone()));
+            }
+        }
+    }
+    Ok(found.into_values().collect())
+}

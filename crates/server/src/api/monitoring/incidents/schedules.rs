@@ -1,0 +1,106 @@
+//! Incidents of schedules.
+
+use crate::api::convert::formatting::format_count;
+use crate::proto::durable::{Schedule, ScheduledTask};
+use crate::proto::v1alpha1::Incident;
+use crate::queue::{schedule, schedule_outcomes};
+use crate::store::rows::{DEAD, EXPIRED};
+use crate::store::{StoreError, View, reserved};
+
+/// The active schedules that have not succeeded since one of their tasks died or expired.
+pub fn failed(view: &dyn View) -> Result<Vec<Incident>, StoreError> {
+    let mut found = Vec::new();
+    for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
+        let outcomes = schedule_outcomes::find(view, name)?;
+        if outcomes.failures == 0 {
+            continue;
+        }
+        // A requeued task has no end, and its schedule has still not succeeded.
+        let status = |task: &ScheduledTask| {
+            task.end
+                .as_ref()
+                .map(|end| end.status.clone())
+                .unwrap_or_default()
+        };
+        let failed = outcomes
+            .recent
+            .iter()
+            .find(|task| [DEAD, EXPIRED].contains(&&*status(task)));
+        let since = failed
+            .filter(|task| task.time_ns > outcomes.last_success_ns)
+            .map_or(0, |task| task.time_ns);
+        let how = if failed.is_some_and(|task| status(task) == EXPIRED) {
+            "expired before it started"
+        } else {
+            "died"
+        };
+        let schedule = schedule::decode(value)?;
+        let streak = match outcomes.failures {
+            1 => String::new(),
+            count => format!("; {count} failures in a row"),
+        };
+        found.extend(
+            schedule
+                .task
+                .filter(|_| !schedule.is_paused)
+                .map(|task| Incident {
+                    kind: "schedule".to_owned(),
+                    text: format!(
+                        "schedule {name} failed: its task in {} {how}{streak}",
+                        task.queue
+                    ),
+                    since,
+                    tasks: outcomes.failures,
+                    queues: vec![task.queue],
+                    subject: name.to_string(),
+                    ..Incident::default()
+                }),
+        );
+    }
+    Ok(found)
+}
+
+/// The active schedules that skipped their last tick, or one after `since_ns`.
+pub fn skipping(view: &dyn View, since_ns: i64) -> Result<Vec<Incident>, StoreError> {
+    let mut found = Vec::new();
+    for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
+        let schedule = schedule::decode(value)?;
+        let is_skipping = schedule.last_skipped_ns > schedule.last_ns;
+        if !schedule.is_paused && (is_skipping || schedule.last_skipped_ns > since_ns) {
+            found.push(skipped_schedule_incident(name, &schedule));
+        }
+    }
+    Ok(found)
+}
+
+/// The incident for a schedule that skips its ticks.
+fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Incident {
+    let queue = schedule.task.as_ref().map(|task| task.queue.clone());
+    let is_over = schedule.last_ns > schedule.last_skipped_ns;
+    let reason = &schedule.skip_reason;
+    let sum = match schedule.skipped {
+        1 => String::new(),
+        skipped => format!(
+            "; at least {} so far",
+            format_count(skipped, "skipped tick")
+        ),
+    };
+    Incident {
+        kind: "skipped".to_owned(),
+        text: match is_over {
+            true => format!("schedule {name} skipped one or more ticks: {reason}{sum}"),
+            false => format!("schedule {name} is skipping ticks: {reason}{sum}"),
+        },
+        // The schedule last submitted a task at this time.
+        since: match schedule.last_ns {
+            last_ns @ 1.. if !is_over => last_ns,
+            _ => schedule.last_skipped_ns,
+        },
+        // Only the latest submit is stored, not the first one after the skipped tick.
+        until: if is_over { schedule.last_skipped_ns } else { 0 },
+        tasks: 1,
+        queues: queue.into_iter().collect(),
+        subject: name.to_owned(),
+        ..Incident::default()
+    }
+}

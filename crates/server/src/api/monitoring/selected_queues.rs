@@ -1,0 +1,107 @@
+//! Selects the queues for the overview and for incident detection, and explains their delays.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tonic::Status;
+
+use super::delay_message::{Blockers, Delay, DelayContext};
+use crate::access::{Caller, RoleScope};
+use crate::api::request::authorization::READ;
+use crate::api::request::backend::Backend;
+use crate::api::wire::status::to_status;
+use crate::blocking::SerialWorker;
+use crate::node::NodeError;
+use crate::now::Now;
+use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection};
+use crate::queue::schedule;
+use crate::store::reserved;
+use crate::store::stats::Resolution;
+use crate::store::{StoreError, View};
+use crate::worker_roster::Roster;
+
+/// The dedicated thread that selects queues, because there can be very many.
+static OVERVIEW_THREAD: SerialWorker = SerialWorker::new("overview");
+/// The maximum number of names that are compared with that of a queue without workers.
+const MAX_UNUSED_QUEUES: usize = 50;
+
+/// The selected queues, each with the reasons for its delay.
+pub type SelectedQueues = (Overview, Vec<Delay>);
+
+/// Selects queues and reads their summaries.
+pub async fn read(
+    backend: &Backend,
+    snapshot: OverviewSnapshot,
+    choice: QueueSelection,
+    roster: &Roster,
+    caller: &Arc<Caller>,
+    now: Now,
+) -> Result<SelectedQueues, Status> {
+    let (node, now_ns, reader) = (&backend.node, now.wall_ns, caller.clone());
+    let choose = move || {
+        snapshot.select(&choice, |queue| {
+            reader.has_role(READ, RoleScope::Queue(queue))
+        })
+    };
+    let chosen = OVERVIEW_THREAD.run(choose).await;
+    let chosen = chosen
+        .map_err(|error| NodeError::Unavailable(error.to_string()))
+        .map_err(to_status)?;
+    let look = |view: &dyn View| {
+        let overview = chosen.with_details(view, now_ns)?;
+        let holds = overview
+            .queues
+            .iter()
+            .map(|queue| Blockers::read(view, queue, now));
+        let holds = holds.collect::<Result<Vec<_>, _>>()?;
+        let mut context = DelayContext {
+            roster,
+            unused_queues: Vec::new(),
+            schedules: Vec::new(),
+            now_ns,
+        };
+        if overview.queues.iter().any(|queue| queue.late.is_some()) {
+            context.unused_queues = unused_queues(view, roster, caller);
+            context.schedules = active_schedules(view, caller)?;
+        }
+        Ok::<_, StoreError>((overview, holds, context))
+    };
+    let (overview, limits, context) = node.read(look).await.map_err(to_status)?;
+    let delays = overview.queues.iter().zip(limits);
+    let delays = delays
+        .map(|(queue, limits)| context.explain(queue, limits))
+        .collect();
+    Ok((overview, delays))
+}
+
+/// Some of the queues that have workers, but have had no task today. Their names may be misspelt.
+fn unused_queues<'a>(view: &dyn View, roster: &'a Roster, caller: &Caller) -> Vec<&'a str> {
+    let now_ns = view.header().now.wall_ns;
+    let today = view
+        .stats()
+        .window(now_ns, now_ns, now_ns, Some(Resolution::Day));
+    let used: BTreeSet<&str> = view
+        .stats()
+        .rows_in(today)
+        .map(|(_, subject, _)| &*subject.queue)
+        .collect();
+    let unused = roster.queues.keys().map(String::as_str).filter(|queue| {
+        !used.contains(queue)
+            && view.counts().queue(queue).is_none()
+            && caller.has_role(READ, RoleScope::Queue(queue))
+    });
+    unused.take(MAX_UNUSED_QUEUES).collect()
+}
+
+/// The queue and name of each schedule that is not paused, if the caller may read schedules.
+fn active_schedules(view: &dyn View, caller: &Caller) -> Result<Vec<(String, String)>, StoreError> {
+    let mut active = Vec::new();
+    if caller.has_role(READ, RoleScope::AllQueues) {
+        for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
+            let schedule = schedule::decode(value)?;
+            let task = schedule.task.filter(|_| !schedule.is_paused);
+            active.extend(task.map(|task| (task.queue, name.to_string())));
+        }
+    }
+    Ok(active)
+}

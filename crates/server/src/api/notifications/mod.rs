@@ -1,0 +1,51 @@
+//! The background work that stores incidents and sends their notifications, and the call for a test message.
+
+mod delivery;
+mod local_outages;
+mod recorder;
+
+use std::sync::Arc;
+
+use tonic::Status;
+
+use super::request::backend::Backend;
+use super::request::origin::CallOrigin;
+use crate::background;
+use crate::incident_log::message;
+use crate::proto::cluster::{TestNotificationRequest, TestNotificationResponse};
+
+/// Starts the background work, which runs until the process exits.
+pub fn start(backend: &Arc<Backend>) {
+    background::spawn(recorder::run(backend.clone()));
+    for kind in [local_outages::Kind::Quorum, local_outages::Kind::Disk] {
+        background::spawn(local_outages::watch(backend.clone(), kind));
+    }
+    if let Some(webhook) = &backend.webhook {
+        background::spawn(delivery::run(backend.clone(), webhook.clone()));
+    }
+}
+
+/// Handles `TestNotification`.
+///
+/// # Errors
+/// If no webhook is configured, or it does not accept the message.
+pub async fn send_test(
+    backend: &Backend,
+    _: TestNotificationRequest,
+    _: CallOrigin,
+) -> Result<(TestNotificationResponse, i64), Status> {
+    let node_id = backend.node.status().id.id();
+    let Some(webhook) = &backend.webhook else {
+        return Err(Status::failed_precondition(format!(
+            "node {node_id} has no webhook; start all nodes with --notify-url or --notify-url-file"
+        )));
+    };
+    let task = delivery::direct_task(message::for_test(node_id, &webhook.dashboard));
+    match webhook.send(&task).await {
+        Ok(()) => Ok((TestNotificationResponse { node_id }, 1)),
+        Err(error) => Err(Status::failed_precondition(format!(
+            "node {node_id} could not deliver the test message: {}",
+            error.message
+        ))),
+    }
+}

@@ -1,0 +1,83 @@
+//! The URLs and secrets of notifications.
+
+use std::fmt;
+
+use corndogs_push::EndpointUrl;
+
+use crate::reload::NamedFile;
+
+/// Where notifications are sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NotifyConfig {
+    /// The webhook.
+    pub url: WebhookUrl,
+    /// The file with the signing keys.
+    pub secret_file: Option<NamedFile>,
+}
+
+impl NotifyConfig {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &NamedFile> {
+        let url = match &self.url {
+            WebhookUrl::Text(_) => None,
+            WebhookUrl::File(file) => Some(file),
+        };
+        self.secret_file.iter().chain(url)
+    }
+}
+
+/// The source of a webhook's URL.
+#[derive(Clone, PartialEq, Eq)]
+pub enum WebhookUrl {
+    /// The URL itself.
+    Text(String),
+    /// A file that contains it.
+    File(NamedFile),
+}
+
+impl fmt::Debug for WebhookUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(HIDDEN)
+    }
+}
+
+const HIDDEN: &str = "(hidden)";
+
+impl WebhookUrl {
+    pub(crate) fn parse(text: &str) -> Result<EndpointUrl, String> {
+        text.trim()
+            .parse()
+            .map_err(|_| "must be an http or https URL without a user name or password".to_owned())
+    }
+}
+
+/// An option's value for logs and errors. A secret is also hidden if it was given in place of its file.
+pub(super) fn displayed<'a>(option: &str, value: &'a str) -> &'a str {
+    match option == "notify-url" && !value.is_empty()
+        || option.starts_with("notify-") && is_secret(value)
+    {
+        true => HIDDEN,
+        false => value,
+    }
+}
+
+fn is_secret(value: &str) -> bool {
+    value.contains("://") || value.starts_with("whsec_")
+}
+
+pub(super) fn check_secret_path(text: &str) -> Result<(), String> {
+    match text.is_empty() || is_secret(text) {
+        true => Err("must be the path of a file that contains the value".to_owned()),
+        false => Ok(()),
+    }
+}
+
+pub(super) fn parse_dashboard_url(text: &str) -> Result<String, String> {
+    let url = text.trim().trim_end_matches(['/', '#']);
+    match WebhookUrl::parse(url).is_ok()
+        && url.len() <= 255
+        && !url.contains(['?', '#', '|', '<', '>'])
+    {
+        true => Ok(url.to_owned()),
+        false => Err("must be a URL without a query, such as https://jobs.example.com".to_owned()),
+    }
+}

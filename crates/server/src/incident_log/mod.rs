@@ -1,0 +1,17 @@
+//! The incident log: the incidents of the last week, and the rules for their notifications.
+//!
+//! Detectors report what they observe, and [`IncidentLog::update`] compares that with the stored incidents. The leader
+//! stores the result. A reader applies the same update to its copy, so a response never lags behind the tasks.
+
+mod entry;
+mod history;
+pub mod message;
+pub mod notices;
+#[cfg(test)]
+mod tests;
+mod webhook;
+
+pub use entry::{DAY_NS, Entry, MAX_EPISODE_CAUSES, MINUTE_NS};
+pub use history::IncidentLog;
+pub use notices::{NOTIFICATION_QUEUE, pending_message};
+pub use webhook::{SendError, Webhook};

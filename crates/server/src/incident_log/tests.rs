@@ -1,0 +1,182 @@
+use std::collections::BTreeMap;
+
+use super::history::{MAX_INCIDENTS, MAX_OPEN_OF_KIND};
+use super::notices::Event::{self, Opened, Resolved, Updated};
+use super::notices::Notice;
+use super::*;
+use crate::proto::durable::{IncidentHeader, StoredIncident};
+use crate::proto::v1alpha1::Incident;
+
+/// A leader that keeps nothing but the stored state between its rounds, which are a minute apart.
+#[derive(Default)]
+struct Leader {
+    header: IncidentHeader,
+    stored: BTreeMap<String, StoredIncident>,
+    minute: i64,
+    is_delivering: bool,
+}
+
+impl Leader {
+    fn log(&self) -> IncidentLog {
+        IncidentLog::decode(
+            self.header.clone(),
+            self.stored.values().cloned().collect(),
+            self.now_ns(),
+        )
+        .unwrap()
+    }
+
+    fn now_ns(&self) -> i64 {
+        100 * DAY_NS + self.minute * MINUTE_NS
+    }
+
+    /// Returns the first event of each message.
+    fn observe(&mut self, minutes: i64, observed: &[Entry]) -> Vec<Event> {
+        let mut messages = Vec::new();
+        for _ in 0..minutes {
+            self.minute += 1;
+            let (mut log, now_ns) = (self.log(), self.now_ns());
+            log.update(observed.to_vec(), |_| true, now_ns);
+            log.admit(now_ns);
+            notices::mark_due(&mut log, now_ns);
+            if !self.is_delivering {
+                messages.extend(notices::take(&mut log, now_ns).first().map(|one| one.event));
+            }
+            if let Some(record) = log.changes() {
+                self.header = record.header.unwrap();
+                self.stored.retain(|id, _| !record.deleted.contains(id));
+                self.stored.extend(record.written);
+            }
+        }
+        messages
+    }
+}
+
+fn entry(kind: &str, queue: impl ToString, tasks: i64) -> Entry {
+    Incident {
+        kind: kind.into(),
+        queues: vec![queue.to_string()],
+        tasks,
+        ..Incident::default()
+    }
+    .into()
+}
+
+#[test]
+fn incident_is_reported_twice_and_kept_at_its_peak_for_a_week() {
+    let mut leader = Leader::default();
+    assert_eq!(leader.observe(2, &[entry("late", "mail", 90)]), [Opened]);
+    let revision = leader.header.revision;
+    assert_eq!(leader.observe(9, &[entry("late", "mail", 2)]), []);
+    assert_eq!(leader.header.revision, revision);
+    assert_eq!(leader.observe(9, &[]), [Resolved]);
+    leader.minute += 6 * 24 * 60;
+    let one = leader.log().entries.remove(0);
+    assert_eq!((one.tasks, one.until - one.since), (90, 11 * MINUTE_NS));
+    leader.minute += 24 * 60;
+    leader.observe(1, &[]);
+    assert!(leader.stored.is_empty());
+}
+
+#[test]
+fn brief_incident_is_stored_but_not_reported() {
+    let mut leader = Leader::default();
+    assert_eq!(leader.observe(1, &[entry("late", "mail", 1)]), []);
+    assert_eq!(leader.observe(5, &[]), []);
+    assert_eq!(leader.stored.len(), 1);
+}
+
+#[test]
+fn flapping_incident_causes_four_messages() {
+    let (mut leader, mut messages) = (Leader::default(), Vec::new());
+    for _ in 0..20 {
+        messages.extend(leader.observe(3, &[entry("late", "mail", 1)]));
+        messages.extend(leader.observe(4, &[]));
+    }
+    assert_eq!(messages, [Opened, Resolved, Opened]);
+    assert_eq!(leader.observe(40, &[]), [Resolved]);
+}
+
+#[test]
+fn flood_is_bounded_and_leaves_room_for_other_kinds() {
+    let (mut leader, mut messages) = (Leader::default(), 0);
+    for minute in 0..20 {
+        let mut observed: Vec<_> = (0..300)
+            .map(|at| entry("late", minute * 100 + at, 9))
+            .collect();
+        observed.push(entry("full", "mail", 1));
+        messages += leader.observe(1, &observed).len();
+    }
+    assert_eq!((messages, leader.stored.len()), (7, MAX_INCIDENTS));
+    assert_eq!(
+        leader
+            .log()
+            .entries
+            .iter()
+            .filter(|one| one.is_open())
+            .count(),
+        MAX_OPEN_OF_KIND + 1
+    );
+}
+
+#[test]
+fn incident_that_ends_while_the_webhook_is_down_is_still_reported() {
+    let mut leader = Leader {
+        is_delivering: true,
+        ..Leader::default()
+    };
+    leader.observe(3, &[entry("late", "mail", 1)]);
+    leader.observe(3, &[]);
+    leader.is_delivering = false;
+    assert_eq!(leader.observe(3, &[]), [Resolved]);
+}
+
+#[test]
+fn backlog_that_becomes_part_of_another_incident_is_not_reported_as_resolved() {
+    let mut leader = Leader::default();
+    assert_eq!(leader.observe(3, &[entry("late", "mail", 1)]), [Opened]);
+    assert_eq!(leader.observe(9, &[entry("paused", "mail", 1)]), []);
+    assert_eq!(leader.observe(3, &[]), [Resolved]);
+}
+
+#[test]
+fn old_dead_tasks_do_not_hide_new_ones() {
+    let dead = |cause: &str| {
+        [Entry {
+            recent_deaths: vec![cause.into()],
+            ..entry("dead", "mail", 1)
+        }]
+    };
+    let mut leader = Leader::default();
+    assert_eq!(leader.observe(30, &dead("bad address")), [Opened]);
+    assert_eq!(leader.observe(30, &dead("no database")), [Updated]);
+    assert_eq!(leader.observe(30, &dead("bad address")), []);
+    leader.minute += 23 * 60;
+    assert_eq!(leader.observe(30, &dead("no database")), [Updated]);
+}
+
+#[test]
+fn message_is_bounded_and_contains_no_foreign_markup() {
+    let notice = |_| Notice {
+        event: Opened,
+        incident: Incident {
+            text: "`\n<!channel> @here <http://a|b> & ä".repeat(40),
+            ..Incident::default()
+        },
+    };
+    let body = message::for_notices(&(0..500).map(notice).collect::<Vec<_>>(), "http://jobs");
+    assert!(body.len() < 100_000);
+    let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
+    let text = body["text"].as_str().unwrap();
+    assert!(
+        text.len() < 4000 && text.contains("Further incidents: 49"),
+        "{text}"
+    );
+    assert!(text.starts_with(
+        "*Incident:* `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
+    ));
+    assert_eq!(
+        body["omitted"],
+        500 - body["incidents"].as_array().unwrap().len()
+    );
+}

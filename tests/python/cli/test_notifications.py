@@ -1,0 +1,173 @@
+"""Stored incidents, and their messages to a webhook."""
+
+import base64
+import hashlib
+import hmac
+import json
+import subprocess
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from servers import BINARY, PATIENCE, Cluster, environment
+from test_cli import FAILED
+from test_cli_incidents import until
+from test_on_call import Node
+
+SECRET = "T0KEN"
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        body, status = self.rfile.read(int(self.headers["content-length"])), self.server.status
+        if status == 200:
+            self.server.accepted[self.headers["corndogs-task-uuid"]] = (self.headers, body)
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(self.path.encode())
+
+    def log_message(self, *_):
+        pass
+
+
+class Webhook(ThreadingHTTPServer):
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url, self.status, self.accepted = f"http://127.0.0.1:{self.server_port}/{SECRET}", 200, {}
+
+    def events(self):
+        bodies = [json.loads(body) for _, body in list(self.accepted.values())]
+        return [f"{one['kind']} {one['event']}" for body in bodies for one in body["incidents"]]
+
+
+@pytest.fixture
+def webhook():
+    with Webhook() as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+def advance_until(clock, holds):
+    patience = time.monotonic() + PATIENCE
+    while not holds():
+        assert time.monotonic() < patience
+        clock.advance(10)
+        time.sleep(0.3)
+
+
+def history(node, token=None):
+    headers = token and {"authorization": f"Bearer {token}"}
+    return node.call("GetOverview", headers, withIncidents=True, withHistory=True).get("incidents", [])
+
+
+def kill_tasks(node, queue, count, error):
+    node.submit(queue, count, "private", maxAttempts=1)
+    for _ in range(count):
+        node.fail(queue, error)
+
+
+def run(*arguments, **variables):
+    return subprocess.run([BINARY, *arguments], capture_output=True, text=True, env=environment(**variables), check=False)
+
+
+def test_message_survives_a_failover_and_a_lost_quorum_is_reported(tmp_path, clock, webhook):
+    cluster = Cluster(tmp_path, "--notify-url", webhook.url, clock=clock)
+    try:
+        leader = cluster.leader()
+        survivor, other = (at for at in range(3) if at != leader)
+        node, webhook.status = Node(cluster.ports[survivor]), 500
+        node.run("overview", "--check")
+        node.submit("corndogs.notifications", payload="forged", priority=2**63 - 1)
+        kill_tasks(node, "mail", 2, "no route")
+        advance_until(clock, lambda: "webhook" in node.incidents())
+        assert SECRET not in node.run("overview", "--check", code=FAILED).stdout.decode()
+        cluster.kill(leader)
+        cluster.leader()
+        webhook.status = 200
+        advance_until(clock, webhook.events)
+        cluster.kill(other)
+        advance_until(clock, lambda: "quorum opened" in webhook.events())
+        for stopped in (leader, other):
+            cluster.start(stopped)
+        assert cluster.wait_ready(0, 1, 2)
+        advance_until(clock, lambda: "quorum resolved" in webhook.events())
+        assert [one for one in webhook.events() if "node" not in one] == ["failing opened", "quorum opened", "quorum resolved"]
+        assert len({json.dumps([one["id"] for one in history(Node(port))]) for port in cluster.ports}) == 1
+        assert b"private" not in b"".join(body for _, body in webhook.accepted.values())
+        assert SECRET not in "".join(map(cluster.stderr, range(3)))
+    finally:
+        cluster.stop()
+
+
+def test_incident_keeps_its_causes_across_restarts_and_shows_each_reader_its_own_queues(start, clock, tmp_path):
+    (tmp_path / "access").write_text(
+        '[anybody]\nmay = [{ roles = ["admin"], queues = ["*"] }]\n'
+        f'[[caller]]\nname = "sms"\ntokens = ["sha256:{hashlib.sha256(b"sms").hexdigest()}"]\n'
+        'may = [{ roles = ["read"], queues = ["sms"] }]\n'
+    )
+    server = start("--access", str(tmp_path / "access"), clock=clock)
+    node = Node(server.port)
+    clock.start_minute()
+    for queue, count in [("mail", 8), ("sms", 2)]:
+        kill_tasks(node, queue, count, "provider is down")
+    advance_until(clock, lambda: history(node)[0].get("id"))
+    node.call("CancelTasks", target={"filter": {"currentState": "dead"}})
+    server.stop()
+    server.start_again()
+    clock.start_minute()
+    kill_tasks(node, "mail", 3, "provider is down")
+    kill_tasks(node, "mail", 1, "bad address")
+    node.call("CancelTasks", target={"filter": {"currentState": "dead"}})
+    clock.advance(300)
+    node.submit("unserved")
+    clock.advance(60)
+    advance_until(clock, lambda: node.incidents().get("late", {}).get("id"))
+    node.complete("unserved", 1)
+    server.stop()
+    clock.advance(3 * 86_400)
+    server.start_again()
+    assert not node.incidents()
+    late, failing = node.json("overview", "--history")["incidents"]
+    assert "no worker is connected" in late["text"]
+    assert (failing["tasks"], failing["dead"], failing["queues"]) == (14, 14, ["mail", "sms"])
+    assert [(one["cause"], one["failures"]) for one in failing["causes"]] == [("provider is down", 13), ("bad address", 1)]
+    [part] = history(node, "sms")
+    assert part["text"] == "2 tasks failed in sms: “provider is down”; 2 died"
+    assert "mail" not in json.dumps(part)
+
+
+def test_failed_schedule_is_reported_with_a_signature_to_the_url_in_a_file(start, clock, tmp_path, webhook):
+    url, key = tmp_path / "url", tmp_path / "key"
+    url.write_text(f"{webhook.url}\r\n", encoding="utf-16")
+    key.write_text("whsec_" + base64.b64encode(b"k" * 32).decode())
+    node = Node(start("--notify-url-file", str(url), "--notify-secret-file", str(key), clock=clock).port)
+    for webhook.status, text in [(404, "HTTP 404"), (200, "accepted")]:
+        ran = run("notifications", "test", *node.address)
+        assert text in ran.stderr and SECRET not in ran.stderr and (ran.returncode == 0) == (webhook.status == 200)
+    node.run("schedule", "create", "nightly", "--cron", "0 3 29 2 *", "-q", "reports")
+    node.run("schedule", "run", "nightly")
+    node.fail("reports", "no database", retryAfter=-1)
+    advance_until(clock, lambda: "schedule opened" in webhook.events())
+    for headers, body in webhook.accepted.values():
+        signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
+        assert headers["webhook-signature"] == "v1," + base64.b64encode(hmac.digest(b"k" * 32, signed, "sha256")).decode()
+    node.run("schedule", "run", "nightly")
+    node.complete("reports", 1)
+    until(lambda: "schedule" not in node.incidents())
+
+
+def test_configuration_errors_do_not_reveal_the_url(tmp_path):
+    url = f"http://127.0.0.1:1/{SECRET}"
+    (tmp_path / "file").write_text(f"notify-url = {url}\n")
+    for arguments in [
+        ["--notify-url", url[2:]],
+        ["--notify-url-file", url],
+        ["--notify-url-file", tmp_path / "file"],
+        ["--config", tmp_path / "file"],
+    ]:
+        ran = run("run", "--check", *arguments)
+        assert ran.returncode and "notify-url" in ran.stderr and SECRET not in ran.stderr, ran
+    ran = run("run", "--check", "--notify-url", url, CORNDOGS_NOTIFY_URL=url + "2")
+    assert ran.returncode == 0 and SECRET not in ran.stdout + ran.stderr, ran
