@@ -75,6 +75,8 @@ commands! {
     #[command(subcommand)]
     call Task(commands::task::TaskCommand),
     #[command(subcommand)]
+    call Queue(commands::queue::QueueCommand),
+    #[command(subcommand)]
     call Runs(commands::runs::RunsCommand),
     #[command(subcommand)]
     call Dead(commands::dead::DeadCommand),
@@ -86,11 +88,11 @@ commands! {
     #[command(subcommand)]
     call Schedule(commands::schedule::ScheduleCommand),
     #[command(subcommand)]
-    call Queue(commands::queue::QueueCommand),
-    #[command(subcommand)]
     call Limit(commands::limit::LimitCommand),
     #[command(subcommand)]
     call Cluster(commands::cluster::ClusterCommand),
+    #[command(subcommand)]
+    call Notifications(commands::notifications::NotificationsCommand),
     call Relay(Box<commands::postgres::Relay>),
     call Import(Box<commands::postgres::Import>),
     call Backup(commands::backup::Backup),

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 
 use corndogs_net::tls::CA_CERTIFICATE_HINT;
 use tonic::{Code, Status};
@@ -15,6 +16,11 @@ const INVALID_FRAME_ERROR: &str = "frame with invalid size";
 pub fn is_outcome_unknown(status: &Status) -> bool {
     let says = [Code::Unknown, Code::DeadlineExceeded, Code::Cancelled];
     says.contains(&status.code()) || status.source().is_some()
+}
+
+/// Whether the node, and not the request, caused the error, so that another node may succeed.
+pub fn is_node_failure(status: &Status) -> bool {
+    status.code() == Code::Unavailable || is_outcome_unknown(status)
 }
 
 /// Formats a status as the name of its gRPC code, followed by the server's message.
@@ -56,7 +62,7 @@ pub fn format_error_chain(error: &dyn Error) -> String {
     text
 }
 
-/// Returns a hint on how to start a server if the connection was refused; empty for other errors.
+/// Returns a hint on how to start a server if the only address is local and refused the connection; otherwise empty.
 pub fn start_server_hint(error: &(dyn Error + 'static), target: &str) -> String {
     let is_refused = |error: &io::Error| error.kind() == ErrorKind::ConnectionRefused;
     let mut cause = Some(error);
@@ -66,8 +72,12 @@ pub fn start_server_hint(error: &(dyn Error + 'static), target: &str) -> String 
         }
         cause = error.source();
     }
+    let address = target
+        .replacen("localhost:", "127.0.0.1:", 1)
+        .parse::<SocketAddr>();
+    let is_local = address.is_ok_and(|address| address.ip().is_loopback());
     match target {
-        _ if cause.is_none() => String::new(),
+        _ if cause.is_none() || !is_local => String::new(),
         "127.0.0.1:5080" => "; start a server at this address with `corndogs run`".to_owned(),
         _ => format!(
             "; check that a server is running at this address, or start one with `corndogs run --listen {target}`"
@@ -77,7 +87,18 @@ pub fn start_server_hint(error: &(dyn Error + 'static), target: &str) -> String 
 
 #[cfg(test)]
 mod tests {
-    use super::format_status;
+    use super::*;
+
+    #[test]
+    fn only_a_single_local_address_gets_the_start_hint() {
+        let refused = io::Error::from(ErrorKind::ConnectionRefused);
+        let has_hint = |target| !start_server_hint(&refused, target).is_empty();
+        assert_eq!(["localhost:1", "[::1]:1"].map(has_hint), [true; 2]);
+        assert_eq!(
+            ["node1:1", "192.0.2.1:1", "[::1]:1,[::1]:2"].map(has_hint),
+            [false; 3]
+        );
+    }
 
     #[test]
     fn refusals_have_the_names_of_grpc() {

@@ -2,13 +2,14 @@
 //! halves the number of rows until it has isolated the offending one, and then doubles the number again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use corndogs_clock::clock;
 use corndogs_clock::durations;
 use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
-use corndogs_console::rpc_error::{format_status, start_server_hint};
+use corndogs_console::rpc_error::{format_status, is_node_failure, start_server_hint};
 use corndogs_console::token::TokenInterceptor;
 use corndogs_engine::store::rows::digest::digest;
 use corndogs_protocol::proto::v1alpha1::corndogs_service_client::CorndogsServiceClient;
@@ -40,18 +41,20 @@ type TaskService = CorndogsServiceClient<InterceptedService<Channel, TokenInterc
 
 /// The connection to the Corndogs server that receives the tasks.
 pub struct ServerConnection {
-    /// A client that connects at its first call, and reconnects automatically.
-    pub service: TaskService,
+    /// A client for each address, which connects at its first call, and reconnects automatically.
+    pub nodes: Vec<TaskService>,
     /// The client's token, which is reloaded after an authentication error.
     pub token: TokenInterceptor,
-    /// The server's address, for messages.
+    /// The addresses, for messages.
     pub target: String,
     /// The deadline of each call, also to the database.
     pub deadline: Duration,
 }
 
 pub struct Submitter {
-    service: TaskService,
+    nodes: Vec<TaskService>,
+    /// The index of the node in use.
+    current: AtomicUsize,
     token: TokenInterceptor,
     pub target: String,
     pub deadline: Duration,
@@ -68,7 +71,8 @@ pub struct Submitter {
 impl Submitter {
     pub fn new(server: ServerConnection) -> Self {
         Self {
-            service: server.service,
+            nodes: server.nodes,
+            current: AtomicUsize::new(0),
             token: server.token,
             target: server.target,
             deadline: server.deadline,
@@ -216,15 +220,34 @@ impl Submitter {
         }
     }
 
-    async fn call<Q, R>(
+    /// Tries each node once, within one deadline. A row's uuid or idempotency key makes it safe to repeat a submit.
+    async fn call<Q: Clone, R>(
         &self,
-        mut request: Request<Q>,
-        rpc: impl AsyncFnOnce(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
+        request: Request<Q>,
+        rpc: impl AsyncFn(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, Status> {
-        request.set_timeout(self.deadline);
-        let answer = timeout(self.deadline, rpc(&mut self.service.clone(), request)).await;
-        let late = |_| Status::deadline_exceeded("the request timed out");
-        answer.map_err(late)?.map(Response::into_inner)
+        let (began, first) = (clock::monotonic(), self.current.load(Ordering::Relaxed));
+        let (mut node, mut left) = (first, self.deadline);
+        loop {
+            let mut copy = Request::new(request.get_ref().clone());
+            copy.metadata_mut().clone_from(request.metadata());
+            copy.set_timeout(left);
+            let status = match timeout(left, rpc(&mut self.nodes[node].clone(), copy)).await {
+                Ok(Err(status))
+                    if is_node_failure(&status) && classify_rejection(&status).is_none() =>
+                {
+                    status
+                }
+                Ok(response) => return response.map(Response::into_inner),
+                Err(_) => Status::deadline_exceeded("the request timed out"),
+            };
+            node = (node + 1) % self.nodes.len();
+            self.current.store(node, Ordering::Relaxed);
+            left = self.deadline.saturating_sub(clock::monotonic() - began);
+            if node == first || left.is_zero() {
+                return Err(status);
+            }
+        }
     }
 
     fn to_peer_error(&self, status: &Status) -> PeerError {

@@ -29,6 +29,7 @@ pub mod bench;
 pub mod cluster;
 pub mod dead;
 pub mod limit;
+pub mod notifications;
 pub mod overview;
 pub mod postgres;
 pub mod queue;

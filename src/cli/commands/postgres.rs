@@ -109,11 +109,15 @@ impl Import {
 }
 
 fn connect_lazily(client: &ClientFlags) -> Result<ServerConnection, CommandError> {
-    let (channel, token) = client.connect_lazily()?;
+    let (dialer, addresses) = (client.dialer()?, client.addresses()?);
+    let mut nodes = Vec::new();
+    for address in &addresses {
+        nodes.push(TaskService::from_channel(dialer.connect_lazily(address)?));
+    }
     Ok(ServerConnection {
-        service: TaskService::from_channel(channel),
-        token,
-        target: client.target()?,
+        nodes,
+        token: dialer.token,
+        target: addresses.join(","),
         deadline: client.deadline,
     })
 }

@@ -1,4 +1,4 @@
-//! The server's address: from flags, an environment variable, or the default.
+//! The addresses of a server or of a cluster's nodes: from flags, an environment variable, or the default.
 
 use std::net::Ipv6Addr;
 
@@ -10,27 +10,50 @@ use crate::config::value::{QuotedValue, is_valid_host, parse_host_port};
 pub const ADDRESS_ENV_VAR: &str = "CORNDOGS_ADDRESS";
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 5080;
+pub const HTTPS: &str = "https://";
 
-/// Returns the server's `HOST:PORT` from the flags, or else the environment variable, or else the defaults.
-pub fn resolve(address: Option<&str>, port: Option<u16>) -> Result<String, CommandError> {
+/// Returns at least one `HOST:PORT` or `https://HOST:PORT`: from the flags, or else the environment variable, or else the
+/// defaults.
+pub fn resolve(address: Option<&str>, port: Option<u16>) -> Result<Vec<String>, CommandError> {
     let variable = std::env::var(ADDRESS_ENV_VAR)
         .ok()
         .filter(|value| !value.is_empty());
     resolve_from(address, variable.as_deref(), port).map_err(CommandError::Usage)
 }
 
-/// Combines the flags, the environment variable's value and the defaults into an address.
+/// Combines the flags, the environment variable's value and the defaults into addresses.
 fn resolve_from(
     flag: Option<&str>,
     variable: Option<&str>,
     port: Option<u16>,
-) -> Result<String, String> {
+) -> Result<Vec<String>, String> {
     let (origin, address) = match (flag, variable) {
         (Some(address), _) => ("--address", address),
         (None, Some(address)) => ("environment variable CORNDOGS_ADDRESS", address),
         (None, None) => ("", DEFAULT_HOST),
     };
-    let with_port = |host: &str| format!("{host}:{}", port.unwrap_or(DEFAULT_PORT));
+    let addresses = address.split(',');
+    addresses
+        .map(|one| parse_address(origin, one.trim(), port))
+        .collect()
+}
+
+fn parse_address(origin: &str, address: &str, port: Option<u16>) -> Result<String, String> {
+    let parse = |rest: &str, default| add_port(origin, rest.trim_end_matches('/'), port, default);
+    match address.split_once("://") {
+        Some(("http", rest)) => parse(rest, 80),
+        Some(("https", rest)) => Ok(format!("{HTTPS}{}", parse(rest, 443)?)),
+        _ => add_port(origin, address, port, DEFAULT_PORT),
+    }
+}
+
+fn add_port(
+    origin: &str,
+    address: &str,
+    port: Option<u16>,
+    default: u16,
+) -> Result<String, String> {
+    let with_port = |host: &str| format!("{host}:{}", port.unwrap_or(default));
     if address.parse::<Ipv6Addr>().is_ok() {
         return Ok(with_port(&format!("[{address}]")));
     }
@@ -68,8 +91,15 @@ mod tests {
             (Some("[::1]:7"), None, None, "[::1]:7"),
             (Some("[::1]"), None, Some(7), "[::1]:7"),
             (Some("::1"), None, None, "[::1]:5080"),
+            (None, Some("a:1, b,::1"), None, "a:1,b:5080,[::1]:5080"),
+            (Some("a,b"), None, Some(7), "a:7,b:7"),
+            (Some("http://a:1/,http://b"), None, None, "a:1,b:80"),
+            (Some("https://a"), None, None, "https://a:443"),
         ] {
-            assert_eq!(resolve_from(flag, variable, port).unwrap(), expected);
+            assert_eq!(
+                resolve_from(flag, variable, port).unwrap().join(","),
+                expected
+            );
         }
         for wrong in [
             "",
@@ -77,7 +107,7 @@ mod tests {
             ":1",
             "a:0",
             "a:65536",
-            "http://a:1",
+            "ftp://a:1",
             "a b",
             "[a]:1",
             "a:+1",
@@ -88,6 +118,7 @@ mod tests {
                 "{error}"
             );
         }
+        assert!(resolve_from(Some("a:1,"), None, None).is_err());
         let error = resolve_from(Some("a:1"), None, Some(2)).unwrap_err();
         assert!(error.contains("a:1"), "{error}");
     }

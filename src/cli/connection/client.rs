@@ -1,58 +1,54 @@
 //! A client command's connection to the server, and its error handling.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::shell_quote;
 use corndogs_console::notice::print_note;
-use corndogs_console::rpc_error::{
-    format_error_chain, format_status, is_outcome_unknown, start_server_hint,
-};
-use corndogs_console::token::TokenInterceptor;
+use corndogs_console::rpc_error::{format_status, is_node_failure, is_outcome_unknown};
 use serde::Serialize;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{self, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
 use super::address::resolve;
+use super::endpoint::{Channel, Dialer};
+use super::failover::{self, Failover};
 use super::tls::TlsFlags;
 use super::token::TokenFlag;
 use crate::cli::flags::request_fields::HAS_RELATIVE_TIME;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
+use crate::clock;
 use crate::config::value::parse_duration;
 use crate::proto::cluster::cluster_service_client::ClusterServiceClient;
 use crate::proto::v1alpha1::corndogs_service_client::CorndogsServiceClient;
 use crate::proto::v1alpha1::framework_service_client::FrameworkServiceClient;
 use crate::proto::v1alpha1::schedule_service_client::ScheduleServiceClient;
-use crate::tls::Connector;
 
 /// The help heading of the options that all client commands share.
 pub const SHARED_OPTIONS_HEADING: &str = "Connection and output";
-/// How long a connection with a pending call may be idle before it is pinged. Also the timeout of the ping.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// How long the only address may be silent before a long-lived connection to it is reopened.
+const MAX_SILENCE: Duration = Duration::from_secs(20);
 /// The largest response that is accepted: as large as a server can be configured to send.
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
 
-/// Tells the server that the calls come from a person using the CLI.
-const USER_AGENT: &str = concat!("corndogs/", env!("CARGO_PKG_VERSION"));
-
-/// A connection that sends a token with each call.
-pub type Channel = InterceptedService<transport::Channel, TokenInterceptor>;
-
 /// The generated client of a service, over a connection.
 pub trait ServiceClient {
+    /// Whether the service applies a repeated call with the same idempotency key only once.
+    const DEDUPLICATES: bool;
+
     fn from_channel(channel: Channel) -> Self;
 }
 
 macro_rules! service_clients {
-    ($($(#[$doc:meta])* $name:ident = $client:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $client:ident, deduplicates: $deduplicates:literal;)*) => {
         $($(#[$doc])*
         pub type $name = $client<Channel>;
 
         impl ServiceClient for $name {
+            const DEDUPLICATES: bool = $deduplicates;
+
             fn from_channel(channel: Channel) -> Self {
                 Self::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
             }
@@ -62,18 +58,19 @@ macro_rules! service_clients {
 
 service_clients! {
     /// The client for tasks and queues.
-    TaskService = CorndogsServiceClient;
-    FrameworkService = FrameworkServiceClient;
-    ScheduleService = ScheduleServiceClient;
+    TaskService = CorndogsServiceClient, deduplicates: true;
+    FrameworkService = FrameworkServiceClient, deduplicates: true;
+    ScheduleService = ScheduleServiceClient, deduplicates: true;
     /// The client for the cluster's nodes.
-    ClusterService = ClusterServiceClient;
+    ClusterService = ClusterServiceClient, deduplicates: false;
 }
 
 /// Flags of every client command.
 #[derive(Debug, Args)]
 #[command(next_help_heading = SHARED_OPTIONS_HEADING)]
 pub struct ClientFlags {
-    /// Server address [default: the environment variable CORNDOGS_ADDRESS, else 127.0.0.1].
+    /// Server address. For failover, list a cluster's nodes, separated by commas [default: the environment variable
+    /// CORNDOGS_ADDRESS, else 127.0.0.1].
     #[arg(short = 'a', long, value_name = "HOST[:PORT]")]
     address: Option<String>,
     /// Server port, if the address has none [default: 5080].
@@ -89,6 +86,11 @@ pub struct ClientFlags {
     login: TokenFlag,
     #[command(flatten)]
     tls: TlsFlags,
+    /// The index of the address in use, modulo their number.
+    #[arg(skip)]
+    node: AtomicUsize,
+    #[arg(skip)]
+    has_repeated_change: AtomicBool,
 }
 
 /// Flags of the commands that change something.
@@ -101,19 +103,58 @@ pub struct MutationFlags {
     /// response.
     #[arg(long, value_name = "KEY", value_parser = parse_idempotency_key)]
     idempotency_key: Option<MetadataValue<Ascii>>,
+    #[arg(skip)]
+    is_unrepeatable: AtomicBool,
+}
+
+/// How one call is made.
+struct CallPolicy {
+    limit: Duration,
+    key: Option<MetadataValue<Ascii>>,
+    /// Whether the call may be sent to another node although it may have taken effect.
+    is_repeatable: bool,
+    /// Appended to the error if the call may have taken effect. Empty for reads.
+    in_doubt: &'static str,
+}
+
+impl CallPolicy {
+    fn request<Q>(&self, message: Q) -> Request<Q> {
+        let mut request = Request::new(message);
+        request.set_timeout(self.limit);
+        if let Some(key) = &self.key {
+            request
+                .metadata_mut()
+                .insert("idempotency-key", key.clone());
+        }
+        request
+    }
 }
 
 impl ClientFlags {
-    /// `HOST:PORT` of the server.
-    pub fn target(&self) -> Result<String, CommandError> {
+    pub fn addresses(&self) -> Result<Vec<String>, CommandError> {
         resolve(self.address.as_deref(), self.port)
+    }
+
+    pub fn can_fail_over(&self) -> bool {
+        self.addresses().is_ok_and(|addresses| addresses.len() > 1)
+    }
+
+    /// The address of the node in use.
+    pub fn target(&self) -> Result<String, CommandError> {
+        let mut addresses = self.addresses()?;
+        Ok(addresses.swap_remove(self.node.load(Ordering::Relaxed) % addresses.len()))
+    }
+
+    /// Makes new connections start with the next address.
+    pub fn use_next_node(&self) {
+        self.node.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the connection flags that were given, for use in a suggested command. Environment variables are omitted,
     /// because they remain set.
     pub fn connection_args(&self) -> Result<String, CommandError> {
         let address = match self.address.is_some() || self.port.is_some() {
-            true => Some(("--address", self.target()?)),
+            true => Some(("--address", self.addresses()?.join(","))),
             false => None,
         };
         let files = self.login.to_arg().into_iter().chain(self.tls.to_args());
@@ -123,25 +164,47 @@ impl ClientFlags {
             .collect())
     }
 
-    /// Connects to the server.
-    pub async fn connect(&self) -> Result<Channel, CommandError> {
-        let (tls, token) = (self.tls.connector()?, self.login.load_token()?);
-        connect(&self.target()?, tls.as_ref(), token, self.deadline).await
+    /// Loads the credentials.
+    pub fn dialer(&self) -> Result<Dialer, CommandError> {
+        Ok(Dialer {
+            tls: self.tls.connector()?,
+            token: self.login.load_token()?,
+            max_silence: Some(match self.can_fail_over() {
+                true => failover::MAX_SILENCE,
+                false => MAX_SILENCE,
+            }),
+        })
     }
 
-    /// Returns a connection and its token. The connection is opened on first use, and reopened whenever it breaks.
-    pub fn connect_lazily(&self) -> Result<(Channel, TokenInterceptor), CommandError> {
-        let (tls, token) = (self.tls.connector()?, self.login.load_token()?);
-        let target = self.target()?;
-        let endpoint = build_endpoint(&target, tls.as_ref())?
-            // Keep-alive pings detect a lost server while a call is waiting for its response.
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE);
-        let channel = match tls {
-            None => endpoint.connect_lazy(),
-            Some(tls) => endpoint.connect_with_connector_lazy(tls),
-        };
-        Ok((InterceptedService::new(channel, token.clone()), token))
+    fn failover(&self) -> Result<Failover, CommandError> {
+        let first = self.node.load(Ordering::Relaxed);
+        Ok(Failover::new(self.addresses()?, first, self.deadline))
+    }
+
+    /// Connects to the server, or to a healthy node. The connection has no pings, because a backup may block it.
+    pub async fn connect(&self) -> Result<Channel, CommandError> {
+        let mut dialer = self.dialer()?;
+        dialer.max_silence = None;
+        match self.can_fail_over() {
+            true => self.choose_node(&mut self.failover()?, &dialer, "").await,
+            false => dialer.connect(&self.target()?, self.deadline).await,
+        }
+    }
+
+    async fn choose_node(
+        &self,
+        failover: &mut Failover,
+        dialer: &Dialer,
+        in_doubt: &str,
+    ) -> Result<Channel, CommandError> {
+        let channel = Box::pin(failover.connect(dialer)).await?;
+        self.node.store(failover.current, Ordering::Relaxed);
+        channel.ok_or_else(|| failover.to_error(in_doubt))
+    }
+
+    /// Returns a connection to the node in use, which is opened on first use, and reopened whenever it breaks.
+    pub fn connect_lazily(&self) -> Result<Channel, CommandError> {
+        self.dialer()?.connect_lazily(&self.target()?)
     }
 
     /// Formats a response in the selected output format.
@@ -154,16 +217,62 @@ impl ClientFlags {
     }
 
     /// Makes an idempotent call.
-    pub async fn read<S: ServiceClient, Q, R>(
+    pub async fn read<S: ServiceClient, Q: Clone, R>(
         &self,
         request: Q,
-        rpc: impl AsyncFnOnce(&mut S, Request<Q>) -> Result<Response<R>, Status>,
+        rpc: impl AsyncFn(&mut S, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, CommandError> {
-        let mut service = S::from_channel(self.connect().await?);
-        let answer = self
-            .with_deadline(rpc(&mut service, self.request_with_deadline(request)))
-            .await?;
-        Ok(answer.into_inner())
+        let policy = CallPolicy {
+            limit: self.deadline,
+            key: None,
+            is_repeatable: true,
+            in_doubt: "",
+        };
+        Box::pin(self.call(policy, request, rpc)).await
+    }
+
+    /// Makes a call: once if there is one address, and otherwise until a node completes it.
+    async fn call<S: ServiceClient, Q: Clone, R>(
+        &self,
+        policy: CallPolicy,
+        message: Q,
+        rpc: impl AsyncFn(&mut S, Request<Q>) -> Result<Response<R>, Status>,
+    ) -> Result<R, CommandError> {
+        let (limit, in_doubt) = (policy.limit, policy.in_doubt);
+        if !self.can_fail_over() {
+            let mut service = S::from_channel(self.connect().await?);
+            let response = rpc(&mut service, policy.request(message));
+            return Ok(self
+                .with_timeout(limit, in_doubt, response)
+                .await?
+                .into_inner());
+        }
+        let (dialer, mut failover) = (self.dialer()?, self.failover()?);
+        loop {
+            let channel = self.choose_node(&mut failover, &dialer, in_doubt).await?;
+            let mut service = S::from_channel(channel);
+            let response = rpc(&mut service, policy.request(message.clone()));
+            let status = match tokio::time::timeout(limit, response).await {
+                Ok(Ok(response)) => return Ok(response.into_inner()),
+                Ok(Err(status)) => status,
+                Err(_) => Status::deadline_exceeded(format!("no response within {limit:?}")),
+            };
+            if !is_node_failure(&status) {
+                let in_doubt = if failover.is_in_doubt { in_doubt } else { "" };
+                return Err(self.node_error(&(describe_status(&status) + in_doubt)));
+            }
+            if !failover.retry_after(&status, policy.is_repeatable).await {
+                return Err(failover.to_error(in_doubt));
+            }
+            if failover.is_in_doubt && !in_doubt.is_empty() {
+                self.has_repeated_change.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Whether a change was sent to another node after its response was lost.
+    pub fn has_repeated_change(&self) -> bool {
+        self.has_repeated_change.load(Ordering::Relaxed)
     }
 
     /// Attaches the deadline to a request, so that the server also stops processing it when the deadline expires.
@@ -192,19 +301,14 @@ impl ClientFlags {
         let reason = match tokio::time::timeout(limit, answer).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(status)) if is_outcome_unknown(&status) => format_status(&status) + in_doubt,
-            Ok(Err(status))
-                if status.code() == Code::Unimplemented && status.message().is_empty() =>
-            {
-                format_status(&status)
-                    + "the server does not have this call; it may need an upgrade"
-            }
-            Ok(Err(status)) => format_status(&status),
+            Ok(Err(status)) => describe_status(&status),
             Err(_) => format!("no response within {limit:?}{in_doubt}"),
         };
-        Err(CommandError::Failed(format!(
-            "{}: {reason}",
-            self.target()?
-        )))
+        Err(self.node_error(&reason))
+    }
+
+    fn node_error(&self, reason: &str) -> CommandError {
+        CommandError::Failed(format!("{}: {reason}", self.target().unwrap_or_default()))
     }
 }
 
@@ -212,6 +316,11 @@ impl MutationFlags {
     /// The idempotency key that was given.
     pub fn idempotency_key(&self) -> Option<&str> {
         self.idempotency_key.as_ref()?.to_str().ok()
+    }
+
+    /// Prevents the failover of calls whose outcome is unknown, for changes that a key doesn't make safe to repeat.
+    pub fn forbid_repeats(&self) {
+        self.is_unrepeatable.store(true, Ordering::Relaxed);
     }
 
     /// Removes the idempotency key, for commands that make several calls about different tasks.
@@ -232,85 +341,61 @@ impl MutationFlags {
     }
 
     /// Makes a call that may change something.
-    pub async fn mutate<S: ServiceClient, Q, R>(
+    pub async fn mutate<S: ServiceClient, Q: Clone, R>(
         &self,
         request: Q,
-        rpc: impl AsyncFnOnce(&mut S, Request<Q>) -> Result<Response<R>, Status>,
+        rpc: impl AsyncFn(&mut S, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, CommandError> {
         self.mutate_with_wait(request, Duration::ZERO, rpc).await
     }
 
     /// Like `mutate`, for a call that may take `wait` longer than the deadline.
-    pub async fn mutate_with_wait<S: ServiceClient, Q, R>(
+    pub async fn mutate_with_wait<S: ServiceClient, Q: Clone, R>(
         &self,
         request: Q,
         wait: Duration,
-        rpc: impl AsyncFnOnce(&mut S, Request<Q>) -> Result<Response<R>, Status>,
+        rpc: impl AsyncFn(&mut S, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, CommandError> {
-        let mut service = S::from_channel(self.client.connect().await?);
-        let limit = self.client.deadline.saturating_add(wait);
-        let mut request = Request::new(request);
-        request.set_timeout(limit);
-        if let Some(key) = &self.idempotency_key {
-            if HAS_RELATIVE_TIME.load(Ordering::Relaxed) {
-                print_note(
-                    "a relative time such as 10m resolves differently on each call; to retry with the same \
-                     --idempotency-key, use an absolute timestamp",
-                );
-            }
-            request
-                .metadata_mut()
-                .insert("idempotency-key", key.clone());
+        if self.idempotency_key.is_some() && HAS_RELATIVE_TIME.load(Ordering::Relaxed) {
+            print_note(
+                "a relative time such as 10m resolves differently on each call; to retry with the same \
+                 --idempotency-key, use an absolute timestamp",
+            );
         }
-        let answer = rpc(&mut service, request);
         let in_doubt = match &self.idempotency_key {
             Some(_) => {
                 "; the operation may have been applied, so retry it with the same --idempotency-key"
             }
             None => "; the operation may have been applied, so check before you retry it",
         };
-        Ok(self
-            .client
-            .with_timeout(limit, in_doubt, answer)
-            .await?
-            .into_inner())
+        let mut key = self.idempotency_key.clone();
+        if key.is_none() && self.client.can_fail_over() {
+            key = clock::random_uuid().to_string().parse().ok();
+        }
+        let policy = CallPolicy {
+            limit: self.client.deadline.saturating_add(wait),
+            key,
+            is_repeatable: S::DEDUPLICATES && !self.is_unrepeatable.load(Ordering::Relaxed),
+            in_doubt,
+        };
+        Box::pin(self.client.call(policy, request, rpc)).await
     }
 }
 
-/// Connects to `HOST:PORT`, with `limit` as the timeout.
-pub async fn connect(
-    target: &str,
-    tls: Option<&Connector>,
-    token: TokenInterceptor,
-    limit: Duration,
-) -> Result<Channel, CommandError> {
-    let endpoint = build_endpoint(target, tls)?.user_agent(USER_AGENT);
-    let endpoint = endpoint.map_err(|error| connect_error(target, &format_error_chain(&error)))?;
-    let connected = async {
-        match tls {
-            None => endpoint.connect().await,
-            Some(tls) => endpoint.connect_with_connector(tls.clone()).await,
+fn describe_status(status: &Status) -> String {
+    match (status.code(), status.message()) {
+        (Code::Unimplemented, "") => {
+            format_status(status) + "the server does not have this call; it may need an upgrade"
         }
-    };
-    match tokio::time::timeout(limit, connected).await {
-        Ok(Ok(channel)) => Ok(InterceptedService::new(channel, token)),
-        Ok(Err(error)) => {
-            let reason = format_error_chain(&error) + &start_server_hint(&error, target);
-            Err(connect_error(target, &reason))
-        }
-        Err(_) => Err(connect_error(target, &format!("timed out after {limit:?}"))),
+        _ => format_status(status),
     }
 }
 
-fn build_endpoint(target: &str, tls: Option<&Connector>) -> Result<Endpoint, CommandError> {
-    let scheme = if tls.is_some() { "https" } else { "http" };
-    let endpoint = Endpoint::from_shared(format!("{scheme}://{target}"));
-    let endpoint = endpoint.map_err(|error| connect_error(target, &format_error_chain(&error)))?;
-    Ok(endpoint.tcp_nodelay(true))
-}
-
-fn connect_error(target: &str, reason: &str) -> CommandError {
-    CommandError::Failed(format!("cannot connect to {target}: {reason}"))
+/// The error for a flag that an older server doesn't know.
+pub fn unsupported_flag(flag: &str) -> CommandError {
+    CommandError::Failed(format!(
+        "the server does not support {flag}\nhint: upgrade all nodes"
+    ))
 }
 
 /// Parses a deadline, which must not be 0.

@@ -1,7 +1,9 @@
-//! The connection to the server: address, TLS, token, deadlines and errors.
+//! The connection to the server: addresses, failover, TLS, token, deadlines and errors.
 
 pub mod address;
 pub mod client;
+pub mod endpoint;
+mod failover;
 pub mod tls;
 pub mod token;
 pub mod unknown_queue;

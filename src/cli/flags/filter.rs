@@ -134,6 +134,9 @@ pub struct ContentFlags {
     /// Tasks whose last error contains this text, ignoring case.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     error: Option<String>,
+    /// Tasks with this argument, ignoring case: order=4711, customer.id=7, 'email=ann@*', or only a value; may be repeated.
+    #[arg(long = "arg", value_name = "[NAME=]VALUE", value_parser = NonEmptyStringValueParser::new())]
+    arguments: Vec<String>,
     /// Tasks whose payload contains this text in its first 64 KiB, with the same case. For Celery tasks, only the arguments are searched.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     payload_contains: Option<String>,
@@ -186,6 +189,7 @@ impl ContentFlags {
         ExtraFilter {
             error_part: self.error.as_deref().unwrap_or_default().to_lowercase(),
             payload_part: self.payload_contains.clone().unwrap_or_default(),
+            arguments: self.arguments.clone(),
             ..ExtraFilter::default()
         }
     }
@@ -197,6 +201,7 @@ pub struct ExtraFilter {
     /// A part of the last error, in lowercase.
     pub error_part: String,
     pub payload_part: String,
+    pub arguments: Vec<String>,
     pub cause: Option<String>,
 }
 
@@ -221,7 +226,7 @@ impl ExtraFilter {
             ("error contains ", &self.error_part),
             (
                 "",
-                if self.payload_part.is_empty() {
+                if self.payload_part.is_empty() && self.arguments.is_empty() {
                     ""
                 } else {
                     "selected by payload"

@@ -11,8 +11,9 @@ use corndogs_console::timestamp::format_timestamp;
 
 use super::terminal::{is_printable, is_terminal};
 use crate::proto::v1alpha1::{Progress, RetryBackoff, Task};
+use crate::store::rows::is_custom_state;
 
-/// The label with a task's id in Celery.
+/// The metadata key of a task's id in Celery.
 pub const CELERY_ID: &str = "celery_id";
 /// Indents the lines under a heading, and separates columns.
 pub const INDENT: &str = "  ";
@@ -74,7 +75,22 @@ pub fn join_blocks(blocks: impl IntoIterator<Item = String>) -> String {
 
 /// Formats a task. Optional fields that are not set are left out.
 pub fn format_task(task: &Task) -> String {
-    format_pairs(&task_fields(task)) + &format_metadata(task)
+    format_task_for(task, is_terminal())
+}
+
+/// A terminal omits the worker protocol's states, unless they are custom.
+fn format_task_for(task: &Task, is_terminal: bool) -> String {
+    let mut fields = task_fields(task);
+    let state = task.current_state.as_str();
+    let is_status = matches!(state, "dead" | "completed" | "canceled" | "expired");
+    let is_custom = is_custom_state(state) || is_custom_state(&task.auto_target_state);
+    if is_terminal && (is_status || !is_custom) {
+        fields.retain(|(name, _)| !name.ends_with("_state"));
+        if is_status {
+            fields.insert(2, ("status", state.to_owned()));
+        }
+    }
+    format_pairs(&fields) + &format_metadata(task)
 }
 
 pub fn task_fields(task: &Task) -> Vec<(&'static str, String)> {
@@ -145,6 +161,18 @@ pub fn format_metadata(task: &Task) -> String {
     }
 }
 
+/// The end time and the reason of a pause. Empty if neither was specified.
+pub fn format_pause_details(until: i64, reason: &str) -> String {
+    let until = match until {
+        0 => String::new(),
+        until => format!(" until {}", format_timestamp(until)),
+    };
+    match reason {
+        "" => until,
+        why => format!("{until}: {}", escape_control(why)),
+    }
+}
+
 /// A duration in microseconds; empty if there is none.
 pub fn format_run_time(us: i64) -> String {
     match us {
@@ -208,11 +236,12 @@ pub fn format_costs(costs: &BTreeMap<String, i64>) -> String {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{format_section, format_task};
+    use super::{format_section, format_task_for};
     use crate::proto::v1alpha1::{RetryBackoff, Task};
 
     #[test]
     fn a_task_is_shown_with_what_it_uses() {
+        let format_task = |task: &Task| format_task_for(task, false);
         let mut shown = Task {
             uuid: "u".into(),
             queue: "q\x1b".into(),

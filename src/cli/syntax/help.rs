@@ -8,20 +8,53 @@ use super::examples::examples_of;
 use super::synonyms::with_synonyms;
 use crate::cli::connection::client::{MutationFlags, SHARED_OPTIONS_HEADING};
 
-/// The groups of commands in `corndogs --help`.
-const COMMAND_GROUPS: [(&str, &[&str]); 6] = [
-    ("Server and workers", &["run", "work"]),
+/// Headings, each with its commands.
+type Groups = &'static [(&'static str, &'static [&'static str])];
+
+/// The groups of `corndogs --help`.
+const COMMAND_GROUPS: Groups = &[
     (
-        "Tasks and queues",
-        &["task", "queue", "dead", "schedule", "limit", "runs"],
+        "Everyday commands",
+        &["overview", "task", "queue", "dead", "schedule"],
     ),
-    ("Monitoring", &["overview", "worker", "stats", "audit"]),
+    ("Server and workers", &["run", "work", "worker"]),
+    ("Limits and workflows", &["limit", "runs"]),
+    ("Monitoring", &["stats", "audit", "notifications"]),
     (
         "Administration",
         &["cluster", "access", "backup", "restore", "verify", "bench"],
     ),
     ("PostgreSQL", &["relay", "import"]),
     ("Shell integration", &["completions", "man"]),
+];
+/// The groups of `corndogs task --help`.
+const TASK_GROUPS: Groups = &[
+    (
+        "Everyday commands",
+        &[
+            "submit", "list", "get", "history", "requeue", "run-now", "rerun", "update", "cancel",
+        ],
+    ),
+    (
+        "Bulk operations",
+        &["submit-many", "requeue-many", "update-many", "cancel-many"],
+    ),
+    (
+        "Workflows",
+        &["parts", "steps", "value", "signal", "wake", "send", "reply"],
+    ),
+    (
+        "Worker protocol (`corndogs work` and the client libraries do this for you)",
+        &[
+            "claim",
+            "extend",
+            "complete",
+            "fail",
+            "claim-many",
+            "complete-many",
+            "sweep-timeouts",
+        ],
+    ),
 ];
 const SHARED_OPTIONS_HINT: &str = "`corndogs --help` lists the connection and output options: --address, -o json, --deadline, --token-file, --tls-ca and others.";
 
@@ -33,18 +66,25 @@ pub fn is_shared(arg: &Arg) -> bool {
 /// Configures the help of `command` and all its subcommands.
 pub fn with_help(command: Command) -> Command {
     let command = command.mut_subcommands(|one| with_page_footer(one, &[]));
-    let header = *command.get_styles().get_header();
-    let groups = format_groups(&command);
+    let command = command.mut_subcommands(|one| match one.get_name() {
+        "task" => with_groups(one, TASK_GROUPS),
+        _ => one,
+    });
     let footer = format!(
         "{}\n{}",
         shared_options_help(),
         format_examples(&command, &[])
     );
+    with_groups(command, COMMAND_GROUPS).after_help(footer)
+}
+
+fn with_groups(command: Command, groups: Groups) -> Command {
+    let header = *command.get_styles().get_header();
+    let groups = format_groups(&command, groups);
     command
         .help_template(format!(
             "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\n{header}Options:{header:#}\n{{options}}{{after-help}}"
         ))
-        .after_help(footer)
 }
 
 /// Adds the examples, and replaces the shared options with a reference to `corndogs --help`.
@@ -79,12 +119,12 @@ fn shared_options_help() -> String {
     options.render_help().ansi().to_string()
 }
 
-fn format_groups(command: &Command) -> String {
+fn format_groups(command: &Command, groups: Groups) -> String {
     let header = command.get_styles().get_header();
-    let names = COMMAND_GROUPS.iter().flat_map(|(_, names)| names.iter());
+    let names = groups.iter().flat_map(|(_, names)| names.iter());
     let width = names.map(|name| name.len()).max().unwrap_or(0);
     let mut text = String::new();
-    for (group, names) in COMMAND_GROUPS {
+    for &(group, names) in groups {
         _ = writeln!(text, "\n{header}{group}:{header:#}");
         for name in names {
             let about = command.find_subcommand(name).and_then(Command::get_about);
@@ -106,14 +146,20 @@ mod tests {
 
     #[test]
     fn each_command_is_in_one_group() {
-        let command = build_command();
-        let mut commands: Vec<&str> = visible(&command).map(Command::get_name).collect();
-        let groups = COMMAND_GROUPS.iter().flat_map(|(_, names)| names.iter());
-        let mut grouped: Vec<&str> = groups.copied().collect();
-        commands.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(grouped, commands);
-        assert!(commands.len() <= 23, "add a verb to an existing noun");
+        let root = build_command();
+        let task = root.find_subcommand("task").unwrap();
+        for (command, groups) in [(&root, COMMAND_GROUPS), (task, TASK_GROUPS)] {
+            let mut commands: Vec<&str> = visible(command).map(Command::get_name).collect();
+            let groups = groups.iter().flat_map(|(_, names)| names.iter());
+            let mut grouped: Vec<&str> = groups.copied().collect();
+            commands.sort_unstable();
+            grouped.sort_unstable();
+            assert_eq!(grouped, commands);
+        }
+        assert!(
+            visible(&root).count() <= 23,
+            "add a verb to an existing noun"
+        );
     }
 
     #[test]

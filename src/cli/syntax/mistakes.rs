@@ -6,6 +6,8 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::examples::examples_of;
+use super::suggestions;
+use crate::store::rows::Statuses;
 
 /// Read-only commands that take `--queue`, and so may also be given the queue as an argument.
 const QUEUE_FILTERS: [&str; 7] = [
@@ -74,14 +76,16 @@ pub fn as_run_search(
     is_search.then(|| [&[program.clone(), noun.clone(), "list".into()], rest].concat())
 }
 
-/// Adds the tip for the rejected word. Without one, adds examples for a flag, and the available verbs for a verb.
+/// Adds the tip for the rejected word. Without one, adds examples for a flag, and related or available verbs for a verb.
 pub fn add_tips(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
     let (path, command) = resolve(root, words);
     let rejected = error
         .get(ContextKind::InvalidSubcommand)
         .or(error.get(ContextKind::InvalidArg));
     let rejected = rejected.map(ToString::to_string).unwrap_or_default();
-    let tip = find_tip(&path, &rejected);
+    let tip = find_tip(&path, &rejected).map(str::to_owned);
+    let tip = tip.or_else(|| value_tip(command, &rejected));
+    let related = suggestions::for_verb(&path, command, &rejected);
     if let Some(ContextValue::String(flag)) = error.get(ContextKind::SuggestedArg)
         && (tip.is_some()
             || strsim::jaro(flag.trim_matches('-'), rejected.trim_matches('-')) < MIN_SIMILARITY)
@@ -92,8 +96,12 @@ pub fn add_tips(mut error: clap::Error, root: &Command, words: &[OsString]) -> c
     }
     let tips = match (error.kind(), tip) {
         (ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument, Some(tip)) => {
-            vec![tip.to_owned()]
+            vec![tip]
         }
+        (ErrorKind::InvalidSubcommand, _) if !related.is_empty() => related
+            .iter()
+            .map(|line| format!("for example: {line}"))
+            .collect(),
         _ if path.is_empty() => return error,
         (ErrorKind::InvalidSubcommand, _) => vec![list_verbs(command)],
         (ErrorKind::UnknownArgument | ErrorKind::MissingRequiredArgument, _) => {
@@ -122,6 +130,20 @@ fn find_tip(path: &[&str], word: &str) -> Option<&'static str> {
         let applies = commands.split(", ").any(|command| command == path);
         (applies && words.split(' ').any(|known| known == word)).then_some(tip)
     })
+}
+
+/// The tip for a value in the wrong place: a uuid as a verb, or a status as a flag.
+fn value_tip(command: &Command, word: &str) -> Option<String> {
+    if command.has_subcommands() {
+        let uuid = uuid::Uuid::parse_str(word).ok()?;
+        return Some(format!("use `corndogs task get {uuid}`"));
+    }
+    let status = word.strip_prefix("--")?;
+    let has_flag = command
+        .get_arguments()
+        .any(|arg| arg.get_long() == Some("status"));
+    let is_status = Statuses::parse(status).is_some_and(|set| set.iter().count() == 1);
+    (has_flag && is_status).then(|| format!("use --status {status}"))
 }
 
 fn list_verbs(noun: &Command) -> String {
@@ -203,6 +225,23 @@ mod tests {
     fn errors_show_what_is_possible() {
         for (line, tip) in [
             ("task frobnicate", "use one of submit, list,"),
+            ("pause mail", "corndogs queue pause mail"),
+            ("resume mail", "corndogs queue resume mail"),
+            ("search 4711", "corndogs task list --arg"),
+            ("logs UUID", "corndogs task history"),
+            ("task move UUID", "task update UUID --move-to"),
+            ("reschedule UUID", "task update UUID --reschedule"),
+            ("task UUID", "corndogs task get 019"),
+            ("tasks --failed", "use --status failed"),
+            ("overveiw", "'overview'"),
+            (
+                "task update UUID --move-to a --priority 1",
+                "cannot be used",
+            ),
+            (
+                "task update --all --reschedule 1h --timeout 1",
+                "cannot be used",
+            ),
             ("get-run", "required arguments"),
             ("task purge", "corndogs queue purge"),
             (

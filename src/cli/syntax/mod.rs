@@ -6,4 +6,5 @@ mod examples;
 pub mod help;
 pub mod mistakes;
 pub mod spellings;
+mod suggestions;
 pub mod synonyms;

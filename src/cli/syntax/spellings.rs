@@ -160,6 +160,16 @@ fn to_bulk(command: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
     Some([&split(bulk), rest].concat())
 }
 
+/// Whether `NOUN verb` is a shortcut for the command at `path`.
+pub fn is_shortcut_verb(verb: &str, path: &[&str]) -> bool {
+    SHORTCUTS.iter().any(|(typed, documented)| {
+        let names = documented
+            .split(' ')
+            .take_while(|word| !word.starts_with('-'));
+        typed.split(' ').nth(1) == Some(verb) && names.eq(path.iter().copied())
+    })
+}
+
 fn expand(words: &[OsString]) -> Option<Vec<OsString>> {
     let mut spellings = RELEASED_SPELLINGS.iter().chain(SHORTCUTS);
     spellings.find_map(|(typed, documented)| {

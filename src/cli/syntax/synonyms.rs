@@ -21,8 +21,8 @@ const VERBS: &[Synonyms] = &[
     ("run-now", &[], &["promote"]),
     ("rerun", &[], &["run-again", "resubmit"]),
     ("delete", &["rm"], &["remove"]),
-    ("requeue", &["retry"], &["redrive", "replay"]),
-    ("requeue-many", &["retry-many"], &[]),
+    ("requeue", &[], &["retry", "redrive", "replay"]),
+    ("requeue-many", &[], &["retry-many"]),
     ("submit", &["enqueue"], &["add", "create", "push", "call"]),
     (
         "submit-many",

@@ -173,3 +173,29 @@ def test_causes_take_filters_and_mention_retrying_tasks(sh):
 def test_cancel_of_a_run_without_live_tasks_says_so(sh):
     completed(sh, "--run night")
     assert "no live tasks" in note(sh, "runs cancel night")
+
+
+def test_tasks_are_found_by_argument_and_moved_or_rescheduled(sh):
+    running, wanted, other = (sh.submit(f'--payload {{"order":{order}}}') for order in [4711, 4711, 47110])
+    sh("task claim -q mail")
+    assert sh.listed("--arg order=4711") == [running, wanted]
+    assert "no dead task matches" in note(sh, "dead causes --arg order=4711")
+    assert "corndogs: " in sh.text("task cancel --all --arg id=4711 --dry-run").split("corndogs: dry run")[0]
+    assert "not moved: running" in sh.text(f"task update {running} --move-to slow", code=FAILED)
+    assert "skipped:\n  running: 1\n" in sh.text("task update --all --arg order=4711 --move-to slow")
+    assert sh.listed("-q slow") == [wanted]
+    sh(f"task update {other} --reschedule 2h")
+    assert sh.listed("--status scheduled") == [other]
+
+
+def test_paused_function_is_listed_until_it_is_resumed_or_its_queue_deleted(sh):
+    uuid = sh.submit("--function send")
+    sh("queue pause mail --function send --reason outage")
+    for line in ["queue list", "queue get mail", "stats functions", f"task get {uuid}"]:
+        assert re.search(r"send.*: outage", sh.text(line)), line
+    assert "the function send is paused" in note(sh, "task claim -q mail")
+    assert "sned is not paused" in sh.text("queue resume mail --function sned")
+    assert "paused" not in sh.text("queue resume mail --function send")
+    sh("queue pause mail --function send")
+    sh("queue delete mail --yes")
+    assert "paused" not in sh.text("queue list")

@@ -42,6 +42,7 @@ def test_released_lines_are_printed_except_on_a_terminal(sh: Shell) -> None:
         f"task get {running}": {"current_state": "submitted-working", "is_in_flight": "true"},
         f"task get {finished}": {"current_state": "completed", "is_archived": "true"},
         f"task get {dead}": {"current_state": "dead", "to_run_again": f"corndogs task requeue {dead}"},
+        "task submit -q other": {"current_state": "submitted", "auto_target_state": "submitted-working"},
         "queue set mail --concurrency 3 --rate-limit 10/s": {"max_in_flight": "3", "max_claims_per_s": "10"},
         "queue get mail": {"max_in_flight": "3", "in_flight": "1", "delayed": "1"},
         "overview": {"in flight": "1", "delayed": "1"},
@@ -49,6 +50,15 @@ def test_released_lines_are_printed_except_on_a_terminal(sh: Shell) -> None:
     }.items():
         assert expected.items() <= fields(sh.text(line)).items(), line
         assert expected.keys().isdisjoint(fields(on_terminal(sh, line))), line
+
+
+def test_terminal_shows_arguments_first_and_one_word_for_each_action(sh: Shell) -> None:
+    dead, uuid = sh.failed("502", -1), sh.submit("--function send --payload [7] --metadata tenant=a")
+    assert list(fields(on_terminal(sh, f"task get {uuid}")))[:5] == ["uuid", "queue", "status", "function", "payload"]
+    for line, released, word in [(f"task get {dead}", "to_retry", "to_requeue"), ("task list", "labels", "metadata")]:
+        piped, shown = sh.text(line), on_terminal(sh, line)
+        assert (released in piped, word in piped, released in shown, word in shown) == (True, False, False, True)
+    assert fields(on_terminal(sh, f"task cancel {uuid}"))["status"] == "canceled"
 
 
 def test_tables_have_a_size_column_only_on_a_terminal(sh: Shell) -> None:

@@ -9,7 +9,7 @@ import pytest
 from databases import deletes_held, sql
 from relay_support import BATCH, CORNDOGS, POSTGRES, as_user, assert_ends, assert_hears_notify, assert_relays, insert_in_order
 from relays import Program, call, claim_all, create_table, fill_up, insert, refused_rows, task_of, uuids, waiting_rows
-from servers import PATIENCE
+from servers import PATIENCE, free_ports
 
 
 @pytest.fixture(scope="module")
@@ -44,6 +44,12 @@ def test_relays_work_side_by_side(relay, outbox, shared, queue):
     one.empties(outbox)
     assert min(one.metric("submitted_total"), other.metric("submitted_total")) > 0
     assert sorted(uuids(claim_all(shared, queue))) == sorted(names)
+
+
+def test_relay_skips_a_dead_node(launch, outbox, shared, queue):
+    names = insert(outbox, {"queue": queue})
+    launch("relay", outbox, f"{free_ports(1)[0]},127.0.0.1:{shared.port}").empties(outbox)
+    assert uuids(claim_all(shared, queue)) == names
 
 
 def test_notify_brings_a_relay_sooner_than_its_next_look(relay, outbox, shared, queue):

@@ -14,7 +14,8 @@ use tonic::Status;
 
 use super::batch::BatchClient;
 use super::stream::BenchStream;
-use crate::cli::connection::client::{ServiceClient, TaskService, connect};
+use crate::cli::connection::client::{ServiceClient, TaskService};
+use crate::cli::connection::endpoint::Dialer;
 use crate::clock;
 use crate::proto::v1alpha1::{
     CompleteTaskRequest, GetNextTaskRequest, SubmitTaskRequest, Task, work_act::Act,
@@ -78,8 +79,13 @@ impl ConnectionPool {
         let mut fleet = Self {
             connections: Vec::with_capacity(plan.connections),
         };
+        let dialer = Dialer {
+            tls: plan.tls.cloned(),
+            token: plan.token.clone(),
+            max_silence: None,
+        };
         for target in plan.targets.iter().cycle().take(plan.connections) {
-            let channel = connect(target, plan.tls, plan.token.clone(), plan.deadline).await?;
+            let channel = dialer.connect(target, plan.deadline).await?;
             let service = TaskService::from_channel(channel);
             let way = match plan.over {
                 Transport::Unary => TransportClient::Unary(service),

@@ -80,8 +80,8 @@ pub struct Bench {
     /// Number of tasks kept waiting in the queue during the lifecycle phase.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     backlog: u64,
-    /// Server address. Repeat it to spread the connections over several servers [default: CORNDOGS_ADDRESS, else
-    /// 127.0.0.1].
+    /// Server address. Repeat it or use commas to spread the connections over several nodes, without failover [default:
+    /// CORNDOGS_ADDRESS, else 127.0.0.1].
     #[arg(short = 'a', long = "address", value_name = "HOST[:PORT]")]
     addresses: Vec<String>,
     /// Server port, for addresses without one [default: 5080].
@@ -154,10 +154,10 @@ impl Bench {
 
     fn targets(&self) -> Result<Vec<String>, CommandError> {
         if self.addresses.is_empty() {
-            return Ok(vec![resolve(None, self.port)?]);
+            return resolve(None, self.port);
         }
         let resolved = self.addresses.iter().map(|a| resolve(Some(a), self.port));
-        resolved.collect()
+        Ok(resolved.collect::<Result<Vec<_>, _>>()?.concat())
     }
 }
 

@@ -59,7 +59,7 @@ async fn admit_node(
     change: &Change,
     id: u64,
 ) -> Result<ChangeResponse, CommandError> {
-    let service = ClusterService::from_channel(client.connect().await?);
+    let mut service = ClusterService::from_channel(client.connect().await?);
     let mut progress = ChangeProgress {
         how_far: Vec::new(),
         at: clock::monotonic(),
@@ -88,6 +88,11 @@ async fn admit_node(
             // For example, the leader has changed. Repeating the same request resumes the change.
             Err(status) if is_outcome_unknown(&status) && progress.is_recent(client) => {
                 sleep(POLL_INTERVAL / 10).await;
+                if client.can_fail_over()
+                    && let Ok(channel) = client.connect().await
+                {
+                    service = ClusterService::from_channel(channel);
+                }
             }
             answered => {
                 let answered = std::future::ready(answered);

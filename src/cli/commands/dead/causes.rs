@@ -9,6 +9,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
 use serde::Serialize;
 
+use crate::cli::commands::task::list_and_history::check_argument_search;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
@@ -32,7 +33,7 @@ const MAX_PAGE_SIZE: usize = 1000;
 /// A cause is the exception's type and location, if the worker reports them. Otherwise it is
 /// the text that similar errors have in common, with * in place of names, numbers, addresses and IDs. Causes
 /// are listed across all queues, most frequent first, with their task counts and the affected queues and metadata
-/// values. `corndogs dead requeue --cause TEXT` retries the tasks of one cause.
+/// values. `corndogs dead requeue --cause TEXT` requeues the tasks of one cause.
 #[derive(Debug, Args)]
 pub struct ListCauses {
     /// Show only tasks in this queue [default: all].
@@ -79,6 +80,7 @@ impl ListCauses {
             filter: (filter != TaskFilter::default() || !extra.is_empty()).then_some(filter),
             error_part: extra.error_part,
             payload_part: extra.payload_part,
+            arguments: extra.arguments,
             ..ListCausesRequest::default()
         })
     }
@@ -180,12 +182,13 @@ async fn fetch_causes(
     let mut sum = ListCausesResponse::default();
     loop {
         let left = most.saturating_sub(sum.causes.len());
-        let request = ListCausesRequest {
+        let next = ListCausesRequest {
             page_size: i32::try_from(left.min(MAX_PAGE_SIZE)).unwrap_or_default(),
             page_token: sum.next_page_token,
             ..request.clone()
         };
-        let mut page = client.read(request, TaskService::list_causes).await?;
+        let mut page = client.read(next, TaskService::list_causes).await?;
+        check_argument_search(&request.arguments, &page.capabilities)?;
         sum.causes.append(&mut page.causes);
         let causes = sum.causes;
         sum = ListCausesResponse { causes, ..page };

@@ -16,7 +16,7 @@ use crate::proto::v1alpha1::{ListTasksRequest, RequeueTasksRequest, TaskFilter};
 use causes::{ListCauses, parse_cause};
 
 verbs! {
-    /// Inspect, retry or purge the dead-letter queue
+    /// Inspect, requeue or purge the dead-letter queue
     ///
     /// The dead-letter queue (DLQ) consists of the tasks in the state dead: those that failed permanently.
     DeadCommand {
@@ -98,7 +98,7 @@ impl ListDead {
     }
 }
 
-/// Retry tasks from the dead-letter queue
+/// Requeue tasks from the dead-letter queue
 ///
 /// Each task returns to the state that it was claimed from, and its failure count is reset.
 #[derive(Debug, Args)]

@@ -10,7 +10,7 @@ use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::format_timestamp;
 
-pub use self::display::{describe_blocking_limit, format_limit_key, queue_limits};
+pub use self::display::{format_limit_key, queue_limits};
 use self::display::{format_limits, format_queue_limits, format_settings};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
@@ -36,6 +36,8 @@ verbs! {
     ///
     /// A concurrency limit restricts how many tasks run concurrently, a rate limit how many start per period, and a quota
     /// how many units (such as tokens) they consume. A limit can apply separately to each customer, user or run.
+    ///
+    /// To limit one queue as a whole, use `corndogs queue set` with --rate-limit or --concurrency.
     LimitCommand {
         Set(Box<SetLimit>),
         #[command(visible_aliases = ["get", "show", "describe"])]
@@ -50,6 +52,9 @@ verbs! {
 ///
 /// With --per, the limit is a rate limit; without it, a concurrency limit; with --unit, a quota. If a limit with this
 /// name exists, the given options are updated, and its usage is kept.
+///
+/// Use this command for limits per key, across queues or in other units. To limit one queue as a whole, use
+/// `corndogs queue set` with --rate-limit or --concurrency.
 ///
 /// Each claim reserves the task's cost. That capacity is released when the attempt ends or, with --per, after that
 /// period. Tasks without the metadata keys given in --by are not counted.
@@ -254,17 +259,17 @@ struct AllLimits {
     queues: Vec<QueueSettings>,
 }
 
-async fn fetch_limited_queues(client: &ClientFlags) -> Result<Vec<QueueSettings>, CommandError> {
+/// Fetches the settings of all queues that `is_wanted` accepts.
+pub async fn fetch_queues(
+    client: &ClientFlags,
+    is_wanted: fn(&QueueSettings) -> bool,
+) -> Result<Vec<QueueSettings>, CommandError> {
     let (mut queues, mut request) = (Vec::new(), ListQueueSettingsRequest::default());
     loop {
         let page = client
             .read(request.clone(), TaskService::list_queue_settings)
             .await?;
-        let limited = page
-            .queues
-            .iter()
-            .filter(|queue| queue_limits(queue).next().is_some());
-        queues.extend(limited.cloned());
+        queues.extend(page.queues.iter().filter(|queue| is_wanted(queue)).cloned());
         match page.queues.last().filter(|_| page.more) {
             Some(last) => request.after_queue.clone_from(&last.queue),
             None => return Ok(queues),
@@ -289,7 +294,9 @@ impl ListLimits {
         let all = AllLimits {
             named: self.client.read(request, TaskService::get_limits).await?,
             queues: match self.name.is_empty() && self.key.is_empty() {
-                true => fetch_limited_queues(&self.client).await?,
+                true => {
+                    fetch_queues(&self.client, |queue| queue_limits(queue).next().is_some()).await?
+                }
                 false => Vec::new(),
             },
         };

@@ -7,7 +7,7 @@ use corndogs_server::api::monitoring::archive_status::format_bytes;
 
 use crate::cli::commands::limit::queue_limits;
 use crate::cli::output::terminal::add_script_fields;
-use crate::cli::output::text_format::{self, format_pairs};
+use crate::cli::output::text_format::{self, format_pairs, format_pause_details};
 use crate::proto::v1alpha1::QueueSettings;
 
 pub fn format_settings(settings: &QueueSettings) -> String {
@@ -56,6 +56,10 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
     }
     if settings.paused_until != 0 {
         pairs.push(("paused_until", format_timestamp(settings.paused_until)));
+    }
+    for paused in &settings.paused_functions {
+        let details = format_pause_details(paused.paused_until, &paused.reason);
+        pairs.push(("paused_function", escape_name(&paused.function) + &details));
     }
     let weights = settings.weights.iter();
     let weights = weights.map(|(group, weight)| format!("{}={weight}", escape_name(group)));

@@ -1,14 +1,16 @@
 //! Commands that change the settings of a queue.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
+use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 use serde::Serialize;
 
 use super::display::format_settings;
 use super::{legacy_rate_limit, rate_limit};
 use crate::cli::commands::limit::add_key_hint;
-use crate::cli::connection::client::{MutationFlags, TaskService};
+use crate::cli::connection::client::{MutationFlags, TaskService, unsupported_flag};
 use crate::cli::connection::unknown_queue;
 use crate::cli::flags::amounts::{collect_units, parse_pause_duration};
 use crate::cli::flags::backoff::RetryBackoffFlags;
@@ -18,8 +20,8 @@ use crate::cli::output::name_hints;
 use crate::cli::output::text_format::format_section;
 use crate::config::value::{parse_seconds, parse_size};
 use crate::proto::v1alpha1::{
-    GetQueueRequest, GetQueueResponse, Limit, QueueSettings, RateLimit, RetryBackoff,
-    SetQueueRequest,
+    GetQueueRequest, GetQueueResponse, Limit, PauseFunction, QueueSettings, RateLimit,
+    RetryBackoff, SetQueueRequest,
 };
 
 /// The basis of a queue's first backoff. It spells out the server's defaults, so that a command that is repeated with its
@@ -65,7 +67,7 @@ pub struct SetQueue {
     /// Make a dead task block later tasks with its ordering key until it is requeued or purged; =false lets them proceed.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     dead_stops_order: Option<bool>,
-    /// The average number of claims per second. Unlike --rate-limit, it allows bursts, and leaves a rate limit with another period in force.
+    /// The average number of claims per second. Prefer --rate-limit; use this only to allow bursts, or in addition to a rate limit with a longer period.
     #[arg(long, value_name = "CLAIMS")]
     max_claims_per_s: Option<i64>,
     /// The maximum number of waiting and delayed tasks; further submits are rejected (backpressure). Dead tasks do not count.
@@ -216,8 +218,13 @@ pub async fn reset_settings(
         order_by: vec![String::new(); old.order_by.len().min(1)],
         dead_stops_order: old.dead_stops_order.then_some(false),
         rate_limit: current.accepts_rate_limit.then(RateLimit::default),
+        pause_function: None,
     };
     client.mutate(request, TaskService::set_queue).await?;
+    for paused in &old.paused_functions {
+        let request = resume_request(queue.clone(), Some(paused.function.clone()));
+        client.mutate(request, TaskService::set_queue).await?;
+    }
     if !current.accepts_rate_limit {
         let saved = async |_: &[Limit]| Ok(CommandOutput::from_text(String::new()));
         legacy_rate_limit::apply(client, &queue, RateLimit::default(), saved).await?;
@@ -235,13 +242,16 @@ fn parse_weight(text: &str) -> Result<(String, i64), String> {
     Ok((group.to_owned(), weight))
 }
 
-/// Pause a queue
+/// Pause a queue, or one of its functions
 ///
 /// Workers receive no tasks from the queue until it is resumed. Submits are still accepted, and tasks in flight continue.
 #[derive(Debug, Args)]
 pub struct PauseQueue {
     /// The queue's name.
     queue: String,
+    /// Pause only the tasks of this function.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    function: Option<String>,
     /// Resume automatically after this time: seconds, or a duration such as 10m [default: never].
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_pause_duration)]
     length: Option<i64>,
@@ -252,23 +262,39 @@ pub struct PauseQueue {
     client: MutationFlags,
 }
 
-/// Resume a paused queue
+/// Resume a paused queue or function
 #[derive(Debug, Args)]
 pub struct ResumeQueue {
     /// The queue's name.
     queue: String,
+    /// Resume this function instead of the queue. The two pauses are independent.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    function: Option<String>,
     #[command(flatten)]
     client: MutationFlags,
 }
 
 impl PauseQueue {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let request = SetQueueRequest {
-            queue: self.queue,
-            paused: Some(true),
-            pause_for: self.length.unwrap_or_default(),
-            pause_reason: self.reason,
-            ..SetQueueRequest::default()
+        let (queue, pause_for) = (self.queue, self.length.unwrap_or_default());
+        let request = match self.function {
+            Some(function) => SetQueueRequest {
+                queue,
+                pause_function: Some(PauseFunction {
+                    function,
+                    paused: true,
+                    pause_for,
+                    reason: self.reason.unwrap_or_default(),
+                }),
+                ..SetQueueRequest::default()
+            },
+            None => SetQueueRequest {
+                queue,
+                paused: Some(true),
+                pause_for,
+                pause_reason: self.reason,
+                ..SetQueueRequest::default()
+            },
         };
         update_settings(request, &[], &self.client).await
     }
@@ -276,13 +302,36 @@ impl PauseQueue {
 
 impl ResumeQueue {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let request = SetQueueRequest {
-            queue: self.queue,
-            paused: Some(false),
-            ..SetQueueRequest::default()
-        };
-        update_settings(request, &[], &self.client).await
+        if let Some(function) = &self.function {
+            let settings = get_queue(&self.client, &self.queue).await?.settings;
+            if !is_paused(settings.as_ref(), function) {
+                print_note(&format!(
+                    "the function {} is not paused",
+                    escape_name(function)
+                ));
+            }
+        }
+        update_settings(resume_request(self.queue, self.function), &[], &self.client).await
     }
+}
+
+fn resume_request(queue: String, function: Option<String>) -> SetQueueRequest {
+    SetQueueRequest {
+        queue,
+        paused: function.is_none().then_some(false),
+        pause_function: function.map(|function| PauseFunction {
+            function,
+            ..PauseFunction::default()
+        }),
+        ..SetQueueRequest::default()
+    }
+}
+
+fn is_paused(settings: Option<&QueueSettings>, function: &str) -> bool {
+    let mut paused = settings
+        .iter()
+        .flat_map(|settings| &settings.paused_functions);
+    paused.any(|one| one.function == function)
 }
 
 #[derive(Serialize)]
@@ -325,9 +374,13 @@ async fn update_settings(
     let name = request.queue.clone();
     let (per_group, payload_retention) = (request.max_waiting_per_group, request.payload_retention);
     let (max_bytes, dead_retention) = (request.max_bytes, request.dead_retention);
+    let pause = request.pause_function.clone();
     let changed = client.mutate(request, TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
+    if pause.is_some_and(|pause| pause.paused && !is_paused(settings, &pause.function)) {
+        return Err(unsupported_flag("--function"));
+    }
     for (flag, given, saved) in [
         (
             "--max-waiting-per-group",

@@ -8,6 +8,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name, shell_quote};
 use corndogs_console::timestamp::format_relative;
 
+use crate::cli::commands::limit::fetch_queues;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
@@ -15,6 +16,8 @@ use crate::cli::flags::request_fields::parse_past_time;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints::did_you_mean;
 use crate::cli::output::table::{format_table, header_row, optional_count, remove_empty_columns};
+use crate::cli::output::terminal::is_terminal;
+use crate::cli::output::text_format::{format_pause_details, format_section};
 use crate::cli::output::time_format::rfc3339;
 use crate::proto::v1alpha1::*;
 use crate::store::rows::is_custom_state;
@@ -166,7 +169,10 @@ impl ShowFunctions {
             .client
             .read(request, TaskService::get_functions)
             .await?;
-        let answer = self.client.render(&response, format_functions)?;
+        let paused = self.describe_paused().await;
+        let answer = self
+            .client
+            .render(&response, |r| format_functions(r) + &paused)?;
         Ok(if response.has_more {
             answer.with_note(
                 "more functions are available; increase --max, or give a part of the name",
@@ -177,6 +183,25 @@ impl ShowFunctions {
         } else {
             with_completeness_note(answer, false, response.is_complete)
         })
+    }
+
+    /// Paused functions are listed separately, because they may have no attempts in the period.
+    async fn describe_paused(&self) -> String {
+        let queues = fetch_queues(&self.client, |queue| !queue.paused_functions.is_empty()).await;
+        let mut lines = Vec::new();
+        for settings in queues.unwrap_or_default() {
+            let is_selected = self.queue.is_empty() || self.queue == settings.queue;
+            let paused = settings.paused_functions.iter();
+            for one in paused.filter(|one| is_selected && one.function.contains(&self.search)) {
+                let (function, queue) = (escape_name(&one.function), escape_name(&settings.queue));
+                let details = format_pause_details(one.paused_until, &one.reason);
+                lines.push(format!("{function} in {queue}{details}"));
+            }
+        }
+        match lines.is_empty() {
+            true => String::new(),
+            false => format_section("paused", &lines.join("\n")),
+        }
     }
 }
 
@@ -544,6 +569,13 @@ fn format_workers(response: &GetWorkersResponse) -> String {
         "timed_out",
         "failed",
     ])];
+    // The next page starts after a row's state.
+    let hides_states = is_terminal()
+        && !response.has_more
+        && !response
+            .workers
+            .iter()
+            .any(|one| is_custom_state(&one.state));
     for worker in &response.workers {
         let last_seen = match worker.last_seen {
             0 => "-".to_owned(),
@@ -552,7 +584,7 @@ fn format_workers(response: &GetWorkersResponse) -> String {
         let mut row = vec![
             escape_name(&worker.queue),
             escape_name(&worker.worker),
-            escape_name(&worker.state),
+            escape_name(if hides_states { "" } else { &worker.state }),
             last_seen,
         ];
         let numbers = [
@@ -563,6 +595,9 @@ fn format_workers(response: &GetWorkersResponse) -> String {
         ];
         row.extend(numbers.map(|count| count.to_string()));
         rows.push(row);
+    }
+    if hides_states {
+        remove_empty_columns(&mut rows, &["state"]);
     }
     format_window(response.window_start, response.window_end) + &format_table(&rows)
 }

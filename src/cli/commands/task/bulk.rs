@@ -7,6 +7,7 @@ use corndogs_console::notice::print_note;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
 use super::celery;
+use super::placement::{PlacementFlags, update_tasks};
 use super::requeue::requeue_delayed;
 use super::state_names::{RETRYING, SCHEDULED, selects_only, supports_statuses};
 use super::steps::fetch_steps;
@@ -15,6 +16,7 @@ use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::flags::filter::{ContentFlags, DEAD, FilterFlags, describe_filter};
 use crate::cli::output::command_result::CommandOutput;
+use crate::cli::output::terminal::is_terminal;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     CancelTasksRequest, RequeueTasksRequest, TaskFilter, UpdateTasksRequest,
@@ -148,6 +150,11 @@ pub async fn cancel(
     cancellation: Cancellation,
 ) -> Result<CommandOutput, CommandError> {
     let force = cancellation == Cancellation::Forced;
+    let statuses = &tasks.filter.statuses;
+    if !force && (statuses.is_empty() || statuses.iter().any(|status| status == DEAD)) {
+        // A second cancellation would archive a task whose clean-up has failed since the first.
+        client.forbid_repeats();
+    }
     let are_few = celery::can_cancel_singly(client, &tasks);
     let call = async |target| {
         let request = CancelTasksRequest { target, force };
@@ -176,7 +183,7 @@ pub async fn cancel(
 pub struct RequeueTasks {
     #[command(flatten)]
     target: SelectionFlags,
-    /// State to move the tasks to [default: for dead and in-flight tasks, the state that they were claimed from].
+    /// New state [default: for dead and in-flight tasks, the state that they were claimed from].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     new_state: String,
     /// State that the next claim moves the tasks to [default: the new state with the suffix -working].
@@ -248,7 +255,13 @@ pub async fn requeue(
     tasks: BulkSelection,
     request: RequeueTasksRequest,
 ) -> Result<CommandOutput, CommandError> {
+    let runs_early = is_terminal() && tasks.filter.statuses == [SCHEDULED];
     let deed = OperationKind {
+        done: if runs_early {
+            "set to run now"
+        } else {
+            REQUEUE.done
+        },
         spares_waiting: request.new_state.is_empty(),
         ..REQUEUE
     };
@@ -263,13 +276,14 @@ pub async fn requeue(
     tasks.execute(client, deed, call).await
 }
 
-/// Update all tasks that match a filter
+/// Reschedule, move or update all tasks that match a filter
 ///
-/// Fields that are not specified remain unchanged.
+/// Fields that are not specified remain unchanged. Tasks that cannot be moved or rescheduled are counted as skipped, by
+/// reason; --dry-run does not detect them.
 #[derive(Debug, Args)]
 pub struct UpdateTasks {
     #[command(flatten)]
-    target: SelectionFlags,
+    placement: PlacementFlags,
     /// New state.
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     new_state: String,
@@ -283,6 +297,8 @@ pub struct UpdateTasks {
     #[arg(long, value_parser = parse_seconds, allow_negative_numbers = true)]
     timeout: Option<i64>,
     #[command(flatten)]
+    target: SelectionFlags,
+    #[command(flatten)]
     client: MutationFlags,
 }
 
@@ -295,18 +311,20 @@ impl UpdateTasks {
             priority: self.priority,
             timeout: self.timeout,
             payload: None,
+            due_time: self.placement.reschedule,
+            new_queue: self.placement.move_to.clone().unwrap_or_default(),
         };
         let call = async |target| {
             let request = UpdateTasksRequest {
                 target,
                 ..change.clone()
             };
-            let done = self.client.mutate(request, TaskService::update_tasks);
+            let done = update_tasks(&self.client, request);
             done.await.map(BulkReport::from)
         };
         let deed = OperationKind {
             call: "UpdateTasks",
-            done: "changed",
+            done: self.placement.done(),
             spares_waiting: false,
         };
         let tasks = self.target.into_selection(&self.client).await?;

@@ -1,10 +1,15 @@
 //! Runs a bulk operation in steps, which the audit trail records as a single operation.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use clap::Args;
 use corndogs_console::CommandError;
+use corndogs_console::escape::escape_control;
+use corndogs_console::notice::print_note;
 use corndogs_console::stop_signal::StopListener;
 use serde::Serialize;
 
+use super::bulk_failover;
 use super::list_and_history::fetch_matching;
 use super::no_op_reasons::explain_bulk_no_op;
 use super::state_names::{self, has_due_time, is_finished, selects_only};
@@ -13,7 +18,7 @@ use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue::has_had_state;
 use crate::cli::flags::filter::{DEAD, ExtraFilter, describe_filter};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
-use crate::cli::output::text_format::{format_pairs, group_digits};
+use crate::cli::output::text_format::{format_pairs, format_section, group_digits};
 use crate::clock;
 use crate::proto::v1alpha1::{
     Act, BulkTarget, CancelTasksResponse, ListCausesRequest, ListTasksRequest, ListedTask,
@@ -44,17 +49,21 @@ pub struct BulkReport {
     next_page_token: String,
     /// The operation's id in the audit trail. Empty if nothing was attempted.
     act: String,
+    /// The number of tasks that could not be moved or rescheduled, by reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    skipped: BTreeMap<String, i64>,
 }
 
 macro_rules! answers {
-    ($($answer:ident),*) => {
+    ($($answer:ident $(with $field:ident)?),*) => {
         $(impl From<$answer> for BulkReport {
             fn from(answer: $answer) -> Self {
                 Self {
                     matched: answer.matched,
                     changed: answer.changed,
                     next_page_token: answer.next_page_token,
-                    act: String::new(),
+                    $($field: answer.$field,)?
+                    ..Self::default()
                 }
             }
         })*
@@ -64,7 +73,7 @@ macro_rules! answers {
 answers!(
     CancelTasksResponse,
     RequeueTasksResponse,
-    UpdateTasksResponse
+    UpdateTasksResponse with skipped
 );
 
 /// A bulk operation in progress.
@@ -107,6 +116,9 @@ impl OperationProgress {
         };
         self.sum.matched += done.matched;
         self.sum.changed += done.changed;
+        for (reason, count) in done.skipped {
+            *self.sum.skipped.entry(reason).or_default() += count;
+        }
         self.sum.next_page_token = done.next_page_token;
         Ok(())
     }
@@ -186,7 +198,7 @@ impl BulkSelection {
         let may_list = !is_paged && client.idempotency_key().is_none();
         if !self.extra.is_empty() && !may_list {
             return Err(CommandError::Usage(
-                "--max-tasks, --page-token and --idempotency-key cannot be combined with --error, --cause or --payload-contains".to_owned(),
+                "--max-tasks, --page-token and --idempotency-key cannot be combined with --arg, --error, --cause or --payload-contains".to_owned(),
             ));
         }
         let mut checked = self.filter.clone();
@@ -221,6 +233,15 @@ impl BulkSelection {
             act,
             stop: StopListener::listen()?,
         };
+        let cutoff = match deed.call {
+            // A cutoff would spare the tasks that have merely been retried meanwhile.
+            "CancelTasks" if self.reach.max_tasks == 0 => None,
+            _ => {
+                let may_narrow = may_list && !self.reach.include_in_flight;
+                bulk_failover::prepare(client, &self.filter.queue, may_narrow).await
+            }
+        };
+        let call = async |target| call(bulk_failover::narrow(target, cutoff)).await;
         let is_exact = self.cause.is_empty() && self.extra.is_empty() && checked == self.filter;
         let is_over = match is_exact {
             true => self.apply_by_filter(client, &mut progress, call).await?,
@@ -327,7 +348,7 @@ impl BulkSelection {
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CommandError>,
     ) -> Result<bool, CommandError> {
         let mut request = self.list_request();
-        let mut is_announced = false;
+        let (mut is_announced, mut printed) = (false, BTreeSet::new());
         while !progress.stop.is_told {
             let look = fetch_matching(&client.client, request.clone(), &self.extra);
             let found = progress.stop.finish_step(look).await;
@@ -335,6 +356,7 @@ impl BulkSelection {
                 break;
             };
             let found = found?;
+            self.print_search_notes(&found.notes, &mut printed);
             let tasks = found.tasks.into_iter().filter_map(|listed| listed.task);
             let mut uuids: Vec<_> = tasks.map(|task| task.uuid).collect();
             let continues = !found.next_page_token.is_empty();
@@ -358,6 +380,15 @@ impl BulkSelection {
             }
         }
         Ok(false)
+    }
+
+    /// Reports which payloads the server could not search, because their tasks stay unchanged.
+    fn print_search_notes(&self, notes: &[String], printed: &mut BTreeSet<String>) {
+        for note in notes {
+            if !self.extra.is_empty() && printed.insert(note.clone()) {
+                print_note(&escape_control(note));
+            }
+        }
     }
 
     fn list_request(&self) -> ListTasksRequest {
@@ -406,10 +437,11 @@ impl BulkSelection {
             0 => i64::MAX,
             most => most,
         };
-        let mut done = BulkReport::default();
+        let (mut done, mut printed) = (BulkReport::default(), BTreeSet::new());
         let mut request = self.list_request();
         loop {
             let found = fetch_matching(client, request.clone(), &self.extra).await?;
+            self.print_search_notes(&found.notes, &mut printed);
             for listed in &found.tasks {
                 if done.changed >= most {
                     break;
@@ -445,6 +477,12 @@ impl BulkSelection {
             answer.with_note(&format!(
                 "more tasks may match; continue with --page-token {token}"
             ))
+        } else if client.client.has_repeated_change() {
+            answer.with_note(
+                "the operation continued on another node, so these counts may be too low; see `corndogs audit`",
+            )
+        } else if sum.changed == 0 && !sum.skipped.is_empty() {
+            answer.with_note("nothing was changed")
         } else if sum.matched == 0 && !self.extra.is_empty() {
             answer.with_note("no task matches")
         } else if sum.changed == 0 {
@@ -485,10 +523,16 @@ fn render_report(
     verb: &str,
 ) -> Result<CommandOutput, CommandError> {
     client.render(done, |done| {
-        format_pairs(&[
+        let counts = format_pairs(&[
             ("matched", done.matched.to_string()),
             (verb, done.changed.to_string()),
-        ])
+        ]);
+        let skipped = done.skipped.iter();
+        let skipped = skipped.map(|(reason, count)| (escape_control(reason), count.to_string()));
+        match format_pairs(&skipped.collect::<Vec<_>>()).as_str() {
+            "" => counts,
+            skipped => counts + &format_section("skipped", skipped),
+        }
     })
 }
 

@@ -29,11 +29,11 @@ use crate::proto::v1alpha1::{
 };
 
 /// Sends a request that changes a task, and shows the updated task. If nothing changed, the output explains why.
-async fn mutate_task<Q, R: Serialize>(
+async fn mutate_task<Q: Clone, R: Serialize>(
     client: &MutationFlags,
     named: &TaskRef,
     request: Q,
-    rpc: impl AsyncFnOnce(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
+    rpc: impl AsyncFn(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
     task: fn(&R) -> Option<&Task>,
 ) -> Result<CommandOutput, CommandError> {
     let response = client.mutate(request, rpc).await?;

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::lookup::TaskLookup;
 use super::state_names::{self, has_due_time, is_finished, resolve_names};
 use super::task_table::format_tasks;
-use crate::cli::connection::client::{ClientFlags, TaskService};
+use crate::cli::connection::client::{ClientFlags, TaskService, unsupported_flag};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
@@ -108,7 +108,7 @@ fn format_history(response: &GetTaskHistoryResponse) -> String {
     format_table(&rows) + &dropped
 }
 
-/// List tasks that match a filter
+/// List tasks, or search by argument, error or status
 ///
 /// Tasks are listed one page at a time, oldest first. Finished tasks are listed with --status completed, --unique-key
 /// or --or-archived.
@@ -338,6 +338,17 @@ pub async fn check_cause_support(
         .map(drop)
 }
 
+/// Fails if a page comes from an older node, which has ignored the arguments and selected more tasks.
+pub fn check_argument_search(
+    arguments: &[String],
+    capabilities: &[String],
+) -> Result<(), CommandError> {
+    match arguments.is_empty() || capabilities.iter().any(|name| name == "argument_search") {
+        true => Ok(()),
+        false => Err(unsupported_flag("--arg")),
+    }
+}
+
 /// Fetches one page of tasks.
 pub async fn fetch_task_page(
     client: &ClientFlags,
@@ -369,6 +380,7 @@ pub async fn fetch_matching(
 ) -> Result<ListTasksResponse, CommandError> {
     request.error_part.clone_from(&extra.error_part);
     request.payload_part.clone_from(&extra.payload_part);
+    request.arguments.clone_from(&extra.arguments);
     request.cause = request.cause.take().or_else(|| extra.cause.clone());
     if request.page_token.is_empty() {
         check_cause_support(client, &filter_queue(&request), extra.cause.as_deref()).await?;
@@ -380,6 +392,7 @@ pub async fn fetch_matching(
     let mut notes = Vec::new();
     loop {
         let mut page = fetch_task_page(client, request.clone()).await?;
+        check_argument_search(&extra.arguments, &page.capabilities)?;
         add_notes(&mut notes, std::mem::take(&mut page.notes));
         page.tasks.retain(|listed| extra.matches(listed));
         if hides_payload {

@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod bulk;
+mod bulk_failover;
 pub mod bulk_operation;
 pub mod celery;
 pub mod claimed_task;
@@ -10,6 +11,7 @@ mod lookup;
 mod messages;
 pub mod no_op_reasons;
 pub mod parts;
+mod placement;
 mod requeue;
 mod rerun;
 mod signals;
@@ -24,7 +26,7 @@ pub mod wait_for_result;
 pub mod wait_reasons;
 
 verbs! {
-    /// Submit, inspect, retry and cancel tasks (jobs)
+    /// Submit, inspect, requeue and cancel tasks (jobs)
     TaskCommand {
         Submit(Box<submit_get_claim::SubmitTask>),
         List(Box<list_and_history::ListTasks>),

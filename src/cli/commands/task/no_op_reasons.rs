@@ -8,7 +8,6 @@ use corndogs_console::timestamp::format_relative;
 
 use super::list_and_history::{fetch_matching, fetch_task_page};
 use super::state_names::{RETRYING, SCHEDULED};
-use super::wait_reasons::format_pause_details;
 use crate::cli::commands::limit;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
@@ -16,6 +15,7 @@ use crate::cli::flags::filter::{DEAD, ExtraFilter};
 use crate::cli::flags::request_fields::claim_queues;
 use crate::cli::flags::task_ref::TaskRef;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
+use crate::cli::output::text_format::format_pause_details;
 use crate::proto::v1alpha1::*;
 
 /// The maximum number of queues that are examined or listed.
@@ -120,7 +120,7 @@ async fn explain_unclaimable_queue(
     Ok(Some(if settings.paused {
         format!(
             "{shown} is paused{} (resume it with `corndogs queue resume {}`)",
-            format_pause_details(&settings),
+            format_pause_details(settings.paused_until, &settings.pause_reason),
             shell_quote(queue)
         )
     } else if is_reached(settings.max_in_flight, figures.in_flight) {
@@ -135,6 +135,9 @@ async fn explain_unclaimable_queue(
         };
         if figures.delayed > 0 {
             held += &format!(", {} of them delayed", figures.delayed);
+        }
+        for paused in &settings.paused_functions {
+            held += &format!("; the function {} is paused", escape_name(&paused.function));
         }
         if settings.max_in_flight_per_group != 0 {
             let most = settings.max_in_flight_per_group;

@@ -14,6 +14,7 @@ use super::steps::{format_dropped, preview_rewind};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::flags::filter::DEAD;
 use crate::cli::output::command_result::CommandOutput;
+use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::format_task;
 use crate::proto::v1alpha1::{
     BulkTarget, GetTaskStateByIdRequest, ListTasksRequest, ListedTask, RequeueTasksRequest,
@@ -40,9 +41,9 @@ impl RunTaskNow {
     }
 }
 
-/// Retry a dead or retrying task now
+/// Requeue a dead or retrying task
 ///
-/// The task becomes claimable immediately, and its count of failed attempts is reset. To retry many tasks, pass --all
+/// The task becomes claimable immediately, and its count of failed attempts is reset. To requeue many tasks, pass --all
 /// and the filters of `task requeue-many` instead of a UUID. A scheduled task starts early if you pass its UUID, but
 /// --all skips it by default.
 #[derive(Debug, Args)]
@@ -97,7 +98,7 @@ impl RequeueTask {
                 ));
             }
         }
-        let starts_early = self.as_retry && is_scheduled(&listed);
+        let starts_early = is_scheduled(&listed);
         let request = build_request(listed, self.include_in_flight || self.dry_run);
         let mut request = request.map_err(CommandError::Failed)?;
         let mut dropped = None;
@@ -114,10 +115,16 @@ impl RequeueTask {
         if response.await?.changed == 0 {
             return Err(explain_unchanged(client, uuid).await);
         }
-        if starts_early {
+        if starts_early && self.as_retry {
             print_note(
                 "the task was scheduled and had not failed; it starts early, as with `corndogs task run-now`",
             );
+        } else if is_terminal() {
+            print_note(if starts_early {
+                "set to run now"
+            } else {
+                "requeued"
+            });
         }
         let request = GetTaskStateByIdRequest {
             uuid,
@@ -149,7 +156,7 @@ fn build_request(
     let task = listed.task.ok_or("no task has that uuid")?;
     if listed.is_archived {
         return Err(format!(
-            "the task is {}, and a finished task cannot be requeued\nhint: run it again with `corndogs task rerun`",
+            "the task is {}, and a finished task cannot be requeued\nhint: use `corndogs task rerun`",
             escape_name(&task.current_state)
         ));
     }

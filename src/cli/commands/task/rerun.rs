@@ -12,10 +12,10 @@ use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::text_format::format_task;
 use crate::proto::v1alpha1::{GetQueueRequest, GetTaskRequest, RerunTaskRequest};
 
-/// Run a completed, canceled or expired task again
+/// Rerun a completed, canceled or expired task
 ///
 /// Submits a new task with the same queue, metadata and options. Without a new payload, the queue must have kept the
-/// old one (`queue set --payload-retention`). For a dead task, use `task retry`. The copy of a Celery task has its UUID
+/// old one (`queue set --payload-retention`). For a dead task, use `task requeue`. The copy of a Celery task has its UUID
 /// as its Celery id, and runs only the function, without a chain or chord.
 #[derive(Debug, Args)]
 pub struct RerunTask {
@@ -63,7 +63,7 @@ async fn rerun_hint(client: &ClientFlags, rejected: RerunTaskRequest) -> Option<
     let found = client.read(request, TaskService::get_task).await.ok()?;
     let task = found.task.filter(|_| !found.status.is_empty())?;
     if !found.is_archived {
-        return Some("\nhint: use `corndogs task retry` for a failed task, or `corndogs task run-now` for a scheduled one".to_owned());
+        return Some("\nhint: use `corndogs task requeue` for a failed task, or `corndogs task run-now` for a scheduled one".to_owned());
     }
     if found.is_payload_kept || rejected.payload.is_some() {
         return None;

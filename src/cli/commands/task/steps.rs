@@ -110,7 +110,7 @@ pub async fn preview_rewind(
         .any(|step| step.name == name && step.source == "pending")
     {
         return Err(CommandError::Failed(format!(
-            "nothing was done: {} has no value to discard\nhint: `corndogs task retry` runs it again",
+            "nothing was done: {} has no value to discard\nhint: `corndogs task requeue` runs it again",
             escape_name(name)
         )));
     }

@@ -14,7 +14,7 @@ use super::wait_for_result::{self, RESULT_NOT_KEPT, WaitFlags};
 use super::{celery, no_op_reasons, wait_reasons};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService, parse_deadline};
 use crate::cli::flags::filter::DEAD;
-use crate::cli::flags::request_fields::{ClaimFlags, SubmitFlags, parse_future_time};
+use crate::cli::flags::request_fields::{ClaimFlags, FUNCTION_KEY, SubmitFlags, parse_future_time};
 use crate::cli::flags::{stdin, trace_context};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
@@ -147,7 +147,7 @@ impl GetTask {
             ..GetTaskRequest::default()
         };
         let response = self.client.read(request, TaskService::get_task).await?;
-        let why = wait_reasons::explain_wait(&self.client, &response).await;
+        let why = response.waiting.as_ref().map(wait_reasons::format_reasons);
         let mut fields = task_fields(&response);
         if let Some(task) = &response.task
             && response.is_archived
@@ -177,8 +177,9 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
     // An older server reports no status.
     if !response.status.is_empty() {
         fields.insert(2, ("status", escape_control(&response.status)));
-        let shows_states = response.has_custom_state || !is_terminal();
-        fields.retain(|(name, _)| shows_states || !name.ends_with("_state"));
+        if is_terminal() && !response.has_custom_state {
+            fields.retain(|(name, _)| !name.ends_with("_state"));
+        }
     }
     let failures = match task.max_attempts {
         _ if response.framework.is_some() && is_terminal() => task.failed_attempts.to_string(),
@@ -190,6 +191,19 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
     fields.extend((!run_time.is_empty()).then_some(("run_time", run_time)));
     if let Some(details) = &response.framework {
         celery::add_fields(&mut fields, task, details);
+    }
+    if is_terminal() {
+        let function = task.metadata.get(FUNCTION_KEY);
+        fields.extend(function.map(|name| ("function", escape_control(name))));
+        let first = [
+            "uuid",
+            "queue",
+            "status",
+            "function",
+            "arguments",
+            "payload",
+        ];
+        fields.sort_by_key(|(name, _)| first.iter().take_while(|one| *one != name).count());
     }
     add_script_fields(&mut fields, status_flags(response));
     fields
@@ -252,8 +266,12 @@ fn format_task_details(
     match (dead, why) {
         (Some(task), Some(_)) => {
             let command = |verb| format!("corndogs task {verb} {}", escape_control(&task.uuid));
-            stands.push(("to_retry", command("retry")));
-            add_script_fields(&mut stands, [("to_run_again", command("requeue"))]);
+            stands.extend(is_terminal().then(|| ("to_requeue", command("requeue"))));
+            let released = [
+                ("to_retry", command("retry")),
+                ("to_run_again", command("requeue")),
+            ];
+            add_script_fields(&mut stands, released);
         }
         (None, Some(why)) => stands.push(("waits", why)),
         _ => {}

@@ -29,6 +29,10 @@ impl SweepTimeouts {
             at_time: self.at,
             queue: queue_or_all(self.queue)?,
         };
+        if request.at_time != 0 {
+            // A second sweep for a future time would also expire the leases that began after the first.
+            self.client.forbid_repeats();
+        }
         let response = self
             .client
             .mutate(request, TaskService::clean_up_timed_out)

@@ -29,7 +29,7 @@ pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
         "attempt",
         "run_time",
         "worker",
-        "labels",
+        if is_terminal() { "metadata" } else { "labels" },
         "next_run",
         "last_error",
     ];

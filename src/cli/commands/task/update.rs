@@ -2,10 +2,12 @@
 
 use clap::Args;
 use corndogs_console::CommandError;
+use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
 
 use super::lookup::resolve_id;
 use super::no_op_reasons::explain_if_unchanged;
+use super::placement::{PlacementFlags, update_tasks};
 use super::submit_get_claim::format_optional_task;
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::flags::payload::PayloadFlags;
@@ -17,14 +19,18 @@ use crate::proto::v1alpha1::{
     BulkTarget, GetTaskRequest, Task, TaskFilter, UpdateTaskResponse, UpdateTasksRequest,
 };
 
-/// Update a live task's state, payload, priority or timeout
+/// Reschedule or move a task, or change its priority or payload
 ///
 /// Fields that are not specified remain unchanged. For a Celery task, a payload replaces the arguments inside its
 /// message: a JSON array, an object, or `{"args": [], "kwargs": {}}`.
+///
+/// To change many tasks, pass --all and the filters of `task update-many` instead of a UUID.
 #[derive(Debug, Args)]
 pub struct UpdateTask {
     #[command(flatten)]
     target: TaskTarget,
+    #[command(flatten)]
+    placement: PlacementFlags,
     /// New state.
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     new_state: String,
@@ -53,6 +59,8 @@ impl UpdateTask {
             priority: self.priority,
             timeout: self.timeout,
             payload: self.payload.read()?,
+            due_time: self.placement.reschedule,
+            new_queue: self.placement.move_to.clone().unwrap_or_default(),
         };
         let client = &self.client.client;
         named.uuid = resolve_id(client, &named.queue, named.uuid).await?;
@@ -75,10 +83,13 @@ impl UpdateTask {
                 target: Some(target),
                 ..change
             };
-            let done = self
-                .client
-                .mutate(request, TaskService::update_tasks)
-                .await?;
+            let done = update_tasks(&self.client, request).await?;
+            if let Some(reason) = done.skipped.keys().next() {
+                let (done, reason) = (self.placement.done(), escape_control(reason));
+                return Err(CommandError::Failed(format!(
+                    "the task was not {done}: {reason}"
+                )));
+            }
             if done.changed == 0 {
                 return render_update(client, None, &named).await;
             }

@@ -9,9 +9,9 @@ use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
-use corndogs_console::rpc_error::{format_status, is_outcome_unknown};
+use corndogs_console::rpc_error::{format_status, is_node_failure};
 use tokio::time::sleep;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
 use crate::cli::flags::filter::DEAD;
@@ -57,7 +57,7 @@ pub async fn poll_until<R>(
     ask: impl AsyncFn(TaskService, Duration) -> Result<R, Status>,
     mut is_over: impl FnMut(&R) -> bool,
 ) -> Result<R, CommandError> {
-    let channel = client.connect_lazily()?.0;
+    let mut channel = client.connect_lazily()?;
     let begun = clock::monotonic();
     let mut answered = begun;
     loop {
@@ -65,11 +65,18 @@ pub async fn poll_until<R>(
         match ask(TaskService::from_channel(channel.clone()), left).await {
             Ok(answer) if is_over(&answer) || left.is_zero() => return Ok(answer),
             Ok(_) => answered = clock::monotonic(),
-            Err(status) if is_outcome_unknown(&status) || status.code() == Code::Unavailable => {
+            Err(status) if is_node_failure(&status) => {
                 let silent = clock::monotonic().saturating_sub(answered);
                 if silent > client.deadline.saturating_add(left.min(MAX_POLL_WAIT)) {
                     let why = format_status(&status);
-                    return Err(CommandError::Failed(format!("{}: {why}", client.target()?)));
+                    return Err(CommandError::Failed(format!(
+                        "{}: {why}",
+                        client.addresses()?.join(",")
+                    )));
+                }
+                if client.can_fail_over() {
+                    client.use_next_node();
+                    channel = client.connect_lazily()?;
                 }
                 sleep(RETRY_DELAY).await;
             }

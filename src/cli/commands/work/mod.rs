@@ -129,7 +129,7 @@ impl RunWorker {
             CommandError::Failed(format!("cannot install signal handlers: {error}"))
         })?;
         make_output_nonblocking()?;
-        let (claim, address) = (self.claim_request()?, self.client.target()?);
+        let (claim, address) = (self.claim_request()?, self.client.addresses()?.join(","));
         let session = Session::new(self.client, claim.clone(), self.jobs.into())?;
         let push = self.push.load(self.time_limit)?;
         let queues: Vec<&str> = claim_queues(&claim).collect();

@@ -15,7 +15,8 @@ use corndogs::proto::cluster::cluster_service_server::{ClusterService, ClusterSe
 use corndogs::proto::cluster::{
     AuditRecord, AuditRequest, AuditResponse, BackupChunk, BackupRequest, ChangeRequest,
     ChangeResponse, MarkRequest, MarkResponse, Node, NoteBackupRequest, NoteBackupResponse,
-    StatusRequest, StatusResponse, WhoAmIRequest, WhoAmIResponse,
+    StatusRequest, StatusResponse, TestNotificationRequest, TestNotificationResponse,
+    WhoAmIRequest, WhoAmIResponse,
 };
 use corndogs::proto::v1alpha1::corndogs_service_server::{CorndogsService, CorndogsServiceServer};
 use corndogs::proto::v1alpha1::*;
@@ -357,11 +358,16 @@ impl CorndogsService for FakeServer {
         &self,
         request: Request<UpdateTasksRequest>,
     ) -> RpcResult<UpdateTasksResponse> {
+        if request.get_ref().due_time.is_some() || !request.get_ref().new_queue.is_empty() {
+            // As a server that doesn't know these fields.
+            return Err(Status::invalid_argument("new_state: nothing to update"));
+        }
         let (matched, changed, next_page_token) = inspect::bulk(request.into_inner().target);
         Ok(Response::new(UpdateTasksResponse {
             matched,
             changed,
             next_page_token,
+            ..Default::default()
         }))
     }
 
@@ -487,6 +493,7 @@ impl CorndogsService for FakeServer {
             payload_retention: 0,
             max_bytes: 0,
             dead_retention: 0,
+            paused_functions: Vec::new(),
             paused: request.paused.unwrap_or_default(),
             max_in_flight: request.max_in_flight.unwrap_or_default(),
             group_by: request.group_by.unwrap_or_default(),
@@ -642,6 +649,13 @@ impl ClusterService for FakeServer {
             "shop 2.4.1" => Ok(Response::new(MarkResponse {})),
             text => Err(Status::invalid_argument(format!("text: {text}"))),
         }
+    }
+
+    async fn test_notification(
+        &self,
+        _: Request<TestNotificationRequest>,
+    ) -> RpcResult<TestNotificationResponse> {
+        Err(Status::unimplemented(""))
     }
 
     async fn who_am_i(&self, _: Request<WhoAmIRequest>) -> RpcResult<WhoAmIResponse> {

@@ -93,6 +93,7 @@ pub fn causes(request: &ListCausesRequest) -> ListCausesResponse {
     };
     cause.retried = i64::from(!is_first && !request.only_dead);
     ListCausesResponse {
+        capabilities: Vec::new(),
         causes: vec![cause],
         next_page_token: if is_first { "second" } else { "" }.to_owned(),
         cause_count: 2,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::{command, fake, run, run_with};
+use super::{Ran, command, fake, run, run_with};
 
 #[test]
 fn lists_are_shown_page_by_page() {
@@ -152,6 +152,23 @@ fn payloads_come_from_files_and_stdin() {
     assert_eq!(ran.json()["task"]["payload"], "AP8=");
     let ran = run_with("submit-task --format json --payload-file -", "hi");
     assert_eq!(ran.json()["task"]["payload"], "aGk=");
+}
+
+#[test]
+fn flags_that_an_older_server_ignores_are_rejected_by_name() {
+    for (line, flag) in [
+        ("task cancel-many -q a --arg order=7", "--arg"),
+        ("dead purge -q a --arg order=7", "--arg"),
+        ("task update-many -q a --move-to b", "--move-to"),
+        ("task update-many -q a --reschedule 1h", "--reschedule"),
+        ("queue pause a --function f", "--function"),
+    ] {
+        let Ran { code, stderr, .. } = run(line);
+        assert!(
+            code == 1 && stderr.contains(&format!("does not support {flag}\n")),
+            "{line}: {stderr}"
+        );
+    }
 }
 
 #[test]

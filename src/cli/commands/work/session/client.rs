@@ -43,7 +43,7 @@ impl Client {
         headers.insert("corndogs-slots", slots.into());
         headers.insert("corndogs-instance", clock::random_u64().into());
         Ok(Self {
-            service: TaskService::from_channel(flags.connect_lazily()?.0),
+            service: TaskService::from_channel(flags.connect_lazily()?),
             headers,
             deadline: flags.deadline,
         })
@@ -52,7 +52,7 @@ impl Client {
     /// A new connection rereads the credentials, and lets a load balancer choose another node. If a credential file is
     /// invalid at the moment, the previous connection still has its last valid version.
     pub fn reconnect(&mut self, flags: &ClientFlags) {
-        if let Ok((channel, _)) = flags.connect_lazily() {
+        if let Ok(channel) = flags.connect_lazily() {
             self.service = TaskService::from_channel(channel);
         }
     }

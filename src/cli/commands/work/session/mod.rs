@@ -65,6 +65,8 @@ struct History {
     rejected_since: Option<Duration>,
     /// Zero unless the server is unavailable.
     backoff: Duration,
+    /// The addresses that have failed since a node was last healthy.
+    failed: BTreeSet<String>,
     warnings: BTreeSet<String>,
 }
 
@@ -242,9 +244,15 @@ impl Session {
         let is_healthy = leases.is_empty() || !response.answers.is_empty();
         if is_healthy && !std::mem::take(&mut self.history.backoff).is_zero() {
             let target = self.flags.target().unwrap_or_default();
-            print_note(&format!("{target} is reachable again"));
+            print_note(
+                &match std::mem::take(&mut self.history.failed).contains(&target) {
+                    true => format!("{target} is reachable again"),
+                    false => format!("connected to {target}"),
+                },
+            );
         }
         if response.is_leaving {
+            self.flags.use_next_node();
             self.close(BACKOFF_RANGE.0);
         }
         Ok(())
@@ -290,7 +298,7 @@ impl Session {
         }
     }
 
-    /// Schedules a new connection after an error.
+    /// Schedules a connection to the next node after an error.
     ///
     /// # Errors
     /// If the server rejects a worker that it has never served, or keeps rejecting one for `--deadline`.
@@ -299,6 +307,7 @@ impl Session {
         use Code::{InvalidArgument, PermissionDenied, Unauthenticated};
         let (target, code) = (self.flags.target()?, status.code());
         let error = format!("{target}: {}", format_status(status));
+        self.flags.use_next_node();
         // An error with a source is a broken connection, not a response.
         let is_response = |codes: &[Code]| status.source().is_none() && codes.contains(&code);
         let isolates = code == InvalidArgument || client::reason(status) == "message_too_large";
@@ -332,11 +341,12 @@ impl Session {
             return Err(CommandError::Failed(error));
         }
 
-        if self.history.backoff.is_zero() {
+        if self.history.failed.insert(target.clone()) {
             let hint = start_server_hint(status, &target);
-            print_note(&format!(
-                "{error}{hint}; retrying until the server responds"
-            ));
+            print_note(&match self.flags.can_fail_over() {
+                true => format!("{error}; trying {}", self.flags.target()?),
+                false => format!("{error}{hint}; retrying until the server responds"),
+            });
         } else if is_rejected {
             self.warn(&error);
         }
