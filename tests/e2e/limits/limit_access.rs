@@ -151,7 +151,10 @@ async fn a_task_s_wait_tells_what_is_left_but_nothing_of_other_queues() {
     assert_eq!(by_ops.pause_reason, "secret of mail");
     assert_eq!((&by_ops.first_uuid, by_ops.waiting), (&uuids[1], 2));
     let by_biller = client.get_task(by("biller", explain())).await.unwrap();
-    let by_biller = by_biller.into_inner().waiting.unwrap().blocked_by.remove(0);
+    let mut waiting = by_biller.into_inner().waiting.unwrap();
+    let (reason, by_biller) = (waiting.reasons.remove(0), waiting.blocked_by.remove(0));
+    assert_eq!(reason.text, "the limit `org` of acme is paused");
+    assert!(reason.note.is_empty() && reason.uuids.is_empty() && reason.time > 0);
     let expected = LimitUse {
         pause_reason: String::new(),
         first_uuid: String::new(),

@@ -1,6 +1,7 @@
 //! Statistics, incidents, metrics and autoscaling.
 
 pub mod causes;
+mod explanations;
 pub mod incidents;
 pub mod many_queues;
 pub mod operations;

@@ -156,7 +156,16 @@ async fn a_search_reports_what_it_missed() {
     let by_payload = json!({"filter": {"or_archived": true}, "payload_part": "scheduled"});
     let page = list(&mut api, by_payload.clone()).await;
     assert!(page.notes[0].contains("not kept"));
-    assert_eq!(page.capabilities, ["task_statuses"]);
+    assert_eq!(page.capabilities, ["task_statuses", "argument_search"]);
+    let by_argument = json!({"arguments": ["R*", "*ing"]});
+    assert_eq!(statuses(&mut api, by_argument).await, "running retrying");
+    for near in [
+        json!({"arguments": ["a=dead"]}),
+        json!({"payload_part": "DEAD"}),
+    ] {
+        let page = list(&mut api, near).await;
+        assert!(page.tasks.is_empty() && page.notes[0].starts_with("Other tasks"));
+    }
     let finished = list(&mut api, json!({"uuid_suffix": "abc0"})).await;
     assert!(finished.notes[0].contains("Matching finished tasks"));
     assert!(
@@ -171,10 +180,13 @@ async fn a_search_reports_what_it_missed() {
     let uuid = &page.tasks[0].task.as_ref().unwrap().uuid;
     api.cancel(message(json!({"uuid": uuid}))).await.unwrap();
     assert_eq!(statuses(&mut api, by_payload).await, "canceled");
+    let kept = json!({"filter": {"or_archived": true}, "arguments": ["scheduled"]});
+    assert_eq!(statuses(&mut api, kept).await, "canceled");
 
     for request in [
         json!({"filter": {"statuses": ["retrying"]}}),
         json!({"payload_part": "retry"}),
+        json!({"arguments": ["retrying"]}),
     ] {
         let found = api
             .client

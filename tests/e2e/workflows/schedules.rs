@@ -76,15 +76,23 @@ async fn a_schedule_is_kept_as_it_was_put() {
     assert_eq!(schedule.missed(), MissedTicks::All);
     assert_eq!(get(&mut api, "daily", 0).await, Some(schedule.clone()));
     // A schedule can be put again as it is shown.
-    let again = PutScheduleRequest {
+    let mut again = PutScheduleRequest {
         task: schedule.task.clone(),
         ..request
     };
-    assert_eq!(put(&mut api, again).await, schedule);
+    assert_eq!(put(&mut api, again.clone()).await, schedule);
     let ticks = get(&mut api, "daily", 100).await.unwrap().next_ticks;
     assert_eq!((ticks.len(), ticks[0]), (100, schedule.next_tick));
     assert!(ticks.is_sorted());
     assert_eq!(get(&mut api, "nightly", 5).await, None);
+    again.task.as_mut().unwrap().payload = "REPORT".into();
+    put(&mut api, again).await;
+    let history = api.stats_history(GetHistoryRequest::default()).await;
+    assert_eq!(
+        history.unwrap().marks.len(),
+        2,
+        "only changes are annotated"
+    );
 }
 
 #[tokio::test]

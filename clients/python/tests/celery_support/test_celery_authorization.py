@@ -1,10 +1,13 @@
 """The calls for frameworks reach only the queues and namespaces of their caller."""
 
 import hashlib
+import json
+from urllib.request import Request, urlopen
 
 import pytest
+from celery import Celery
 
-from corndogs_client import PermissionDenied, Submit
+from corndogs_client import InvalidArgument, PermissionDenied, Submit
 from corndogs_client._proto import corndogs_pb2 as pb
 from corndogs_client._proto import frameworks_pb2 as frameworks
 from corndogs_client._proto.records_pb2 import RecordWrite
@@ -50,6 +53,9 @@ def test_outcomes_effects_and_lookups_need_their_roles(callers):
         ):
             with pytest.raises(PermissionDenied):
                 call(worker, "FinishAttempt", **fields)
+    command = {"namespace": "celery.control", "writes": [{"key": "celery.pidbox", "value": b"?", "ttl": 60}]}
+    with pytest.raises(InvalidArgument, match="audits"):
+        call(admin, "FinishAttempt", complete=own, records=[command])
     assert [task.queue for task in call(worker, "FindTasks", ids=["id"]).tasks] == ["own"]
     assert call(worker, "FinishAttempt", complete=own).is_finished
     assert [len(call(each, "FindTasks", ids=["id"]).tasks) for each in (worker, admin)] == [0, 2]
@@ -63,6 +69,17 @@ def test_producer_can_neither_read_nor_delete_cancellation_notices(callers):
     with pytest.raises(PermissionDenied):
         Records(producer, "own").write(RecordWrite(key="corndogs.canceled"))
     assert [entry.value for entry in Records(worker, "own").entries("corndogs.canceled")] == [b"0"]
+
+
+def test_commands_that_change_workers_are_audited(start):
+    address = f"127.0.0.1:{start().port}"
+    with Celery(broker=f"corndogs://{address}", set_as_current=False) as app:
+        app.control.enable_events()
+        app.control.shutdown(destination=["celery@web1"])
+    url = f"http://{address}/corndogs.cluster.v1alpha1.ClusterService/Audit"
+    with urlopen(Request(url, b"{}", {"content-type": "application/json"})) as response:
+        records = json.load(response)["records"]
+    assert [record["subject"] for record in records] == ["celery.control: shutdown on celery@web1"]
 
 
 def test_keyprefix_is_ignored_for_a_token_that_predates_it(callers):

@@ -28,7 +28,7 @@ pub async fn write(
     backend: &Backend,
     request: WriteRecordsRequest,
     context: CommandContext,
-) -> Result<WriteRecordsResponse, Status> {
+) -> Result<(WriteRecordsResponse, i64), Status> {
     let command = translate(request, backend.translator.max_payload_bytes)?;
     backend.admit_records(&command)?;
     let to_result = |total: Option<i64>| RecordWriteResult {
@@ -39,9 +39,11 @@ pub async fn write(
         .execute(Kind::WriteRecords(command), context)
         .await?
     {
-        Outcome::Records(totals) => Ok(WriteRecordsResponse {
-            results: totals.into_iter().map(to_result).collect(),
-        }),
+        Outcome::Records(totals) => {
+            let changed = totals.iter().any(Option::is_some).into();
+            let results = totals.into_iter().map(to_result).collect();
+            Ok((WriteRecordsResponse { results }, changed))
+        }
         Outcome::Refused(rejection) => Err(to_status(rejection)),
         _ => Err(unexpected_outcome()),
     }

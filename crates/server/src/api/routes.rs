@@ -12,18 +12,20 @@ use super::monitoring::{
 };
 use super::queues::{counts, limit_changes, limit_usage, schedules, settings};
 use super::raw_codec::{CallHandler, box_reply, box_reply_stream, decode_request};
-use super::records;
-use super::request::audit::{AuditContext, summarize_request, summarize_settings_request};
+use super::request::audit::{
+    AuditContext, summarize_request, summarize_settings_request, summarize_update,
+};
 use super::request::authorization::{
     ADMIN, ANY_ROLE, AccessControlled, CANCEL, OPERATE, READ, RoleCheck, SUBMIT, WORK,
 };
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{
-    bulk, cancel_notices, completions, finish_attempt, id_lookup, inspect, lifecycle, list, rerun,
-    steps, submit, submit_each,
+    bulk, cancel_notices, celery, completions, finish_attempt, id_lookup, inspect, lifecycle, list,
+    rerun, steps, submit, submit_each,
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
+use super::{notifications, records};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
 use crate::proto::v1alpha1::*;
@@ -228,13 +230,19 @@ calls! {
         RerunTask: run_audited(rerun::rerun),
             RerunTaskRequest: |r, needs| needs.require_on_task(OPERATE, &r.uuid, "", 0),
             audit: |r, _| Some(format!("{}{}", r.uuid, if r.payload.is_some() { ", with a new payload" } else { "" }));
-        // Updating a single task requires the same role as UpdateTask.
+        // Updating a single task requires the same role as UpdateTask, unless it is moved or rescheduled.
         UpdateTasks: run_audited(bulk::update_tasks),
-            UpdateTasksRequest: |r, needs| match single_target(r) {
-                Some((uuid, queue)) => needs.require_on_task(WORK, uuid, queue, 0),
-                None => needs.require_for_bulk(r.target.as_ref()),
+            UpdateTasksRequest: |r, needs| {
+                if !r.new_queue.is_empty() {
+                    needs.require(OPERATE, RoleScope::Queue(&r.new_queue))?;
+                }
+                let roles = if r.new_queue.is_empty() && r.due_time.is_none() { WORK } else { OPERATE };
+                match single_target(r) {
+                    Some((uuid, queue)) => needs.require_on_task(roles, uuid, queue, 0),
+                    None => needs.require_for_bulk(r.target.as_ref()),
+                }
             },
-            audit: |r, act| (act.may_operate || single_target(r).is_none()).then(|| summarize_request(r)), act: |r| r.target.as_ref();
+            audit: |r, act| (act.may_operate || single_target(r).is_none()).then(|| summarize_update(r)), act: |r| r.target.as_ref();
 
         GetQueues: run_read(counts::get_queues),
             GetQueuesRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
@@ -296,11 +304,12 @@ calls! {
     }
 
     "corndogs.v1alpha1.RecordService" {
-        WriteRecords: run_write(records::write),
+        WriteRecords: run_audited(records::write),
             WriteRecordsRequest: |r, needs| {
                 let has_notice = r.writes.iter().any(|write| write.key.starts_with(cancel_notices::KEY));
                 needs.require(if has_notice { WORK } else { CANCEL }, RoleScope::Queue(&r.namespace))
-            };
+            },
+            audit: |r, _| celery::control::audit_subject(r);
         ReadRecords: run_long_poll(records::read),
             ReadRecordsRequest: |r, needs| {
                 needs.require(ANY_ROLE, RoleScope::Queue(&r.namespace))?;
@@ -344,6 +353,9 @@ calls! {
         Mark: run_admin(annotations::put),
             MarkRequest: |_, needs| needs.require(OPERATE, RoleScope::AnyQueue),
             audit: |r, _| Some(r.text.clone());
+        TestNotification: run_admin(notifications::send_test),
+            TestNotificationRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
+            audit: |_, _| Some(String::new());
         WhoAmI: run_read(cluster::who_am_i),
             WhoAmIRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
     }

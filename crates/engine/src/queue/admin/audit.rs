@@ -57,6 +57,12 @@ pub(crate) fn apply_audited<S: ViewMut>(
             after,
             is_done,
             ..
+        }
+        | Outcome::BulkWithSkips {
+            changed,
+            after,
+            is_done,
+            ..
         } => {
             let client_continues = record.is_unfinished && (after.is_some() || names_tasks);
             (changed, !is_done || client_continues)
@@ -66,7 +72,10 @@ pub(crate) fn apply_audited<S: ViewMut>(
     };
     record.changed = i64::try_from(changed.saturating_sub(changed_before)).unwrap_or(i64::MAX);
     record.is_unfinished = is_unfinished;
-    record.is_counted_by_steps = matches!(outcome, Outcome::Bulk { .. } | Outcome::TimedOut { .. });
+    record.is_counted_by_steps = matches!(
+        outcome,
+        Outcome::Bulk { .. } | Outcome::BulkWithSkips { .. } | Outcome::TimedOut { .. }
+    );
     let changes = match find_existing_record(store, &record) {
         Some((name, known)) => {
             let sum = AuditRecord {
@@ -142,6 +151,7 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
 fn kind_of(view: &impl View, record: &AuditRecord) -> u8 {
     match &*record.call {
         _ if record.is_refusal => REJECTIONS.0,
+        _ if record.is_by_operator && view.has(version::OPERATOR_SIGNALS) => OPERATIONS.0,
         "SendMessage" if view.has(version::STEP_RECOVERY) => SIGNALS.0,
         "SignalTask" if view.has(version::STEPS) => SIGNALS.0,
         _ => OPERATIONS.0,
@@ -358,6 +368,24 @@ mod tests {
         );
         assert_eq!(call(version::NEWEST, "a", "ann", 1, 4)[1], (6, 4));
         assert_eq!(call(version::NEWEST, "", "ann", 1, 0).len(), 4);
+    }
+
+    #[test]
+    fn routine_messages_do_not_evict_an_operators_signal() {
+        let mut store = MemoryStore::new();
+        store.record(Change::RaiseVersion(version::NEWEST)).unwrap();
+        let records = Vec::from([true, false].map(|is_by_operator| AuditRecord {
+            call: "SignalTask".into(),
+            is_by_operator,
+            ..AuditRecord::default()
+        }));
+        for change in step(&store, Now::from_ns(5), Audit { records }).1 {
+            store.record(change).unwrap();
+        }
+        record(&mut store, "SendMessage", false, SIGNALS.1);
+        let mut kept = records_before(&store, i64::MAX, usize::MAX).unwrap();
+        kept.retain(|(_, record)| record.call == "SignalTask");
+        assert!(matches!(&kept[..], [(_, record)] if record.is_by_operator));
     }
 
     #[test]

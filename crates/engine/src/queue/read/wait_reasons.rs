@@ -5,19 +5,26 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use super::limit_usage::LimitUsage;
+use super::list::{self, Order, Scope, Search};
 use super::{joins, limit_usage as limits_by_key};
 use crate::now::Now;
+use crate::proto::durable::Filter;
+use crate::queue::TaskRow;
 use crate::queue::limits::queue_limits;
-use crate::store::rows::{Task, TaskCondition, group_key};
+use crate::store::controls::UsageScope;
+use crate::store::rows::{Direction, Status, Statuses, Task, TaskCondition, group_key};
 use crate::store::stats::{Event, SubjectKind};
 use crate::store::{StoreError, View, limit_capacity};
 
 /// The maximum number of tasks that are counted ahead of a task.
-const MAX_COUNTED_AHEAD: u64 = 1000;
+pub const MAX_COUNTED_AHEAD: u64 = 1000;
 const HOUR_NS: i64 = 3_600_000_000_000;
 
 /// The maximum number of unfinished parts that are listed.
 const MAX_LISTED_PARTS: usize = 3;
+/// How much is searched for the holder of an ordering key, which has no index.
+const HOLDER_PAGES: usize = 16;
+const HOLDER_PAGE_TASKS: usize = 64;
 
 /// The reasons why a waiting task is not claimed. Once none applies, the next claim of its queue and state gets the
 /// task.
@@ -27,7 +34,7 @@ pub struct WaitReasons {
     pub delayed_until_ns: i64,
     /// The names of the queue settings that currently prevent it from being claimed.
     pub limits: Vec<&'static str>,
-    /// How many tasks will be claimed before it, at most 1,000. Excludes tasks that are blocked by their own keys, and
+    /// How many tasks will be claimed before it, at most 1,000. Excludes tasks that are paused or blocked by their own keys, and
     /// those of other groups that alternate with its group in a fair queue.
     pub ahead: u64,
     /// How many of them have a higher priority.
@@ -42,6 +49,8 @@ pub struct WaitReasons {
     pub unfinished: Vec<Uuid>,
     /// The limits that have no capacity for it, or for an earlier task with the same key.
     pub blocked_by: Vec<LimitUsage>,
+    /// Another function, which is paused and has an earlier task with the same ordering key.
+    pub earlier_paused_function: Option<String>,
 }
 
 /// Determines why a live task that is not in flight has not been claimed.
@@ -81,13 +90,68 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
     Ok(waits)
 }
 
+/// A task's values for its queue's `order_by`; empty if it is not ordered.
+pub fn ordering_key<'a>(view: &dyn View, task: &'a Task) -> &'a str {
+    let control = view.controls().get(&task.queue);
+    let depth = control.map_or(0, |control| control.settings.order_by.len());
+    group_key::prefix(&task.extras.group, depth).unwrap_or_default()
+}
+
+/// Searches the oldest tasks of `task`'s queue for the one that holds its ordering key.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn find_order_holder(view: &dyn View, task: &Task) -> Result<Option<TaskRow>, StoreError> {
+    let key = ordering_key(view, task);
+    let usage = view
+        .ledger()
+        .usage()
+        .get(&UsageScope::Order(task.queue.clone()), key);
+    let statuses = match (usage.in_flight, usage.holders, usage.retries) {
+        (1.., ..) => Statuses::of(&[Status::Running]),
+        (_, 1.., _) => Statuses::of(&[Status::Waiting]),
+        (.., 1..) => Statuses::DELAYED,
+        _ => Statuses::of(&[Status::Dead]),
+    };
+    let filter = Filter {
+        queue: task.queue.to_string(),
+        statuses: statuses.0,
+        ..Filter::default()
+    };
+    let search = Search {
+        filter: &filter,
+        scope: Scope::Live,
+        order: Order::Uuid,
+        direction: Direction::Forward,
+    };
+    let is_holder = |row: &TaskRow| {
+        row.uuid != task.uuid
+            && ordering_key(view, row) == key
+            && (row.is_in_flight()
+                || row.is_in_holder_lane()
+                || row.waits_for_retry()
+                || row.is_dead())
+    };
+    let mut after = None;
+    for _ in 0..HOLDER_PAGES {
+        let page = list::read_page(view, search, after, HOLDER_PAGE_TASKS)?;
+        let holder = page.rows.into_iter().find(is_holder);
+        if holder.is_some() || page.resume.is_none() {
+            return Ok(holder);
+        }
+        after = page.resume;
+    }
+    Ok(None)
+}
+
 fn count_ahead(
     view: &dyn View,
     task: &Task,
     now: Now,
     waits: &mut WaitReasons,
 ) -> Result<(), StoreError> {
-    count_in_group(view, task, task, u64::MAX, waits)?;
+    let mut skipped = 0;
+    count_in_group(view, task, task, u64::MAX, &mut skipped, waits)?;
     let mut seen = BTreeSet::from([task.extras.group.clone()]);
     let mut after = None;
     for _ in 0..=MAX_COUNTED_AHEAD {
@@ -104,6 +168,7 @@ fn count_ahead(
                 task,
                 &head,
                 own_capacity(view, &head, task, now)?,
+                &mut skipped,
                 waits,
             )?;
         }
@@ -134,12 +199,14 @@ fn own_capacity(view: &dyn View, head: &Task, task: &Task, now: Now) -> Result<u
     Ok(tasks)
 }
 
-/// Counts up to `most` tasks of `member`'s group that precede `task`.
+/// Counts up to `most` tasks of `member`'s group that precede `task`. `skipped` bounds the paused tasks that
+/// are read in all groups together.
 fn count_in_group(
     view: &dyn View,
     task: &Task,
     member: &Task,
     most: u64,
+    skipped: &mut u64,
     waits: &mut WaitReasons,
 ) -> Result<(), StoreError> {
     let alternates = view.controls().fair_queues().contains(&task.queue)
@@ -156,6 +223,18 @@ fn count_in_group(
             break;
         };
         after = Some(next.claim_order());
+        let function = next.extras.function();
+        if function != task.extras.function() && view.controls().function_pause(&next).is_some() {
+            let is_mixed_lane = group_key::function_of(&next.extras.group).is_none();
+            if !next.extras.is_in_order && is_mixed_lane && *skipped < MAX_COUNTED_AHEAD {
+                *skipped += 1;
+                continue;
+            }
+            if !next.extras.is_in_order || ordering_key(view, &next) != ordering_key(view, task) {
+                break;
+            }
+            waits.earlier_paused_function = function.map(str::to_owned);
+        }
         if next.extras.is_in_order
             || limit_capacity::may_fit(view, &next.queue, &next.extras.group, next.costs())
         {

@@ -1,6 +1,7 @@
 //! Validation of requests, and conversion between public messages and commands.
 
 pub(super) mod failures;
+pub(super) mod formatting;
 pub(super) mod limit_fields;
 pub(super) mod limit_warnings;
 pub(crate) mod page_token;

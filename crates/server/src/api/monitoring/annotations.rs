@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use tonic::Status;
 
-use super::formatting;
 use crate::access::{Caller, RoleScope};
-use crate::api::convert::validate;
+use crate::api::convert::{formatting, validate};
+use crate::api::request::audit::NO_CHANGED_SETTINGS;
 use crate::api::request::authorization::{OPERATE, READ};
 use crate::api::request::backend::Backend;
 use crate::api::request::origin::CallOrigin;
@@ -177,7 +177,7 @@ fn lost_worker_annotations(
 /// Returns the kind, optional queue and text of a record's annotation; `None` if the record is neither an annotation
 /// nor a configuration change.
 fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>, String)> {
-    if record.code != 0 || record.changed == 0 {
+    if record.code != 0 || record.changed == 0 || record.previous == NO_CHANGED_SETTINGS {
         return None;
     }
     let subject = &record.subject;
@@ -189,9 +189,12 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
         "SetQueue" => {
             let request = request();
             let queue = named(&request, "queue")?;
-            let (kind, what) = match request.get("paused").and_then(Value::as_bool) {
-                Some(true) => ("pause", "paused".to_owned()),
-                Some(false) => ("pause", "resumed".to_owned()),
+            let pause = request.get("pause_function").unwrap_or(&request);
+            let function = named(pause, "function").map(|name| format!("function {name} "));
+            let function = function.unwrap_or_default();
+            let (kind, what) = match pause["paused"].as_bool() {
+                Some(true) => ("pause", format!("{function}paused")),
+                Some(false) => ("pause", format!("{function}resumed")),
                 None => ("settings", format_fields(&request, &previous, &["queue"])),
             };
             let text = format!("{queue}: {what}");

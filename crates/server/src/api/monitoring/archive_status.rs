@@ -1,7 +1,7 @@
 //! The archive's status in the overview: its size, its effective retention, and a warning if the configured retentions
 //! do not fit on the volume.
 
-use super::formatting::quote;
+use crate::api::convert::formatting::quote;
 use crate::api::convert::responses::saturating_i64;
 use crate::node::history::ArchiveStats;
 use crate::proto::v1alpha1::{ArchiveStatus, Incident};

@@ -2,13 +2,16 @@
 
 use corndogs_clock::durations;
 
-use super::formatting::{escape_bidi, format_count, format_list, format_number};
+use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::api::convert::responses::saturating_i64;
-use crate::proto::v1alpha1::BacklogTrend;
-use crate::queue::read::blocking_limits::BlockingLimit;
+use crate::now::Now;
+use crate::proto::v1alpha1::{BacklogTrend, LimitUse};
+use crate::queue::limits::paused_functions;
+use crate::queue::read::blocking_limits::{self, BlockingLimit};
 use crate::queue::read::delay_analysis::Slowdown;
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::group_key;
+use crate::store::{StoreError, View};
 use crate::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 
 /// Why a queue is late; empty if it is not.
@@ -16,7 +19,77 @@ use crate::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 pub struct Delay {
     /// The limits that block its next task.
     pub limits: Vec<BlockingLimit>,
+    /// Set if limits block all its waiting tasks.
+    pub throttled_by: Option<LimitUse>,
+    /// How many of its tasks the first paused one of `limits` blocks.
+    pub paused_limit_tasks: u64,
+    /// Whether all its waiting tasks belong to paused functions.
+    pub is_function_paused: bool,
     pub text: String,
+}
+
+/// The limits and paused functions that block a late queue's tasks. They are read under the store's lock.
+#[derive(Default)]
+pub struct Blockers {
+    limits: Vec<BlockingLimit>,
+    is_throttled: bool,
+    paused_limit_tasks: u64,
+    /// Each paused function that has waiting tasks, with their number.
+    functions: Vec<(String, u64)>,
+}
+
+impl Blockers {
+    pub fn read(view: &dyn View, queue: &QueueSummary, now: Now) -> Result<Self, StoreError> {
+        if queue.late.is_none() {
+            return Ok(Self::default());
+        }
+        let name = &queue.name;
+        let limits = blocking_limits::for_queue(view, name, now)?;
+        let paused = limits.iter().find(|limit| limit.is_paused);
+        let functions = paused_functions::waiting(view, name)?.into_iter();
+        let functions = functions.filter(|(_, tasks)| *tasks > 0);
+        Ok(Self {
+            is_throttled: !limits.is_empty() && blocking_limits::blocks_all_tasks(view, name, now)?,
+            paused_limit_tasks: paused
+                .map_or(0, |it| blocking_limits::count_blocked(view, name, it)),
+            functions: functions
+                .map(|(name, tasks)| (name.to_owned(), tasks))
+                .collect(),
+            limits,
+        })
+    }
+
+    fn paused_function_tasks(&self) -> u64 {
+        self.functions.iter().map(|(_, tasks)| tasks).sum()
+    }
+
+    fn describe_functions(&self) -> String {
+        let tasks = match self.paused_function_tasks() {
+            0 => return String::new(),
+            1 => "1 task waits".to_owned(),
+            tasks => format!("{} tasks wait", format_number(tasks)),
+        };
+        let names = format_list(self.functions.iter().map(|(name, _)| &**name), "function");
+        let plural = if self.functions.len() > 1 { "s" } else { "" };
+        format!("{tasks} for the paused function{plural} {names}")
+    }
+
+    /// Omits the limit's usage, which includes queues that the caller may not read.
+    fn throttled_by(&self) -> Option<LimitUse> {
+        let blocking = self.limits.first().filter(|_| self.is_throttled)?;
+        let (paused_until, next_back) = match blocking.is_paused {
+            true => (blocking.until_ns.unwrap_or(i64::MAX), 0),
+            false => (0, blocking.until_ns.unwrap_or(0)),
+        };
+        Some(LimitUse {
+            limit: blocking.limit.name.to_string(),
+            key: group_key::to_text(&blocking.key),
+            first_uuid: blocking.first.to_string(),
+            paused_until,
+            next_back,
+            ..LimitUse::default()
+        })
+    }
 }
 
 /// The facts about all queues that explain the delay of one. They cover only what the caller may read.
@@ -31,16 +104,17 @@ pub struct DelayContext<'a> {
 
 impl DelayContext<'_> {
     /// Explains why a queue's tasks have waited for a minute or longer.
-    pub fn explain(&self, queue: &QueueSummary, limits: Vec<BlockingLimit>) -> Delay {
+    pub fn explain(&self, queue: &QueueSummary, blockers: Blockers) -> Delay {
         let Some((since_ns, analysis)) = &queue.late else {
             return Delay::default();
         };
         let max_in_flight = queue.settings.as_ref().map_or(0, |it| it.max_in_flight);
-        let mut facts = Vec::new();
+        let is_function_paused = blockers.paused_function_tasks() >= queue.tasks.waiting.max(1);
+        let mut facts = vec![blockers.describe_functions()];
         if queue.needs.contains(&"paused") {
             facts.push("the queue is paused".to_owned());
-        } else {
-            facts.push(describe_blocking_limits(&limits));
+        } else if !is_function_paused {
+            facts.push(describe_blocking_limits(&blockers.limits));
             if (1..=queue.tasks.in_flight).contains(&max_in_flight) {
                 facts.push(format!(
                     "its concurrency limit of {max_in_flight} is reached"
@@ -67,7 +141,13 @@ impl DelayContext<'_> {
             queue.name,
             facts.join("; ")
         ));
-        Delay { limits, text }
+        Delay {
+            throttled_by: blockers.throttled_by(),
+            paused_limit_tasks: blockers.paused_limit_tasks,
+            limits: blockers.limits,
+            is_function_paused,
+            text,
+        }
     }
 
     fn describe_workers(&self, queue: &QueueSummary) -> String {

@@ -16,7 +16,7 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::{page_token, validate};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
-use crate::api::tasks::list_filter::{ListFilter, parse_filter};
+use crate::api::tasks::list_filter::{ARGUMENT_SEARCH, ListFilter, PayloadMatch, parse_filter};
 use crate::api::wire::status::to_status;
 use crate::clock;
 use crate::failure_counts::{self, CauseGroup, FailureTable, MetadataCounts};
@@ -100,6 +100,7 @@ pub async fn list(
             read_at,
             counted_percent: i32::try_from(book.percent).unwrap_or(100),
             is_filtered: filters.is_some(),
+            capabilities: vec![ARGUMENT_SEARCH.to_owned()],
         }
     };
     match &filters {
@@ -133,6 +134,7 @@ fn filters_of(request: &ListCausesRequest) -> Option<ListTasksRequest> {
         filter: request.filter.clone(),
         error_part: request.error_part.clone(),
         payload_part: request.payload_part.clone(),
+        arguments: request.arguments.clone(),
         metadata_value: request.metadata_value.clone(),
         ..ListTasksRequest::default()
     };
@@ -177,7 +179,7 @@ async fn count_matching(
         for row in &chunk.rows {
             if sees(&row.queue)
                 && finer.matches(row)
-                && finer.matches_payload(row).map_err(to_status)? == Some(true)
+                && finer.matches_payload(row).map_err(to_status)? == PayloadMatch::Yes
             {
                 failed.extend(FailedTask::of(row));
             }

@@ -13,6 +13,7 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::submit;
 use crate::api::convert::translator::Translator;
 use crate::api::convert::validate::{self, CheckResult, invalid};
+use crate::api::request::audit::NO_CHANGED_SETTINGS;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::{to_status, unexpected_outcome};
@@ -257,17 +258,22 @@ pub async fn check(
 pub async fn put(
     backend: &Backend,
     request: PutScheduleRequest,
-    terms: CommandContext,
+    mut terms: CommandContext,
 ) -> Result<(PutScheduleResponse, i64), Status> {
     let name = request.name.clone();
     let author = terms.caller.as_ref().and_then(|caller| caller.name());
     let author = author.unwrap_or_default().to_owned();
+    let new = parse_schedule(backend, request).await?;
+    let old = backend.node.read_local(|view| schedule::find(view, &name));
+    if let (Some(record), Some(old)) = (&mut terms.audit, old.map_err(to_status)?)
+        && (&old.cron, &old.time_zone, &old.task) == (&new.cron, &new.time_zone, &new.task)
+        && (old.is_paused, old.missed) == (new.is_paused, new.missed)
+    {
+        NO_CHANGED_SETTINGS.clone_into(&mut record.previous);
+    }
     let put = durable::PutSchedule {
         name: name.clone(),
-        schedule: Some(durable::Schedule {
-            author,
-            ..parse_schedule(backend, request).await?
-        }),
+        schedule: Some(durable::Schedule { author, ..new }),
     };
     let schedule = execute_for_schedule(backend, &name, Kind::PutSchedule(put), terms).await?;
     Ok((PutScheduleResponse { schedule }, 1))

@@ -16,7 +16,7 @@ use crate::access::{Caller, Role, RoleScope};
 use crate::api::wire::status::{CODE_NAMES, ellipsize};
 use crate::node::Node;
 use crate::proto::durable::{self, command::Kind};
-use crate::proto::v1alpha1::Act;
+use crate::proto::v1alpha1::{Act, UpdateTasksRequest};
 use crate::queue::admin::audit::is_recorded;
 use crate::{background, clock, version};
 
@@ -30,6 +30,8 @@ const MAX_TEXT_BYTES: usize = 500;
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// An unfinished operation that makes no progress for this long is considered interrupted.
 const INTERRUPTED_AFTER_NS: i64 = 10_000_000_000;
+/// The previous settings in the record of a call that saved the same settings again.
+pub const NO_CHANGED_SETTINGS: &str = "{}";
 
 /// Writes audit records. Clones share the same state.
 #[derive(Clone)]
@@ -147,7 +149,12 @@ impl AuditTrail {
     ) -> PendingRecord {
         // All of the call's changes happen after this time.
         let began_ns = self.node.read_local(|view| Ok(view.header().now.wall_ns));
+        let context = self.audit_context(origin, caller);
         let record = durable::AuditRecord {
+            // The role alone doesn't decide: an application that declares schedules has it too.
+            is_by_operator: context.may_operate
+                && context.is_by_hand
+                && self.node.has(version::OPERATOR_SIGNALS),
             caller: caller.full_name().unwrap_or_default(),
             address: client_address(origin),
             call: call.to_owned(),
@@ -336,6 +343,29 @@ pub fn code_name(code: i32) -> &'static str {
 /// Formats a request as JSON, without unset fields. For a bulk operation of several calls, it includes only the fields
 /// that are the same in every call.
 pub fn summarize_request(request: &impl Serialize) -> String {
+    set_fields(request).map_or_else(String::new, |value| value.to_string())
+}
+
+/// Like [`summarize_request`], but includes changes to 0, and the fact that the payload was replaced.
+pub fn summarize_update(request: &UpdateTasksRequest) -> String {
+    let mut summary = set_fields(request).unwrap_or_else(|| serde_json::json!({}));
+    for (field, value) in [
+        ("due_time", request.due_time.map(Value::from)),
+        (
+            "payload",
+            request.payload.as_ref().map(|_| "replaced".into()),
+        ),
+        ("priority", request.priority.map(Value::from)),
+        ("timeout", request.timeout.map(Value::from)),
+    ] {
+        if let Some(value) = value {
+            summary[field] = value;
+        }
+    }
+    summary.to_string()
+}
+
+fn set_fields(request: &impl Serialize) -> Option<Value> {
     let mut value = serde_json::to_value(request).unwrap_or_default();
     if let Some(Value::Object(target)) = value.get_mut("target")
         && let Some(Value::Object(act)) = target.get_mut("act")
@@ -347,7 +377,7 @@ pub fn summarize_request(request: &impl Serialize) -> String {
             filter.remove("uuids");
         }
     }
-    strip_defaults(value).map_or_else(String::new, |value| value.to_string())
+    strip_defaults(value)
 }
 
 /// Formats a request as JSON, for requests in which 0 and false are meaningful values.
@@ -363,6 +393,9 @@ pub fn summarize_settings_request(request: &impl Serialize) -> String {
         });
         for value in fields.values_mut().filter(|value| value.is_object()) {
             *value = strip_defaults(value.take()).unwrap_or_default();
+        }
+        if let Some(Value::Object(pause)) = fields.get_mut("pause_function") {
+            pause.entry("paused").or_insert(false.into());
         }
     }
     value.to_string()
@@ -393,7 +426,7 @@ fn truncate_text(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::v1alpha1::{BulkTarget, TaskFilter, UpdateTasksRequest};
+    use crate::proto::v1alpha1::{BulkTarget, TaskFilter};
 
     #[test]
     fn a_request_is_shown_without_its_payload_and_what_is_not_set() {
@@ -407,11 +440,13 @@ mod tests {
             }),
             payload: Some("secret".into()),
             priority: Some(7),
+            due_time: Some(0),
+            new_queue: "slow".into(),
             ..UpdateTasksRequest::default()
         };
         assert_eq!(
-            summarize_request(&request),
-            r#"{"priority":7,"target":{"filter":{"queue":"mail"}}}"#
+            summarize_update(&request),
+            r#"{"due_time":0,"new_queue":"slow","payload":"replaced","priority":7,"target":{"filter":{"queue":"mail"}}}"#
         );
         assert!(truncate_text(&"ä".repeat(MAX_TEXT_BYTES)).len() <= MAX_TEXT_BYTES + 3);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tonic::Status;
 
+use super::celery::control;
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::convert::{failures, records};
@@ -72,6 +73,10 @@ fn take_effects(backend: &Backend, request: &mut FinishAttemptRequest) -> CheckR
         );
     }
     for batch in request.records.drain(..) {
+        if control::audit_subject(&batch).is_some() {
+            let why = "cannot contain commands that change Celery's workers; use WriteRecords, which audits them";
+            return validate::invalid("records", why);
+        }
         let writes = records::translate(batch, backend.translator.max_payload_bytes);
         effects
             .records

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{celery, key_lookup};
+use super::{celery, key_lookup, wait_messages};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses;
 use crate::api::convert::validate;
-use crate::api::queues::limit_usage;
 use crate::api::request::authorization::{ANY_ROLE, WaitingCaller};
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
@@ -19,14 +18,10 @@ use crate::proto::v1alpha1 as api;
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
 use crate::queue::read::task_history::{self, HistoryEntry};
-use crate::queue::read::wait_reasons::{self, WaitReasons};
 use crate::queue::rules::kept_payloads;
-use crate::queue::steps::rows::awaited;
 use crate::queue::workflows::results;
-use crate::store::rows::{OpenWait, is_custom_state};
+use crate::store::rows::is_custom_state;
 use crate::store::{StoreState, View};
-
-const MAX_AWAITED_NAMES: usize = 10;
 
 /// Looks up a task and, if requested, waits until it has finished.
 ///
@@ -55,12 +50,8 @@ pub async fn get_task(
         let now = node.clock().now();
         let waits = match &row {
             TaskRow::Live(task) if request.explain && !task.is_in_flight() => {
-                let mut waits = wait_reasons::explain(view, task, now)?;
-                let limits = std::mem::take(&mut waits.blocked_by);
                 let caller = asker.caller().ok();
-                let limits =
-                    limit_usage::blocking_limits_to_proto(view, limits, caller.as_deref())?;
-                Some(waiting_to_proto(waits, limits, &awaited(view, task)?))
+                Some(wait_messages::explain(view, task, caller.as_deref(), now)?)
             }
             _ => None,
         };
@@ -179,28 +170,6 @@ fn task_with_progress(node: &Node, row: &TaskRow) -> Result<api::Task, Status> {
         progress: reported.or(task.progress),
         ..task
     })
-}
-
-fn waiting_to_proto(
-    waits: WaitReasons,
-    blocked_by: Vec<api::LimitUse>,
-    awaited: &[OpenWait],
-) -> api::Waiting {
-    let awaited = awaited.iter().take(MAX_AWAITED_NAMES);
-    api::Waiting {
-        awaited: awaited.map(|wait| wait.name.to_string()).collect(),
-        delayed_until: waits.delayed_until_ns,
-        limits: waits.limits.into_iter().map(str::to_owned).collect(),
-        ahead: responses::saturating_i64(waits.ahead),
-        ahead_by_priority: responses::saturating_i64(waits.ahead_by_priority),
-        claims_in_last_hour: responses::saturating_i64(waits.claims_in_last_hour),
-        parts_left: responses::saturating_i64(waits.parts_left),
-        unfinished_parts: waits.unfinished.iter().map(ToString::to_string).collect(),
-        blocked_by,
-        behind_uuid: waits
-            .behind
-            .map_or_else(String::new, |uuid| uuid.to_string()),
-    }
 }
 
 /// Returns a task's history.

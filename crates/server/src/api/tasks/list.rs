@@ -1,6 +1,7 @@
 //! `ListTasks`.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::slice;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use tonic::Status;
 use uuid::Uuid;
 
 use super::celery;
-use super::list_filter::{ListFilter, MAX_SEARCHED_BYTES, load_payload, parse_filter};
+use super::list_filter::{ARGUMENT_SEARCH, ListFilter, PayloadMatch, load_payload, parse_filter};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -102,7 +103,11 @@ pub async fn list(
             page_token::encode(method, &given, BulkProgress { uuid, before_seq })
         }),
         notes: notes.into_iter().map(str::to_owned).collect(),
-        capabilities: capability.into_iter().map(str::to_owned).collect(),
+        capabilities: capability
+            .into_iter()
+            .chain([ARGUMENT_SEARCH])
+            .map(str::to_owned)
+            .collect(),
     })
 }
 
@@ -201,10 +206,11 @@ struct Page<'a> {
     bytes: usize,
     reads_payloads: bool,
     kept_bytes: usize,
-    /// Whether a task was skipped that might have matched by a payload that was deleted, or by the end of a long one.
+    /// Whether a task was skipped that might have matched by a payload that was deleted.
     has_deleted_payloads: bool,
-    has_long_payloads: bool,
-    has_undecodable_arguments: bool,
+    /// The notes about payloads that could not be searched, and about those that nearly matched.
+    unsearched: BTreeSet<&'static str>,
+    near_match: Option<&'static str>,
 }
 
 impl<'a> Page<'a> {
@@ -235,11 +241,11 @@ impl<'a> Page<'a> {
             payload_bytes,
             tasks: Vec::new(),
             bytes: NOTE_BYTES,
-            reads_payloads: request.with_payload || !request.payload_part.is_empty(),
+            reads_payloads: request.with_payload || finer.reads_payloads(),
             kept_bytes: 0,
             has_deleted_payloads: false,
-            has_long_payloads: false,
-            has_undecodable_arguments: false,
+            unsearched: BTreeSet::new(),
+            near_match: None,
         })
     }
 
@@ -299,23 +305,21 @@ impl<'a> Page<'a> {
             })?);
             self.kept_bytes += row.payload.len();
         }
-        let matches = self.finer.matches_payload(&row)?;
-        if matches == Some(true) {
-            return Ok(Some(row));
+        match self.finer.matches_payload(&row)? {
+            PayloadMatch::Yes => return Ok(Some(row)),
+            PayloadMatch::No => {}
+            PayloadMatch::Unknown(note) => self.unsearched.extend([note]),
+            PayloadMatch::Near(note) => self.near_match = Some(note),
         }
-        self.has_undecodable_arguments |= matches.is_none();
         self.has_deleted_payloads |= !is_stored;
-        self.has_long_payloads |= row.payload.len() > MAX_SEARCHED_BYTES;
         Ok(None)
     }
 
     fn payload_notes(&self) -> Vec<&'static str> {
-        let deleted = self.has_deleted_payloads.then_some(DELETED_PAYLOADS);
-        let long = self
-            .has_long_payloads
-            .then_some("Only the first 64 KiB of longer payloads were searched.");
-        let undecodable = self.has_undecodable_arguments.then_some("Some Celery tasks could not be searched, because their arguments are very large or not JSON.");
-        deleted.into_iter().chain(long).chain(undecodable).collect()
+        let mut notes = Vec::from_iter(self.has_deleted_payloads.then_some(DELETED_PAYLOADS));
+        notes.extend(&self.unsearched);
+        notes.extend(self.near_match.filter(|_| self.tasks.is_empty()));
+        notes
     }
 
     /// Returns a note unless it is certain that no finished task matches either.

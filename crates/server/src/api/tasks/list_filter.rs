@@ -1,9 +1,10 @@
 //! Translates task filters, and applies the conditions that only reads support: parts of the uuid, the error or the
-//! payload, a metadata value under any key, and the failure cause.
+//! payload, arguments, a metadata value under any key, and the failure cause.
 
 use bytes::Bytes;
 use uuid::Uuid;
 
+use super::arguments::{self, ArgumentCondition};
 use super::celery::message::Message;
 use super::json_text;
 use crate::api::convert::statuses;
@@ -19,7 +20,20 @@ use crate::store::rows::{DEAD, Direction, Statuses};
 /// The number of hex digits in a uuid.
 const UUID_DIGITS: usize = 32;
 /// How much of a payload is searched.
-pub const MAX_SEARCHED_BYTES: usize = 64 << 10;
+const MAX_SEARCHED_BYTES: usize = 64 << 10;
+/// Confirms that a list applies `arguments`, which earlier servers ignore.
+pub const ARGUMENT_SEARCH: &str = "argument_search";
+
+/// How a payload compares with the conditions. The texts are notes for the user.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum PayloadMatch {
+    Yes,
+    No,
+    /// It could not be searched completely.
+    Unknown(&'static str),
+    /// A looser search would find it.
+    Near(&'static str),
+}
 
 /// The conditions that a row must meet in addition to the task filter.
 pub struct ListFilter {
@@ -33,6 +47,7 @@ pub struct ListFilter {
     /// The masked form of `cause`, in case that is the text of an error.
     pasted_error: Option<String>,
     payload_part: String,
+    arguments: Vec<ArgumentCondition>,
     status: String,
     /// Lowercase hex digits.
     uuid_suffix: String,
@@ -59,7 +74,10 @@ impl ListFilter {
         }
         // Masking a cause a second time could turn it into another cause.
         let error = request.cause.as_deref().filter(|_| !is_known_cause);
+        let arguments = request.arguments.iter();
+        let arguments = arguments.map(|term| ArgumentCondition::parse(term));
         Ok(Self {
+            arguments: arguments.collect::<CheckResult<_>>()?,
             pasted_error: error
                 .map(error_causes::extract_cause)
                 .filter(|masked| !masked.is_empty()),
@@ -82,7 +100,8 @@ impl ListFilter {
             .is_dead
             .map(|is_dead| if is_dead { "dead" } else { "not dead" });
         let part = Some(&*self.error_part).filter(|part| !part.is_empty());
-        let method = format!("{method}{}", self.uuid_suffix);
+        let mut method = format!("{method}{}", self.uuid_suffix);
+        method.extend(self.arguments.iter().map(|it| format!("{it:?}")));
         let method = match (&*self.payload_part, &*self.status) {
             ("", "") => method,
             words => format!("{method}{words:?}"),
@@ -139,21 +158,69 @@ impl ListFilter {
                 .is_none_or(|cause| self.has_cause(row, cause))
     }
 
-    /// Whether a task's payload meets its condition; `None` if its arguments cannot be decoded. Fails as [`load_payload`] does.
-    pub fn matches_payload(&self, row: &TaskRow) -> Result<Option<bool>, NodeError> {
-        if self.payload_part.is_empty() {
-            return Ok(Some(true));
+    /// Whether any condition concerns the payload.
+    pub fn reads_payloads(&self) -> bool {
+        !self.payload_part.is_empty() || !self.arguments.is_empty()
+    }
+
+    /// Whether a task's payload meets its conditions. Fails as [`load_payload`] does.
+    pub fn matches_payload(&self, row: &TaskRow) -> Result<PayloadMatch, NodeError> {
+        if !self.reads_payloads() {
+            return Ok(PayloadMatch::Yes);
         }
-        let matches = |bytes: &[u8]| {
-            let start = &bytes[..bytes.len().min(MAX_SEARCHED_BYTES)];
-            json_text::contains(&String::from_utf8_lossy(start), &self.payload_part)
-        };
         let payload = load_payload(row)?;
-        let Some(message) = Message::parse(&payload) else {
-            return Ok(Some(matches(&payload)));
+        Ok(match self.matches_text(&payload) {
+            PayloadMatch::Yes if !self.arguments.is_empty() => self.matches_arguments(&payload),
+            found => found,
+        })
+    }
+
+    fn matches_text(&self, payload: &[u8]) -> PayloadMatch {
+        let part = &self.payload_part;
+        if part.is_empty() {
+            return PayloadMatch::Yes;
+        }
+        let message = Message::parse(payload);
+        let searched = match message.as_ref().map(Message::arguments) {
+            None => [payload, &[]],
+            Some(Ok(both)) => both.map(str::as_bytes),
+            Some(Err(_)) => {
+                return PayloadMatch::Unknown(
+                    "Some Celery tasks could not be searched, because their arguments are very large or not JSON.",
+                );
+            }
         };
-        let arguments = message.arguments().ok();
-        Ok(arguments.map(|both| both.iter().any(|json| matches(json.as_bytes()))))
+        let texts =
+            searched.map(|it| String::from_utf8_lossy(&it[..it.len().min(MAX_SEARCHED_BYTES)]));
+        if texts.iter().any(|text| json_text::contains(text, part)) {
+            PayloadMatch::Yes
+        } else if payload.len() > MAX_SEARCHED_BYTES {
+            PayloadMatch::Unknown("Only the first 64 KiB of longer payloads were searched.")
+        } else if texts.iter().any(|text| {
+            text.to_ascii_lowercase()
+                .contains(&part.to_ascii_lowercase())
+        }) {
+            PayloadMatch::Near(
+                "Other tasks contain this text in another letter case. To ignore case, search by argument, for *TEXT*.",
+            )
+        } else {
+            PayloadMatch::No
+        }
+    }
+
+    fn matches_arguments(&self, payload: &[u8]) -> PayloadMatch {
+        let conditions = || self.arguments.iter();
+        match arguments::decode(payload) {
+            Some(found) if conditions().all(|it| it.matches(&found)) => PayloadMatch::Yes,
+            Some(found) if conditions().all(|it| it.matches_loosely(&found)) => PayloadMatch::Near(
+                "Other tasks have this value as a positional argument, under another name, or within a longer value. \
+                 To find them, search for VALUE without a name, or for *VALUE*.",
+            ),
+            Some(_) => PayloadMatch::No,
+            None => PayloadMatch::Unknown(
+                "Some tasks could not be searched, because their arguments exceed 256 KiB or are not JSON.",
+            ),
+        }
     }
 
     fn has_cause(&self, row: &TaskRow, cause: &str) -> bool {

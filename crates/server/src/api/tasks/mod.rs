@@ -1,10 +1,11 @@
 //! Calls that submit, claim, inspect and change tasks, and the worker stream.
 
+mod arguments;
 pub(super) mod batch;
 pub(super) mod bulk;
 pub(super) mod cancel_notices;
 mod capabilities;
-mod celery;
+pub(super) mod celery;
 pub(super) mod completions;
 pub(super) mod finish_attempt;
 pub(super) mod id_lookup;
@@ -18,5 +19,6 @@ pub(super) mod rerun;
 pub(super) mod steps;
 pub(super) mod submit;
 pub(super) mod submit_each;
+mod wait_messages;
 pub(super) mod work;
 mod worker_identity;

@@ -51,6 +51,25 @@ pub struct Message {
 impl Message {
     /// Returns `None` for any other payload. Labels don't decide, because a rerun has no `celery_id`.
     pub fn parse(payload: &[u8]) -> Option<Self> {
+        let (message, properties) = Self::open(payload)?;
+        let is_task = match &message.body {
+            Ok(Body::Version1(body)) => body.contains_key("task"),
+            Err(_) if properties.contains_key("delivery_info") => true,
+            _ => message.headers.contains_key("task"),
+        };
+        is_task.then_some(message)
+    }
+
+    /// The body of a remote control command, which has the same envelope.
+    pub fn parse_command(payload: &[u8]) -> Option<Object> {
+        match Self::open(payload)?.0.body {
+            Ok(Body::Version1(body)) => Some(body),
+            _ => None,
+        }
+    }
+
+    /// Any message of kombu, and its properties.
+    fn open(payload: &[u8]) -> Option<(Self, Object)> {
         let text = std::str::from_utf8(payload).ok();
         let text = text.filter(|text| text.contains("\"content-type\""))?;
         let envelope: Object = serde_json::from_str(text).ok()?;
@@ -62,12 +81,7 @@ impl Message {
             envelope,
         };
         message.body = message.decode(field(&message.envelope, "body")?);
-        let is_task = match &message.body {
-            Ok(Body::Version1(body)) => body.contains_key("task"),
-            Err(_) if properties.contains_key("delivery_info") => true,
-            _ => message.headers.contains_key("task"),
-        };
-        is_task.then_some(message)
+        Some((message, properties))
     }
 
     fn compression(&self) -> Option<String> {

@@ -1,5 +1,6 @@
 //! The operator's view of a Celery task: the arguments in its message, and the result in its backend.
 
+pub mod control;
 #[cfg(test)]
 mod fuzz;
 pub(super) mod message;
@@ -10,6 +11,7 @@ use uuid::Uuid;
 
 use self::message::{Message, Object, field};
 use super::json_text::unescape;
+use super::id_lookup::celery_id;
 use crate::api::convert::{responses, validate};
 use crate::api::request::authorization::WaitingCaller;
 use crate::api::request::backend::Backend;
@@ -39,7 +41,7 @@ pub fn add_result(
     arguments: Option<FrameworkDetails>,
 ) -> Result<Option<FrameworkDetails>, StoreError> {
     let record = find_result(view, row, caller)?;
-    if arguments.is_none() && record.is_none() && row.extras.framework_id().is_none() {
+    if arguments.is_none() && record.is_none() && celery_id(row).is_none() {
         return Ok(None);
     }
     let mut details = arguments.unwrap_or_default();
@@ -77,7 +79,7 @@ fn find_result(
     row: &TaskRow,
     caller: &WaitingCaller,
 ) -> Result<Option<Bytes>, StoreError> {
-    let key = match (row.extras.framework_id(), row.extras.function()) {
+    let key = match (celery_id(row), row.extras.function()) {
         (Some(id), _) => format!("celery-task-meta-{id}"),
         (None, Some(_)) => format!("celery-task-meta-{}", row.uuid),
         (None, None) => return Ok(None),

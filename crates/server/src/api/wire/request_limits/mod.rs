@@ -29,12 +29,13 @@ const MAX_WORKER_ENTRIES: usize = 100_000;
 /// For fields whose surplus entries are dropped with a warning.
 const MAX_LENIENT_ENTRIES: usize = 1000;
 const MAX_FOUND_IDS: usize = 100;
+const MAX_ARGUMENTS: usize = 16;
 const MAX_NAMESPACES: usize = 8;
 /// Far more than a KEDA trigger has.
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 36] = [
+const ENTRY_LIMITS: [(&str, usize); 38] = [
     ("FindTasksRequest.ids", MAX_FOUND_IDS),
     ("FinishAttemptRequest.tasks", MAX_FURTHER_TASKS),
     ("FinishAttemptRequest.records", MAX_NAMESPACES),
@@ -54,6 +55,8 @@ const ENTRY_LIMITS: [(&str, usize); 36] = [
     ("SubmitTaskRequest.before", MAX_DEPENDENCIES),
     ("GetNextTaskRequest.queues", MAX_QUEUES),
     ("GetNextTaskRequest.queue_weights", MAX_QUEUES + 1),
+    ("ListTasksRequest.arguments", MAX_ARGUMENTS),
+    ("ListCausesRequest.arguments", MAX_ARGUMENTS),
     ("TaskFilter.metadata", MAX_METADATA_ENTRIES),
     ("TaskFilter.statuses", MAX_METADATA_ENTRIES),
     ("TaskFilter.uuids", MAX_BATCH_TASKS),

@@ -1,4 +1,4 @@
-//! Formatting helpers for incident messages.
+//! Formatting helpers for the messages that explain incidents and waits.
 
 use crate::store::rows::group_key;
 

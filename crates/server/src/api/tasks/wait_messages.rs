@@ -1,0 +1,335 @@
+//! The sentences that explain why a task is not running. The command line and the dashboard only display them.
+//!
+//! `task get` also prints them to pipes, so they keep the phrases of released versions.
+
+use crate::access::{Caller, RoleScope};
+use crate::api::convert::formatting::{escape_bidi, format_list, format_number};
+use crate::api::convert::responses::saturating_i64;
+use crate::api::queues::{limit_usage, settings};
+use crate::api::request::authorization::READ;
+use crate::now::Now;
+use crate::proto::v1alpha1::{LimitUse, PausedFunction, QueueSettings, WaitReason, Waiting};
+use crate::queue::read::wait_reasons::{self, MAX_COUNTED_AHEAD, WaitReasons};
+use crate::queue::steps::rows::awaited;
+use crate::store::keyed_limits::Limit;
+use crate::store::rows::{OpenWait, Status, Task, group_key};
+use crate::store::{StoreError, View};
+
+const MAX_AWAITED_NAMES: usize = 10;
+
+/// Explains a live task that is not in flight, to a caller who has a role on its queue.
+pub fn explain(
+    view: &dyn View,
+    task: &Task,
+    caller: Option<&Caller>,
+    now: Now,
+) -> Result<Waiting, StoreError> {
+    let facts = wait_reasons::explain(view, task, now)?;
+    let blocked_by = limit_usage::blocking_limits_to_proto(view, facts.blocked_by.clone(), caller)?;
+    let awaited = awaited(view, task)?;
+    let mut reasons = match task.status(false) {
+        Status::Dead => vec![reason(
+            "dead",
+            "it is in the dead-letter queue; requeue or cancel it",
+        )],
+        _ if !awaited.is_empty() => vec![suspension(&awaited, facts.delayed_until_ns)],
+        _ => claim_reasons(view, task, &facts, &blocked_by, caller)?,
+    };
+    for reason in &mut reasons {
+        reason.text = escape_bidi(&reason.text);
+    }
+    let awaited = awaited.iter().take(MAX_AWAITED_NAMES);
+    Ok(Waiting {
+        reasons,
+        awaited: awaited.map(|wait| wait.name.to_string()).collect(),
+        delayed_until: facts.delayed_until_ns,
+        limits: facts.limits.into_iter().map(str::to_owned).collect(),
+        ahead: saturating_i64(facts.ahead),
+        ahead_by_priority: saturating_i64(facts.ahead_by_priority),
+        claims_in_last_hour: saturating_i64(facts.claims_in_last_hour),
+        parts_left: saturating_i64(facts.parts_left),
+        unfinished_parts: facts.unfinished.iter().map(ToString::to_string).collect(),
+        blocked_by,
+        behind_uuid: facts
+            .behind
+            .map_or_else(String::new, |uuid| uuid.to_string()),
+    })
+}
+
+fn reason(kind: &str, text: impl Into<String>) -> WaitReason {
+    WaitReason {
+        kind: kind.to_owned(),
+        text: text.into(),
+        ..WaitReason::default()
+    }
+}
+
+fn with_time(mut reason: WaitReason, label: &str, time: i64) -> WaitReason {
+    if (1..i64::MAX).contains(&time) {
+        (reason.time_label, reason.time) = (label.to_owned(), time);
+    }
+    reason
+}
+
+/// Adds those of the tasks that the text names.
+fn with_tasks(mut reason: WaitReason, uuids: impl IntoIterator<Item: ToString>) -> WaitReason {
+    let uuids = uuids.into_iter().map(|uuid| uuid.to_string());
+    let named = uuids.filter(|uuid| !uuid.is_empty() && reason.text.contains(uuid));
+    reason.uuids = named.collect();
+    reason
+}
+
+fn pause(kind: &str, subject: &str, why: &str, until_ns: i64) -> WaitReason {
+    WaitReason {
+        note: escape_bidi(why),
+        ..with_time(
+            reason(kind, format!("{subject} is paused")),
+            "until",
+            until_ns,
+        )
+    }
+}
+
+fn suspension(waits: &[OpenWait], deadline_ns: i64) -> WaitReason {
+    let describe = |wait: &OpenWait| {
+        let event = match (&wait.child, &*wait.details.topic) {
+            _ if wait.details.pending.is_some() => "a retry".to_owned(),
+            _ if wait.is_sleep => "a sleep".to_owned(),
+            (Some(child), _) => format!("child {}", child.uuid),
+            (None, "") => "a signal".to_owned(),
+            (None, topic) => format!("a message on {topic}"),
+        };
+        format!("{} ({event})", wait.name)
+    };
+    let names: Vec<String> = waits.iter().map(describe).collect();
+    let names = format_list(names.iter().map(String::as_str), "wait");
+    let reason = reason("suspended", format!("it is suspended, waiting for {names}"));
+    let children = waits.iter().flat_map(|wait| &wait.child).map(|it| it.uuid);
+    with_time(
+        with_tasks(reason, children),
+        "with its next deadline at",
+        deadline_ns,
+    )
+}
+
+fn claim_reasons(
+    view: &dyn View,
+    task: &Task,
+    facts: &WaitReasons,
+    blocked_by: &[LimitUse],
+    caller: Option<&Caller>,
+) -> Result<Vec<WaitReason>, StoreError> {
+    let settings = settings::current_settings(view, &task.queue);
+    let mut reasons = Vec::from_iter(own_reason(task, facts));
+    reasons.extend(
+        settings
+            .paused_functions
+            .iter()
+            .filter_map(|it| function_pause(task, facts, it)),
+    );
+    for name in &facts.limits {
+        reasons.extend(match *name {
+            "order_by" => Some(order_reason(view, task, &settings, caller)?),
+            name => setting_reason(name, &settings),
+        });
+    }
+    let limits = facts.blocked_by.iter().zip(blocked_by);
+    reasons.extend(limits.map(|(usage, visible)| WaitReason {
+        limit: visible.limit.clone(),
+        key: visible.key.clone(),
+        ..with_tasks(
+            limit_reason(task, &usage.limit, visible),
+            [&visible.first_uuid],
+        )
+    }));
+    if facts.ahead > 0 {
+        reasons.push(position(
+            facts,
+            view.claimable(&task.queue, &task.current_state),
+        ));
+    }
+    if facts.claims_in_last_hour == 0 {
+        let text = "no worker has claimed a task in this queue and state in the last hour";
+        reasons.push(reason("unclaimed", text));
+    }
+    if reasons.is_empty() {
+        let text = match settings.fair {
+            true => "it is next in its group, and the groups are served in rotation",
+            false => "it is next in line to be claimed",
+        };
+        reasons.push(reason("next", text));
+    }
+    Ok(reasons)
+}
+
+/// Why the task is not claimable, whatever its queue's settings are.
+fn own_reason(task: &Task, facts: &WaitReasons) -> Option<WaitReason> {
+    if let Some(uuid) = facts.behind {
+        let text = format!("task {uuid} with the same unique key must finish first");
+        return Some(with_tasks(reason("unique_key", text), [uuid]));
+    }
+    if facts.parts_left > 0 {
+        let mut parts: Vec<_> = facts.unfinished.iter().map(ToString::to_string).collect();
+        parts.extend((facts.parts_left > parts.len() as u64).then(|| "…".to_owned()));
+        let (left, parts) = (format_number(facts.parts_left), parts.join(", "));
+        let text = format!("it is blocked by unfinished dependencies: {left} ({parts})");
+        return Some(with_tasks(reason("dependencies", text), &facts.unfinished));
+    }
+    let text = match task.status(false) {
+        _ if facts.delayed_until_ns == 0 => return None,
+        Status::Retrying => "its next attempt is delayed",
+        _ => "it is delayed",
+    };
+    Some(with_time(
+        reason("delayed", text),
+        "until",
+        facts.delayed_until_ns,
+    ))
+}
+
+fn function_pause(task: &Task, facts: &WaitReasons, paused: &PausedFunction) -> Option<WaitReason> {
+    let function = &*paused.function;
+    let (kind, subject) = if task.extras.function() == Some(function) {
+        ("function_paused", format!("its function {function}"))
+    } else if facts.earlier_paused_function.as_deref() == Some(function) {
+        (
+            "order",
+            format!(
+                "an earlier task with the same ordering key must finish first, and its function {function}"
+            ),
+        )
+    } else {
+        return None;
+    };
+    Some(pause(kind, &subject, &paused.reason, paused.paused_until))
+}
+
+fn setting_reason(name: &str, settings: &QueueSettings) -> Option<WaitReason> {
+    let reached = |subject: &str, limit: &str, amount: i64, period: &str| {
+        let amount = format_number(amount.unsigned_abs());
+        let text = format!("its {subject} has reached its {limit} limit of {amount}{period}");
+        reason("queue_limit", text)
+    };
+    Some(match name {
+        "paused" => pause(
+            name,
+            "its queue",
+            &settings.pause_reason,
+            settings.paused_until,
+        ),
+        "regrouping" => reason(name, "its queue's tasks are being regrouped"),
+        "max_in_flight" => reached("queue", "concurrency", settings.max_in_flight, ""),
+        "max_in_flight_per_group" => {
+            reached("group", "concurrency", settings.max_in_flight_per_group, "")
+        }
+        "max_claims_per_s" => reached("queue", "rate", settings.max_claims_per_s, " per second"),
+        _ => return None,
+    })
+}
+
+fn order_reason(
+    view: &dyn View,
+    task: &Task,
+    settings: &QueueSettings,
+    caller: Option<&Caller>,
+) -> Result<WaitReason, StoreError> {
+    let key = wait_reasons::ordering_key(view, task);
+    // A uuid gives any role access to the task, so only a caller who may list tasks learns it.
+    let holder = match caller.is_some_and(|it| it.has_role(READ, RoleScope::Queue(&task.queue))) {
+        true => wait_reasons::find_order_holder(view, task)?,
+        false => None,
+    };
+    let earlier = match &holder {
+        Some(row) if row.is_in_flight() && !row.worker.is_empty() => {
+            format!("{} (claimed by {})", row.uuid, row.worker)
+        }
+        Some(row) => format!("{} ({})", row.uuid, row.status(false).name()),
+        None => "an earlier task".to_owned(),
+    };
+    let (names, values) = (settings.order_by.join("/"), group_key::to_text(key));
+    let text = format!(
+        "tasks with {names}={values} are processed sequentially: {earlier} must finish first"
+    );
+    Ok(with_tasks(
+        reason("order", text),
+        holder.map(|row| row.uuid),
+    ))
+}
+
+/// `usage` contains only what the caller may see.
+fn limit_reason(task: &Task, limit: &Limit, usage: &LimitUse) -> WaitReason {
+    let name = match &*usage.key {
+        "" => format!("`{}`", usage.limit),
+        key => format!("`{}` of {key}", usage.limit),
+    };
+    if usage.paused_until > 0 {
+        return pause(
+            "limit",
+            &format!("the limit {name}"),
+            &usage.pause_reason,
+            usage.paused_until,
+        );
+    }
+    let number = |units: i64| format_number(units.max(0).unsigned_abs());
+    let with_unit = |units: i64| {
+        format!("{} {}", number(units), limit.kept.unit)
+            .trim_end()
+            .to_owned()
+    };
+    let amount = number(usage.amount);
+    let (first, is_first) = (&usage.first_uuid, usage.first_uuid == task.uuid.to_string());
+    if !usage.oversized_uuid.is_empty() {
+        let subject = match is_first {
+            true => "it".to_owned(),
+            false => format!("the earlier task {first}"),
+        };
+        let needs = with_unit(usage.oversized_needs);
+        let text = format!(
+            "{subject} can never fit in {name}: it needs {needs}, but the whole amount is {amount}; raise the amount or cancel the task"
+        );
+        return reason("limit", text);
+    }
+    let needs = saturating_i64(limit.cost_of(task.costs()));
+    let left = usage.amount - usage.reserved - usage.spent;
+    if limit.kept.is_smooth && needs.max(usage.first_needs) <= left {
+        let reason = reason("limit", format!("the limit {name} spreads claims evenly"));
+        return with_time(reason, "and allows the next one at", usage.next_back);
+    }
+    let mut text = format!(
+        "it waits for {name}: needs {}, {} of {amount} remaining",
+        with_unit(needs),
+        number(left)
+    );
+    if usage.next_back == 0 {
+        text += "; capacity is released when an in-flight task ends";
+    }
+    if first.is_empty() {
+        text += "; another task is first in line";
+    } else if !is_first {
+        text += &format!(
+            "; task {first} is first in line, and needs {}",
+            number(usage.first_needs)
+        );
+    }
+    if usage.next_back != 0 {
+        text += "; more capacity will be released";
+    }
+    with_time(reason("limit", text), "at", usage.next_back)
+}
+
+fn position(facts: &WaitReasons, waiting: u64) -> WaitReason {
+    let [ahead, higher] = [facts.ahead, facts.ahead_by_priority].map(|count| match count {
+        MAX_COUNTED_AHEAD.. => format!("at least {count}"),
+        _ => count.to_string(),
+    });
+    let tasks = if facts.ahead == 1 {
+        "task is"
+    } else {
+        "tasks are"
+    };
+    let mut text = format!("{ahead} {tasks} ahead of it ({higher} with a higher priority)");
+    if facts.ahead >= MAX_COUNTED_AHEAD {
+        text += &format!(", of {waiting} that are waiting");
+    }
+    reason("ahead", text)
+}
