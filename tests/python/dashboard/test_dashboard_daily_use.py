@@ -59,7 +59,7 @@ def search(page, text: str) -> None:
     field.press("Enter")
 
 
-def test_retry_and_run_now_affect_only_their_own_statuses(shop, open_page):
+def test_requeue_and_run_now_affect_only_their_own_statuses(shop, open_page):
     die(shop, "mail", "bounced")
     die(shop, "mail", "busy", attempts=5)
     for hours in [5, 9, 3]:
@@ -67,8 +67,8 @@ def test_retry_and_run_now_affect_only_their_own_statuses(shop, open_page):
     page = open_page(shop, "tasks?queue=mail")
     expect(page.locator(".badge")).to_have_text(["scheduled"] * 3 + ["retrying", "dead"])
     expect(page.get_by_label("State", exact=True)).to_have_count(0)
-    page.get_by_role("button", name="Retry").click()
-    confirm(page, "Retry 2 tasks")
+    page.get_by_role("button", name="Requeue", exact=True).click()
+    confirm(page, "Requeue 2 tasks")
     expect(page.get_by_text("2 requeued")).to_be_visible()
     assert statuses(shop) == {"scheduled": 3, "waiting": 2}
 
@@ -81,7 +81,7 @@ def test_retry_and_run_now_affect_only_their_own_statuses(shop, open_page):
     confirm(page, "Keep them")
     page.get_by_role("button", name="Run now").click()
     confirm(page, "Run 3 tasks")
-    expect(page.get_by_text("3 requeued")).to_be_visible()
+    expect(page.get_by_text("3 set to run now")).to_be_visible()
     assert statuses(shop) == {"waiting": 5}
 
 
@@ -98,9 +98,9 @@ def test_dead_task_is_retried_without_the_statuses_capability(shop, open_page):
     expect(page.get_by_role("button", name="Run now")).to_be_disabled()
     listed = call(shop, "ListTasks")
     page.route("**/ListTasks", lambda route: route.fulfill(json={"tasks": listed["tasks"]}))
-    page.get_by_role("button", name="Retry").click()
+    page.get_by_role("button", name="Requeue", exact=True).click()
     with page.expect_response("**/RequeueTasks") as sent:
-        confirm(page, "Retry 1 task")
+        confirm(page, "Requeue 1 task")
     assert "statuses" not in sent.value.request.post_data_json["target"]["filter"]
     assert statuses(shop) == {"waiting": 1}
 
@@ -128,25 +128,25 @@ def test_finished_task_shows_its_values_and_runs_again(shop, clock, open_page):
     expect(page.locator("h2")).to_have_text("confirm")
     for text in ["2 (0 of 25 failures)", "released (shutdown", "Dear Ann", '"id": 1', re.compile(r"time1 min \d+ s")]:
         expect(page.get_by_role("main")).to_contain_text(text)
-    page.get_by_role("button", name="Run again").click()
+    page.get_by_role("button", name="Rerun").click()
     page.get_by_label("Payload").fill('{"id": ')
-    confirm(page, "Run again")
+    confirm(page, "Rerun")
     expect(page.get_by_role("dialog")).to_contain_text("no longer valid JSON")
     assert violations(page) == []
     page.get_by_label("Payload").fill('{"id": 9007199254740993}')
-    confirm(page, "Run again")
+    confirm(page, "Rerun")
     expect(page.locator(".badge")).to_have_text("waiting")
     assert call(shop, "GetNextTask", {"queue": "mail"})["task"]["payload"] == encode('{"id": 9007199254740993}')
     page.get_by_role("link", name="Audit log").click()
     expect(page.get_by_text(f"reran the task {uuid}")).to_be_visible()
 
 
-def test_run_again_does_not_alter_an_unedited_payload(shop, open_page):
+def test_rerun_does_not_alter_an_unedited_payload(shop, open_page):
     for payload in [b"\xff\x00", b'{"password":\r\n"secret"}']:
         encoded = base64.b64encode(payload).decode()
         page = open_page(shop, f"task/{complete(shop, payload=encoded)}")
-        page.get_by_role("button", name="Run again").click()
-        confirm(page, "Run again")
+        page.get_by_role("button", name="Rerun").click()
+        confirm(page, "Rerun")
         expect(page.locator(".badge")).to_have_text("waiting")
         assert call(shop, "GetNextTask", {"queue": "mail"})["task"]["payload"] == encoded
 
@@ -182,8 +182,8 @@ def test_masked_payload_of_a_dead_task_is_edited(shop, open_page):
     confirm(page, "Save payload")
     expect(page.get_by_role("dialog")).to_contain_text("the task has changed")
     confirm(page, "Go back")
-    page.get_by_role("button", name="Retry", exact=True).click()
-    confirm(page, "Retry 1 task")
+    page.get_by_role("button", name="Requeue", exact=True).click()
+    confirm(page, "Requeue 1 task")
     expect(page.locator(".badge")).to_have_text("waiting")
 
 
@@ -275,7 +275,7 @@ def test_delayed_workflow_is_found_by_label_and_names_its_failed_step(shop, cloc
     call(shop, "FailTask", {**lease, "message": "unreadable", "failedStep": "grade", "retryAfter": -1})
     page = open_page(shop)
     search(page, "S-5")
-    page.get_by_role("link", name="With this label").click()
+    page.get_by_role("link", name="With this metadata value").click()
     expect(page.locator("li.failed")).to_contain_text("grade failed in attempt 1")
     expect(page.get_by_text("Due", exact=True)).to_be_visible()
     expect(page.locator("main tbody td").nth(3)).not_to_contain_text("h")

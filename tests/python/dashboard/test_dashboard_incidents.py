@@ -58,13 +58,13 @@ def incidents():
     ]
 
 
-def make_up(page, **answer):
-    """Overrides these fields in the server's response with incidents."""
+def make_up(page, option="withIncidents", **answer):
+    """Overrides these fields in the server's responses to requests with this option."""
 
     def later(route):
         asked = json.loads(route.request.post_data)
         found = route.fetch()
-        route.fulfill(json={**found.json(), **(answer if asked.get("withIncidents") else {})})
+        route.fulfill(json={**found.json(), **(answer if asked.get(option) else {})})
 
     page.route("**/GetOverview", later)
     page.reload()
@@ -78,18 +78,18 @@ def test_each_incident_suggests_an_action(start, open_page, screen):
     wrong = page.get_by_role("region", name="Incidents")
     lines = wrong.get_by_role("listitem").filter(has=page.locator("p"))
     expect(lines.first).to_contain_text(
-        re.compile(r"Since \d\d:\d\d.*60,000 tasks failed.*expected to clear at \d\d:\d\d", re.DOTALL)
+        re.compile(r"Since ([\d-]+ )?\d\d:\d\d.*60,000 tasks failed.*expected to clear at \d\d:\d\d", re.DOTALL)
     )
     # All active incidents are visible, and only three of the resolved ones.
     expect(wrong.get_by_text("Something else goes wrong")).to_be_visible()
-    expect(wrong.get_by_text(re.compile(r"resolved at \d\d:\d\d")).locator("visible=true")).to_have_count(3)
+    expect(wrong.get_by_text(re.compile(r"resolved at ([\d-]+ )?\d\d:\d\d")).locator("visible=true")).to_have_count(3)
     expect(wrong.get_by_text("2 more")).to_be_visible()
     expect(wrong.get_by_text("43%")).to_be_visible()
     for name, place in [
         ("charges", "#/queue/charges"),
         (BAD, "#/queue/%3Cb%3Ebad%3C%2Fb%3E"),
         ("refunds", "#/queue/refunds"),
-        ("7,540 no route to", "#/dead?cause=no+route+to+*+%3Cb%3Ebad%3C%2Fb%3E"),
+        ("7,540 tasks: no route to", "#/dead?cause=no+route+to+*+%3Cb%3Ebad%3C%2Fb%3E"),
         ("Show queue for orders", "#/queue/orders"),
         ("Show schedule for nightly", "#/schedules/nightly"),
         ("Show tasks for gpu-7", "#/tasks?worker=gpu-7&stands=running"),
@@ -103,6 +103,21 @@ def test_each_incident_suggests_an_action(start, open_page, screen):
     if screen is PHONE:
         assert page.evaluate(LOW, LEAST_TAP) == []
     assert violations(page) == []
+
+
+def test_link_highlights_an_incident_of_an_earlier_day(start, open_page):
+    text = "5 tasks failed in celery, on workers celery@web1 and celery@web2"
+    old = {"kind": "failing", "text": text, "queues": ["celery"], "since": ago(4000), "until": ago(3990)}
+    page = open_page(start(), "?incident=a")
+    linked = page.get_by_role("region", name="Linked incident")
+    expect(linked).to_contain_text("no longer kept")
+    stored = [{**old, "id": name, "causes": [{"cause": BAD, "failures": "8"}]} for name in "abc"]
+    make_up(page, "withHistory", incidents=stored)
+    expect(linked).to_contain_text(re.compile(rf"From \d+-\d+-\d+ .*resolved at \d+-\d+-\d+ .*8 failed attempts: {BAD}"))
+    expect(linked.locator("a, button")).to_have_text(["celery"])
+    others = page.get_by_role("region", name="Incidents")
+    expect(others.get_by_text("2 resolved in the last week")).to_be_visible()
+    expect(others.get_by_role("listitem")).to_have_count(0)
 
 
 def test_resuming_many_tasks_requires_confirmation(start, open_page):
@@ -172,10 +187,10 @@ def test_bulk_operation_shows_its_outcome(start, open_page):
     expect(receipt).to_contain_text(re.compile(r"3 requeued: 3 waiting.*127\.0\.0\.1, \d\d:\d\d"))
     task = call(server, "GetNextTask", {"queue": "mail"})["task"]
     call(server, "CompleteTask", {"uuid": task["uuid"], "attempt": task["attempt"]})
-    expect(receipt).to_contain_text("3 requeued: 1 completed, 2 waiting")
+    expect(receipt).to_contain_text("3 requeued: 1 finished or canceled, 2 waiting")
     page.get_by_role("link", name="Audit").click()
     expect(receipt).to_be_empty()
-    told = "127.0.0.1 requeued 3 tasks (dead in mail, error no route): 1 completed, 2 waiting"
+    told = "127.0.0.1 requeued 3 tasks (dead in mail, error no route): 1 finished or canceled, 2 waiting"
     expect(page.get_by_text(told)).to_have_count(1)
 
     # A user who is about to repeat the operation is warned.
@@ -236,9 +251,9 @@ def test_tasks_that_wait_for_their_retry_are_tried_now(start, open_page):
     later = call(server, "SubmitTask", {"queue": "charges", "notBefore": ago(-60)})["task"]
     page = open_page(server)
     page.get_by_role("link", name="Dead-letter queue", exact=True).click()
-    page.get_by_role("row").filter(has_text="no route").get_by_role("button", name="Retry now").click()
+    page.get_by_role("row").filter(has_text="no route").get_by_role("button", name="Requeue retrying").click()
     expect(page.get_by_role("dialog")).to_contain_text("2 tasks")
-    page.get_by_role("dialog").get_by_role("button", name="Retry 2 tasks").click()
+    page.get_by_role("dialog").get_by_role("button", name="Requeue 2 tasks").click()
     expect(page.get_by_text("2 requeued").first).to_be_visible()
     for queue in ["charges", "refunds"]:
         assert call(server, "GetNextTask", {"queue": queue})["task"]["lastError"] == "no route to host"

@@ -194,17 +194,17 @@ def test_a_task_says_which_limit_it_waits_for(start, open_page):
     spend(server, "acme", "900")
     first, second = [submit(server, "chat", "acme", costs={"tokens": cost}) for cost in ["300", "50"]]
     page = open_page(server, f"task/{second}")
-    why = page.get_by_role("listitem").filter(has_text="the limit tokens for acme")
+    why = page.get_by_role("listitem").filter(has_text="it waits for tokens of acme")
     expect(why).to_contain_text(
-        "has 100 of 1,000 tokens left, and the first task for acme needs 300; the next refill is at"
+        f"100 of 1,000 remaining; task {first} is first in line, and needs 300; more capacity will be released at"
     )
     expect(page.get_by_text("up to 50 tokens")).to_be_visible()
-    why.get_by_role("link", name="the first task").click()
+    why.get_by_role("link", name=first).click()
     page.wait_for_url(f"**/#/task/{first}")
-    expect(page.get_by_text("and this task needs 300")).to_be_visible()
+    expect(page.get_by_text("acme: needs 300 tokens")).to_be_visible()
     call(server, "SetLimit", {"limit": {"name": "tokens", "amount": "200"}})
     page.reload()
-    expect(page.get_by_text("that exceeds the limit")).to_be_visible()
+    expect(page.get_by_text("it can never fit")).to_be_visible()
 
     # The actual usage is recorded with the task.
     call(server, "SetLimit", {"limit": {"name": "tokens", "amount": "5000"}})
@@ -248,10 +248,10 @@ def test_fair_scheduling_and_ordering_are_configurable(start, open_page):
         True,
     )
 
-    claim(server, "mail")
+    first = claim(server, "mail")["uuid"]
     page.goto(f"http://127.0.0.1:{server.http_port}/#/task/{uuid}")
     expect(
-        page.get_by_text("its queue is processed in order, and an earlier task with org acme must finish first")
+        page.get_by_text(f"tasks with org=acme are processed sequentially: {first} (claimed by one) must finish first")
     ).to_be_visible()
     page.goto(f"http://127.0.0.1:{server.http_port}/#/queue/mail")
     page.get_by_label("Process in order").fill("")
@@ -281,46 +281,30 @@ def test_a_queue_is_paused_for_a_while_and_says_why(start, open_page):
     assert claim(server, "otp")
 
 
-def be_late(page, queue, is_outage=False):
-    """Reports a queue as late, which would otherwise take a minute."""
-
-    def later(route):
-        answer = route.fetch()
-        found = answer.json()
-        for one in found.get("queues", []):
-            if one["queue"] == queue:
-                one.update(
-                    late=f"{queue} is late by 5 min: no worker has claimed a task in the last hour",
-                    needs=["unclaimed"],
-                )
-                found["incidents"] = [{"kind": "late", "text": one["late"], "queues": [queue]}] if is_outage else []
-        route.fulfill(response=answer, json=found)
-
-    page.route("**/GetOverview", later)
-
-
-def test_a_queue_that_only_waits_for_a_limit_is_no_outage(start, open_page):
-    server = start()
+def test_a_queue_that_only_waits_for_a_limit_is_no_outage(start, open_page, clock):
+    server = start(clock=clock)
     set_limit(server, name="each", queues=["chat"], by=["org"], amount="1")
     for org in ["acme", "acme", "north", "north"]:
-        submit(server, "chat", org)
+        submit(server, "chat", org, timeout=3600)
     assert [claim(server, "chat") is None for _ in range(3)] == [False, False, True]
     page = open_page(server, "limits")
-    be_late(page, "chat")
+    clock.advance(90)
     page.get_by_role("link", name="Overview").click()
     chat = row(page, "Queues", "chat")
     expect(chat).to_contain_text("Throttled by the limit each (next refill: when a task finishes)")
+    expect(page.get_by_text("No active incidents.")).to_be_visible()
     expect(page.locator(".needs")).to_have_count(0)
     page.get_by_role("link", name="chat", exact=True).click()
     expect(page.get_by_text("This queue is throttled by limits")).to_be_visible()
 
     # A claimable task shows that the workers are missing.
     submit(server, "chat", "free")
-    be_late(page, "chat", is_outage=True)
+    clock.advance(600)
     page.reload()
-    expect(page.get_by_text("no worker has claimed a task")).to_be_visible()
+    expect(page.get_by_text("chat is late by")).to_be_visible()
+    expect(page.get_by_text("This queue is throttled by limits")).to_have_count(0)
     page.get_by_role("link", name="Corndogs").click()
-    expect(page.locator(".needs")).to_contain_text("no worker has claimed a task")
+    expect(page.locator(".needs")).to_contain_text("chat is late by")
 
 
 def test_limit_pages_are_accessible(start, open_page):

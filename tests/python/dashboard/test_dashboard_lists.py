@@ -192,7 +192,7 @@ def test_tasks_are_found_by_a_part_of_their_error(start, open_page):
     page.get_by_label("Error", exact=True).fill("ROUTE to")
     page.get_by_role("button", name="Apply filters").click()
     expect(page.locator("tbody tr")).to_have_count(1)
-    page.get_by_role("button", name="Retry").click()
+    page.get_by_role("button", name="Requeue", exact=True).click()
     expect(page.get_by_role("dialog")).to_contain_text("1 task (error containing ROUTE to, dead or retrying)?")
 
 
@@ -211,11 +211,16 @@ def test_what_changed_is_in_the_chart(start, open_page):
     expect(page.locator(".tooltip")).to_contain_text("shop <b>2.4.1</b>")
 
 
-def test_read_only_user_cannot_annotate(guarded, open_page):
-    call(guarded, "SubmitTask", {"queue": "mail"}, token="ann")
+def test_read_only_user_cannot_annotate_move_or_pause(guarded, open_page):
+    uuid = call(guarded, "SubmitTask", {"queue": "mail"}, token="ann")["task"]["uuid"]
     page = open_page(guarded, "queue/mail")
     sign_in(page, "ben")
     expect(page.get_by_label("New annotation")).to_be_disabled()
+    updates = ["Reschedule", "Move"]
+    for path, buttons in [("tasks", updates), ("functions/send?queue=mail", ["Pause"]), (f"task/{uuid}", updates)]:
+        page.goto(f"http://127.0.0.1:{guarded.http_port}/#/{path}")
+        for name in buttons:
+            expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
 
 
 def test_unknown_names_say_so(start, open_page):
@@ -234,7 +239,7 @@ def test_a_long_line_before_a_task(start, open_page):
         call(server, "SubmitTasks", {"tasks": [{"queue": "mail"}] * 600})
     last = call(server, "SubmitTask", {"queue": "mail"})["task"]["uuid"]
     page = open_page(server, f"task/{last}")
-    ahead = "1,000 or more of the 1,201 waiting tasks are ahead of it, 0 of them because of a higher priority"
+    ahead = "at least 1000 tasks are ahead of it (0 with a higher priority), of 1201 that are waiting"
     expect(page.get_by_text(ahead)).to_be_visible()
 
 

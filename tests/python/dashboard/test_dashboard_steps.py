@@ -47,6 +47,8 @@ def test_suspended_task_is_counted_and_shows_its_timeline(server, suspended, ope
     steps.locator("summary").click()
     expect(steps.locator("pre")).to_contain_text('"last"')
     assert_fits_a_phone(page)
+    page.get_by_role("link", name="Runs").click()
+    expect(page.get_by_role("region", name="Suspended workflows")).to_contain_text(suspended[-4:])
 
 
 def test_signal_is_validated_and_accepted_once(server, suspended, open_page):
@@ -69,11 +71,11 @@ def test_signal_is_validated_and_accepted_once(server, suspended, open_page):
 
 def test_retry_from_a_step_keeps_earlier_steps(server, suspended, open_page):
     page = open_page(server, f"task/{suspended}")
-    retry = page.get_by_role("button", name="Retry from here: notify")
+    retry = page.get_by_role("button", name="Requeue from here: notify")
     retry.click()
     expect(page.get_by_role("dialog")).to_contain_text("This discards notify")
     expect(page.get_by_role("dialog")).to_contain_text("It cancels 1 child task.")
-    page.get_by_role("button", name="Discard and retry").click()
+    page.get_by_role("button", name="Discard and requeue").click()
     expect(retry).to_have_count(0)
     assert list(values(server, suspended)) == ["assess"]
     assert call(server, "GetNextTask", {"queue": "refunds"})["task"]["uuid"] == suspended
@@ -99,7 +101,7 @@ def test_failures_messages_and_cancellation_are_shown_and_operated(server, open_
         page.get_by_role("button", name="Send message").click()
         confirm.click()
         expect(steps).to_contain_text(text)
-    for button in ["Retry now", "Cancel task", "Force cancel"]:
+    for button in ["Run now", "Cancel task", "Force cancel"]:
         page.get_by_role("button", name=button).click()
         confirm.click()
         expect(page.get_by_role("button", name=button)).to_have_count(0)

@@ -8,16 +8,14 @@ import { navigate } from "./core/navigation.js";
 import { Search } from "./core/search.js";
 import { loadSettings } from "./core/settings.js";
 import { onTokenShared, setAccepted, signIn, signOut, token, tokenReady } from "./core/token.js";
-import { TimeRange } from "./charts/time-range.js";
 import { Audit } from "./cluster/audit.js";
 import { Cluster } from "./cluster/cluster.js";
 import { Workers } from "./cluster/workers.js";
 import { Limits } from "./limits/limits.js";
 import { Overview } from "./overview/overview.js";
 import { Functions } from "./queues/functions.js";
-import { Queue } from "./queues/queue.js";
+import { Queues } from "./queues/queues.js";
 import { DeadLetterQueue } from "./tasks/dead-letter.js";
-import { Task } from "./tasks/task.js";
 import { Tasks } from "./tasks/tasks.js";
 import { Run } from "./workflows/run.js";
 
@@ -32,6 +30,7 @@ const onDemand = (path, name) => props => {
 
 const PAGES = {
   "": ["Overview", Overview],
+  queues: ["Queues", Queues],
   tasks: ["Tasks", Tasks],
   functions: ["Functions", Functions],
   runs: ["Runs", onDemand("./workflows/runs.js", "Runs")],
@@ -42,10 +41,10 @@ const PAGES = {
   cluster: ["Cluster", Cluster],
   audit: ["Audit log", Audit],
   // These have no tab of their own, and highlight the one that leads to them.
-  queue: [null, Queue, ""],
-  task: [null, Task, "tasks"],
+  queue: [null, onDemand("./queues/queue.js", "Queue"), "queues"],
+  task: [null, onDemand("./tasks/task.js", "Task"), "tasks"],
   run: [null, Run, "runs"],
-  then: [null, TimeRange, ""],
+  then: [null, onDemand("./charts/time-range.js", "TimeRange"), ""],
 };
 
 function SignIn({ why, done }) {

@@ -50,9 +50,13 @@ files! {
     SCRIPT "overview/incidents.js";
     SCRIPT "overview/overview.js";
     SCRIPT "overview/storage.js";
+    SCRIPT "queues/function-backlog.js";
+    SCRIPT "queues/function-pauses.js";
     SCRIPT "queues/functions.js";
     SCRIPT "queues/groups.js";
     SCRIPT "queues/queue.js";
+    SCRIPT "queues/queues.js";
+    SCRIPT "tasks/arguments.js";
     SCRIPT "tasks/bulk-progress.js";
     SCRIPT "tasks/bulk.js";
     SCRIPT "tasks/celery.js";
@@ -65,6 +69,7 @@ files! {
     SCRIPT "tasks/steps.js";
     SCRIPT "tasks/task.js";
     SCRIPT "tasks/tasks.js";
+    SCRIPT "tasks/updates.js";
     SCRIPT "tasks/wait-reasons.js";
     SCRIPT "vendor/preact-htm.js";
     SCRIPT "vendor/uplot.js";

@@ -27,8 +27,8 @@ export function annotationLines(now, stepLengthS, onHover) {
   };
   const setCursor = chart => {
     const { left, idx } = chart.cursor;
-    const step = chart.data[0][idx];
-    const isNear = mark => Math.abs(chart.valToPos(at(mark), "x") - left) <= NEAR_PX || (at(mark) >= step && at(mark) < step + stepLengthS);
+    const stepEnd = chart.data[0][idx];
+    const isNear = mark => Math.abs(chart.valToPos(at(mark), "x") - left) <= NEAR_PX || (at(mark) >= stepEnd - stepLengthS && at(mark) < stepEnd);
     onHover(left < 0 ? [] : now().filter(isNear), left);
   };
   return { hooks: { draw, ...(onHover && { setCursor }) } };

@@ -19,14 +19,15 @@ const loadLibrary = () => library ??= new Promise((onload, reject) => {
   document.head.append(Object.assign(document.createElement("script"), { src: "vendor/uplot.js", onload, onerror }));
 });
 
+const stepName = seconds => formatSeconds(seconds).replace(/^1 /, "");
 const color = name => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 
 /** Creates a line chart. A second scale has its axis on the right. `marks` is the plugin that draws annotations. */
-function plot(place, unit, lines, data, marks) {
+function plot(place, stepLengthS, unit, lines, data, marks) {
   const probe = document.body.appendChild(document.createElement("span"));
   const seen = name => { probe.style.color = color(name); return getComputedStyle(probe).color; };
   const axis = { stroke: seen("--soft"), grid: { stroke: "#8883", width: 1 }, ticks: { show: false }, labelSize: LABEL_PX, labelFont: "12px system-ui, sans-serif" };
-  const time = { ...axis, label: `Time (${zone()})`, size: 26, space: 60, values: (_, splits, __, ___, step) => splits.map(at => (step < 86400 ? timestamp(at * 1e9).slice(11, 16) : timestamp(at * 1e9).slice(5, 10))) };
+  const time = { ...axis, label: `End of each ${stepName(stepLengthS)} (${zone()})`, size: 26, space: 60, values: (_, splits, __, ___, step) => splits.map(at => (step < 86400 ? timestamp(at * 1e9).slice(11, 16) : timestamp(at * 1e9).slice(5, 10))) };
   const left = { ...axis, label: unit, size: 44, incrs: COUNT_TICKS, values: (_, splits) => splits.map(at => short.format(at)) };
   const hasCounts = lines.some(([, , scale]) => scale === "y");
   const right = { ...axis, label: "Run time", scale: "us", size: 56, ...(hasCounts && { side: 1, grid: { show: false } }), values: (_, splits) => splits.map(micros) };
@@ -36,7 +37,7 @@ function plot(place, unit, lines, data, marks) {
   // Axes start at 0, so that a small change does not look like a collapse.
   const range = ifEmpty => (_, __, max) => [0, 1.05 * max || ifEmpty];
   const scales = { y: { range: range(1) }, us: { range: range(1e6) } };
-  const times = { label: "Time", value: (_, at) => (at ? timestamp(at * 1e9) : "–") };
+  const times = { label: "Time", value: (_, end) => (end ? `${timestamp((end - stepLengthS) * 1e9).slice(0, 16)} to ${timestamp(end * 1e9).slice(stepLengthS < 86400 ? 11 : 5, 16)}` : "–") };
   const tzDate = at => (isUtc() ? uPlot.tzDate(new Date(at * 1000), "Etc/UTC") : new Date(at * 1000));
   return new uPlot({ width: place.clientWidth, height: HEIGHT_PX, tzDate, plugins: [marks], scales, series: [times, ...series], axes: [time, ...(hasCounts ? [left] : []), ...(hasRight ? [right] : [])], cursor: { sync: { key: "time" } } }, data, place);
 }
@@ -63,7 +64,8 @@ function Chart({ steps: all, marks = [], stepLengthS, isFunction, onPick }) {
   const charts = useRef([]);
   const newest = useRef();
   newest.current = marks;
-  const times = steps.map(step => ms(step.start) / 1000);
+  // At the start of its step, a value would appear before the deployment that caused it.
+  const times = steps.map(step => ms(step.start) / 1000 + stepLengthS);
   const known = value => (value === undefined ? null : number(value));
   const hasUnfinished = !isFunction && all.some(step => step.unfinished !== undefined);
   // Each line has a label, a color, a scale, and its value in a step.
@@ -79,9 +81,9 @@ function Chart({ steps: all, marks = [], stepLengthS, isFunction, onPick }) {
   useEffect(() => {
     let onHover;
     const now = () => newest.current;
-    const first = plot(place.current.firstChild, `Tasks per ${formatSeconds(stepLengthS).replace(/^1 /, "")}`, rates, data[0], annotationLines(now, stepLengthS, (...at) => onHover?.(...at)));
+    const first = plot(place.current.firstChild, stepLengthS, `Tasks per ${stepName(stepLengthS)}`, rates, data[0], annotationLines(now, stepLengthS, (...at) => onHover?.(...at)));
     onHover = annotationTooltip(first.over);
-    charts.current = [first, plot(place.current.lastChild, "Backlog (tasks)", state, data[1], annotationLines(now, stepLengthS))];
+    charts.current = [first, plot(place.current.lastChild, stepLengthS, "Backlog (tasks)", state, data[1], annotationLines(now, stepLengthS))];
     const fit = new ResizeObserver(([{ contentRect: { width } }]) => width && charts.current.forEach(chart => chart.width !== width && chart.setSize({ width, height: chart.height })));
     fit.observe(place.current.firstChild);
     return () => { fit.disconnect(); charts.current.forEach(chart => chart.destroy()); };

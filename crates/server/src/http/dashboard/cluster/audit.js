@@ -51,6 +51,19 @@ function describeLimitChange(call, { limit: { name, ...more } = {}, remove, key,
 
 const describePause = (seconds, reason) => [seconds < 0 ? " indefinitely" : seconds ? ` for ${formatSeconds(Number(seconds))}` : "", reason && `: ${reason}`];
 
+/** The action that a call stands for. Some calls serve several. */
+export function operationName(call, { target, due_time: due, new_queue: queue } = {}) {
+  if (call === "UpdateTasks" && (queue || due !== undefined)) return queue ? "move" : "reschedule";
+  return call === "RequeueTasks" && target?.filter?.statuses?.join() === "scheduled" ? "run" : words(call).split(" ")[0];
+}
+
+const pastTense = verb => ({ run: "ran", rerun: "reran", submit: "submitted", set: "set", undo: "undid" })[verb] ?? verb.replace(/e?$/, "ed");
+
+function describeFunctionPause({ queue, pause_function: { function: name, paused, pause_for: seconds, reason }, order_by: order, weights, ...more }) {
+  const others = describeFields({ ...more, ...(order?.length && { order_by: order }), ...(Object.keys(weights ?? {}).length && { weights }) });
+  return [paused ? "pause" : "resume", "the function ", ["functions", name, { queue }], " in the queue ", ["queue", queue], ...describePause(seconds, reason), others && `; ${others}`];
+}
+
 /** The verb of an operation, followed by the rest of its description. */
 function describeOperation(name, subject, changed) {
   const [verb, thing] = words(name).split(" ");
@@ -66,8 +79,9 @@ function describeOperation(name, subject, changed) {
   if (name === "RerunTask" && subject) return [verb, "the task ", ["task", subject.split(",")[0]], subject.replace(/^[^,]*/, "")];
   if (!request) return ["call", `“${words(name)}” ${subject}`.trim()];
   if (thing === "limit") return describeLimitChange(name, request);
+  if (request.pause_function) return describeFunctionPause(request);
   const { queue, paused, pause_for: pause, pause_reason: reason, ...more } = request;
-  if (name !== "SetQueue") return [verb, ...describeTarget(request, changed)];
+  if (name !== "SetQueue") return [operationName(name, request), ...describeTarget(request, changed)];
   // The audit log records these fields even if they are unchanged.
   for (const field of ["order_by", "weights"]) if (!Object.keys(more[field] ?? {}).length) delete more[field];
   if (describeFields(more)) return [verb, ...describeTarget({ queue, ...(paused !== undefined && { paused }), ...more }, changed)];
@@ -77,15 +91,15 @@ function describeOperation(name, subject, changed) {
 
 export const callerName = ({ caller, address }) => caller || address;
 
-/** The current status of requeued tasks, if the server reports it. */
+/** The current status of requeued tasks, if the server reports it. It does not distinguish completed tasks from canceled ones. */
 function requeuedStatus({ changed, left, dead }) {
   if (left === undefined || !number(changed)) return "";
-  const all = [[number(changed) - number(left) - number(dead), "completed"], [number(left), "waiting"], [number(dead), "dead again"]];
+  const all = [[number(changed) - number(left) - number(dead), "finished or canceled"], [number(left), "waiting"], [number(dead), "dead again"]];
   return `: ${all.filter(([tasks]) => tasks > 0).map(([tasks, what]) => `${count(tasks)} ${what}`).join(", ")}`;
 }
 
-/** Summarizes a bulk operation, as in `2,049 requeued: 2,000 completed, 49 waiting`. */
-export const describeOutcome = record => `${count(record.changed)} ${{ CancelTasks: "canceled", RequeueTasks: "requeued" }[record.call] ?? "updated"}${requeuedStatus(record)}`;
+/** Summarizes a bulk operation, as in `2,049 requeued: 2,000 finished or canceled, 49 waiting`. */
+export const describeOutcome = (verb, record) => `${count(record.changed)} ${verb === "run" ? "set to run now" : pastTense(verb)}${requeuedStatus(record)}`;
 
 /** The newest records. Permissions are checked first, because a rejected call would itself be recorded. */
 async function newestRecords(limit) {
@@ -98,9 +112,10 @@ export const findRecord = async id => (await newestRecords(100)).find(record => 
 
 /** Reports who ran the same operation within the last hour, and its outcome. */
 export async function duplicateWarning(name, about) {
-  const isSame = record => record.call === name && number(record.changed) && Date.now() - ms(record.time) < DUPLICATE_WINDOW_MS && parseRequest(record.subject)?.target?.act?.about === about;
+  const verb = record => operationName(record.call, parseRequest(record.subject));
+  const isSame = record => record.call === name && number(record.changed) && Date.now() - ms(record.time) < DUPLICATE_WINDOW_MS && parseRequest(record.subject)?.target?.act?.about === about && !["move", "reschedule"].includes(verb(record));
   const record = (await newestRecords(1000).catch(() => [])).find(isSame);
-  return record && `${callerName(record)} ran the same operation at ${shortTime(record.time)}. ${describeOutcome(record)}.`;
+  return record && `${callerName(record)} ran the same operation at ${shortTime(record.time)}. ${describeOutcome(verb(record), record)}.`;
 }
 
 /** A record as the fragments of a sentence. */
@@ -112,7 +127,7 @@ function describeRecord({ caller, address, call: name, subject = "", changed = 0
   const [verb, ...rest] = describeOperation(name, subject, Number(changed));
   const hadNoEffect = outcome === "OK" && !changed && !name.endsWith("Backup");
   const isPartlyDone = ["ABORTED", "UNKNOWN"].includes(outcome) && number(changed) > 0;
-  const did = hadNoEffect || (outcome !== "OK" && !isPartlyDone) ? `tried to ${verb}` : { run: "ran", rerun: "reran", submit: "submitted", set: "set", undo: "undid" }[verb] ?? verb.replace(/e?$/, "ed");
+  const did = hadNoEffect || (outcome !== "OK" && !isPartlyDone) ? `tried to ${verb}` : pastTense(verb);
   return [`${caller || address} ${did} `, ...rest, often, requeuedStatus({ ...record, changed }), hadNoEffect ? ", but nothing changed" : ""];
 }
 
@@ -131,7 +146,7 @@ async function search(find, before) {
     const records = answer.records ?? [];
     for (const record of withoutRepeats(records)) {
       const fragments = describeRecord(record);
-      const text = [fragments, record.message, record.address, record.subject].flat(2).join(" ").toLowerCase();
+      const text = [fragments.map(piece => (Array.isArray(piece) ? piece.slice(0, 2) : piece)), record.message, record.address, record.subject].flat(2).join(" ").toLowerCase();
       if (wanted.every(word => text.includes(word))) found.push({ ...record, pieces: fragments, isCalm: isVisit(record) });
     }
     before = records.at(-1)?.time ?? before;
@@ -143,9 +158,9 @@ async function search(find, before) {
 
 function Records({ find, before }) {
   const { data, error } = usePolled(() => search(find, before), [], find ? 30000 : 5000);
-  return html`<${ErrorBanner} error=${error} />${!data ? !error && "Loading…" : html`<${Table} label="Audit log" titles=${["Time", "Event", "Client address"]}>${data.found.map(({ time, address, pieces, outcome, message, subject, previous, isCalm }) => html`<tr key=${time}><td>${timestamp(time)}</td>
+  return html`<${ErrorBanner} error=${error} />${!data ? !error && "Loading…" : html`<${Table} label="Audit log" titles=${["Time", "Event", "Client address"]}>${data.found.map(({ call: name, time, address, pieces, outcome, message, subject, previous, isCalm }) => html`<tr key=${time}><td>${timestamp(time)}</td>
     <td class="text">${pieces.map(piece => (Array.isArray(piece) ? html`<a href=${link(...piece)}>${piece[1]}</a>` : piece))}${outcome !== "OK" && !isCalm && html`; <span class="hot">error: ${message}</span>`}
-      ${previous && html`<p class="soft">Previously: ${describeFields(parseRequest(previous) ?? {}) || "no settings"}</p>`}
+      ${previous && html`<p class="soft">${name === "PutSchedule" && previous === "{}" ? "Nothing changed" : `Previously: ${describeFields(parseRequest(previous) ?? {}) || "no settings"}`}</p>`}
       ${/\[.*,/.test(subject) && html`<details><summary>Details</summary><pre>${subject.replace(/["{}[\]]+/g, " ").replaceAll(",", "\n")}</pre></details>`}</td><td>${address}</td></tr>`)}</${Table}>
     <p class="soft">${!data.found.length && "No matching records. "}Searched ${count(data.read)} records, back to ${timestamp(data.before)}. ${data.more && html`<a href=${link("audit", "", { find, before: data.before })}>Older records</a>`}</p>`}`;
 }

@@ -10,10 +10,10 @@ export const link = (page, name = "", query = {}) => {
   return `#/${page}${name && `/${encodeURIComponent(name)}`}${text && `?${text}`}`;
 };
 
-/** Splits a text so that every second piece is one of the names. Names are user-defined, and one may contain another. */
+/** Splits a text so that every second piece is one of the names. Names are user-defined, and one may contain another, as `celery@web1` contains `celery`. */
 export function splitByNames(text, names) {
   const known = names.filter(Boolean).sort((a, b) => b.length - a.length).map(name => name.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"));
-  return known.length ? text.split(new RegExp(`(?<![\\p{L}\\p{N}_/-])(${known.join("|")})(?![\\p{L}\\p{N}_/-])`, "u")) : [text];
+  return known.length ? text.split(new RegExp(`(?<![\\p{L}\\p{N}_/@-][.:]?)(${known.join("|")})(?![.:]?[\\p{L}\\p{N}_/@-])`, "u")) : [text];
 }
 
 export const TaskLink = ({ uuid }) => html`<a href=${link("task", uuid)}><code>${uuid.slice(0, 8)}…${uuid.slice(-4)}</code></a>`;
@@ -26,6 +26,12 @@ export const Badge = ({ status }) => html`<span class="badge" data-status=${stat
 
 /** A row of large numbers. Each total is `[name, value, isAlarming]`; other entries are skipped. */
 export const Totals = ({ totals }) => html`<dl class="sums">${totals.filter(Boolean).map(([name, value, isAlarming]) => html`<div><dt>${name}</dt><dd class=${isAlarming ? "hot" : ""}>${value}</dd></div>`)}</dl>`;
+
+/** Collapses controls that would fill a phone's first screen. The width is that of the style sheet. */
+export function CollapsedOnPhone({ summary, children }) {
+  const [isPhone] = useState(() => matchMedia("(max-width: 56rem)").matches);
+  return isPhone ? html`<details class="card collapsed"><summary>${summary}</summary>${children}</details>` : children;
+}
 
 export const ErrorBanner = ({ error }) => error && html`<p class="bar" role="alert">${error.message}</p>`;
 
@@ -97,9 +103,9 @@ export const onEnter = event => {
 /**
  * A button that runs an action and shows its error. `ask` returns a confirmation prompt, or `[prompt, action, labels]`, or nothing to skip the dialog.
  * The confirmed action is the one that runs, even if the page has changed since. `confirm` and `dismiss` label the dialog's buttons.
- * `kind` is `primary` for the main action of a form, and `danger` for a destructive action.
+ * `kind` is `primary` for the main action of a form, and `danger` for a destructive action. `fields` renders inputs for the dialog, whose values the action receives.
  */
-export function ActionButton({ children, kind, run, ask, confirm = children, dismiss = "Go back", done, disabled }) {
+export function ActionButton({ children, kind, run, ask, fields, confirm = children, dismiss = "Go back", done, disabled }) {
   const [state, setState] = useState({});
   const [button, dialog] = [useRef(), useRef()];
   useEffect(() => {
@@ -132,15 +138,20 @@ export function ActionButton({ children, kind, run, ask, confirm = children, dis
       // The user has left the page in the meantime.
       if (!button.current) return undefined;
       if (!question) return act(how);
-      setState({ question, how, labels });
+      setState({ question, how, labels, inputs: fields?.() });
     } catch (error) {
       setState({ error });
     }
   };
+  const submit = event => {
+    event.preventDefault();
+    const values = Object.fromEntries(new FormData(event.target));
+    act(() => state.how(values));
+  };
+  const content = state.question && html`<p>${state.question}</p>${state.inputs}
+    <div class="row"><button class=${kind === "danger" ? "primary danger" : "primary"} ...${!fields && { type: "button", onClick: () => act(state.how) }}>${state.labels?.confirm ?? confirm}</button>
+      <button type="button" autofocus=${!fields} onClick=${() => setState({})}>${state.labels?.dismiss ?? dismiss}</button></div>`;
   return html`<button type="button" class=${kind} ref=${button} disabled=${disabled} aria-busy=${Boolean(state.isBusy)} onClick=${press}>${children}</button>
     ${state.error && html`<span class="hot" role="alert">${state.error.message}</span>`}
-    ${state.question && html`<dialog ref=${dialog} onClose=${() => setState({})}>
-      <p>${state.question}</p>
-      <div class="row"><button type="button" class=${kind === "danger" ? "primary danger" : "primary"} onClick=${() => act(state.how)}>${state.labels?.confirm ?? confirm}</button><button type="button" autofocus onClick=${() => setState({})}>${state.labels?.dismiss ?? dismiss}</button></div>
-    </dialog>`}`;
+    ${content && html`<dialog ref=${dialog} onClose=${() => setState({})}>${fields ? html`<form onSubmit=${submit}>${content}</form>` : content}</dialog>`}`;
 }

@@ -94,5 +94,7 @@ export function formatSeconds(seconds) {
 
 /** Formats a future time, without the date if it is within 12 hours. */
 export const futureTime = ns => (ms(ns) - Date.now() < 12 * 3600000 ? clock(ms(ns)) : timestamp(ns));
+/** Formats a time to the minute, with its date unless that is today. */
+export const datedTime = ns => timestamp(ns).slice(0, 16).replace(dateTime(new Date()).slice(0, 11), "");
 /** Formats a past or upcoming time to the minute, without the date if it is within 12 hours. */
 export const shortTime = ns => (Math.abs(ms(ns) - Date.now()) < 12 * 3600000 ? clock(ms(ns)) : timestamp(ns)).replace(/:\d\d$/, "");

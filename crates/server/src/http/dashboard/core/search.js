@@ -4,6 +4,7 @@ import { call } from "./api.js";
 import { link } from "./components.js";
 import { sentence } from "./format.js";
 import { html } from "./html.js";
+import { listOf, metadataQuery } from "../tasks/filter.js";
 
 const UUID = /^[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}$/i;
 
@@ -31,16 +32,29 @@ const listTasks = (criteria, pageSize) => call("ListTasks", { filter: { orArchiv
 /** The page of the only matching task, or the list of several; and the server's notes. */
 async function findTasks(criteria, query) {
   const { tasks = [], notes = [] } = await listTasks(criteria, 2);
-  return { notes, tasks, page: tasks.length > 1 ? link("tasks", "", query) : tasks[0] && link("task", tasks[0].task.uuid) };
+  return { notes, page: tasks.length > 1 ? link("tasks", "", query) : tasks[0] && link("task", tasks[0].task.uuid) };
 }
 
 const findByKey = uniqueKey => findTasks({ filter: { uniqueKey } }, { uniqueKey });
-const findByMetadata = value => findTasks({ metadataValue: value }, { value, stands: "live and archived" });
+function findByFilter(fields) {
+  const query = { ...fields, stands: "live and archived" };
+  return findTasks(listOf(query), query);
+}
+const findByMetadata = value => findByFilter({ value });
 
-/** The page for an indexed Celery id. The search by metadata finds the others. */
-async function findByCeleryId(value) {
+/** The pages of the tasks that have this text as their unique key, argument or metadata, each with a title; and the server's notes. */
+async function findByContent(text) {
+  const pair = metadataQuery(text);
+  const titles = ["With this unique key", "With this argument", "With this metadata value", "With this metadata entry"];
+  const results = await Promise.all([findByKey(text), findByFilter({ args: text }), findByMetadata(text), pair.key ? findByFilter(pair) : {}]);
+  const matches = results.map(({ page }, at) => [titles[at], page]).filter(([, page], at) => page && results.findIndex(other => other.page === page) === at);
+  return { matches, isKey: Boolean(results[0].page), notes: [...new Set(results.flatMap(({ notes = [] }) => notes))] };
+}
+
+/** The page for an indexed Celery id or Sidekiq jid. The search by metadata finds the others. */
+async function findByFrameworkId(value) {
   const { tasks = [] } = await call("FindTasks", { ids: [value] }).catch(() => ({}));
-  return tasks.length > 1 ? link("tasks", "", { key: "celery_id", value, stands: "live and archived" }) : tasks[0] && link("task", tasks[0].uuid);
+  return tasks.length > 1 ? link("tasks", "", { value, stands: "live and archived" }) : tasks[0] && link("task", tasks[0].uuid);
 }
 
 /** Everything whose name contains the text, and tasks with this short id. */
@@ -54,6 +68,26 @@ async function findByName(text, others) {
   const { tasks = [] } = uuidPrefix ? await listTasks({ uuidPrefix, uuidSuffix }, 10) : {};
   const begun = tasks.map(({ task }) => [task.uuid, `task in ${task.queue}`, link("task", task.uuid)]);
   return [...begun, ...queues.map(({ queue }) => [queue, "queue", link("queue", queue)]), ...runs, ...likely, ...(await functions).map(name => [name, "function", link("functions", name)])];
+}
+
+const choices = (title, options) => html`${title}${options.map(([text, page, kind]) => html`<br /><a href=${page}>${text}</a>${kind && ` (${kind})`}`)}`;
+
+/** Returns the only page that matches, or a message. */
+async function resolve(text, others) {
+  const isUuid = UUID.test(text);
+  if (isUuid && await call("GetTaskStateByID", { uuid: text }).then(({ task }) => task, () => true)) return { page: link("task", text) };
+  // A user who may not list queues can still open one by name.
+  const found = isUuid ? [] : await findByName(text, others).catch(() => [[text, "queue", link("queue", text)]]);
+  const exact = found.find(([name]) => name === text)?.[2] || await findByFrameworkId(text);
+  if (exact) return { page: exact };
+  const { matches, isKey, notes } = await findByContent(text);
+  const options = [...matches, ...(isKey ? [] : found.map(([name, kind, page]) => [name, page, kind]))];
+  if (!found.length && !isKey && (await call("GetRun", { run: text }).catch(() => ({}))).isKnown) options.push([text, link("run", text), "run"]);
+  if (options.length > 1) return { message: choices(matches.length ? "Several matches:" : "Several names match:", options) };
+  if (options.length || isUuid) return { page: options[0]?.[1] ?? link("task", text) };
+  const search = field => link("tasks", "", { [field]: text, stands: "live and archived" });
+  const summary = `No name, task id or unique key matches, and a one-second search found no such argument or metadata value. ${notes.map(sentence).join(" ")}`;
+  return { message: choices(summary, [["Search all arguments", search("args")], ["Search payloads", search("payload")]]) };
 }
 
 /** The `/` key focuses this field. */
@@ -87,30 +121,15 @@ export function Search() {
   const go = async event => {
     event.preventDefault();
     const text = field.current.value.trim();
-    if (!text) return undefined;
-    // Another system's id, such as Celery's, is a UUID in the metadata.
-    if (UUID.test(text)) {
-      const isTask = await call("GetTaskStateByID", { uuid: text }).then(({ task }) => task, () => true);
-      return open((!isTask && (await findByCeleryId(text) || (await findByKey(text)).page || (await findByMetadata(text)).page)) || link("task", text));
-    }
-    // A user who may not list queues can still open one by name.
-    const [found, byKey] = await Promise.all([findByName(text, others.current).catch(() => [[text, "queue", link("queue", text)]]), findByKey(text)]);
-    const named = found.find(([name]) => name === text)?.[2];
-    const byLabel = !named && byKey.page && await findByMetadata(text);
-    if (byLabel?.page && (byLabel.tasks.length > 1 || byLabel.tasks[0].task.uniqueKey !== text)) {
-      return setWhy(html`Several tasks match:<br /><a href=${byKey.page}>With this unique key</a><br /><a href=${byLabel.page}>With this label</a>`);
-    }
-    const place = named || byKey.page || await findByCeleryId(text) || (found.length === 1 && found[0][2]);
-    if (place) return open(place);
-    if (found.length) return setWhy(html`Several names match:${found.map(([name, kind, page]) => html`<br /><a href=${page}>${name}</a> (${kind})`)}`);
-    if ((await call("GetRun", { run: text }).catch(() => ({}))).isKnown) return open(link("run", text));
-    setWhy("Searching task metadata…");
-    const { page, notes } = await findByMetadata(text);
-    if (page) return open(page);
-    return setWhy(html`No name, task id or unique key matches, and a one-second search found no such metadata value. ${[...new Set([...byKey.notes, ...notes])].map(sentence).join(" ")} <a href=${link("tasks", "", { payload: text, stands: "live and archived" })}>Search payloads</a>`);
+    if (!text) return;
+    setWhy("Searching…");
+    const { page, message = "" } = await resolve(text, others.current);
+    if (field.current.value.trim() !== text) return;
+    setWhy(message);
+    if (page) open(page);
   };
   return html`<form class="find" role="search" onSubmit=${go}>
-    <input ref=${field} type="search" list="known" aria-label="Search for a queue, function, schedule, limit, worker or run by name, or for a task by id, unique key or metadata value" placeholder="Search (press /)" onFocus=${() => { others.current = listedNames(); }} onInput=${type} />
+    <input ref=${field} type="search" list="known" aria-label="Search for a queue, function, schedule, limit, worker or run by name, or for a task by id, unique key, argument or metadata" placeholder="Search (press /)" onFocus=${() => { others.current = listedNames(); }} onInput=${type} />
     <datalist id="known">${shown.map(([name, kind]) => html`<option key=${kind + name} value=${name}>${kind}</option>`)}</datalist>
     <span role="status">${why}</span></form>`;
 }

@@ -16,13 +16,16 @@ const ENCODED_KEYS = ['"body"', '"argsrepr"', '"kwargsrepr"'];
 /** The second form is the truncated reply of the rpc:// backend. */
 const isCeleryMessage = json => ['"content-type"', '"headers"', '"properties"'].every(key => json.includes(key)) || json.startsWith('{"body": "{\\"task_id\\"');
 
-function isMasked(key) {
+export function isMasked(key) {
   try {
     return settings.maskFields.some(field => JSON.parse(key).toLowerCase().includes(field.toLowerCase()));
   } catch {
     return false;
   }
 }
+
+/** Masks the value of a search condition such as `token=s3cr3t`. */
+export const maskCondition = text => text.replace(/^([^=]+)=.*/s, (all, path) => (isMasked(JSON.stringify(path)) ? `${path}=•••` : all));
 
 /** Replaces the values of masked fields, at any depth. Everything is masked until the settings have loaded. */
 export function mask(json) {

@@ -21,6 +21,7 @@ async function keys({ queue }) {
 /** Fetches the suggestions for each field, given the form's current values. */
 const FROM_SERVER = {
   queue: async ({ queue }) => (await call("GetOverview", { search: queue, maxQueues: MAX_SUGGESTIONS })).queues?.map(one => one.queue),
+  newQueue: ({ newQueue }) => FROM_SERVER.queue({ queue: newQueue }),
   state: async ({ queue }) => (await call("GetQueueFigures", { queue, maxLines: 1000 })).lines?.map(line => line.state),
   worker: async ({ queue }) => (await call("GetWorkers", { queue, maxWorkers: 1000 })).workers?.map(one => one.worker),
   run: async ({ run }) => (await call("ListRuns", { search: run, pageSize: MAX_SUGGESTIONS })).runs?.map(one => one.run),
@@ -34,10 +35,10 @@ const FROM_TASK = {
   key: ({ metadata = {} }) => Object.keys(metadata), value: ({ metadata = {} }, { key }) => (key ? metadata[key] : Object.values(metadata)),
 };
 /** These fields may have too many values to fetch at once, so each keystroke sends a new query. */
-const UNBOUNDED = new Set(["queue", "run", "value"]);
+const UNBOUNDED = new Set(["queue", "newQueue", "run", "value"]);
 
-/** A filter field of the task list, with autocompletion. */
-export function AutocompleteField({ name, label, value, tasks }) {
+/** A field with autocompletion. */
+export function AutocompleteField({ name, label, value, tasks, required }) {
   const [options, setOptions] = useState([]);
   const ask = async ({ target }) => {
     const form = Object.fromEntries(new FormData(target.form));
@@ -47,7 +48,7 @@ export function AutocompleteField({ name, label, value, tasks }) {
     if (target.value === form[name]) setOptions([...new Set([...known ?? [], ...near])].filter(Boolean).slice(0, 1000));
   };
   // Phones would capitalize the first letter.
-  return html`<label>${label}<input name=${name} list=${`some-${name}`} autocapitalize="none" autocomplete="off" spellcheck=${false} defaultValue=${value} onFocus=${ask} onInput=${UNBOUNDED.has(name) && ask} /></label>
+  return html`<label>${label}<input name=${name} list=${`some-${name}`} autocapitalize="none" autocomplete="off" spellcheck=${false} required=${required} defaultValue=${value} onFocus=${ask} onInput=${UNBOUNDED.has(name) && ask} /></label>
     <datalist id=${`some-${name}`}>${options.map(option => html`<option key=${option} value=${option} />`)}</datalist>`;
 }
 

@@ -1,7 +1,6 @@
 // Descriptions of the limits and pauses that block tasks, and the controls for pausing.
 import { useRef } from "../vendor/preact-htm.js";
-import { call } from "../core/api.js";
-import { ActionButton, link, onEnter } from "../core/components.js";
+import { ActionButton, onEnter } from "../core/components.js";
 import { count, counted, duration, formatSeconds, futureTime, ms, number, size } from "../core/format.js";
 import { html } from "../core/html.js";
 
@@ -44,59 +43,13 @@ export function nextRefill(use) {
   return use.firstUuid ? "when a task finishes" : "";
 }
 
-/** Explains why a limit blocks a task. `limit` is set only if the user may read it. */
-export function Blocked({ use, limit, uuid }) {
-  const name = html`<a href=${link("limits", use.limit, { key: use.key })}>${use.limit}</a>${use.key && ` for ${use.key}`}`;
-  if (number(use.pausedUntil)) return html`the limit ${name} is paused${pausedUntil(use)}`;
-  const [unit, free] = [limit?.unit ? ` ${limit.unit}` : "", Math.max(0, number(use.amount) - usage(use))];
-  if (use.oversizedUuid === uuid) return html`the limit ${name} allows ${count(use.amount)}${unit}, and this task needs ${count(use.oversizedNeeds)}; that exceeds the limit, so raise the limit or cancel the task`;
-  const left = `${count(free)} of ${count(use.amount)}${unit} left`;
-  const back = number(use.nextBack) ? `the next refill is at ${futureTime(use.nextBack)}` : "capacity is released when a running task finishes";
-  // The server omits the first task if the user may not read its queue.
-  if (!use.firstUuid) return html`the limit ${name} has ${left}, and another task is ahead of this one; ${back}`;
-  const first = use.firstUuid === uuid ? "this task" : html`<a href=${link("task", use.firstUuid)}>the first task</a>${use.key && ` for ${use.key}`}`;
-  return html`the limit ${name} has ${left}, and ${first} needs ${count(use.firstNeeds)}; ${number(use.firstNeeds) > number(use.amount) ? "that exceeds the limit, so raise the limit or cancel that task" : back}`;
-}
-
-/** Enough for almost every deployment. With more keys, a throttled queue may merely be reported as late. */
-const MAX_KEYS = 200;
-const sum = numbers => numbers.reduce((all, one) => all + one, 0);
-
-/**
- * Maps each late queue whose waiting tasks are all blocked by limits to one such limit and key; this is throttling, not a worker outage. A limit
- * counts the tasks of all its queues together, so this can be determined only if none of those queues has a claimable task.
- */
-async function throttledQueues(queues, areAll) {
-  const held = new Map();
-  if (!queues.some(queue => queue.late && !queue.settings?.paused)) return held;
-  // A user who may not read limits sees the overview unchanged.
-  const { limits = [], uses = [] } = await call("GetLimits", { maxKeys: MAX_KEYS }).catch(() => ({}));
-  const waiting = new Map(queues.map(one => [one.queue, number(one.waiting)]));
-  // Limits that apply to the same tasks block more of them together than each does alone.
-  for (const alike of Map.groupBy(limits, limit => JSON.stringify([limit.queues, limit.by])).values()) {
-    const blocked = uses.filter(use => use.firstUuid && !use.queue && alike.some(({ name }) => name === use.limit));
-    const theirs = alike[0].queues ?? [...waiting.keys()];
-    const isKnown = areAll || Boolean(alike[0].queues?.every(queue => waiting.has(queue)));
-    const tasks = sum([...new Map(blocked.map(use => [use.key, number(use.waiting)])).values()]);
-    if (blocked.length && isKnown && tasks >= sum(theirs.map(queue => waiting.get(queue) ?? 0))) for (const queue of theirs) held.set(queue, blocked[0]);
-  }
-  return held;
-}
-
-/** Fetches the overview, and adds the queues that are blocked only by limits. */
-export async function fetchOverview(request) {
-  const found = await call("GetOverview", request);
-  const isPart = found.hasMore || request?.search || request?.afterQueue;
-  return { ...found, held: await throttledQueues(found.queues ?? [], !isPart) };
-}
-
 /** Resuming at least this many waiting tasks requires confirmation. */
 const CONFIRM_FROM = 1000;
 
 /** Asks for confirmation if resuming `what` would release many waiting tasks. */
-export const confirmResume = (what, waiting) => async () => {
+export const confirmResume = (what, waiting, qualifier = "") => async () => {
   const tasks = number(await waiting());
-  return tasks >= CONFIRM_FROM ? `Resume ${what}? ${count(tasks)} waiting tasks will become available immediately.` : undefined;
+  return tasks >= CONFIRM_FROM ? `Resume ${what}? ${qualifier}${count(tasks)} waiting tasks will become available immediately.` : undefined;
 };
 
 const PAUSES = [600, 1800, 3600, 4 * 3600, 86400];

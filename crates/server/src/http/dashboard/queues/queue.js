@@ -8,14 +8,15 @@ import { SimilarNames } from "../core/suggest.js";
 import { History } from "../charts/chart.js";
 import { QueueWorkers } from "../cluster/workers.js";
 import { LimitTable } from "../limits/limits.js";
-import { Pause, confirmResume, fetchOverview, pausedUntil } from "../limits/throttling.js";
+import { Pause, confirmResume, pausedUntil } from "../limits/throttling.js";
 import { QueueIncidents } from "../overview/incidents.js";
-import { oldestAge } from "../overview/overview.js";
 import { Storage, totalBytes } from "../overview/storage.js";
 import { SubmitTask } from "../tasks/forms.js";
 import { statusTotals } from "../tasks/status.js";
+import { PausedFunctions } from "./function-pauses.js";
 import { QueueFunctions } from "./functions.js";
 import { Groups } from "./groups.js";
+import { oldestAge } from "./queues.js";
 
 const LIMITS = [
   // The field, its label, the text shown when it is unset, and the statistic that it limits.
@@ -107,7 +108,7 @@ function States({ queue, lines }) {
 }
 
 /** Explains why tasks are waiting, and how the backlog is developing. */
-function Delay({ late, held, trend }) {
+function Delay({ late, throttledBy: held, trend }) {
   return html`<div class="bar"><p>${late}.</p>
     ${held && html`<p>This queue is throttled by limits, such as <a href=${link("limits", held.limit)}>${held.limit}</a>.</p>`}
     ${trend && html`<p>${count(trend.addedPerMinute)} added and ${count(trend.finishedPerMinute)} finished per minute. Late since ${shortTime(trend.since)}.</p>`}</div>`;
@@ -125,10 +126,7 @@ const RETENTION_MS = 99 * 86400000;
 export function Queue({ name, may }) {
   const about = usePolled(() => call("GetQueue", { queue: name, maxGroups: 100, largestFirst: true }), [name]);
   const lines = usePolled(() => call("GetQueueFigures", { queue: name }), [name], 5000);
-  const summary = usePolled(async () => {
-    const [summary] = (await call("GetOverview", { queue: name })).queues ?? [];
-    return summary && { ...summary, held: summary.late && (await fetchOverview()).held.get(name) };
-  }, [name], 5000);
+  const summary = usePolled(async () => (await call("GetOverview", { queue: name })).queues?.[0], [name], 5000);
   const [settings, stats] = [about.data?.settings ?? {}, about.data?.figures ?? {}];
   const limits = usePolled(() => call("GetLimits", { maxKeys: 3 }), [name], 5000);
   const pause = (pauseFor, pauseReason) => call("SetQueue", { queue: name, paused: pauseReason !== undefined, ...(pauseFor && { pauseFor }), ...(pauseReason && { pauseReason }) });
@@ -142,6 +140,7 @@ export function Queue({ name, may }) {
     <${ErrorBanner} error=${about.error} />${summary.data?.late && !settings.paused && html`<${Delay} ...${summary.data} />`}
     ${isUnknown && html`<p class="bar">The queue ${name} does not exist: it has no tasks or settings, and has had no tasks in recent months. <${SimilarNames} page="queue" name=${name} /></p>`}
     ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
+    <${PausedFunctions} queue=${name} pauses=${settings.pausedFunctions} may=${may} done=${about.again} />
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
       <${SubmitTask} queue=${name} may=${may} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>

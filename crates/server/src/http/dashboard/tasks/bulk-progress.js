@@ -3,7 +3,7 @@ import { render, useEffect, useState } from "../vendor/preact-htm.js";
 import { call, usePolled } from "../core/api.js";
 import { count, shortTime } from "../core/format.js";
 import { html } from "../core/html.js";
-import { callerName, describeOutcome, findRecord } from "../cluster/audit.js";
+import { callerName, describeOutcome, findRecord, operationName } from "../cluster/audit.js";
 
 /** The batch size. The user can stop an operation between batches. */
 const BATCH_SIZE = 1000;
@@ -26,8 +26,9 @@ async function* withLast(items) {
 }
 
 /** Applies one bulk operation to the tasks of these filters, in batches. It continues if the user navigates to another page. */
-export async function runBulkOperation({ method, how, about, tasks, includeInFlight, send = call }, filters) {
-  const act = { id: newId(), method, about, tasks, changed: 0, place: place() };
+export async function runBulkOperation({ method, how, statuses, about, tasks, includeInFlight, send = call }, filters) {
+  const name = operationName(method, { target: { filter: { statuses } }, due_time: how.dueTime, new_queue: how.newQueue });
+  const act = { id: newId(), name, about, tasks, changed: 0, skipped: new Map(), place: place() };
   show(act);
   try {
     for await (const [filter, isLast] of withLast(filters)) {
@@ -37,6 +38,7 @@ export async function runBulkOperation({ method, how, about, tasks, includeInFli
         const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
         const answer = await send(method, { target, ...how });
         act.changed += Number(answer.changed ?? 0);
+        for (const [reason, tasks] of Object.entries(answer.skipped ?? {})) act.skipped.set(reason, (act.skipped.get(reason) ?? 0) + Number(tasks));
         pageToken = answer.nextPageToken ?? "";
         changed();
       } while (pageToken);
@@ -54,7 +56,7 @@ const place = () => location.hash.split("?")[0];
 
 function Running({ act }) {
   const stop = () => { act.isStopped = true; changed(); };
-  const doing = { CancelTasks: "Canceling", RequeueTasks: "Requeuing" }[act.method] ?? "Updating";
+  const doing = { cancel: "Canceling", requeue: "Requeuing", move: "Moving", reschedule: "Rescheduling" }[act.name] ?? "Updating";
   return html`<span>${doing}… ${count(act.changed)}${act.tasks > 0 && ` of ${count(act.tasks)}`} <span class="soft">(${act.about})</span></span>
     ${act.tasks > 0 && html`<progress max=${act.tasks} value=${act.changed} aria-label="Progress" />`}
     <button type="button" disabled=${act.isStopped} onClick=${stop}>${act.isStopped ? "Stopping…" : "Stop"}</button>`;
@@ -63,9 +65,10 @@ function Running({ act }) {
 /** The audit log has the tasks' current status. A user who may not read it sees only the number of changed tasks. */
 function Done({ act }) {
   const { data } = usePolled(() => findRecord(act.id), [act.id], REFRESH_MS);
-  const fragments = describeOutcome(data ?? { call: act.method, changed: act.changed });
+  const fragments = describeOutcome(act.name, data ?? act);
+  const skipped = [...act.skipped].map(([reason, tasks]) => html`; <span class="warning">${count(tasks)} skipped: ${reason}</span>`);
   const cut = act.error ? `, then failed: ${act.error.message}` : act.isStopped ? ", then stopped" : "";
-  return html`<span><b>${fragments}</b>${cut} <span class="soft">(${act.about})${data && ` · ${callerName(data)}, ${shortTime(data.time)}`}</span></span>`;
+  return html`<span><b>${fragments}</b>${cut}${skipped} <span class="soft">(${act.about})${data && ` · ${callerName(data)}, ${shortTime(data.time)}`}</span></span>`;
 }
 
 function Tray() {

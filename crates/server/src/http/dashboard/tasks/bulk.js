@@ -2,6 +2,7 @@
 import { call } from "../core/api.js";
 import { count, counted } from "../core/format.js";
 import { html } from "../core/html.js";
+import { maskCondition } from "../core/settings.js";
 import { duplicateWarning } from "../cluster/audit.js";
 import { runBulkOperation } from "./bulk-progress.js";
 import { planCancellation } from "./celery.js";
@@ -15,8 +16,8 @@ const MAX_QUEUES = 100;
 const LONGEST_ERROR = 150;
 
 /** Describes a list's filter. The audit log stores this text, and a repeated operation is detected by comparing it. */
-function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, cause, metadataValue, errorPart, payloadPart }) {
-  const named = [["queue", queue], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
+export function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, arguments: conditions, cause, metadataValue, errorPart, payloadPart }) {
+  const named = [["queue", queue], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["arguments", conditions?.map(maskCondition).join(" and ")], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
   const status = [[statuses.length, statuses.join(" or ")], [filter.updatedFrom || filter.updatedBefore, "in the selected time range"], [cause === "", "without a message"]];
   const words = [...named.filter(([, value]) => value).map(pair => pair.join(" ")), ...status.filter(([is]) => is).map(([, word]) => word)];
   if (uuids.length) words.unshift(uuids.length === 1 ? uuids[0] : "selected manually");
@@ -31,8 +32,8 @@ const taskCount = tasks => counted(tasks, "task");
 /** The dialog's button labels for an operation that destroys tasks. `amount` is their number in words. */
 const destructiveLabels = (verb, amount, tasks) => ({ confirm: `${verb} ${amount}`, dismiss: tasks === 1 ? "Keep it" : "Keep them" });
 
-/** Whether a list's description identifies its tasks. It does not for time ranges and manual selections. */
-const isNamed = ({ filter: { uuids = [], updatedFrom, updatedBefore } }) => uuids.length < 2 && !updatedFrom && !updatedBefore;
+/** Whether a list's description identifies its tasks. It does not for time ranges, manual selections and masked arguments. */
+const isNamed = ({ filter: { uuids = [], updatedFrom, updatedBefore }, arguments: conditions = [] }) => uuids.length < 2 && !updatedFrom && !updatedBefore && conditions.every(text => maskCondition(text) === text);
 
 /** A confirmation prompt, followed by a warning if the same operation ran recently. */
 async function withDuplicateWarning(text, method, about, isSure = true) {
@@ -58,7 +59,7 @@ async function* batches(lists) {
 
 /**
  * Returns a confirmation prompt with the number of tasks in a list, the operation on them, and the dialog's button labels. Tasks that arrive
- * while the dialog is open are not affected.
+ * while the dialog is open are not affected. `how` has the request's other fields. For moving and rescheduling, it is a function of the dialog's inputs.
  */
 export const confirmBulk = (list, verb, effect, method, how = {}) => async () => {
   let [listed, page, pageToken] = [[], {}, ""];
@@ -71,7 +72,8 @@ export const confirmBulk = (list, verb, effect, method, how = {}) => async () =>
   // Until a cluster is upgraded, its bulk calls reject statuses. Only ending a delay requires them.
   const usesStatuses = page.capabilities?.includes("task_statuses") || (method === "RequeueTasks" && listed.some(one => one.isDelayed));
   const filter = usesStatuses ? list.filter : { queue: list.filter.queue, updatedBefore: afterLastUpdate(listed) };
-  const lose = held ? `; ${count(held)} running, whose workers will lose their leases` : "";
+  const hasInputs = typeof how === "function";
+  const lose = held ? `; ${count(held)} running, ${hasInputs ? "which will be skipped" : "whose workers will lose their leases"}` : "";
   const words = describeFilter(list);
   if (!uuids.length) throw new Error(`No live task matches (${words}).`);
   const amount = `${pageToken ? "more than " : ""}${taskCount(uuids.length)}`;
@@ -80,15 +82,16 @@ export const confirmBulk = (list, verb, effect, method, how = {}) => async () =>
     for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
   };
   const { warning = "", send } = method === "CancelTasks" ? planCancellation(listed, Boolean(list.filter.uuids)) : {};
-  const act = { method, how, send, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
+  const act = { method, send, statuses: list.filter.statuses, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
   const labels = method === "CancelTasks" ? destructiveLabels(verb, amount, uuids.length) : { confirm: `${verb} ${amount}` };
-  return [await withDuplicateWarning(`${verb} ${tasks}? ${effect}${warning}`, method, words, isNamed(list)), () => runBulkOperation(act, pageToken ? batches([list]) : chosen()), labels];
+  const run = inputs => runBulkOperation({ ...act, how: hasInputs ? how(inputs) : how }, pageToken ? batches([list]) : chosen());
+  return [await withDuplicateWarning(`${verb} ${tasks}? ${effect}${warning}`, method, words, isNamed(list) && !hasInputs), run, labels];
 };
 
 /** The ways to make tasks available immediately. Each affects only its own statuses. */
-export const RETRY = { label: "Retry", verb: "Retry", statuses: ["dead", "retrying"], effect: "Each task gets its full number of attempts again." };
+export const REQUEUE = { label: "Requeue", verb: "Requeue", statuses: ["dead", "retrying"], effect: "Each task gets its full number of attempts again." };
 const RUN_NOW = { label: "Run now", verb: "Run", statuses: ["scheduled"], effect: "Each task runs now, ahead of its scheduled time." };
-export const REQUEUES = [RETRY, RUN_NOW, { ...RETRY, label: "Requeue running", verb: "Requeue", statuses: ["running"] }];
+export const REQUEUES = [REQUEUE, RUN_NOW, { ...REQUEUE, label: "Requeue running", statuses: ["running"] }];
 
 /** Confirms one of REQUEUES. Returns nothing if the list's filter excludes all of its statuses. */
 export function confirmRequeue({ filter, ...criteria }, { verb, effect, statuses: affected }) {

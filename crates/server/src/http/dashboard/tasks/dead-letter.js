@@ -4,7 +4,7 @@ import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, ErrorBanner, QueueLinks, Table, link } from "../core/components.js";
 import { ago, count, number, shortTime } from "../core/format.js";
 import { html } from "../core/html.js";
-import { RETRY, confirmCause, confirmRequeue } from "./bulk.js";
+import { REQUEUE, confirmCause, confirmRequeue } from "./bulk.js";
 import { StackTrace } from "./content.js";
 import { NO_ERROR } from "./filter.js";
 
@@ -92,9 +92,9 @@ function Cause({ one, queue, isAlone, readAt, may, again }) {
     <td class="name"><${QueueLinks} queues=${queues.map(one => one.queue)} most=${MAX_NAMED} /></td>
     <td class="name">${values.slice(0, MAX_NAMED).map(describeAffected).join(", ")}</td>
     <td>${timeRange(firstTime, lastTime)}<br /><span class="soft">${ago(lastTime)}</span></td>
-    <td>${number(dead) > 0 && html`<${ActionButton} kind="primary" disabled=${!may("operate")} ask=${act("Requeue", "Each task gets its full number of attempts again.", "RequeueTasks")} done=${again}>Requeue</${ActionButton}>
+    <td>${number(dead) > 0 && html`<${ActionButton} kind="primary" disabled=${!may("operate")} ask=${act("Requeue", REQUEUE.effect, "RequeueTasks")} done=${again}>Requeue</${ActionButton}>
       ${" "}<${ActionButton} kind="danger" disabled=${!may("operate")} ask=${act("Purge", "Purged tasks are canceled permanently.", "CancelTasks")} done=${again}>Purge</${ActionButton}>`}
-      ${number(retried) > 0 && html` <${ActionButton} disabled=${!may("operate")} ask=${confirmRequeue({ filter: { queue: queues.length === 1 ? queues[0].queue : undefined, statuses: ["retrying"] }, cause }, RETRY)} done=${again}>Retry now</${ActionButton}>`}</td></tr>`;
+      ${number(retried) > 0 && html` <${ActionButton} disabled=${!may("operate")} ask=${confirmRequeue({ filter: { queue: queues.length === 1 ? queues[0].queue : undefined, statuses: ["retrying"] }, cause }, REQUEUE)} done=${again}>Requeue retrying</${ActionButton}>`}</td></tr>`;
 }
 
 /** Shows the progress of a node that is recounting errors after a restart. */
@@ -116,7 +116,7 @@ function Causes({ queue = "", cause, may }) {
     ${found.data && !causes.length && html`<p>${isAlone ? "No remaining tasks have this cause." : "No dead tasks."}</p>`}
     ${isPart && html`<p class="soft">Only the newest dead tasks were counted. To see all causes, run: corndogs dead causes${queue && ` -q ${queue}`}</p>`}
     <div class="row">${isAlone && html`<a href=${link("dead", "", { queue })}>All causes</a>`}
-      ${causes.length > 0 && html`<a href=${isAlone ? tasksLink(cause, queue, { stands: "dead" }) : link("tasks", "", { queue, stands: "dead" })}>Filter by function, label, payload or time</a>`}
+      ${causes.length > 0 && html`<a href=${isAlone ? tasksLink(cause, queue, { stands: "dead" }) : link("tasks", "", { queue, stands: "dead" })}>Filter by function, argument, metadata or time</a>`}
       ${!isAlone && number(causeCount) > PAGE && html`<span class="soft">${count(causeCount)} causes, largest first</span>`}
       ${!isAlone && pages.length > 1 && html`<button type="button" onClick=${() => turn(pages.slice(0, -1))}>Previous page</button>`}
       ${!isAlone && nextPageToken && html`<button type="button" onClick=${() => turn([...pages, nextPageToken])}>Next page</button>`}</div>`;

@@ -11,13 +11,22 @@ const ORDERS = [["", "Newest first"], ["oldest first", "Oldest first"], ["due", 
 /** Stands for the empty cause, because an empty field matches all tasks. */
 export const NO_ERROR = "(no error)";
 
+/** A space starts another condition only before `NAME=` and outside of quotes, so that `name=Ann Lee` is one. */
+const conditions = text => text.trim().split(/\s+(?=[^\s="]+=[^"]*(?:"[^"]*"[^"]*)*$)/);
+
+/** The URL parameters that search the metadata for `KEY=VALUE` or a value. */
+export function metadataQuery(text) {
+  const [, key, value] = text.trim().match(/^(?:([^=]+)=(?=.))?(.*)$/s);
+  return { key, value };
+}
+
 /** Converts the URL's query to a list request. A metadata value without a key matches any key. */
-export function listOf({ queue, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, payload, cause, from, before }) {
+export function listOf({ queue, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, args, payload, cause, from, before }) {
   const flags = GROUPS.get(stands)?.[1] ?? { statuses: [stands] };
   const metadata = { ...(key && { [key]: value }), ...(handler && { function: handler }) };
   const times = { ...(from && { updatedFrom: fromFieldValue(from) }), ...(before && { updatedBefore: fromFieldValue(before) }) };
   const filter = { queue, currentState: state, worker, run, uniqueKey, metadata, ...flags, ...times };
-  return { filter, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
+  return { filter, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
 }
 
 /** The value that a form field shows for a URL parameter. */
@@ -41,7 +50,7 @@ export function Filter({ query, tasks, onTyped }) {
   const hasStates = query.state || tasks.some(listed => listed.hasCustomState);
   const hasMore = ["run", "key", "value", "cause", "from", "before"].some(name => query[name]);
   const show = event => { event.preventDefault(); onTyped(false); location.hash = addressOf(event.target, query); };
-  return html`<form class="row card filters" onSubmit=${show} onInput=${() => onTyped(true)}>${some("queue", "Queue")}${hasStates && some("state", "State")}${some("function", "Function")}${field("uniqueKey", "Unique key")}${some("worker", "Worker")}${field("error", "Error", { placeholder: "Contains…" })}${field("payload", "Payload", { placeholder: "Contains…" })}
+  return html`<form class="row card filters" onSubmit=${show} onInput=${() => onTyped(true)}>${some("queue", "Queue")}${hasStates && some("state", "State")}${some("function", "Function")}${field("args", "Arguments", { placeholder: "order=4711" })}${field("uniqueKey", "Unique key")}${some("worker", "Worker")}${field("error", "Error", { placeholder: "Contains…" })}${field("payload", "Payload", { placeholder: "Contains…" })}
     ${select("stands", "Status", statuses)}${select("order", "Sort by", ORDERS)}
     <details open=${hasMore}><summary>More filters</summary><div class="row">${some("run", "Run")}${some("key", "Metadata key")}${some("value", "Metadata value")}${field("cause", "Cause", { placeholder: "Or a pasted error" })}${field("from", "Updated from", { type: "datetime-local" })}${field("before", "Updated before", { type: "datetime-local" })}</div></details>
     <button class="primary">Apply filters</button></form>`;

@@ -1,4 +1,4 @@
-// The dialogs that write a payload: submitting a task, running a finished one again, and editing a dead one.
+// The dialogs that write a payload: submitting a task, rerunning a finished one, and editing a dead one.
 import { useEffect, useRef, useState } from "../vendor/preact-htm.js";
 import { call } from "../core/api.js";
 import { ErrorBanner, link } from "../core/components.js";
@@ -61,9 +61,9 @@ export function SubmitTask({ queue = "", may }) {
 /** A dialog edits a Celery task's arguments instead of its message, if they can be decoded. */
 const editable = (payload, framework) => (framework?.arguments ? { label: "Arguments", base64: base64Of(framework.arguments) } : { base64: payload });
 
-export function RunAgain({ task, framework, isPayloadKept, may }) {
+export function Rerun({ task, framework, isPayloadKept, may }) {
   const send = async ({ payload = isPayloadKept ? undefined : "" }) => showSubmitted(await call("RerunTask", { uuid: task.uuid, payload }));
-  return html`<${DialogButton} title="Run again" ...${editable(task.payload, framework)} send=${send} disabled=${!may("operate")}>
+  return html`<${DialogButton} title="Rerun" ...${editable(task.payload, framework)} send=${send} disabled=${!may("operate")}>
     <p>This submits a new task to the queue ${task.queue}, with the same metadata and options.${!isPayloadKept && html`<b>The original payload was not kept. Enter the new task's payload.</b>`}</p>
     ${framework && html`<p>The new task gets a new Celery id, and runs only the function, without a chain or chord. Arguments are a JSON array, an object, or <code>{"args": [], "kwargs": {}}</code>.</p>`}</${DialogButton}>`;
 }
@@ -76,6 +76,6 @@ export function EditPayload({ task: { uuid, queue, payload: base64, updateTime }
     if (!number(changed)) throw new Error("Nothing was done: the task has changed since this dialog opened.");
     done();
   };
-  return html`<${DialogButton} title="Edit payload" confirm="Save payload" ...${editable(base64, framework)} send=${send} disabled=${!may("operate")}><p>The task stays dead until you retry it.</p>
+  return html`<${DialogButton} title="Edit payload" confirm="Save payload" ...${editable(base64, framework)} send=${send} disabled=${!may("operate")}><p>The task stays dead until you requeue it.</p>
     ${framework?.argumentsMissing && html`<p>${sentence(framework.argumentsMissing)} Only a complete Celery message can replace this one.</p>`}</${DialogButton}>`;
 }

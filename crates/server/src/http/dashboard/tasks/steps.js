@@ -45,8 +45,8 @@ function Value({ base64 }) {
   return html`<details onToggle=${event => setOpen(event.target.open)}><summary><code>${text}</code></summary>${isOpen && html`<${Content} title="Value" base64=${base64} />`}</details>`;
 }
 
-function RetryFromStep({ task: { uuid, queue, attempt }, isInFlight, name, done, disabled }) {
-  const retry = async () => {
+function RequeueFromStep({ task: { uuid, queue, attempt }, isInFlight, name, done, disabled }) {
+  const requeue = async () => {
     const { changed } = await call("RequeueTasks", { target: { filter: { uuids: [uuid], queue, attempt }, includeInFlight: isInFlight }, fromStep: name });
     if (!number(changed)) throw new Error("Nothing was done: the task has changed, or another task holds its unique key.");
   };
@@ -55,9 +55,9 @@ function RetryFromStep({ task: { uuid, queue, attempt }, isInFlight, name, done,
     const more = names?.length > MAX_LISTED_NAMES ? ` and ${count(names.length - MAX_LISTED_NAMES)} more` : "";
     const discarded = names ? names.slice(0, MAX_LISTED_NAMES).join(", ") + more : "its value and all later ones";
     const children = canceledChildren ? ` It cancels ${counted(canceledChildren.length, "child task")}.` : "";
-    return `Retry from the step ${name}? This discards ${discarded}.${children} Discarded steps run again.${isInFlight ? " The worker will lose its lease." : ""}`;
+    return `Requeue from the step ${name}? This discards ${discarded}.${children} Discarded steps run again.${isInFlight ? " The worker will lose its lease." : ""}`;
   };
-  return html`<${ActionButton} kind="danger" run=${retry} confirm="Discard and retry" ...${{ ask, done, disabled }}>Retry from here</${ActionButton}>`;
+  return html`<${ActionButton} kind="danger" run=${requeue} confirm="Discard and requeue" ...${{ ask, done, disabled }}>Requeue from here</${ActionButton}>`;
 }
 
 function Step({ step, previousTime, children }) {
@@ -84,10 +84,10 @@ function Wait({ uuid, wait, done, disabled }) {
     const { accepted } = await call("SignalTask", { uuid, name, endsWait: true });
     if (!accepted) throw new Error("Nothing was done: the wait has already ended.");
   };
-  const ask = async () => (isBackoff ? `Retry the step ${name} now?` : `End the sleep ${name} now?`);
+  const ask = async () => (isBackoff ? `Run the step ${name} now?` : `End the sleep ${name} now?`);
   return html`<li class="open" data-about=${name}><p><b>${name}</b> ${describeWait(wait)}${!isAwaited && html` <span class="soft">(not blocking the task)</span>`}</p>
     <span class="soft">since ${timestamp(since)}</span>
-    ${(isSleep || isBackoff) && html`<span><${ActionButton} ...${{ run, ask, done, disabled }}>${isBackoff ? "Retry now" : "End sleep"}</${ActionButton}></span>`}</li>`;
+    ${(isSleep || isBackoff) && html`<span><${ActionButton} ...${{ run, ask, done, disabled }}>${isBackoff ? "Run now" : "End sleep"}</${ActionButton}></span>`}</li>`;
 }
 
 const FINISHED = "Nothing was done: the task has finished.";
@@ -147,7 +147,7 @@ export function Steps({ task, status: { isArchived, isSuspended, isInFlight, isP
   return html`<h3>Steps</h3><${ErrorBanner} error=${found.error} /><div class="card">
     ${hidden > 0 && html`<button type="button" onClick=${() => setShowsAll(true)}>Show ${counted(hidden, "earlier step")}</button>`}
     <ol class="timeline" aria-label="Steps">${steps.map((step, at) => at >= hidden && html`<${Step} key=${step.name} step=${step} previousTime=${steps[at - 1]?.time ?? task.submitTime}>
-        ${!isArchived && step.source !== "pending" && html`<${RetryFromStep} name=${step.name} disabled=${!may("operate")} ...${{ task, isInFlight, done }} />`}</${Step}>`)}
+        ${!isArchived && step.source !== "pending" && html`<${RequeueFromStep} name=${step.name} disabled=${!may("operate")} ...${{ task, isInFlight, done }} />`}</${Step}>`)}
       ${waits.map(wait => html`<${Wait} key=${wait.name} disabled=${!may("operate")} ...${{ uuid, wait, done }} />`)}
       ${unread.map(one => html`<li class="unread"><p><b>${one.name}</b> ${counted(number(one.count), `unread ${one.source}`)}</p></li>`)}</ol>
     ${isArchived ? !isPayloadKept && html`<p class="soft">Step values are deleted together with the payload.</p>` : html`<${SendForms} disabled=${!may("submit")} ...${{ uuid, steps, waits, unread, done }} />`}</div>`;

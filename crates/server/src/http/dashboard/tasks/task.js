@@ -1,17 +1,19 @@
 // The page of one task: its attempts, lease and payload, and the tasks before and after it.
-import { useEffect, useState } from "../vendor/preact-htm.js";
+import { useEffect, useMemo, useState } from "../vendor/preact-htm.js";
 import { ApiError, SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, ErrorBanner, Table, link, onEnter } from "../core/components.js";
 import { ago, base64Of, count, counted, exactDuration, formatSeconds, ms, number, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { settings } from "../core/settings.js";
 import { Parts } from "../workflows/run.js";
+import { argumentsOf } from "./arguments.js";
 import { REQUEUES, confirmRequeue } from "./bulk.js";
 import { RUNNING_WARNING } from "./celery.js";
 import { Content, StackTrace } from "./content.js";
 import { ExternalLinks } from "./external-links.js";
-import { EditPayload, RunAgain } from "./forms.js";
+import { EditPayload, Rerun } from "./forms.js";
 import { Steps } from "./steps.js";
+import { Move, Reschedule } from "./updates.js";
 import { WaitReasons } from "./wait-reasons.js";
 
 /** A task's attempts, each with its wait time, run time and outcome. Only the latest due time is stored, so some wait times are upper bounds. */
@@ -71,13 +73,15 @@ function CancelButton({ task: { uuid, queue, attempt, stepCount, isCanceling, me
 }
 
 function Actions({ found: { task, status, isArchived, isInFlight, isPayloadKept, framework }, may, done }) {
-  if (isArchived) return html`<${RunAgain} ...${{ task, framework, isPayloadKept, may }} />`;
+  if (isArchived) return html`<${Rerun} ...${{ task, framework, isPayloadKept, may }} />`;
   const { uuid, queue, attempt, worker } = task;
   const lose = isInFlight ? ` It is running on ${worker || "an unnamed worker"}, which will lose its lease.${framework ? RUNNING_WARNING : ""}` : "";
   const requeue = REQUEUES.find(({ statuses }) => statuses.includes(status));
+  const update = { list: { filter: { uuids: [uuid], queue } }, disabled: !may("operate"), done };
   const fail = () => call("FailTask", { uuid, queue, attempt, message: "failed by an operator" });
   return html`<${CancelButton} task=${task} leaseWarning=${lose} disabled=${!(may("work") || may("submit"))} done=${done} />
     ${requeue && html`<${ActionButton} kind=${status === "dead" ? "primary" : ""} disabled=${!may("operate")} ask=${confirmRequeue({ filter: { uuids: [uuid], queue, attempt, statuses: [status] } }, requeue)} done=${done}>${isInFlight ? requeue.verb : requeue.label}</${ActionButton}>`}
+    ${!["running", "dead", "suspended"].includes(status) && html`<${Reschedule} due=${task.notBefore} ...${update} />`}${!isInFlight && html`<${Move} ...${update} />`}
     ${status === "dead" ? html`<${EditPayload} ...${{ task, framework, may, done }} />` : html`<${ActionButton} kind="danger" disabled=${!isInFlight || !may("work")} run=${fail} ask=${async () => "Fail the current attempt? The worker will lose its lease."} done=${done}>Fail attempt</${ActionButton}>`}`;
 }
 
@@ -89,10 +93,9 @@ function DeletedPayload({ queue }) {
     To keep the payloads and step values of finished tasks, set <a href=${link("queue", queue)}>the queue's payload retention</a>, or start the server with <code>--payload-retention 7d</code>.`}</p>`}`;
 }
 
-/** A Celery task's arguments, and its result if Corndogs is the backend. */
-function CeleryDetails({ arguments: json, argumentsMissing, result, resultStatus, resultMissing }) {
-  return html`${json && html`<${Content} title="Arguments" base64=${base64Of(json)} />`}${argumentsMissing && html`<h3>Arguments</h3><p class="soft">${sentence(argumentsMissing)}</p>`}
-    ${result && html`<${Content} title=${`Celery result (${resultStatus})`} base64=${base64Of(result)} />`}${resultMissing && html`<h3>Celery result</h3><p class="soft">${sentence(resultMissing)}</p>`}`;
+/** A Celery task's result, if Corndogs is the backend. */
+function CeleryResult({ result, resultStatus, resultMissing }) {
+  return html`${result && html`<${Content} title=${`Celery result (${resultStatus})`} base64=${base64Of(result)} />`}${resultMissing && html`<h3>Celery result</h3><p class="soft">${sentence(resultMissing)}</p>`}`;
 }
 
 /** Each Celery retry raises the maximum, so that is not the retry limit. */
@@ -107,6 +110,7 @@ export function Task({ name: uuid, may }) {
   const found = usePolled(() => call("GetTask", { uuid, explain: true, withKeptPayload: true }), [uuid]);
   const past = usePolled(() => call("GetTaskHistory", { uuid }), [uuid]);
   const { task, waiting, result, resultMissing, framework, ...status } = found.data ?? {};
+  const args = useMemo(() => argumentsOf(task?.payload, framework), [task?.payload, framework?.arguments]);
   if (!task) return html`<h2>Task</h2><${ErrorBanner} error=${found.error} />${found.data && html`<p>The task ${uuid} was not found.</p>`}`;
   const again = () => { found.again(); past.again(); };
   const [handler, isDead] = [task.metadata?.function, status.status === "dead"];
@@ -121,9 +125,7 @@ export function Task({ name: uuid, may }) {
     number(task.notBefore) > 0 && !status.isSuspended && ["Due", timestamp(task.notBefore)],
     status.isArchived && ["Finished", `${timestamp(task.updateTime)}, ${ago(task.updateTime)}`],
     status.runTimeUs && ["Last run time", exactDuration(status.runTimeUs / 1000)],
-    waiting && isDead && ["Waiting because", "it is in the dead-letter queue; retry or cancel it"],
-    waiting && !isDead && ["Waiting because", html`<${WaitReasons} task=${task} waiting=${waiting} />`],
-    waiting?.behindUuid && ["Waiting for", html`<a href=${link("task", waiting.behindUuid)}>${waiting.behindUuid}</a>, which has the same unique key`],
+    waiting?.reasons && ["Waiting because", html`<${WaitReasons} reasons=${waiting.reasons} />`],
     waiting && number(task.startBy) && !number(task.attempt) && ["Expires", `${timestamp(task.startBy)}, unless a worker claims it first`],
     task.progress && ["Progress", html`<${Progress} ...${task.progress} />`],
     status.isInFlight && ["Running on", html`${task.worker || "an unnamed worker"}${claim && ` since ${timestamp(claim.time)}, ${exactDuration(Math.max(1, Date.now() - ms(claim.time)))}`}; lease: ${number(task.expiresAt) ? html`<${Lease} until=${task.expiresAt} />` : "never expires"}`],
@@ -137,18 +139,21 @@ export function Task({ name: uuid, may }) {
     task.uniqueKey && ["Unique key", html`<a href=${link("tasks", "", { queue: task.queue, uniqueKey: task.uniqueKey })}>${task.uniqueKey}</a>`], task.lastError && ["Last error", task.lastError],
     ...Object.entries(task.metadata ?? {}).filter(([key]) => key !== "function").sort().map(([key, value]) => [key, value && html`<a href=${link("tasks", "", { key, value, stands: "live and archived" })}>${value}</a>`]),
   ].filter(Boolean);
+  const payload = status.isArchived && !status.isPayloadKept ? html`<${DeletedPayload} queue=${task.queue} />` : html`<${Content} title="Payload" base64=${task.payload} />`;
+  const decoded = args ? html`<${Content} title="Arguments" base64=${args} />` : framework?.argumentsMissing && html`<h3>Arguments</h3><p class="soft">${sentence(framework.argumentsMissing)}</p>`;
   return html`<div class="title"><h2>${handler || `Task in ${task.queue}`}</h2><${Badge} status=${status.status} />${task.isCanceling && html`<${Badge} status="canceling" />`}</div><${ErrorBanner} error=${found.error} />
     <div class="row"><${Actions} found=${found.data} may=${may} done=${again} /><${ExternalLinks} task=${task} hasEnded=${status.isArchived || isDead} /></div>
     ${waiting && task.keepResult && !status.isSuspended && !isDead && may("work") && html`<${ManualResult} task=${task} done=${again} />`}
+    <div class="arguments">${decoded || payload}</div>
     <dl class="facts card">${facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
     <${StackTrace} details=${status.errorDetails} /><${Steps} ...${{ task, status, may }} done=${again} />
     ${resultMissing && html`<p class="bar">The result is not available: ${resultMissing}</p>`}${result != null && html`<${Content} title="Result" base64=${result} />`}
-    <${CeleryDetails} ...${framework} />
+    <${CeleryResult} ...${framework} />
     ${task.join && !status.isArchived && html`<${Parts} uuid=${uuid} join=${task.join} />`}
     <h3>Attempts</h3>
     <${Table} label="Attempts" titles=${["#Attempt", "Worker", "Claimed", "#Wait time", "#Run time", "Outcome", "Error"]}>${attempts(past.data?.transitions ?? [], ms(task.notBefore)).map(one => html`<tr key=${one.attempt}>
       <td class="n">${one.attempt}</td><td>${one.worker}</td><td>${timestamp(one.claimed * 1e6)}</td><td class="n">${one.isUpperBound && one.waited > 0 && "≤ "}${exactDuration(one.waited)}</td><td class="n">${exactDuration(one.worked)}</td><td>${describeOutcome(one)}${one.operator && `, by ${one.operator}`}</td><td class="text">${one.error}</td></tr>`)}</${Table}>
     ${number(past.data?.dropped) > 0 && html`<p class="soft">${count(past.data.dropped)} older history entries are no longer retained.</p>`}
     ${!settings.logsUrl && html`<p class="soft">Corndogs does not store logs. To link to yours, start the server with <code>--logs-url</code>.</p>`}
-    ${status.isArchived && !status.isPayloadKept ? html`<${DeletedPayload} queue=${task.queue} />` : html`<${Content} title="Payload" base64=${task.payload} />`}`;
+    ${decoded && payload}`;
 }

@@ -1,22 +1,26 @@
 // The task list, with its filters and bulk operations.
 import { useState } from "../vendor/preact-htm.js";
-import { call, usePolled } from "../core/api.js";
-import { ActionButton, Badge, ErrorBanner, Table, TaskLink, link, onEnter } from "../core/components.js";
-import { ago, base64Of, count, exactDuration, excerpt, ms, sentence, timestamp } from "../core/format.js";
+import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
+import { ActionButton, Badge, CollapsedOnPhone, ErrorBanner, Table, TaskLink, link, onEnter } from "../core/components.js";
+import { ago, count, exactDuration, excerpt, ms, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
-import { REQUEUES, confirmBulk, confirmRequeue } from "./bulk.js";
-import { Filter, listOf } from "./filter.js";
+import { argumentsOf } from "./arguments.js";
+import { REQUEUES, confirmBulk, confirmRequeue, describeFilter } from "./bulk.js";
+import { Filter, listOf, metadataQuery } from "./filter.js";
 import { SubmitTask } from "./forms.js";
 import { FINISHED } from "./status.js";
+import { Move, Reschedule } from "./updates.js";
 
 const [MAX_EXCERPT, MAX_LABELS] = [60, 3];
+/** Active Job's envelope alone has about 600 bytes. */
+const MAX_PAYLOAD_BYTES = 1500;
 /** Metadata that is shown separately, or that only programs read. */
 const NOT_LABELS = new Set(["function", "traceparent", "tracestate", "corndogs.tick"]);
 
 function Row({ listed, isChosen, choose }) {
   const { task, status, claimTime, runTimeUs, framework } = listed;
-  const preview = framework ? base64Of(framework.arguments ?? "") : task.payload;
+  const preview = argumentsOf(task.payload, framework) ?? (!framework && task.payload);
   const labels = Object.entries(task.metadata ?? {}).filter(([key]) => !NOT_LABELS.has(key)).sort();
   const dueInMs = ["scheduled", "retrying"].includes(status) && ms(task.notBefore) - Date.now();
   return html`<tr><td><input type="checkbox" aria-label=${`Select ${task.uuid}`} checked=${isChosen} onChange=${choose} /></td>
@@ -27,6 +31,13 @@ function Row({ listed, isChosen, choose }) {
     <td class="excerpt">${preview && html`<code>${excerpt(preview, MAX_EXCERPT)}</code>`}${framework?.argumentsMissing && html`<span class="soft">${sentence(framework.argumentsMissing)}</span>`}${task.lastError && html`<p class="error">${task.lastError}</p>`}</td></tr>`;
 }
 
+/** Offers the tasks that have the searched argument as metadata. One list cannot contain both. */
+function MetadataMatches({ query: { args, ...others } }) {
+  const query = { ...others, ...metadataQuery(args) };
+  const { data } = usePolled(() => call("ListTasks", { ...listOf(query), pageSize: 1, newestFirst: true }), [args], SLOW_POLL_MS);
+  return data?.tasks && html`<p><a href=${link("tasks", "", query)}>Show the tasks that have ${args} as metadata</a></p>`;
+}
+
 export function Tasks({ query, may }) {
   const [page, pages] = usePages();
   const [chosen, setChosen] = useState(new Set());
@@ -35,7 +46,7 @@ export function Tasks({ query, may }) {
   const [{ isTyped, turn }, setTyped] = useState({ turn: 0 });
   const asked = listOf(query);
   const order = { order: query.order === "due" ? "due_time" : "submit_time", newestFirst: !["oldest first", "due"].includes(query.order) };
-  const list = usePolled(() => call("ListTasks", { ...asked, ...order, withPayload: true, maxPayloadBytes: 4 * MAX_EXCERPT, pageToken: page }), [JSON.stringify(asked), query.order, page], 5000);
+  const list = usePolled(() => call("ListTasks", { ...asked, ...order, withPayload: true, maxPayloadBytes: MAX_PAYLOAD_BYTES, pageToken: page }), [JSON.stringify(asked), query.order, page], 5000);
   const tasks = list.data?.tasks ?? [];
   // Sorting by due time also filters the list.
   const due = query.order === "due" && { statuses: ["scheduled", "retrying"].filter(status => asked.filter.statuses?.includes(status) ?? true) };
@@ -48,15 +59,18 @@ export function Tasks({ query, may }) {
   const hasFinished = query.stands?.includes("archived") || FINISHED.includes(query.stands);
   const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters || target.filter.statuses?.length === 0;
   return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
-    <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} />
+    <${CollapsedOnPhone} summary=${`Filters: ${describeFilter(asked)}`}><${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} /></${CollapsedOnPhone}>
     <${ErrorBanner} error=${list.error} />
-    <div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : "All matching"}:</span>
+    <${CollapsedOnPhone} summary=${`Actions for ${chosen.size ? `${chosen.size} selected` : "all matching tasks"}`}><div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : "All matching"}:</span>
       <${ActionButton} kind="danger" disabled=${isReadOnly} ask=${ask("Cancel", "CancelTasks")} done=${again}>Cancel tasks</${ActionButton}>
       ${REQUEUES.map(how => [how.label, confirmRequeue(target, how)]).map(([label, confirm]) => html`<${ActionButton} disabled=${isReadOnly || !confirm} ask=${confirm} done=${again}>${label}</${ActionButton}>`)}
+      ${[Reschedule, Move].map(Update => html`<${Update} list=${target} disabled=${isReadOnly} done=${again} />`)}
       <label class="inline">Priority<input type="number" value=${priority} onKeyDown=${onEnter} onInput=${event => setPriority(event.target.value)} /></label>
-      <${ActionButton} disabled=${isReadOnly || priority === ""} ask=${ask(`Set the priority to ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${ActionButton}></div>
+      <${ActionButton} disabled=${isReadOnly || priority === ""} ask=${ask(`Set the priority to ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${ActionButton}>
+      ${query.stands === "live and archived" && may("operate") && html`<a href=${link("tasks", "", { ...query, stands: "" })}>Show only live tasks to change them</a>`}</div></${CollapsedOnPhone}>
+    ${query.args?.trim() && !query.key && !query.value && html`<${MetadataMatches} query=${query} />`}
     ${list.data?.notes?.map(note => html`<p class="warning" role="note">${sentence(note)}</p>`)}
-    <${Table} label="Tasks" of=${list.of} titles=${["", "Task and key", "Queue", "Function and labels", "Status and worker", "#Priority", "#Attempts", "#Run time", "Submitted", "Payload and last error"]}>
+    <${Table} label="Tasks" of=${list.of} titles=${["", "Task and key", "Queue", "Function and metadata", "Status and worker", "#Priority", "#Attempts", "#Run time", "Submitted", "Arguments and last error"]}>
       ${tasks.map(listed => html`<${Row} key=${listed.task.uuid} listed=${listed} isChosen=${chosen.has(listed.task.uuid)} choose=${() => choose(listed.task.uuid)} />`)}</${Table}>
     ${list.data && !tasks.length && html`<p class="soft">${list.data.nextPageToken ? "No matches among the tasks searched so far." : "No matching tasks. Names must match exactly and are case-sensitive."}
       ${!query.stands && !query.uniqueKey && query.order !== "due" && html` <a href=${link("tasks", "", { ...query, stands: "live and archived" })}>Include finished tasks</a>`}</p>`}
