@@ -121,6 +121,10 @@ gates! {
     7 STEP_ORDER "A task's events have one order, the server decides races, and several branches can receive a cancellation."
     7 STEP_HANDOVERS "A dead task passes on its messages, a signal by uuid stays after a lost race, and saved steps are not superseded."
     7 VALUE_REPAIR "A value that has no intact copy can be given up. Stored suspensions and backups refer to payloads instead of repeating them."
+    7 TASK_MOVES "A bulk update can move tasks to another queue and change their due time."
+    7 FUNCTION_PAUSES "A queue's settings can pause single functions."
+    7 INCIDENTS "The state stores incidents, and the leader submits their notifications."
+    7 OPERATOR_SIGNALS "The audit log retains an operator's signals and messages as operations."
 }
 
 /// Enables the test version in debug builds.

@@ -194,6 +194,46 @@ async fn audited(server: &Server) -> Vec<AuditRecord> {
     answer.unwrap().into_inner().records
 }
 
+#[tokio::test]
+async fn move_requires_operate_on_both_queues_and_reports_skipped_tasks() {
+    let may = [("operate", "a"), ("operate", "b"), ("work", "c")];
+    let may = may.map(|(name, queue)| role(name, queue)).join(", ");
+    let guarded = Guarded::start(&(two() + &caller("ann", &may))).await;
+    let mut api = guarded.server.api().await;
+    let (own, other) = (
+        submitted(&mut api, "a").await,
+        submitted(&mut api, "c").await,
+    );
+    let mut update = async |task: &Task, new_queue: &str, due_time| {
+        let filter = Some(TaskFilter {
+            uuids: vec![task.uuid.clone()],
+            ..Default::default()
+        });
+        let request = UpdateTasksRequest {
+            target: Some(BulkTarget {
+                filter,
+                ..Default::default()
+            }),
+            new_queue: new_queue.into(),
+            due_time,
+            ..Default::default()
+        };
+        api.client
+            .update_tasks(by("ann", request))
+            .await
+            .map(tonic::Response::into_inner)
+    };
+    assert_denied(update(&own, "c", None).await, &["operate"]);
+    assert_denied(update(&other, "a", None).await, &["operate"]);
+    assert_denied(update(&other, "", Some(0)).await, &["operate"]);
+    assert_eq!(update(&own, "b", None).await.unwrap().changed, 1);
+    let again = update(&own, "b", None).await.unwrap();
+    assert_eq!(
+        again.skipped,
+        [("already in the target queue".into(), 1)].into()
+    );
+}
+
 fn two() -> String {
     caller("ops", &role("admin", "*")) + &caller("mailer", &role("submit", "mail"))
 }

@@ -114,7 +114,7 @@ class Attempt:
 
     def _commit(self, state: str, error: Any, traceback: str | None) -> None:
         effects = self.effects
-        if effects.is_empty() and not self.ticket.body_key:
+        if effects.is_empty() and not self.ticket.body_location:
             return
         outcome = self._outcome(state, error, traceback)
         commit = Commit(self.ticket, effects, outcome, self._deadline)
@@ -145,8 +145,8 @@ class Attempt:
             target = outcome.fail
             target.CopyFrom(failure_of(error, traceback))
             target.retry_after = -1
-        elif ticket.body_key:
-            effects.entries[ticket.queue, ticket.body_key] = _envelopes.body_deletions(ticket.body_key)
+        elif ticket.body_location:
+            effects.entries[ticket.body_location] = _envelopes.body_deletions(ticket.body_location[1])
 
         target.uuid, target.attempt = ticket.uuid, ticket.attempt
         if not outcome.HasField("cancel"):

@@ -232,7 +232,7 @@ class Channel(virtual.Channel):
         except Exception as error:
             self._refuse(delivery, error, is_shared)
             return None
-        message.delivery, delivery.body_key = delivery, raw.get(_envelopes.BODY_KEY)
+        message.delivery, delivery.body_location = delivery, _envelopes.body_location(raw, task)
         if no_ack:
             delivery.acknowledge()
         else:

@@ -95,7 +95,7 @@ class Delivery:
         self.can_commit = False
         """Whether the server accepts tasks and records with its outcome."""
         self.celery_id = ""
-        self.body_key: str | None = None
+        self.body_location: tuple[str, str] | None = None
         self.interrupt: Callable[[], object] = lambda: None
         """Called in Celery's thread if the task is canceled."""
         self.awaits_pool = False

@@ -17,7 +17,7 @@ class Ticket(NamedTuple):
     attempt: int
     queue: str
     requeue_time: int
-    body_key: str | None
+    body_location: tuple[str, str] | None
     function: str
     celery_id: str
     retries: int

@@ -18,7 +18,9 @@ from ._endpoint import APPLICATION, Endpoint
 from ._records import MAX_TTL_S, Records
 from ._revocations import find_live
 
-BODY_KEY = "corndogs_body"
+_BODY_KEY = "corndogs_body"
+# The queue that a message was submitted to, if it has an exchange or a stored body. An operator may move its task.
+_QUEUE = "corndogs_queue"
 # The uuid and the attempt that have requested a retry.
 RETRY_OF = "retry_of"
 # A record with the Celery id of each stored body.
@@ -30,13 +32,15 @@ Envelope = dict[str, Any]
 
 def encode(endpoint: Endpoint, queue: str, message: Envelope, celery_id: str | None) -> bytes:
     message = {**message, APPLICATION: endpoint.application}
+    if message["properties"]["delivery_info"].get("exchange"):
+        message[_QUEUE] = queue
     payload: bytes = dumps(message).encode()
     if endpoint.exceeded_limit(queue, payload) and not message["headers"].get("compression"):
         message = _compressed(message)
         payload = dumps(message).encode()
     if celery_id and message["body"] and (limit := endpoint.exceeded_limit(queue, payload)):
         key = _store_body(Records(endpoint, queue), message["body"].encode(), limit, celery_id)
-        payload = dumps({**message, "body": "", BODY_KEY: key}).encode()
+        payload = dumps({**message, "body": "", _BODY_KEY: key, _QUEUE: queue}).encode()
     return payload
 
 
@@ -73,16 +77,26 @@ def body_deletions(key: str) -> list[RecordWrite]:
     return [*_large_values.deletions(key), RecordWrite(key=_OWNERS, entry=key)]
 
 
+def body_location(message: Envelope, task: pb.Task) -> tuple[str, str] | None:
+    """The namespace and key of a stored body."""
+    return (message.get(_QUEUE, task.queue), key) if (key := message.get(_BODY_KEY)) else None
+
+
 def decode(endpoint: Endpoint, task: pb.Task, queue: str) -> Envelope:
     """`queue` is Celery's name of the task's queue."""
     value = loads(task.payload or b"{}")
     is_envelope = isinstance(value, dict) and "body" in value and isinstance(value.get("properties"), dict)
     message: Envelope = value if is_envelope and "delivery_info" in value["properties"] else _wrap(task, value, queue)
-    if key := message.get(BODY_KEY):
-        message["body"] = _large_values.load(Records(endpoint, task.queue), key).decode()
+    if location := body_location(message, task):
+        namespace, key = location
+        message["body"] = _large_values.load(Records(endpoint, namespace), key).decode()
+    # Celery sends a retry along this route.
+    route = message["properties"]["delivery_info"]
+    if not route.get("exchange") or message.get(_QUEUE, task.queue) != task.queue:
+        route.update(exchange="", routing_key=queue)
     message["properties"]["delivery_tag"] = f"{task.uuid}/{task.attempt}"
     uuid, attempt = message.get(RETRY_OF, ("", 0))
-    message["properties"]["delivery_info"]["redelivered"] = task.attempt > 1 + (attempt if uuid == task.uuid else 0)
+    route["redelivered"] = task.attempt > 1 + (attempt if uuid == task.uuid else 0)
     return message
 
 

@@ -120,7 +120,7 @@ class Request(request.Request):
                 task.attempt,
                 task.queue,
                 task.requeue_time,
-                delivery.body_key,
+                delivery.body_location,
                 self.type,
                 self.id,
                 headers.get("retries") or 0,

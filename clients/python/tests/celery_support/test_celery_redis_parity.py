@@ -10,11 +10,13 @@ from uuid import uuid4
 import pytest
 from celery import chord, group
 from celery_harness import Shop, lines
+from kombu import Exchange, Queue
 from kombu.exceptions import OperationalError
 from proxy import Proxy
 from servers import PATIENCE, Server
 
 from corndogs_client import Submit, TaskFilter
+from corndogs_client._proto.looking_pb2 import UpdateTasksRequest, UpdateTasksResponse
 from corndogs_client.celery import _envelopes
 from corndogs_client.celery._records import Records
 
@@ -40,6 +42,21 @@ def test_large_argument_survives_a_retry(shop, text, serializer):
     assert shop.send("length", text, serializer=serializer).get(PATIENCE) == len(text)
     assert shop.send("flaky", 2, {"kwargs": {}, "args": [2, {"throw": text}]}).get(PATIENCE) == 2
     assert stored_bodies(shop, shop.queue) == 0
+
+
+@pytest.mark.parametrize(
+    ("queue", "text"),
+    [("idle", "small"), (Queue("news", Exchange("news", "topic"), "a.b"), "small"), ("idle", NOISE)],
+    ids=["direct", "topic", "stored-body"],
+)
+def test_moved_and_rescheduled_task_runs_and_retries_in_its_new_queue(shop, queue, text):
+    result = shop.send("flaky", 2, {"throw": text}, queue=queue, countdown=3600)
+    task = shop.task(result, "submitted")
+    move = UpdateTasksRequest(target={"filter": {"uuids": [task.uuid]}}, new_queue=shop.queue, due_time=0)
+    assert shop.app.backend.endpoint.call("UpdateTasks", move, UpdateTasksResponse).changed == 1
+    assert result.get(PATIENCE) == 2
+    assert [(each.uuid, each.queue) for each in shop.tasks(result)] == [(task.uuid, shop.queue)]
+    assert stored_bodies(shop, task.queue) == 0
 
 
 def test_only_the_bodies_of_finished_tasks_are_swept(shop, monkeypatch):

@@ -38,6 +38,7 @@ impl Node {
                 let outcome = self.bulk_step(&mut steps, &bulk, envelope.clone()).await;
                 let outcome =
                     outcome.map_err(|error| error.after_partial_change(bulk.already_changed))?;
+                let (outcome, skipped) = outcome.split_skipped();
                 let Outcome::Bulk {
                     matched,
                     changed,
@@ -45,10 +46,11 @@ impl Node {
                     is_done: false,
                 } = outcome
                 else {
-                    return Ok(outcome);
+                    return Ok(outcome.with_skipped(skipped));
                 };
                 bulk.already_matched = matched;
                 bulk.already_changed = changed;
+                bulk.already_skipped = skipped;
                 bulk.after = Some(cursor(after.uuid, after.before_seq));
             }
         })

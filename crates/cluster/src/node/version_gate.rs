@@ -13,7 +13,17 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 17] = [
+const REQUIREMENTS: [Requirement; 19] = [
+    (
+        moves_or_reschedules,
+        version::TASK_MOVES,
+        "due_time and new_queue require cluster version 7; finish the upgrade of all nodes and retry",
+    ),
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.pause_function.is_some()),
+        version::FUNCTION_PAUSES,
+        "pause_function requires cluster version 7; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_step_order,
         version::STEP_ORDER,
@@ -131,6 +141,11 @@ fn uses_attempt_effects(kind: &Kind) -> bool {
         Kind::WriteRecords(batch) => batch.writes.iter().any(|write| write.unless_total != 0),
         _ => effects_of(kind).is_some(),
     }
+}
+
+fn moves_or_reschedules(kind: &Kind) -> bool {
+    let Kind::Bulk(step) = kind else { return false };
+    matches!(&step.act, Some(bulk::Act::Change(change)) if change.due_ns.is_some() || !change.new_queue.is_empty())
 }
 
 fn uses_interval(kind: &Kind) -> bool {

@@ -9,6 +9,7 @@ pub mod admin;
 pub mod base;
 mod cascade;
 pub mod handlers;
+pub mod incidents;
 pub mod limits;
 pub mod maintenance;
 pub mod read;
@@ -76,7 +77,7 @@ pub fn apply_each(
             .try_for_each(|change| store.record(change))?,
     }
     for change in limits::set_queue::resume_due(store, now) {
-        store.record(change)?;
+        cascade::record_all(store, vec![change])?;
     }
     let expired = base::step::due_before_commands(
         &*store,
@@ -256,6 +257,9 @@ fn plan_gated(
         }
         Some(Kind::PurgeDead(purge)) if view.has(version::QUEUE_STORAGE_LIMITS) => {
             maintenance::purge_dead::step(view, now, &purge)
+        }
+        Some(Kind::RecordIncidents(record)) if view.has(version::INCIDENTS) => {
+            incidents::step(view, now, record)
         }
         Some(Kind::BeginStep(begin)) if has_recovery => steps::save::begin(view, &begin),
         Some(Kind::SendMessage(send)) if has_recovery => tasks::send_message::step(view, now, send),

@@ -143,6 +143,14 @@ impl Change {
         (before.is_in_flight() && !after.is_in_flight()).then_some((before, after))
     }
 
+    /// A task's rows before and after the change, if it moves to another queue.
+    pub fn moved_task(&self) -> Option<(&Task, &Task)> {
+        match self {
+            Self::Amend { before, after } if before.queue != after.queue => Some((before, after)),
+            _ => None,
+        }
+    }
+
     /// The live row that the change removes, and the one that it adds. Code that tracks live tasks uses this so that it
     /// covers every kind of change.
     pub fn live_rows(&self) -> (Option<&Arc<Task>>, Option<&Arc<Task>>) {

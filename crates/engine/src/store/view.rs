@@ -400,7 +400,7 @@ pub trait ViewMut: View {
 /// Selects the tasks of [`View::oversized_heads`].
 #[derive(Clone, Copy, Debug)]
 pub enum OversizedHeads<'a> {
-    /// Those that are neither ordered nor in a side lane.
+    /// Those that are neither ordered nor in their side lane, and such tasks of paused functions.
     Movable,
     /// Those whose key begins with these values.
     Under(&'a str),

@@ -1,5 +1,6 @@
 //! Command outcomes. A rejection is also an outcome, and is identical on every node.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -190,9 +191,64 @@ pub enum Outcome {
         /// Whether the command submitted the task.
         is_submitted: bool,
     },
+    /// Like [`Outcome::Bulk`], whose encoding is fixed, if some tasks could not be moved or rescheduled.
+    BulkWithSkips {
+        /// The number of tasks matched by this step and the previous ones.
+        matched: u64,
+        /// How many of them were changed.
+        changed: u64,
+        /// Where the next step starts.
+        after: Option<BulkProgress>,
+        /// Whether this was the last step.
+        is_done: bool,
+        /// How many of them were skipped, by `SkipReason`.
+        skipped: BTreeMap<i32, u64>,
+    },
 }
 
 impl Outcome {
+    /// Adds the skipped tasks to the outcome of a bulk operation.
+    #[must_use]
+    pub fn with_skipped(self, skipped: BTreeMap<i32, u64>) -> Self {
+        match self {
+            Self::Bulk {
+                matched,
+                changed,
+                after,
+                is_done,
+            } if !skipped.is_empty() => Self::BulkWithSkips {
+                matched,
+                changed,
+                after,
+                is_done,
+                skipped,
+            },
+            other => other,
+        }
+    }
+
+    /// The inverse of [`Outcome::with_skipped`].
+    pub fn split_skipped(self) -> (Self, BTreeMap<i32, u64>) {
+        match self {
+            Self::BulkWithSkips {
+                matched,
+                changed,
+                after,
+                is_done,
+                skipped,
+            } => (
+                Self::Bulk {
+                    matched,
+                    changed,
+                    after,
+                    is_done,
+                },
+                skipped,
+            ),
+            other => (other, BTreeMap::new()),
+        }
+    }
+
     /// Whether a claim found no task, in which case a waiting claim continues to wait.
     pub fn is_empty(&self) -> bool {
         match self {
@@ -210,7 +266,7 @@ impl Outcome {
     pub fn needs_idempotency_record(&self) -> bool {
         match self {
             Self::TimedOut { resume, .. } => resume.is_none(),
-            Self::Bulk { is_done, .. } => *is_done,
+            Self::Bulk { is_done, .. } | Self::BulkWithSkips { is_done, .. } => *is_done,
             Self::Purged { .. }
             | Self::Trimmed { .. }
             | Self::Ripened { .. }

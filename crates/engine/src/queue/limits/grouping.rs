@@ -105,10 +105,16 @@ pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (
         let value = value.filter(|value| !value.is_empty());
         value.unwrap_or(if key == "run" { run } else { "" })
     });
-    let name = group_key::join(values.take_while(|value| !value.is_empty()));
+    let mut name = group_key::join(values.take_while(|value| !value.is_empty()));
     let control = view.controls().get(queue);
     let order = control.map_or(0, |control| control.settings.order_by.len());
     let is_in_order = order > 0 && group_key::depth(&name) >= order;
+    if let Some(function) = extras.function()
+        && !is_in_order
+        && view.controls().is_function_paused(queue, function)
+    {
+        name = group_key::function_lane(&name, function).to_string();
+    }
     let groups = view.counts().groups().queue(queue);
     let shared = groups
         .and_then(|groups| groups.interned_name(&name))

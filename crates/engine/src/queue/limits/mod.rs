@@ -10,6 +10,7 @@ pub(super) mod ordering;
 pub(super) mod oversized;
 pub(super) mod paid_costs;
 pub(super) mod pause_limit;
+pub mod paused_functions;
 pub mod queue_limits;
 pub(super) mod queue_weights;
 pub mod rate_limit;

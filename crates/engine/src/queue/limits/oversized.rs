@@ -2,7 +2,7 @@
 //!
 //! Submits reject such tasks, so they exist only after a limit was lowered or created. When one becomes the head of its
 //! lane, the next claim moves it to a side lane. It keeps its position in the claim order, so it is claimed as soon as
-//! the amount allows. Ordered tasks are never moved.
+//! the amount allows. Ordered tasks are never moved. The tasks of a paused function are moved in the same way.
 
 use std::sync::Arc;
 
@@ -40,7 +40,8 @@ pub(crate) fn movable(
 ) -> Result<Vec<Arc<Task>>, StoreError> {
     let mut limits = view.controls().limits().for_queue(queue);
     // While a review blocks claims, the offer trees of the nodes may differ.
-    let applies = limits.any(|limit| !limit.kept.unit.is_empty())
+    let applies = (limits.any(|limit| !limit.kept.unit.is_empty())
+        || view.controls().pauses_functions(queue))
         && view.has(version::OVERSIZED_TASKS_YIELD)
         && queue_limits::claims_left(view, queue, now) > 0;
     match applies {
@@ -57,6 +58,10 @@ pub(crate) fn set_aside(
     budget: &mut MoveBudget,
 ) -> Result<(), StoreError> {
     while !budget.payloads.is_spent() {
+        // A paused backlog can meet many claims in one entry. Each still moves a task, which wakes the next claim.
+        if store.ledger().entry_paused_tasks() >= MAX_MOVED {
+            budget.tasks = budget.tasks.min(1);
+        }
         let mut heads = movable(&*store, lane, now)?;
         heads.truncate(budget.tasks);
         if heads.is_empty() {
@@ -65,17 +70,24 @@ pub(crate) fn set_aside(
         budget.tasks -= heads.len();
         for before in heads {
             budget.payloads.charge(&before);
-            let after = Arc::new(in_side_lane(&before));
+            let after = Arc::new(in_side_lane(&*store, &before));
             store.record(Change::Replace { before, after })?;
         }
     }
     Ok(())
 }
 
-fn in_side_lane(task: &Task) -> Task {
+fn in_side_lane(view: &impl View, task: &Task) -> Task {
     let costs = task.costs().into_iter().flat_map(|costs| &costs.most);
     let costs: Vec<String> = costs.map(|(unit, cost)| format!("{unit}={cost}")).collect();
-    let group = group_key::side_lane(&task.extras.group, digest(costs.join("\n").as_bytes()));
+    let group = match view
+        .controls()
+        .function_pause(task)
+        .and(task.extras.function())
+    {
+        Some(function) => group_key::function_lane(&task.extras.group, function),
+        None => group_key::side_lane(&task.extras.group, digest(costs.join("\n").as_bytes())),
+    };
     Task {
         extras: task.extras.with(|extras| extras.group = group),
         ..task.clone()

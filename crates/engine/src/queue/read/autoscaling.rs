@@ -113,8 +113,16 @@ impl WorkerPool {
         for queue in &self.queues {
             let mut looks = MAX_PRIORITIES;
             for_each_waiting_head(view, (queue, &self.state), &mut looks, |task| {
-                since_ns = since_ns.min(task.waiting_since_ns());
+                if view.controls().function_pause(task).is_none() {
+                    since_ns = since_ns.min(task.waiting_since_ns());
+                }
             })?;
+            // A paused task hides the others of its priority.
+            if view.controls().pauses_functions(queue)
+                && let Some(next) = view.first_ready(queue, &self.state)?
+            {
+                since_ns = since_ns.min(next.waiting_since_ns());
+            }
         }
         Ok(now_ns.saturating_sub(since_ns).unsigned_abs())
     }

@@ -12,9 +12,9 @@ const STEADY_RATIO: u64 = 20;
 /// The tasks that entered and left a backlog in some period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BacklogChange {
-    /// Tasks that were submitted, or requeued from `dead`.
+    /// Tasks that were submitted, moved here, or requeued from `dead`.
     pub added: u64,
-    /// Tasks that finished or became dead.
+    /// Tasks that finished, were moved away or became dead.
     pub finished: u64,
 }
 
@@ -31,7 +31,8 @@ impl BacklogChange {
                 .saturating_sub(archived);
         } else {
             let died = flows.filter(|flow| *flow.state == *DEAD);
-            self.added += cell.count(Event::Submitted);
+            self.added += cell.count(Event::Submitted) + cell.count(Event::MovedIn);
+            self.finished += cell.count(Event::MovedOut);
             self.finished += archived + died.map(|flow| flow.count).sum::<u64>();
         }
     }

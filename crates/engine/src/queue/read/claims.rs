@@ -86,7 +86,7 @@ pub fn claimable(
     let mut next_ns = queue_limits::next_claim_ns(view, queue, now);
     // The next log entry releases the capacity that is due by then.
     let is_due = changes_ns.is_some_and(|changes_ns| changes_ns <= now.steady_ns);
-    // The next claim moves oversized tasks aside, and may find others behind them.
+    // The next claim moves oversized and paused tasks aside, and may find others behind them.
     let may_uncover = !oversized::movable(view, (queue, state), now)?.is_empty();
     let tasks = fitting.now.saturating_add((is_due || may_uncover).into());
     if !is_due {

@@ -125,7 +125,12 @@ impl<'a, V: View> Forecast<'a, V> {
                 key => self.view.unique_key_holder(&submit.queue, key)?,
             };
             let waits = submit.not_before_ns > self.now.wall_ns || !submit.after.is_empty();
-            if waits || holder.is_some() && holder != ended {
+            let is_paused = submit.metadata.get("function").is_some_and(|function| {
+                self.view
+                    .controls()
+                    .is_function_paused(&submit.queue, function)
+            });
+            if waits || is_paused || holder.is_some() && holder != ended {
                 continue;
             }
             let mut group = Name::default();

@@ -180,6 +180,7 @@ pub(crate) fn find_for(
                     && task
                         .start_deadline()
                         .is_none_or(|due| due.at_ns > now.steady_ns)
+                    && view.controls().function_pause(&task).is_none()
                     && limit_capacity::admits_early(view, &task, now.steady_ns)?
                     && super::skipped::admits(view, claim, &task)?
                 {

@@ -18,9 +18,9 @@ use crate::version;
 /// The metadata key that identifies a task's handler.
 const FUNCTION: &str = "function";
 
-/// Whether a next task has the queue and unique key of the task that ends.
+/// Whether a next task has the queue and unique key of the task that ends. A moved task's code still names its first queue.
 pub(crate) fn continues(ending: &Task, next: &Submit) -> bool {
-    *ending.queue == *next.queue
+    (*ending.queue == *next.queue || ending.extras.first_queue.as_deref() == Some(&*next.queue))
         && ending
             .unique_key()
             .is_some_and(|key| **key == *next.unique_key)

@@ -160,6 +160,11 @@ impl ValueQuery {
             (Some(message), _) => {
                 let queue = task.as_ref().map_or(&*self.queue, |task| &*task.queue);
                 found = decode_retained(view.expiring_row(&reply_key(queue, message))?, now)?;
+                // The task may have been moved since its reply.
+                if found.is_empty() && queue != self.queue {
+                    let row = view.expiring_row(&reply_key(&self.queue, message))?;
+                    found = decode_retained(row, now)?;
+                }
             }
             (None, Some(TaskRow::Live(task))) => {
                 found = self.saved(view, task)?;

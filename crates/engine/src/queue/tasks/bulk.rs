@@ -1,12 +1,14 @@
 //! Bulk operations: one step of canceling, requeuing or updating all live tasks that match a filter, in uuid order.
 
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::{moves, reschedule};
 use crate::now::Now;
-use crate::proto::durable::{self, BulkCursor, bulk::Act};
+use crate::proto::durable::{self, BulkCursor, SkipReason, bulk::Act};
 use crate::queue::base::outcome::BulkProgress;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
@@ -59,7 +61,9 @@ pub(crate) fn step(
             return Ok(());
         }
         found.matched += 1;
-        if !task.is_in_flight() || bulk.include_in_flight {
+        if task.is_in_flight() && matches!(act, Act::Change(change) if relocates(view, change)) {
+            found.skip(SkipReason::Running);
+        } else if !task.is_in_flight() || bulk.include_in_flight {
             match plan_change(view, now, &bulk, act, task, found)? {
                 Ok(change) => found.changes.extend(change),
                 Err(holder) => found.notes.extend(annotate_key_conflict(task, holder)),
@@ -94,7 +98,7 @@ pub(crate) fn step(
     }
     found.changes.extend(found.notes);
     *operations = found.operations;
-    Ok((outcome, found.changes))
+    Ok((outcome.with_skipped(found.skipped), found.changes))
 }
 
 /// A rejection means that the call changed nothing. If earlier steps did, the call ends, and its next page is rejected.
@@ -108,7 +112,10 @@ fn stop_at(bulk: &durable::Bulk, after: Option<BulkProgress>, rejection: Rejecti
         after,
         is_done: true,
     };
-    (outcome, Vec::new())
+    (
+        outcome.with_skipped(bulk.already_skipped.clone()),
+        Vec::new(),
+    )
 }
 
 struct Matches {
@@ -117,8 +124,10 @@ struct Matches {
     /// Changes that don't count as a changed task: deleted steps, and notes on why a task was skipped.
     notes: Vec<Change>,
     operations: Vec<ChildOperation>,
-    /// The unique keys that dead tasks have reclaimed, as queue, key and task.
+    /// The unique keys that dead or moved tasks have taken, as queue, key and task.
     taken_keys: Vec<(Name, Name, Uuid)>,
+    arrivals: moves::Arrivals,
+    skipped: BTreeMap<i32, u64>,
     most: u64,
     budget: PayloadBudget,
 }
@@ -131,12 +140,19 @@ impl Matches {
             notes: Vec::new(),
             operations: Vec::new(),
             taken_keys: Vec::new(),
+            arrivals: moves::Arrivals::default(),
+            skipped: bulk.already_skipped.clone(),
             budget: PayloadBudget::for_step(view),
             most: match bulk.max_tasks {
                 0 => u64::MAX,
                 max_tasks => max_tasks.saturating_sub(bulk.already_changed),
             },
         }
+    }
+
+    fn skip(&mut self, reason: SkipReason) {
+        let tasks = self.skipped.entry(reason.into()).or_default();
+        *tasks = tasks.saturating_add(1);
     }
 
     fn is_full(&self) -> bool {
@@ -250,7 +266,9 @@ fn plan_change(
                 before,
                 to_updated(view, now, change, before),
             );
-            Some(declined::reset_if_corrected(before, after, now))
+            let after = declined::reset_if_corrected(before, after, now);
+            let after = relocate(view, now, change, after, found)?;
+            after.inspect_err(|reason| found.skip(*reason)).ok()
         }
     };
     let Some(after) = after else {
@@ -273,6 +291,43 @@ fn plan_change(
     let after = transition::with_operator(view, after, &bulk.operator);
     let (before, after) = (before.clone(), Arc::new(after));
     Ok(Ok(Some(Change::Amend { before, after })))
+}
+
+/// Whether an update sets a due time or a queue.
+fn relocates(view: &impl View, change: &durable::Change) -> bool {
+    (change.due_ns.is_some() || !change.new_queue.is_empty()) && view.has(version::TASK_MOVES)
+}
+
+/// Applies an update's due time and queue to a task that has its other changes.
+fn relocate(
+    view: &impl View,
+    now: Now,
+    change: &durable::Change,
+    mut task: Task,
+    found: &mut Matches,
+) -> Result<Result<Task, SkipReason>, StoreError> {
+    if !relocates(view, change) {
+        return Ok(Ok(task));
+    }
+    if let Some(due_ns) = change.due_ns
+        && let Err(reason) = reschedule::set_due_time(now, &mut task, due_ns)
+    {
+        return Ok(Err(reason));
+    }
+    let queue = change.new_queue.as_str();
+    if !queue.is_empty() && *queue != *task.queue {
+        return found
+            .arrivals
+            .add(view, now, &task, queue, &mut found.taken_keys);
+    }
+    let only_move = durable::Change {
+        new_queue: queue.into(),
+        ..durable::Change::default()
+    };
+    Ok(match *change == only_move {
+        true => Err(SkipReason::SameQueue),
+        false => Ok(task),
+    })
 }
 
 /// Records in a task's last error that it stays dead because another task holds its unique key. Returns `None` if that

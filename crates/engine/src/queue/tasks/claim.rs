@@ -47,7 +47,7 @@ pub(crate) fn requested_queues(claim: &Claim) -> impl Iterator<Item = &str> {
         .chain(claim.queues.iter().map(String::as_str))
 }
 
-/// Moves oversized and skipped tasks out of a claim's way. Precedes [`step`], which must see the result.
+/// Moves oversized, paused and skipped tasks out of a claim's way. Precedes [`step`], which must see the result.
 pub(crate) fn set_aside(
     store: &mut impl ViewMut,
     now: Now,

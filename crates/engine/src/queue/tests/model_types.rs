@@ -346,6 +346,7 @@ impl From<&Outcome> for ModelResponse {
             Outcome::Limit { .. } | Outcome::Trimmed { .. } | Outcome::Records(_) => {
                 unreachable!("the model has no limits")
             }
+            Outcome::BulkWithSkips { .. } => unreachable!("the model has no moves"),
             Outcome::Queue(_) | Outcome::Version(_) => ModelResponse::Set,
             Outcome::Step { .. } | Outcome::Sent { .. } | Outcome::Suspension { .. } => {
                 unreachable!("steps have their own model")

@@ -403,6 +403,7 @@ pub fn bulk() -> impl Strategy<Value = Bulk> {
         priority,
         timeout_s,
         payload: payload.map(Into::into),
+        ..Change::default()
     });
     let act = prop_oneof![
         1 => Just(bulk::Act::Cancel(CancelAll::default())),

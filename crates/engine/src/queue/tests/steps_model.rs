@@ -30,6 +30,8 @@ enum Action {
     Fail,
     PassSecond,
     Restart,
+    /// Moves the parent, unless it is running.
+    Move(&'static str),
 }
 
 fn action() -> impl Strategy<Value = Action> {
@@ -44,6 +46,7 @@ fn action() -> impl Strategy<Value = Action> {
         2 => Just(Action::Fail),
         8 => Just(Action::PassSecond),
         1 => Just(Action::Restart),
+        4 => prop::sample::select(&["default", "other"][..]).prop_map(Action::Move),
     ]
 }
 
@@ -148,6 +151,13 @@ fn wait(name: String, timeout_s: i64, has_child: bool) -> durable::Wait {
 
 fn perform(stores: &mut TwoStores, action: &Action) {
     let parent = target("parent");
+    let queue = stores
+        .memory
+        .live(uuid_of("parent"))
+        .unwrap()
+        .unwrap()
+        .queue
+        .to_string();
     stores.apply(match action {
         Action::Save(name) => Kind::SaveStep(durable::SaveStep {
             target: parent,
@@ -174,7 +184,18 @@ fn perform(stores: &mut TwoStores, action: &Action) {
             target: target(&name.to_string()),
             ..Default::default()
         }),
-        Action::Claim => super::two_stores::claim("default"),
+        Action::Claim => super::two_stores::claim(&queue),
+        Action::Move(target) => Kind::Bulk(durable::Bulk {
+            filter: Some(durable::Filter {
+                queue,
+                ..Default::default()
+            }),
+            act: Some(durable::bulk::Act::Change(durable::Change {
+                new_queue: (*target).into(),
+                ..Default::default()
+            })),
+            ..Default::default()
+        }),
         Action::Fail => Kind::Fail(durable::Fail {
             target: parent,
             ..Default::default()
@@ -224,7 +245,7 @@ proptest! {
             let sources: BTreeMap<u8, _> = sources.map(|(name, source)| (name.parse().unwrap(), source)).collect();
             prop_assert_eq!(&sources, &model.sources);
             prop_assert_eq!((task.is_in_flight(), task.is_suspended()), (model.is_held, model.suspension.is_some()));
-            prop_assert_eq!(state.counts().suspended("default"), u64::from(task.is_suspended()));
+            prop_assert_eq!(state.counts().suspended(&task.queue), u64::from(task.is_suspended()));
             let children = model.waits.values().filter(|wait| wait.1).count();
             prop_assert_eq!(state.counts().total(), 1 + children as u64);
         }

@@ -148,11 +148,22 @@ pub(crate) fn purge_queue_rows(
 pub(crate) struct RunDeltas {
     runs: BTreeMap<Name, Run>,
     queues: BTreeMap<(Name, Name), Run>,
+    /// The tasks that were moved to a queue, less those that were moved away.
+    moved: BTreeMap<(Name, Name), i64>,
 }
 
 impl RunDeltas {
     /// Counts a change.
     pub fn add(&mut self, change: &Change) {
+        if let Some((before, after)) = change.moved_task()
+            && !after.extras.run.is_empty()
+        {
+            for (task, count) in [(before, -1), (after, 1)] {
+                let part = (task.extras.run.clone(), task.queue.clone());
+                self.queues.entry(part.clone()).or_default();
+                *self.moved.entry(part).or_default() += count;
+            }
+        }
         let task = match change {
             Change::Submit(task) | Change::Complete { before: task, .. } => task,
             Change::Cancel { after, .. } => after,
@@ -197,9 +208,12 @@ impl RunDeltas {
                 true => before.ended_ns,
                 false => now_ns,
             };
+            let sum = merge_counts(before, more, now_ns);
+            let moved = self.moved.get(&(run, queue)).copied().unwrap_or(0);
             let sum = Run {
                 ended_ns,
-                ..merge_counts(before, more, now_ns)
+                submitted: sum.submitted.saturating_add_signed(moved),
+                ..sum
             };
             changes.extend(replace_row(view, name, i64::MAX, &sum)?);
         }

@@ -8,10 +8,10 @@ use prost::Message;
 use super::documents::Documents;
 use super::holds::Holds;
 use super::keyed_limits::{Limit, LimitChange, Limits};
-use crate::proto::durable::{Hold, Pace, QueueSettings};
+use crate::proto::durable::{FunctionPause, Hold, Pace, QueueSettings};
 use crate::store::error::{Result, StoreError};
 use crate::store::reserved::{HOLDS, LIMITS, PACES, SETTINGS};
-use crate::store::rows::{DocumentKey, Name, group_key};
+use crate::store::rows::{DocumentKey, Name, Task, group_key};
 
 /// The maximum number of weighted groups per queue.
 pub const MAX_WEIGHTS: usize = 1000;
@@ -80,7 +80,7 @@ pub struct Controls {
     queues: BTreeMap<Name, QueueControl>,
     /// The queues whose tasks are being moved to other groups.
     regrouping: BTreeSet<Name>,
-    /// The steady times at which paused queues resume automatically.
+    /// The steady time at which each queue's next pause expires, its own or a function's.
     pauses: BTreeSet<(i64, Name)>,
     /// The queues with fair scheduling.
     fair: BTreeSet<Name>,
@@ -132,7 +132,7 @@ impl Controls {
         self.queues.is_empty() && self.limits.is_empty()
     }
 
-    /// The queues whose pause has expired at this steady time.
+    /// The queues with a pause that has expired at this steady time.
     pub fn expired_pauses(&self, now_ns: i64) -> impl Iterator<Item = &Name> {
         let over = self
             .pauses
@@ -144,6 +144,24 @@ impl Controls {
     /// The steady time at which the next pause expires.
     pub fn next_pause_end(&self) -> Option<i64> {
         self.pauses.first().map(|(until_ns, _)| *until_ns)
+    }
+
+    /// Whether a queue has paused functions.
+    pub fn pauses_functions(&self, queue: &str) -> bool {
+        let control = self.get(queue);
+        control.is_some_and(|control| !control.settings.paused_functions.is_empty())
+    }
+
+    /// The pause of a task's function in its queue.
+    pub fn function_pause(&self, task: &Task) -> Option<&FunctionPause> {
+        let pauses = &self.get(&task.queue)?.settings.paused_functions;
+        pauses.get(task.extras.function()?)
+    }
+
+    /// Whether a function is paused in a queue.
+    pub fn is_function_paused(&self, queue: &str, function: &str) -> bool {
+        let control = self.get(queue);
+        control.is_some_and(|control| control.settings.paused_functions.contains_key(function))
     }
 
     /// The handlers that have outlived their attempts.
@@ -300,7 +318,7 @@ impl Controls {
             true => self.regrouping.insert(queue.clone()),
             false => self.regrouping.remove(queue),
         };
-        let until_ns = after.as_ref().map_or(0, |after| after.paused_until_ns);
+        let until_ns = after.as_ref().map_or(0, first_pause_end);
         let settings = after.clone().unwrap_or_default();
         let before = match after {
             Some(_) => {
@@ -313,7 +331,8 @@ impl Controls {
             true => self.fair.insert(queue.clone()),
             false => self.fair.remove(queue),
         };
-        self.pauses.remove(&(before.paused_until_ns, queue.clone()));
+        self.pauses
+            .remove(&(first_pause_end(&before), queue.clone()));
         if until_ns > 0 {
             self.pauses.insert((until_ns, queue.clone()));
         }
@@ -322,6 +341,16 @@ impl Controls {
             false => ControlChange::Queue(queue.clone()),
         }
     }
+}
+
+/// 0 if no pause expires.
+fn first_pause_end(settings: &QueueSettings) -> i64 {
+    let ends = settings
+        .paused_functions
+        .values()
+        .map(|pause| pause.until_ns);
+    let ends = ends.chain([settings.paused_until_ns]);
+    ends.filter(|until_ns| *until_ns > 0).min().unwrap_or(0)
 }
 
 /// Whether two settings group and order a queue's tasks identically, and admit the same groups.
@@ -333,6 +362,10 @@ fn has_same_grouping(one: &QueueSettings, other: &QueueSettings) -> bool {
         && one.weights == other.weights
         && one.order_by == other.order_by
         && one.dead_stops_order == other.dead_stops_order
+        && one
+            .paused_functions
+            .keys()
+            .eq(other.paused_functions.keys())
 }
 
 /// The metadata keys by which a queue's settings group its tasks.

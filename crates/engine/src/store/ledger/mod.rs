@@ -18,7 +18,9 @@ use std::collections::BTreeMap;
 use crate::now::Now;
 use crate::store::change::Change;
 use crate::store::error::{Result, StoreError};
-use crate::store::rows::{Bucket, BucketKey, EXPIRED, Header, LaneCount, Name, Position, Task};
+use crate::store::rows::{
+    Bucket, BucketKey, EXPIRED, Header, LaneCount, Name, Position, Task, group_key,
+};
 use crate::store::stats::{FrozenStats, Stats};
 use crate::version;
 use controls::{ControlChange, Controls};
@@ -48,6 +50,7 @@ pub struct Ledger {
     /// The tasks that the current log entry has archived so far, by queue.
     archived: BTreeMap<Name, Bucket>,
     entry_value_bytes: usize,
+    entry_paused_tasks: usize,
 }
 
 impl Ledger {
@@ -75,6 +78,7 @@ impl Ledger {
             queue_sizes,
             archived: BTreeMap::new(),
             entry_value_bytes: 0,
+            entry_paused_tasks: 0,
         })
     }
 
@@ -116,6 +120,11 @@ impl Ledger {
     /// The size of the expiring rows that the current log entry has written so far, without the payloads that they share.
     pub fn entry_value_bytes(&self) -> usize {
         self.entry_value_bytes
+    }
+
+    /// How many tasks the current log entry has moved to the lanes of paused functions so far.
+    pub fn entry_paused_tasks(&self) -> usize {
+        self.entry_paused_tasks
     }
 
     /// Subtracts a purged bucket from the size of the history. Only the store knows `oldest`, the queue's oldest remaining bucket.
@@ -281,7 +290,7 @@ impl Ledger {
             )));
         }
         self.header.position = position;
-        self.entry_value_bytes = 0;
+        (self.entry_value_bytes, self.entry_paused_tasks) = (0, 0);
         let booked = self.figures.end_entry();
         self.add_hash(booked);
         let archived_ns = self.header.now.steady_ns;
@@ -317,8 +326,13 @@ impl Ledger {
         check_same_task(before, after)?;
         self.subtract_hash(before.hash());
         self.add_hash(after.hash());
+        let is_regrouped = before.group() != after.group();
+        if is_regrouped && group_key::function_of(&after.extras.group).is_some() {
+            self.entry_paused_tasks += 1;
+        }
         let moved = before.current_state != after.current_state
-            || before.group() != after.group()
+            || before.queue != after.queue
+            || is_regrouped
             || (before.is_delayed && before.status(false) != after.status(false))
             || before.is_suspended() != after.is_suspended()
             || before.blocked_join().is_some() != after.blocked_join().is_some()
@@ -378,7 +392,7 @@ impl Ledger {
 fn check_same_task(before: &Task, after: &Task) -> Result<()> {
     let same = before.uuid == after.uuid
         && before.seq == after.seq
-        && before.queue == after.queue
+        && (before.queue == after.queue || !(before.is_in_flight() || after.is_in_flight()))
         && before.original_unique_key() == after.original_unique_key();
     if same {
         return Ok(());

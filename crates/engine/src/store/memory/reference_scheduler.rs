@@ -51,7 +51,7 @@ pub fn first_at_key(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Opt
             found.extend(
                 heads(here)
                     .filter(|head| {
-                        !group_key::is_side_lane(&head.extras.group) || !rules.is_too_large(head)
+                        !group_key::is_side_lane(&head.extras.group) || rules.is_offered(head)
                     })
                     .cloned(),
             );
@@ -85,16 +85,15 @@ pub fn oversized_heads(
     let rules = Rules { store, queue };
     let control = store.controls().get(queue);
     let heads = heads(unexpired(store, queue, state).collect());
-    let heads = heads
-        .filter(|head| rules.is_too_large(head))
-        .filter(|head| match which {
-            OversizedHeads::Under(key) => has_key_prefix(head, key),
-            OversizedHeads::Movable => {
-                let key = &head.extras.group;
-                !group_key::is_side_lane(key)
-                    && !control.is_some_and(|control| control.is_ordered(key))
-            }
-        });
+    let heads = heads.filter(|head| match which {
+        OversizedHeads::Under(key) => rules.is_too_large(head) && has_key_prefix(head, key),
+        OversizedHeads::Movable => {
+            let key = &head.extras.group;
+            !rules.is_offered(head)
+                && group_key::is_mixed_lane(key, rules.is_paused(head))
+                && !control.is_some_and(|control| control.is_ordered(key))
+        }
+    });
     heads.take(OversizedHeads::MAX).cloned().collect()
 }
 
@@ -136,6 +135,7 @@ impl Rules<'_> {
 
     fn is_unrestricted(&self) -> bool {
         self.limits().next().is_none()
+            && !self.store.controls().pauses_functions(self.queue)
             && self
                 .settings()
                 .is_none_or(|settings| settings.group_by.is_empty() && settings.order_by.is_empty())
@@ -150,7 +150,7 @@ impl Rules<'_> {
         for tasks in inside {
             found.extend(self.best(&tasks.0, &tasks.1)?);
         }
-        found.extend(heads(here).filter(|head| !self.is_too_large(head)));
+        found.extend(heads(here).filter(|head| self.is_offered(head)));
         let best = match key {
             "" => {
                 let mut ranked = Vec::new();
@@ -173,7 +173,7 @@ impl Rules<'_> {
     /// The number of tasks that fit at or below a key, assuming that each costs one unit of every limit.
     fn count_admissible(&self, key: &str, tasks: &[&Arc<Task>]) -> Result<u64> {
         let (here, inside) = partition_by_key(key, tasks);
-        let mut count = here.len() as u64;
+        let mut count = here.iter().filter(|task| self.is_offered(task)).count() as u64;
         for (key, tasks) in inside {
             count += self.count_admissible(&key, &tasks)?;
         }
@@ -182,6 +182,17 @@ impl Rules<'_> {
             (_, None) => Ok(0),
             (_, Some(task)) => Ok(count.min(self.capacity(key, task)?)),
         }
+    }
+
+    fn is_paused(&self, task: &Task) -> bool {
+        self.store.controls().function_pause(task).is_some()
+    }
+
+    /// A paused task that is ordered keeps its place, and its ordering key has no capacity for it.
+    fn is_offered(&self, task: &Task) -> bool {
+        let control = self.store.controls().get(self.queue);
+        let is_ordered = control.is_some_and(|control| control.is_ordered(&task.extras.group));
+        !self.is_too_large(task) && (is_ordered || !self.is_paused(task))
     }
 
     fn is_too_large(&self, task: &Task) -> bool {
@@ -219,7 +230,9 @@ impl Rules<'_> {
             room = room.min(settings.max_in_flight_per_group.saturating_sub(held));
         }
         if depth == settings.order_by.len()
-            && (holds > 0 || ours().any(|other| waits_for(settings, task, other)))
+            && (holds > 0
+                || self.is_paused(task)
+                || ours().any(|other| waits_for(settings, task, other)))
         {
             return Ok(0);
         }
@@ -279,7 +292,11 @@ impl Rules<'_> {
                 .to_owned()
         };
         let ours = group(task);
-        if ours.is_empty() && group_key::is_side_lane(&task.extras.group) {
+        let lane = &task.extras.group;
+        if ours.is_empty()
+            && group_key::is_side_lane(lane)
+            && group_key::function_of(lane).is_none()
+        {
             return Ok((place.inverted_priority, 0, 0, place));
         }
         let held = self.live_matching(|other| {

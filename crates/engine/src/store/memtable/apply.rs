@@ -171,6 +171,9 @@ impl StoreState {
             true => self.sizes.remove(RowSizes::of_task(before)),
             false => self.release_disk_space(RowSizes::of_task(before)),
         }
+        if before.queue != after.queue {
+            self.tables.labels.change_queue(before, &after.queue);
+        }
         self.update_indexes(Some(before), Some(after));
         Ok(())
     }

@@ -40,6 +40,13 @@ impl LabelIndex {
         }
     }
 
+    pub fn change_queue(&mut self, task: &Task, queue: &str) {
+        if let Some(labels) = TaskLabels::of(task) {
+            labels.for_each_entry(&task.queue, false, |entry| self.add(entry, -1));
+            labels.for_each_entry(queue, false, |entry| self.add(entry, 1));
+        }
+    }
+
     pub fn archive(&mut self, task: &Task) {
         if (!task.has_ordered_uuid() || task.extras.has_indexed_id)
             && let Some(labels) = TaskLabels::of(task).map(TaskLabels::without_key)

@@ -48,15 +48,20 @@ impl StoreState {
 }
 
 impl StoreState {
-    /// Whether limits would admit a task without a group if nothing else were in flight.
+    /// Whether a task without a group is neither oversized nor paused.
     fn may_fit(&self, queue: &str, uuid: Uuid) -> Result<bool> {
         let mut limits = self.controls().limits().for_queue(queue);
-        if !limits.any(|limit| !limit.kept.unit.is_empty()) {
+        if !limits.any(|limit| !limit.kept.unit.is_empty())
+            && !self.controls().pauses_functions(queue)
+        {
             return Ok(true);
         }
         let task = self.live(uuid)?;
         let costs = task.as_ref().and_then(|task| task.costs());
-        Ok(limit_capacity::may_fit(self, queue, "", costs))
+        let pause = task
+            .as_ref()
+            .and_then(|task| self.controls().function_pause(task));
+        Ok(pause.is_none() && limit_capacity::may_fit(self, queue, "", costs))
     }
 
     /// The first task after a position, ignoring limits.
@@ -196,9 +201,14 @@ impl View for StoreState {
         }
         if in_groups > 0 {
             let grouped = self.offers.first(queue, state);
+            let resumed = match self.offers.first_ungrouped(queue, state) {
+                Some((place, uuid)) => Some((Rank::of(self, queue, "", place)?, uuid)),
+                None => None,
+            };
             first = first
                 .into_iter()
                 .chain(grouped)
+                .chain(resumed)
                 .min_by_key(|(rank, _)| *rank);
         }
         first

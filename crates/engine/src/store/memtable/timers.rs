@@ -6,7 +6,7 @@
 //! encounters. Results are exact even if the bounds are stale.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 
 use foldhash::fast::RandomState;
@@ -31,7 +31,8 @@ pub struct Timers {
 #[derive(Debug, Default)]
 struct LowerBounds {
     by_queue: HashMap<Name, Deadline, RandomState>,
-    in_order: BTreeMap<Deadline, Name>,
+    /// Two queues have the same bound after a task has moved between them.
+    in_order: BTreeSet<(Deadline, Name)>,
 }
 
 impl LowerBounds {
@@ -41,7 +42,7 @@ impl LowerBounds {
             None => self.by_queue.remove(queue),
         };
         if let Some(before) = before {
-            self.in_order.remove(&before);
+            self.in_order.remove(&(before, queue.clone()));
         }
         self.in_order
             .extend(bound.map(|bound| (bound, queue.clone())));
@@ -119,8 +120,8 @@ impl Timers {
                     true => Some((first, uuid)),
                     false => next(&queue, range.after)?,
                 };
-                merged.extend(next.map(|(due, uuid)| (due, (uuid, queue))));
-                lane = self.next_lane(timer, Some(first), range.until_ns, disk)?;
+                merged.extend(next.map(|(due, uuid)| (due, (uuid, queue.clone()))));
+                lane = self.next_lane(timer, Some((first, queue)), range.until_ns, disk)?;
                 continue;
             }
             let Some((due, (uuid, queue))) = merged.pop_first() else {
@@ -139,8 +140,8 @@ impl Timers {
     pub fn due_queues(&self, timer: Timer, until_ns: i64, disk: &Checkpoint) -> Result<Vec<Name>> {
         let (mut queues, mut after) = (Vec::new(), None);
         while let Some((first, _, queue)) = self.next_lane(timer, after, until_ns, disk)? {
-            queues.push(queue);
-            after = Some(first);
+            queues.push(queue.clone());
+            after = Some((first, queue));
         }
         Ok(queues)
     }
@@ -149,16 +150,16 @@ impl Timers {
     fn next_lane(
         &self,
         timer: Timer,
-        after: Option<Deadline>,
+        after: Option<(Deadline, Name)>,
         until_ns: i64,
         disk: &Checkpoint,
     ) -> Result<Option<LaneHead>> {
         let mut bounds = self.bounds[timer as usize].borrow_mut();
         let later = (
-            after.map_or(Bound::Unbounded, Bound::Excluded),
+            after.as_ref().map_or(Bound::Unbounded, Bound::Excluded),
             Bound::Unbounded,
         );
-        while let Some((&bound, queue)) = bounds.in_order.range(later).next()
+        while let Some(&(bound, ref queue)) = bounds.in_order.range(later).next()
             && bound.at_ns <= until_ns
         {
             let queue = queue.clone();
@@ -175,7 +176,7 @@ impl Timers {
         for bounds in &mut self.bounds {
             let LowerBounds { by_queue, in_order } = bounds.get_mut();
             by_queue.retain(|queue, _| exists(queue));
-            in_order.retain(|_, queue| by_queue.contains_key(queue));
+            in_order.retain(|(_, queue)| by_queue.contains_key(queue));
         }
     }
 

@@ -41,6 +41,7 @@ impl StoreState {
             }
             let is_same = before.zip(after).is_some_and(|(before, after)| {
                 before.condition() == after.condition()
+                    && before.queue == after.queue
                     && before.group() == after.group()
                     && before.extras.is_in_order == after.extras.is_in_order
             });

@@ -154,11 +154,13 @@ rare_fields! {
     SkippedByCancel skipped_by_cancel: Option<Box<(i64, Name)>>;
     /// The order and the next deadline of its waits.
     Waits waits: Option<Box<WaitTotals>>;
+    /// The queue that it was submitted to, if it has been moved.
+    FirstQueue first_queue: Option<Name>;
 }
 
 impl Extras {
     /// The metadata keys under which frameworks keep their own id of a task.
-    pub const ID_KEYS: [&str; 1] = ["celery_id"];
+    pub const ID_KEYS: [&str; 2] = ["celery_id", "sidekiq_jid"];
 
     /// The id that the task has in its framework.
     pub fn framework_id(&self) -> Option<&str> {

@@ -11,13 +11,47 @@ const MAX_VALUE_BYTES: usize = 255;
 
 /// Starts the suffix of a side lane's key. No value contains it.
 const SIDE_LANE_MARK: char = '\u{1d}';
+/// Follows the digest of a function in such a suffix.
+const FUNCTION_END: char = ':';
 
 /// The key of a side lane: a child of `key` that holds its oversized tasks with one set of costs, so that they don't
 /// block its other tasks. The suffix is not a value, so limits count these tasks under `key`.
 pub fn side_lane(key: &str, costs_digest: u128) -> Name {
+    match function_of(key) {
+        Some(_) => format!("{key}{costs_digest:032x}").into(),
+        None => with_suffix(key, &format!("{costs_digest:032x}")),
+    }
+}
+
+fn with_suffix(key: &str, suffix: &str) -> Name {
     match key {
-        "" => format!("{SIDE_LANE_MARK}{costs_digest:032x}").into(),
-        key => format!("{key}{SEPARATOR}{SIDE_LANE_MARK}{costs_digest:032x}").into(),
+        "" => format!("{SIDE_LANE_MARK}{suffix}").into(),
+        key => format!("{key}{SEPARATOR}{SIDE_LANE_MARK}{suffix}").into(),
+    }
+}
+
+/// The key of the side lane for the tasks of `key` whose function is, or was, paused.
+pub fn function_lane(key: &str, function: &str) -> Name {
+    let suffix = format!("{:032x}{FUNCTION_END}", function_digest(function));
+    with_suffix(without_side_lane(key), &suffix)
+}
+
+/// Identifies a function in the key of a lane.
+pub fn function_digest(function: &str) -> u128 {
+    digest(function.as_bytes())
+}
+
+/// The digest of the function, if this is a [`function_lane`] or holds the oversized tasks of one.
+pub fn function_of(key: &str) -> Option<u128> {
+    let (_, suffix) = key.split_once(SIDE_LANE_MARK)?;
+    u128::from_str_radix(suffix.split_once(FUNCTION_END)?.0, 16).ok()
+}
+
+/// Whether a paused or else oversized task of this lane may block tasks that could be claimed.
+pub fn is_mixed_lane(key: &str, is_paused: bool) -> bool {
+    match is_paused {
+        true => function_of(key).is_none(),
+        false => !is_side_lane(key) || key.ends_with(FUNCTION_END),
     }
 }
 

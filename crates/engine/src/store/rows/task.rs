@@ -39,7 +39,7 @@ pub struct Task {
     pub uuid: Uuid,
     /// The order of arrival, unique among tasks.
     pub seq: u64,
-    /// The queue it was submitted to; never changes.
+    /// Its queue, which never changes during a lease.
     pub queue: Name,
     /// The state it is in.
     pub current_state: Name,

@@ -19,6 +19,7 @@ const NS_PER_US: i64 = 1000;
 /// Records a change made at wall time `now_ns`.
 pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64, version: u32) {
     record_flow(open, change);
+    record_move(open, change);
     match change {
         Change::Submit(task) => {
             if let Some(cell) = open.cell_mut(lane_of(task)) {
@@ -139,6 +140,27 @@ fn record_flow(open: &mut OpenMinute, change: &Change) {
     };
     if let Some(cell) = open.cell_mut(lane_of(before)) {
         cell.flows.add(&to.queue, &to.current_state, 1);
+    }
+}
+
+/// Counts a move to another queue. Any other part of the change counts as if it had happened in the old queue.
+fn record_move(open: &mut OpenMinute, change: &Change) {
+    let Some((before, after)) = change.moved_task().filter(|(_, after)| !after.is_dead()) else {
+        return;
+    };
+    for (queue, event, of_delay) in [
+        (&before.queue, Event::MovedOut, Event::DelayEnded),
+        (&after.queue, Event::MovedIn, Event::DelayBegan),
+    ] {
+        if let Some(cell) = open.cell_mut(SubjectRef {
+            queue,
+            ..lane_of(after)
+        }) {
+            cell.add(event);
+            if after.is_delayed {
+                cell.add(of_delay);
+            }
+        }
     }
 }
 

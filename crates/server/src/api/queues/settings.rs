@@ -114,15 +114,9 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         let checked = number.map(|number| validate_range(field, number, MAX_LIMIT));
         checked.transpose().map(|_| number)
     };
-    if request.pause_for != 0 && request.paused != Some(true) {
-        return invalid(
-            "pause_for",
-            "requires `paused` to be true, because it sets the duration of the pause",
-        );
-    }
+    validate_pause_for("pause_for", request.pause_for, request.paused())?;
     let payload_retention = request.payload_retention();
     validate::range("payload_retention", -1..=MAX_LIMIT, payload_retention)?;
-    validate::range("pause_for", 0..=validate::MAX_RETRY_S, request.pause_for)?;
     if let Some(reason) = &request.pause_reason {
         validate::name("pause_reason", reason)?;
     }
@@ -162,6 +156,32 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         order_by: parse_order_by(request.order_by)?,
         dead_stops_order: request.dead_stops_order,
         rate_limit: request.rate_limit.map(parse_rate).transpose()?,
+        pause_function: request.pause_function.map(parse_pause).transpose()?,
+    })
+}
+
+fn validate_pause_for(field: &str, seconds: i64, is_paused: bool) -> CheckResult {
+    if seconds != 0 && !is_paused {
+        return invalid(
+            field,
+            "requires `paused` to be true, because it sets the duration of the pause",
+        );
+    }
+    validate::range(field, 0..=validate::MAX_RETRY_S, seconds)
+}
+
+fn parse_pause(pause: api::PauseFunction) -> CheckResult<durable::PauseFunction> {
+    if pause.function.is_empty() {
+        return invalid("pause_function.function", "must not be empty");
+    }
+    validate::name("pause_function.function", &pause.function)?;
+    validate::name("pause_function.reason", &pause.reason)?;
+    validate_pause_for("pause_function.pause_for", pause.pause_for, pause.paused)?;
+    Ok(durable::PauseFunction {
+        function: pause.function,
+        is_paused: pause.paused,
+        pause_s: pause.pause_for,
+        reason: pause.reason,
     })
 }
 
@@ -261,6 +281,17 @@ pub(crate) fn settings_to_proto(
     rate: Option<durable::RateLimit>,
     now: Now,
 ) -> api::QueueSettings {
+    let pause_end = |until_ns| match until_ns {
+        0 => 0,
+        until_ns => now.wall_at(until_ns),
+    };
+    let functions = kept.paused_functions.iter();
+    let functions = functions.map(|(function, pause)| api::PausedFunction {
+        function: function.clone(),
+        since: pause.since_ns,
+        paused_until: pause_end(pause.until_ns),
+        reason: pause.reason.clone(),
+    });
     api::QueueSettings {
         queue: queue.to_owned(),
         paused: kept.is_paused,
@@ -284,10 +315,8 @@ pub(crate) fn settings_to_proto(
         weights: responses::units_to_proto(&kept.weights),
         order_by: kept.order_by.clone(),
         dead_stops_order: kept.dead_stops_order,
-        paused_until: match kept.paused_until_ns {
-            0 => 0,
-            until_ns => now.wall_at(until_ns),
-        },
+        paused_until: pause_end(kept.paused_until_ns),
+        paused_functions: functions.collect(),
         pause_reason: kept.pause_reason.clone(),
         rate_limit: rate_to_proto(rate),
     }
@@ -407,7 +436,21 @@ mod tests {
             ..Default::default()
         };
         assert!(named(with_rate(0, 0)).is_ok());
+        let with_pause = |function: &str, paused, pause_for| api::SetQueueRequest {
+            pause_function: Some(api::PauseFunction {
+                function: function.into(),
+                paused,
+                pause_for,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        assert!(named(with_pause("f", true, 1)).is_ok());
         let refused = [
+            with_pause("", true, 0),
+            with_pause(&"f".repeat(256), true, 0),
+            with_pause("f", false, 1),
+            with_pause("f", true, -1),
             with_rate(-1, 1),
             with_rate(1, 0),
             api::SetQueueRequest {

@@ -149,7 +149,7 @@ pub struct RoleCheck<'a> {
     permits: &'a Authorizer,
     caller: &'a Caller,
     /// Tasks whose queue must be looked up, each with the roles required on that queue.
-    tasks: Vec<(Uuid, &'static [Role])>,
+    tasks: Vec<TaskCheck>,
 }
 
 impl RoleCheck<'_> {
@@ -210,7 +210,7 @@ impl RoleCheck<'_> {
         if let Ok(uuid) = Uuid::parse_str(uuid)
             && !self.caller.has_role(any_of, RoleScope::AllQueues)
         {
-            self.tasks.push((uuid, any_of));
+            self.tasks.push((uuid, attempt, any_of));
         }
         Ok(())
     }
@@ -353,7 +353,7 @@ impl Authorizer {
         &self,
         caller: &Caller,
         request: &dyn AccessControlled,
-    ) -> Result<Vec<(Uuid, &'static [Role])>, AccessDenied> {
+    ) -> Result<Vec<TaskCheck>, AccessDenied> {
         let mut needs = RoleCheck {
             permits: self,
             caller,
@@ -363,27 +363,22 @@ impl Authorizer {
         Ok(needs.tasks)
     }
 
-    /// Looks up the queues of tasks and checks the caller's roles on them. A task never changes its queue, so a local
-    /// read is sufficient if it finds the task, even on a lagging node.
+    /// Looks up the queues of tasks and checks the caller's roles on them. A lagging node may have missed a submit
+    /// or a move, so it catches up first, unless the queue cannot have changed.
     async fn check_tasks(
         &self,
         caller: &Caller,
-        tasks: Vec<(Uuid, &'static [Role])>,
+        tasks: Vec<TaskCheck>,
     ) -> Result<CheckedTasks, Status> {
         let mut seen = CheckedTasks::new();
-        for (uuid, any_of) in tasks {
-            let known = self
-                .node
-                .read_local(|view| queue_of(view, uuid))
-                .map_err(to_status)?;
-            let queue = match known {
-                None => self
-                    .node
-                    .read(|view| queue_of(view, uuid))
-                    .await
-                    .map_err(to_status)?,
-                known => known,
-            };
+        let mut has_caught_up = false;
+        for (uuid, attempt, any_of) in tasks {
+            let look = |view: &dyn View| queue_of(view, uuid, attempt);
+            let (mut queue, is_fixed) = self.node.read_local(look).map_err(to_status)?;
+            if !is_fixed && !has_caught_up {
+                queue = self.node.read(look).await.map_err(to_status)?.0;
+                has_caught_up = true;
+            }
             if let Some(queue) = &queue {
                 caller.require_role(any_of, RoleScope::Queue(queue))?;
             }
@@ -393,8 +388,19 @@ impl Authorizer {
     }
 }
 
-fn queue_of(view: &dyn View, uuid: Uuid) -> Result<Option<String>, StoreError> {
+/// A task, the attempt that the request names or 0, and the roles that the caller needs one of.
+type TaskCheck = (Uuid, i64, &'static [Role]);
+
+/// A task's queue, and whether it is fixed: no task is moved during an attempt, or once it has finished.
+fn queue_of(
+    view: &dyn View,
+    uuid: Uuid,
+    attempt: i64,
+) -> Result<(Option<String>, bool), StoreError> {
     let task = lookup::find_by_uuid(view, uuid)?;
+    let is_fixed = task
+        .as_ref()
+        .is_some_and(|task| task.is_archived() || (task.is_in_flight() && task.attempt >= attempt));
     let queue = task.map(|task| task.queue.to_string());
-    Ok(queue.or_else(|| holds::queue_of(view, uuid)))
+    Ok((queue.or_else(|| holds::queue_of(view, uuid)), is_fixed))
 }

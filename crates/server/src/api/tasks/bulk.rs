@@ -1,5 +1,7 @@
 //! Bulk operations on all tasks that match a filter: translates requests into commands, and outcomes into responses.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use tonic::Status;
 
@@ -11,7 +13,7 @@ use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::proto::durable::{self, Number, bulk::Act};
+use crate::proto::durable::{self, Number, SkipReason, bulk::Act};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
 use crate::queue::read::list::Scope;
@@ -24,17 +26,20 @@ struct BulkResult {
     pub changed: i64,
     /// Where to continue; empty if no tasks are left.
     pub next_page_token: String,
+    /// How many could not be moved or rescheduled, by reason.
+    pub skipped: BTreeMap<String, i64>,
 }
 
-/// Each bulk operation has its own response type, all with the same fields.
+/// Each bulk operation has its own response type.
 macro_rules! answers {
-    ($($answer:ident),*) => {
+    ($($answer:ident $(with $field:ident)?),*) => {
         $(impl From<BulkResult> for api::$answer {
             fn from(done: BulkResult) -> Self {
                 Self {
                     matched: done.matched,
                     changed: done.changed,
                     next_page_token: done.next_page_token,
+                    $($field: done.$field,)?
                 }
             }
         })*
@@ -44,7 +49,7 @@ macro_rules! answers {
 answers!(
     CancelTasksResponse,
     RequeueTasksResponse,
-    UpdateTasksResponse
+    UpdateTasksResponse with skipped
 );
 
 pub async fn cancel_tasks(
@@ -98,7 +103,9 @@ async fn run<A: From<BulkResult>>(
     let given = target.filter.clone().unwrap_or_default();
     let bulk = build_command(method, target, act)?;
     let (bulk, envelope) = terms.bind_bulk(bulk);
-    match backend.node.bulk(bulk, envelope).await.map_err(to_status)? {
+    let outcome = backend.node.bulk(bulk, envelope).await.map_err(to_status)?;
+    let (outcome, skipped) = outcome.split_skipped();
+    match outcome {
         Outcome::Bulk {
             matched,
             changed,
@@ -111,12 +118,30 @@ async fn run<A: From<BulkResult>>(
                 next_page_token: after.map_or_else(String::new, |after| {
                     page_token::encode(method, &given, after)
                 }),
+                skipped: skipped.into_iter().filter_map(describe_skipped).collect(),
             };
             Ok((result.into(), saturating_i64(changed)))
         }
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
+}
+
+fn describe_skipped((reason, tasks): (i32, u64)) -> Option<(String, i64)> {
+    let phrase = match SkipReason::try_from(reason).ok()? {
+        SkipReason::Running => "running",
+        SkipReason::Dead => "dead",
+        SkipReason::Suspended => "suspended or resuming",
+        SkipReason::SameQueue => "already in the target queue",
+        SkipReason::HandlerRunning => "an earlier handler is still running",
+        SkipReason::UniqueKeyHeld => "the unique key is held in the target queue",
+        SkipReason::UniqueKeyShared => "the unique key is shared with another live task",
+        SkipReason::OrderingKeyInUse => "the ordering key is in use",
+        SkipReason::QueueFull => "the target queue is full",
+        SkipReason::CostTooHigh => "the cost exceeds a limit of the target queue",
+        SkipReason::RunCanceled => "the run is canceled",
+    };
+    Some((phrase.to_owned(), saturating_i64(tasks)))
 }
 
 /// Builds the command for a bulk operation.
@@ -186,11 +211,17 @@ pub fn translate_update(
     let (new_state, given) = (&request.new_state, &request.auto_target_state);
     let auto_target_state = resolve_auto_target_state(new_state, given)?;
     let number = |value: Option<i64>| value.map(|value| Number { value });
-    let numbers = request.priority.or(request.timeout);
-    if auto_target_state.is_empty() && numbers.is_none() && request.payload.is_none() {
+    let numbers = request.priority.or(request.timeout).or(request.due_time);
+    validate::name("new_queue", &request.new_queue)?;
+    validate::not_before("due_time", request.due_time())?;
+    if auto_target_state.is_empty()
+        && request.new_queue.is_empty()
+        && numbers.is_none()
+        && request.payload.is_none()
+    {
         return invalid(
             "new_state",
-            "nothing to update; set new_state, auto_target_state, priority, timeout or payload",
+            "nothing to update; set new_state, auto_target_state, priority, timeout, payload, due_time or new_queue",
         );
     }
     if let Some(payload) = &request.payload {
@@ -211,6 +242,8 @@ pub fn translate_update(
         priority: number(request.priority),
         timeout_s: number(request.timeout),
         payload: request.payload.clone(),
+        due_ns: request.due_time,
+        new_queue: request.new_queue.clone(),
     }))
 }
 

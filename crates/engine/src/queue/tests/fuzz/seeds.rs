@@ -217,6 +217,7 @@ fn settings_and_schedules() -> Vec<Kind> {
         Kind::PurgePayloads(Default::default()),
         Kind::DiscardValues(Default::default()),
         Kind::PurgeDead(Default::default()),
+        Kind::RecordIncidents(Default::default()),
         Kind::SetRemovals(SetRemovals {
             removed: [(3, true)].into(),
             readmitted: vec![2],
@@ -247,6 +248,11 @@ fn settings_and_schedules() -> Vec<Kind> {
         }),
         Kind::Bulk(bulk(Act::Change(durable::Change {
             new_state: "other".into(),
+            ..Default::default()
+        }))),
+        Kind::Bulk(bulk(Act::Change(durable::Change {
+            new_queue: "other".into(),
+            due_ns: Some(i64::MAX),
             ..Default::default()
         }))),
         Kind::Bulk(bulk(Act::Requeue(Default::default()))),

@@ -6,6 +6,7 @@ mod fairness;
 mod handlers;
 mod limit_options;
 mod operations;
+mod operator_actions;
 mod oracle;
 mod queue_weights;
 mod rng;
@@ -34,6 +35,8 @@ const S: i64 = 1_000_000_000;
 const RELEASED_SEEDS: [u64; 2] = [86, 288];
 /// This covers a task that has no group, but is in a side lane of a queue that limits its groups.
 const SIDE_LANE_SEED: u64 = 196;
+/// From this seed on, operators also move and reschedule tasks, and pause functions.
+const FIRST_ACTION_SEED: u64 = 1060;
 
 struct History {
     both: TwoStores,
@@ -41,6 +44,7 @@ struct History {
     idle: WaitingClaims,
     chance: SeededRng,
     named: usize,
+    has_actions: bool,
 }
 
 impl History {
@@ -51,6 +55,7 @@ impl History {
             idle: WaitingClaims::default(),
             chance: SeededRng::new(seed),
             named: 0,
+            has_actions: seed >= FIRST_ACTION_SEED && version == NEWEST,
         }
     }
 
@@ -144,10 +149,20 @@ impl History {
                     self.apply(kind);
                 }
             }
+            14..=17 if self.has_actions => {
+                let kind = operator_actions::random_command(chance, &both.memory);
+                self.apply(kind);
+            }
             _ => {
                 self.named += 1;
                 let name = format!("t{}", self.named);
-                let kind = operations::random_task_command(chance, &both.memory, &name);
+                let mut kind = operations::random_task_command(chance, &both.memory, &name);
+                if self.has_actions
+                    && let Kind::Submit(submit) = &mut kind
+                {
+                    let function = chance.pick(&operator_actions::FUNCTIONS);
+                    submit.metadata.insert("function".into(), function.into());
+                }
                 self.apply(kind);
             }
         }
@@ -160,6 +175,9 @@ impl History {
         }
         self.both.prepare();
         for queue in operations::QUEUES {
+            for function in operator_actions::FUNCTIONS {
+                self.apply(operator_actions::pause(queue, function, false, 0));
+            }
             self.apply(Kind::SetQueue(SetQueue {
                 queue: queue.into(),
                 is_paused: Some(false),
@@ -287,6 +305,7 @@ fn limits_hold_and_leave_nothing_behind_in_random_histories() {
     let seeds = std::env::var("CORNDOGS_LIMIT_SEEDS").unwrap_or_else(|_| "0..20".into());
     let (from, to) = seeds.split_once("..").unwrap();
     let seeds = (from.parse().unwrap()..to.parse().unwrap())
+        .chain(FIRST_ACTION_SEED..FIRST_ACTION_SEED + 7)
         .chain(RELEASED_SEEDS)
         .chain([SIDE_LANE_SEED]);
     let failed = seeds.filter(|seed| {

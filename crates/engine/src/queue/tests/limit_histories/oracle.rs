@@ -176,6 +176,7 @@ impl Oracle {
     /// Asserts that all limits had capacity for a claimed task and, in an ordered queue, that no other task of its key was in
     /// flight.
     fn check_claim(&self, store: &MemoryStore, task: &Task) {
+        assert_eq!(store.controls().function_pause(task), None, "{task:?}");
         for limit in store.controls().limits().for_queue(&task.queue) {
             let lacks_room = self.lacks_room(store, limit, task, Bound::Least);
             assert!(!lacks_room, "{} exceeds limit {}", task.uuid, limit.name);
@@ -210,6 +211,8 @@ impl Oracle {
             // An oversized task is no reason for others to wait, unless they are ordered.
             waiting.retain(|task| task.extras.is_in_order || !is_too_large(store, task));
         }
+        let is_paused = |task: &Task| store.controls().function_pause(task).is_some();
+        waiting.retain(|task| task.extras.is_in_order || !is_paused(task));
         let is_blocked = |task: &Task| {
             let mut limits = store.controls().limits().for_queue(queue);
             limits.any(|limit| self.lacks_room(store, limit, task, Bound::Most))
@@ -234,9 +237,11 @@ impl Oracle {
                     let cannot_start = *other.current_state != *state || is_blocked(other);
                     other.is_in_holder_lane() && cannot_start
                 };
-                if others.any(|other| {
-                    holds_key(other) || holds_back(other, state, settings.dead_stops_order)
-                }) {
+                if is_paused(task)
+                    || others.any(|other| {
+                        holds_key(other) || holds_back(other, state, settings.dead_stops_order)
+                    })
+                {
                     stops.insert(key);
                 }
             }

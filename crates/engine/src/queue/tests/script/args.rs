@@ -40,6 +40,7 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
 /// Only given settings change: `set queue=q paused=true max_in_flight=3`.
 pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     let queue = args.take_key("queue").unwrap_or("default").into();
+    let pause_function = read_function_pause(args)?;
     let default_backoff = args.take_key("backoff").map(read_backoff).transpose()?;
     let mut number = |key| {
         let number = args.take_key(key).map(str::parse::<i64>);
@@ -64,6 +65,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         retention_s: signed[2],
         default_max_attempts: signed[3],
         default_backoff,
+        pause_function,
         is_paused: args.take_key("paused").map(|paused| paused == "true"),
         group_by: args.take_key("group_by").map(Into::into),
         is_fair: yes_or_no(args.take_key("fair")),
@@ -82,6 +84,19 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         pause_reason: args.take_key("reason").map(Into::into),
         queue,
     })
+}
+
+fn read_function_pause(args: &mut ArgumentConsumer) -> Result<Option<durable::PauseFunction>> {
+    let paused = args.take_key("pause_function");
+    let Some(function) = paused.or(args.take_key("resume_function")) else {
+        return Ok(None);
+    };
+    Ok(Some(durable::PauseFunction {
+        function: function.into(),
+        is_paused: paused.is_some(),
+        pause_s: read_number(args, "for")?,
+        reason: args.take_key("reason").unwrap_or_default().into(),
+    }))
 }
 
 /// Parses `AMOUNT/SECONDS`.

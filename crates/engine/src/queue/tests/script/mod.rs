@@ -30,6 +30,7 @@ use crate::proto::durable;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{LogEntry, Target};
 use crate::queue::base::lookup;
+use crate::queue::limits::paused_functions;
 use crate::queue::read::queue_stats;
 use crate::queue::rules::prefetch;
 use crate::queue::{apply, schedule};
@@ -64,7 +65,9 @@ scripts!(
     backoff,
     backoff_jitter,
     bulk_cancel,
+    bulk_due_time,
     bulk_lists,
+    bulk_move,
     bulk_requeue,
     bulk_steps,
     bulk_update,
@@ -134,6 +137,7 @@ scripts!(
     queue_dead_retention,
     queue_defaults,
     queue_fairness,
+    queue_function_pause,
     queue_groups,
     queue_max_bytes,
     queue_max_in_flight,
@@ -411,6 +415,10 @@ impl Script {
             }
             "limits" | "blocked" => {
                 return limits::run_query(&self.store, self.now, name, args);
+            }
+            "paused" => {
+                let queue = args.take_key("queue").unwrap_or("default");
+                output = format!("{:?}", paused_functions::waiting(&self.store, queue)?);
             }
             "overview" => output = queries::print_overview(&self.store, self.now.wall_ns)?,
             name => return queries::run_query(&self.store, name, args),

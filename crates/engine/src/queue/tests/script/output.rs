@@ -98,7 +98,7 @@ pub fn print_task(task: &Task) -> Result<String> {
     if !extras.unique_key.is_empty() {
         write!(out, " unique={}", extras.unique_key)?;
     }
-    if !extras.group.is_empty() {
+    if group_key::depth(&extras.group) > 0 {
         write!(out, " group={}", print_group(&extras.group))?;
     }
     out += &print_costs(task)?;
@@ -228,7 +228,7 @@ pub fn only_if(is_so: bool, said: &str) -> &str {
 }
 
 fn print_group(group: &str) -> String {
-    match group_key::is_holder_lane(group) {
+    match group_key::is_side_lane(group) {
         true => group_key::to_text(group_key::parent(group)),
         false => group_key::to_text(group),
     }
@@ -291,7 +291,7 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
             let more = only_if(*more, ", there are more");
             format!("{answers} answers forgotten{more}")
         }
-        Outcome::Bulk { .. } => queries::print_bulk(outcome),
+        Outcome::Bulk { .. } | Outcome::BulkWithSkips { .. } => queries::print_bulk(outcome),
         Outcome::Regrouped { tasks, more } => {
             format!(
                 "{tasks} moved to their groups{}",
@@ -322,6 +322,10 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
         if !settings.pause_reason.is_empty() {
             write!(out, " reason={:?}", settings.pause_reason)?;
         }
+    }
+    for (function, pause) in &settings.paused_functions {
+        let [since, until] = [pause.since_ns, pause.until_ns].map(print_time);
+        write!(out, " {function}=({since}..{until} {:?})", pause.reason)?;
     }
     if !settings.group_by.is_empty() {
         write!(out, " group_by={}", settings.group_by)?;

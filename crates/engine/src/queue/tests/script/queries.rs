@@ -78,6 +78,8 @@ pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>
                 priority: number("priority")?,
                 timeout_s: number("timeout")?,
                 payload: args.take_key("payload").map(|text| text.to_owned().into()),
+                due_ns: args.take_key("due").map(read_time).transpose()?,
+                new_queue: args.take_key("move").unwrap_or_default().into(),
             })
         }
         _ => return Ok(None),
@@ -95,12 +97,14 @@ pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>
         limit: read_number(args, "limit")?.try_into()?,
         max_tasks: read_number(args, "max")?.try_into()?,
         already_matched: read_number(args, "matched")?.try_into()?,
+        already_skipped: Default::default(),
         already_changed: read_number(args, "changed")?.try_into()?,
         operator: args.take_key("operator").unwrap_or_default().into(),
     }))
 }
 
 pub fn print_bulk(outcome: &Outcome) -> String {
+    let (outcome, skipped) = outcome.clone().split_skipped();
     let Outcome::Bulk {
         matched,
         changed,
@@ -114,8 +118,15 @@ pub fn print_bulk(outcome: &Outcome) -> String {
         let (name, before_seq) = (name_of(after.uuid), after.before_seq);
         format!(", looked as far as {name} before_seq={before_seq}")
     });
-    let done = if *is_done { ", done" } else { "" };
-    format!("{matched} matched, {changed} changed{after}{done}")
+    let done = if is_done { ", done" } else { "" };
+    let skipped = skipped.into_iter().map(|(reason, tasks)| {
+        format!(
+            ", {tasks} {:?}",
+            durable::SkipReason::try_from(reason).unwrap()
+        )
+    });
+    let skipped = Vec::from_iter(skipped).concat();
+    format!("{matched} matched, {changed} changed{skipped}{after}{done}")
 }
 
 /// Prints the on-call overview of each queue, starting with those that most need attention.

@@ -153,25 +153,19 @@ impl Offers {
         }
         let mut limits = state.controls().limits().for_queue(queue);
         let priced = head.filter(|_| limits.any(|limit| !limit.kept.unit.is_empty()));
-        let costs = match priced {
-            None => None,
-            Some(head) => {
-                let known = node.and_then(|node| node.costs.as_ref());
-                match known.filter(|(uuid, _)| *uuid == head.uuid) {
-                    Some((_, costs)) => costs.clone(),
-                    None => state
-                        .live(head.uuid)?
-                        .and_then(|task| task.extras.costs.clone()),
-                }
-            }
-        };
-        let own = head.filter(|_| limit_capacity::may_fit(state, queue, key, costs.as_deref()));
+        let costs = priced.map_or(Ok(None), |head| load_costs(state, node, head.uuid))?;
+        let fits = limit_capacity::may_fit(state, queue, key, costs.as_deref());
+        let is_paused = head.map_or(Ok(false), |head| is_paused(state, queue, head.uuid))?;
+        let yields = (is_paused || !fits) && !is_ordered(state, queue, key);
+        let own = head.filter(|_| fits && !yields);
+        let movable = head.filter(|_| yields && group_key::is_mixed_lane(key, is_paused));
         let below = node.and_then(|node| node.offers.first_key_value());
         let below = below.map(|(rank, offer)| (*rank, offer.clone()));
         let first = own.map(|head| {
             let offer = Offer {
                 uuid: head.uuid,
                 is_holder: group_key::is_holder_lane(key),
+                is_paused,
                 costs: costs.clone(),
             };
             (Rank::unweighted(head.place), offer)
@@ -198,7 +192,8 @@ impl Offers {
                 soon: waiting.soon.min(room.soon),
             },
             timer_ns: room.changes_ns.filter(|_| waiting.now > room.tasks),
-            oversized: head.filter(|_| own.is_none()).map(|head| head.uuid),
+            oversized: head.filter(|_| !fits).map(|head| head.uuid),
+            movable: movable.map(|head| head.uuid),
             costs: priced.map(|head| (head.uuid, costs)),
         }))
     }
@@ -221,13 +216,10 @@ impl Offers {
         tree.movable.remove(key);
         if let Some(uuid) = seen.oversized {
             tree.oversized.insert(key.clone(), uuid);
-            let control = look.state.controls().get(&lane.0);
-            if !group_key::is_side_lane(key)
-                && !control.is_some_and(|control| control.is_ordered(key))
-            {
-                tree.movable.insert(key.clone(), uuid);
-                look.grown.insert(lane.clone());
-            }
+        }
+        if let Some(uuid) = seen.movable {
+            tree.movable.insert(key.clone(), uuid);
+            look.grown.insert(lane.clone());
         }
         let Some(node) = tree.nodes.get_mut(key) else {
             return true;
@@ -345,6 +337,31 @@ impl Offers {
     }
 }
 
+fn load_costs(
+    state: &impl OfferSource,
+    node: Option<&Node>,
+    head: Uuid,
+) -> Result<Option<Box<Costs>>> {
+    let known = node.and_then(|node| node.costs.as_ref());
+    Ok(match known.filter(|(uuid, _)| *uuid == head) {
+        Some((_, costs)) => costs.clone(),
+        None => state.live(head)?.and_then(|task| task.extras.costs.clone()),
+    })
+}
+
+fn is_paused(state: &impl OfferSource, queue: &str, head: Uuid) -> Result<bool> {
+    let controls = state.controls();
+    Ok(controls.pauses_functions(queue)
+        && state
+            .live(head)?
+            .is_some_and(|task| controls.function_pause(&task).is_some()))
+}
+
+fn is_ordered(state: &impl OfferSource, queue: &str, key: &str) -> bool {
+    let control = state.controls().get(queue);
+    control.is_some_and(|control| control.is_ordered(key))
+}
+
 fn capacity_for(
     state: &impl OfferSource,
     (queue, state_name): &Lane,
@@ -355,7 +372,9 @@ fn capacity_for(
     if group_key::is_side_lane(key) {
         return Ok(Capacity::UNLIMITED);
     }
-    if !offer.is_holder && limit_capacity::awaits_holder(state, queue, key) {
+    if (offer.is_paused && !is_ordered(state, queue, group_key::parent(key)))
+        || (!offer.is_holder && limit_capacity::awaits_holder(state, queue, key))
+    {
         return Ok(Capacity::EXHAUSTED);
     }
     let now_ns = state.header().now.steady_ns;
@@ -378,12 +397,10 @@ fn rank_in_parent(
     if group_key::depth(key) == 1 && !group_key::is_side_lane(key) {
         return Rank::of(state, queue, key, place);
     }
-    let is_parent_ordered = || {
-        let control = state.controls().get(queue);
-        control.is_some_and(|control| control.is_ordered(group_key::parent(key)))
-    };
+    let parent = group_key::parent(key);
     Ok(Rank {
-        follows_holder: !(offer.is_holder && is_parent_ordered()),
+        is_ungrouped: parent.is_empty() && group_key::function_of(key).is_some(),
+        follows_holder: !(offer.is_holder && is_ordered(state, queue, parent)),
         ..Rank::unweighted(place)
     })
 }
@@ -395,6 +412,8 @@ struct NodeEvaluation {
     timer_ns: Option<i64>,
     /// The key's own first task, if it can never fit.
     oversized: Option<Uuid>,
+    /// That task, if it must move to a side lane.
+    movable: Option<Uuid>,
     costs: Option<(Uuid, Option<Box<Costs>>)>,
 }
 

@@ -54,7 +54,7 @@ struct Tree {
     timers: BTreeSet<(i64, Name)>,
     /// The heads that cost more than a limit's whole amount, by key.
     oversized: BTreeMap<Name, Uuid>,
-    /// Those of them that can move to a side lane.
+    /// The oversized and paused heads that can move to a side lane.
     movable: BTreeMap<Name, Uuid>,
 }
 
@@ -79,6 +79,8 @@ struct Node {
 /// The sort order of offers. `load` and `turn` are 0 except for the groups of a fair queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
+    /// Sorts the function lanes of tasks without a group last. A claim ranks them together with the other such tasks.
+    is_ungrouped: bool,
     /// False only within an ordering key, for the task that holds it.
     follows_holder: bool,
     inverted_priority: i64,
@@ -93,6 +95,8 @@ pub struct Rank {
 struct Offer {
     uuid: Uuid,
     is_holder: bool,
+    /// A paused task is offered only up to its ordering key, which it blocks.
+    is_paused: bool,
     costs: Option<Box<Costs>>,
 }
 
@@ -100,6 +104,7 @@ impl Rank {
     /// A rank that follows the claim order alone.
     fn unweighted(place: ClaimOrder) -> Self {
         Self {
+            is_ungrouped: false,
             follows_holder: true,
             inverted_priority: place.inverted_priority,
             load: 0,
@@ -149,6 +154,22 @@ impl Offers {
         let root = self.tree(queue, state)?.nodes.get("")?;
         let (rank, offer) = root.offers.first_key_value()?;
         Some((*rank, offer.uuid))
+    }
+
+    /// The first task without a group in the lanes of resumed functions.
+    pub fn first_ungrouped(&self, queue: &str, state: &str) -> Option<(ClaimOrder, Uuid)> {
+        let from = Rank {
+            is_ungrouped: true,
+            ..Rank::unweighted(ClaimOrder {
+                inverted_priority: i64::MIN,
+                submit_time_ns: i64::MIN,
+                seq: 0,
+                expires_ns: i64::MIN,
+            })
+        };
+        let root = self.tree(queue, state)?.nodes.get("")?;
+        let (rank, offer) = root.offers.range(from..).next()?;
+        Some((rank.place, offer.uuid))
     }
 
     /// The number of admissible grouped tasks, and the time at which more capacity is released.

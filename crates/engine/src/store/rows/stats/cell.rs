@@ -37,6 +37,10 @@ pub enum Event {
     DelayBegan = 13,
     /// Tasks that left those statuses.
     DelayEnded = 14,
+    /// Tasks that were moved here from another queue, except dead ones.
+    MovedIn = 15,
+    /// Such tasks that were moved to another queue.
+    MovedOut = 16,
 }
 
 /// The index, among the event counts, of the number of unfinished tasks at the end of a slot. The value is stored plus
@@ -44,7 +48,7 @@ pub enum Event {
 const UNFINISHED: usize = 7;
 /// The index, among the event counts, of [`StatsCell::first_seen_ns`].
 const FIRST_SEEN: usize = 12;
-const COUNTS: usize = 15;
+const COUNTS: usize = 17;
 
 /// The kinds of subjects that statistics describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
