@@ -184,6 +184,7 @@ fn compile_durable() -> Result<(), Box<dyn Error>> {
         .boxed(".corndogs.durable.v1.Command.audit_record")
         .boxed(".corndogs.durable.v1.Complete.effects")
         .boxed(".corndogs.durable.v1.Fail.effects")
+        .boxed(".corndogs.durable.v1.RecordIncidents.notification")
         .boxed(".corndogs.durable.v1.Cancel.effects")
         // The store's rows contain it, and serde encodes them.
         .message_attribute(

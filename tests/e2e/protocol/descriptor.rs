@@ -378,6 +378,20 @@ CaughtError: is_protected 5 bool
 SaveStepRequest: order 11 StepOrder
 SuspendTaskRequest: order 10 StepOrder, race 11, poll 12 StepPoll
 FoundTask: id 1, uuid 2, queue 3, status 4
+GetOverviewRequest: with_history 7 bool
+QueueOverview: throttled_by 23 LimitUse
+Incident: id 12
+ListCausesRequest: arguments 10 repeated string
+ListCausesResponse: capabilities 7 repeated string
+Waiting: reasons 11 repeated WaitReason
+WaitReason: kind 1, text 2, time 3 int64, time_label 4, uuids 5 repeated string, limit 6, key 7, note 8
+ListTasksRequest: arguments 16 repeated string
+UpdateTasksRequest: due_time 7 optional int64, new_queue 8
+UpdateTasksResponse: skipped 4 map string int64
+QueueSettings: paused_functions 24 repeated PausedFunction
+PausedFunction: function 1, since 2 int64, paused_until 3 int64, reason 4
+PauseFunction: function 1, paused 2 bool, pause_for 3 int64, reason 4
+SetQueueRequest: pause_function 24 PauseFunction
 ";
 
 const SCHEDULE_CALLS: &str =

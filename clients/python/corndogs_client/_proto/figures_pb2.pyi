@@ -1,4 +1,5 @@
 from corndogs_client._proto import incidents_pb2 as _incidents_pb2
+from corndogs_client._proto import limits_pb2 as _limits_pb2
 from corndogs_client._proto import queues_pb2 as _queues_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -218,20 +219,22 @@ class HistoryStep(_message.Message):
     def __init__(self, start: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., unfinished: _Optional[int] = ..., waited_p50_us: _Optional[int] = ..., worked_p50_us: _Optional[int] = ..., worked_p99_us: _Optional[int] = ...) -> None: ...
 
 class GetOverviewRequest(_message.Message):
-    __slots__ = ("search", "max_queues", "by_name", "after_queue", "queue", "with_incidents")
+    __slots__ = ("search", "max_queues", "by_name", "after_queue", "queue", "with_incidents", "with_history")
     SEARCH_FIELD_NUMBER: _ClassVar[int]
     MAX_QUEUES_FIELD_NUMBER: _ClassVar[int]
     BY_NAME_FIELD_NUMBER: _ClassVar[int]
     AFTER_QUEUE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     WITH_INCIDENTS_FIELD_NUMBER: _ClassVar[int]
+    WITH_HISTORY_FIELD_NUMBER: _ClassVar[int]
     search: str
     max_queues: int
     by_name: bool
     after_queue: str
     queue: str
     with_incidents: bool
-    def __init__(self, search: _Optional[str] = ..., max_queues: _Optional[int] = ..., by_name: bool = ..., after_queue: _Optional[str] = ..., queue: _Optional[str] = ..., with_incidents: bool = ...) -> None: ...
+    with_history: bool
+    def __init__(self, search: _Optional[str] = ..., max_queues: _Optional[int] = ..., by_name: bool = ..., after_queue: _Optional[str] = ..., queue: _Optional[str] = ..., with_incidents: bool = ..., with_history: bool = ...) -> None: ...
 
 class GetOverviewResponse(_message.Message):
     __slots__ = ("queue_count", "waiting", "in_flight", "delayed", "dead", "events", "queues", "has_more", "incidents", "counted_percent", "lately", "last_failure", "archive", "suspended", "blocked", "statuses", "stored_bytes", "largest_queues")
@@ -317,7 +320,7 @@ class ArchiveStatus(_message.Message):
     def __init__(self, tasks: _Optional[int] = ..., bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reach_s: _Optional[int] = ..., is_trimmed: bool = ...) -> None: ...
 
 class QueueOverview(_message.Message):
-    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states", "stored_bytes")
+    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states", "stored_bytes", "throttled_by")
     class StatusesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -354,6 +357,7 @@ class QueueOverview(_message.Message):
     STATUSES_FIELD_NUMBER: _ClassVar[int]
     HAS_CUSTOM_STATES_FIELD_NUMBER: _ClassVar[int]
     STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    THROTTLED_BY_FIELD_NUMBER: _ClassVar[int]
     queue: str
     waiting: int
     in_flight: int
@@ -376,7 +380,8 @@ class QueueOverview(_message.Message):
     statuses: _containers.ScalarMap[str, int]
     has_custom_states: bool
     stored_bytes: _containers.ScalarMap[str, int]
-    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ..., stored_bytes: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    throttled_by: _limits_pb2.LimitUse
+    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ..., stored_bytes: _Optional[_Mapping[str, int]] = ..., throttled_by: _Optional[_Union[_limits_pb2.LimitUse, _Mapping]] = ...) -> None: ...
 
 class BacklogTrend(_message.Message):
     __slots__ = ("direction", "added_per_minute", "finished_per_minute", "since", "done_at", "text")

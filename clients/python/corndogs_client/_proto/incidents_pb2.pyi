@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Incident(_message.Message):
-    __slots__ = ("kind", "text", "since", "until", "tasks", "dead", "queues", "causes", "cause_count", "subject", "done_at")
+    __slots__ = ("kind", "text", "since", "until", "tasks", "dead", "queues", "causes", "cause_count", "subject", "done_at", "id")
     KIND_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class Incident(_message.Message):
     CAUSE_COUNT_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     DONE_AT_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
     kind: str
     text: str
     since: int
@@ -30,7 +31,8 @@ class Incident(_message.Message):
     cause_count: int
     subject: str
     done_at: int
-    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., tasks: _Optional[int] = ..., dead: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., cause_count: _Optional[int] = ..., subject: _Optional[str] = ..., done_at: _Optional[int] = ...) -> None: ...
+    id: str
+    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., tasks: _Optional[int] = ..., dead: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., cause_count: _Optional[int] = ..., subject: _Optional[str] = ..., done_at: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
 
 class Cause(_message.Message):
     __slots__ = ("cause", "dead", "retried", "queues", "first_time", "last_time", "last_error", "last_uuid", "values", "failures")
@@ -85,7 +87,7 @@ class ValueCount(_message.Message):
     def __init__(self, value: _Optional[str] = ..., tasks: _Optional[int] = ...) -> None: ...
 
 class ListCausesRequest(_message.Message):
-    __slots__ = ("queue", "only_dead", "page_size", "page_token", "cause", "filter", "error_part", "payload_part", "metadata_value")
+    __slots__ = ("queue", "only_dead", "page_size", "page_token", "cause", "filter", "error_part", "payload_part", "metadata_value", "arguments")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     ONLY_DEAD_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
@@ -95,6 +97,7 @@ class ListCausesRequest(_message.Message):
     ERROR_PART_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_PART_FIELD_NUMBER: _ClassVar[int]
     METADATA_VALUE_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     only_dead: bool
     page_size: int
@@ -104,23 +107,26 @@ class ListCausesRequest(_message.Message):
     error_part: str
     payload_part: str
     metadata_value: str
-    def __init__(self, queue: _Optional[str] = ..., only_dead: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., filter: _Optional[_Union[_looking_pb2.TaskFilter, _Mapping]] = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., metadata_value: _Optional[str] = ...) -> None: ...
+    arguments: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, queue: _Optional[str] = ..., only_dead: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., filter: _Optional[_Union[_looking_pb2.TaskFilter, _Mapping]] = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., metadata_value: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListCausesResponse(_message.Message):
-    __slots__ = ("causes", "next_page_token", "cause_count", "read_at", "counted_percent", "is_filtered")
+    __slots__ = ("causes", "next_page_token", "cause_count", "read_at", "counted_percent", "is_filtered", "capabilities")
     CAUSES_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CAUSE_COUNT_FIELD_NUMBER: _ClassVar[int]
     READ_AT_FIELD_NUMBER: _ClassVar[int]
     COUNTED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     IS_FILTERED_FIELD_NUMBER: _ClassVar[int]
+    CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
     causes: _containers.RepeatedCompositeFieldContainer[Cause]
     next_page_token: str
     cause_count: int
     read_at: int
     counted_percent: int
     is_filtered: bool
-    def __init__(self, causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., cause_count: _Optional[int] = ..., read_at: _Optional[int] = ..., counted_percent: _Optional[int] = ..., is_filtered: bool = ...) -> None: ...
+    capabilities: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., cause_count: _Optional[int] = ..., read_at: _Optional[int] = ..., counted_percent: _Optional[int] = ..., is_filtered: bool = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListRunsRequest(_message.Message):
     __slots__ = ("state", "search", "page_size", "page_token")

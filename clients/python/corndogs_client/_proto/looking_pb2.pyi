@@ -23,7 +23,7 @@ class GetTaskRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., explain: bool = ..., wait_ms: _Optional[int] = ..., unique_key: _Optional[str] = ..., queue: _Optional[str] = ..., with_kept_payload: bool = ...) -> None: ...
 
 class Waiting(_message.Message):
-    __slots__ = ("delayed_until", "limits", "ahead", "ahead_by_priority", "claims_in_last_hour", "behind_uuid", "parts_left", "unfinished_parts", "blocked_by", "awaited")
+    __slots__ = ("delayed_until", "limits", "ahead", "ahead_by_priority", "claims_in_last_hour", "behind_uuid", "parts_left", "unfinished_parts", "blocked_by", "awaited", "reasons")
     DELAYED_UNTIL_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     AHEAD_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +34,7 @@ class Waiting(_message.Message):
     UNFINISHED_PARTS_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_BY_FIELD_NUMBER: _ClassVar[int]
     AWAITED_FIELD_NUMBER: _ClassVar[int]
+    REASONS_FIELD_NUMBER: _ClassVar[int]
     delayed_until: int
     limits: _containers.RepeatedScalarFieldContainer[str]
     ahead: int
@@ -44,7 +45,28 @@ class Waiting(_message.Message):
     unfinished_parts: _containers.RepeatedScalarFieldContainer[str]
     blocked_by: _containers.RepeatedCompositeFieldContainer[_limits_pb2.LimitUse]
     awaited: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, delayed_until: _Optional[int] = ..., limits: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ahead_by_priority: _Optional[int] = ..., claims_in_last_hour: _Optional[int] = ..., behind_uuid: _Optional[str] = ..., parts_left: _Optional[int] = ..., unfinished_parts: _Optional[_Iterable[str]] = ..., blocked_by: _Optional[_Iterable[_Union[_limits_pb2.LimitUse, _Mapping]]] = ..., awaited: _Optional[_Iterable[str]] = ...) -> None: ...
+    reasons: _containers.RepeatedCompositeFieldContainer[WaitReason]
+    def __init__(self, delayed_until: _Optional[int] = ..., limits: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ahead_by_priority: _Optional[int] = ..., claims_in_last_hour: _Optional[int] = ..., behind_uuid: _Optional[str] = ..., parts_left: _Optional[int] = ..., unfinished_parts: _Optional[_Iterable[str]] = ..., blocked_by: _Optional[_Iterable[_Union[_limits_pb2.LimitUse, _Mapping]]] = ..., awaited: _Optional[_Iterable[str]] = ..., reasons: _Optional[_Iterable[_Union[WaitReason, _Mapping]]] = ...) -> None: ...
+
+class WaitReason(_message.Message):
+    __slots__ = ("kind", "text", "time", "time_label", "uuids", "limit", "key", "note")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    TIME_FIELD_NUMBER: _ClassVar[int]
+    TIME_LABEL_FIELD_NUMBER: _ClassVar[int]
+    UUIDS_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    text: str
+    time: int
+    time_label: str
+    uuids: _containers.RepeatedScalarFieldContainer[str]
+    limit: str
+    key: str
+    note: str
+    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ..., time: _Optional[int] = ..., time_label: _Optional[str] = ..., uuids: _Optional[_Iterable[str]] = ..., limit: _Optional[str] = ..., key: _Optional[str] = ..., note: _Optional[str] = ...) -> None: ...
 
 class GetRunRequest(_message.Message):
     __slots__ = ("run", "wait_ms")
@@ -260,7 +282,7 @@ class TaskFilter(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ..., statuses: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status", "order", "uuid_suffix")
+    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status", "order", "uuid_suffix", "arguments")
     FILTER_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -276,6 +298,7 @@ class ListTasksRequest(_message.Message):
     STATUS_FIELD_NUMBER: _ClassVar[int]
     ORDER_FIELD_NUMBER: _ClassVar[int]
     UUID_SUFFIX_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     filter: TaskFilter
     page_size: int
     page_token: str
@@ -291,7 +314,8 @@ class ListTasksRequest(_message.Message):
     status: str
     order: str
     uuid_suffix: str
-    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ..., order: _Optional[str] = ..., uuid_suffix: _Optional[str] = ...) -> None: ...
+    arguments: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ..., order: _Optional[str] = ..., uuid_suffix: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListDeadCausesRequest(_message.Message):
     __slots__ = ("queue", "page_token", "max_causes")
@@ -396,30 +420,43 @@ class RequeueTasksResponse(_message.Message):
     def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class UpdateTasksRequest(_message.Message):
-    __slots__ = ("target", "new_state", "auto_target_state", "priority", "timeout", "payload")
+    __slots__ = ("target", "new_state", "auto_target_state", "priority", "timeout", "payload", "due_time", "new_queue")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     NEW_STATE_FIELD_NUMBER: _ClassVar[int]
     AUTO_TARGET_STATE_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    DUE_TIME_FIELD_NUMBER: _ClassVar[int]
+    NEW_QUEUE_FIELD_NUMBER: _ClassVar[int]
     target: BulkTarget
     new_state: str
     auto_target_state: str
     priority: int
     timeout: int
     payload: bytes
-    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., new_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., priority: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ...) -> None: ...
+    due_time: int
+    new_queue: str
+    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., new_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., priority: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., due_time: _Optional[int] = ..., new_queue: _Optional[str] = ...) -> None: ...
 
 class UpdateTasksResponse(_message.Message):
-    __slots__ = ("matched", "changed", "next_page_token")
+    __slots__ = ("matched", "changed", "next_page_token", "skipped")
+    class SkippedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     MATCHED_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
     matched: int
     changed: int
     next_page_token: str
-    def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    skipped: _containers.ScalarMap[str, int]
+    def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ..., skipped: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class RerunTaskRequest(_message.Message):
     __slots__ = ("uuid", "payload")

@@ -125,7 +125,7 @@ impl StoreError {
     }
 
     /// Builds the error for corrupt data, or for a change that contradicts the stored state.
-    pub(crate) fn corrupt(what: impl Into<String>, detail: impl Into<String>) -> Self {
+    pub fn corrupt(what: impl Into<String>, detail: impl Into<String>) -> Self {
         Self::Damaged {
             what: what.into(),
             detail: detail.into(),

@@ -61,6 +61,8 @@ documents! {
     DATA_LOSS = 51;
     /// Handlers that have outlived their attempts, by task and attempt: `queue::handlers::holds`.
     HOLDS = 52;
+    /// Incidents, by id; the unnamed document is their header: `queue::incidents`.
+    INCIDENTS = 60;
 }
 
 /// Separates names that are stored as one: a caller and its idempotency key or session, a state and a group, a run and

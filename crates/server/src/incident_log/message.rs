@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use corndogs_clock::durations;
-use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::notices::{Event, Notice};
+use crate::proto::rfc3339;
 
 /// Slack splits a message of more than 4,000 characters.
 const MAX_TEXT_BYTES: usize = 3500;
@@ -72,17 +72,25 @@ fn link(notice: &Notice, dashboard: &str) -> String {
 
 fn format_line(notice: &Notice, dashboard: &str) -> String {
     let incident = &notice.incident;
+    // An outage of the webhook can delay a message by hours.
+    let since = rfc3339(incident.since).replace('T', " ");
+    let sentence = match &incident.causes[..] {
+        [first, _, ..] if !incident.text.contains(&first.cause) => {
+            format!("{}; most often “{:.80}”", incident.text, first.cause)
+        }
+        _ => incident.text.clone(),
+    };
     let title = match notice.event {
-        Event::Opened => "Incident".to_owned(),
+        Event::Opened => format!("Incident since {since:.16} UTC"),
         Event::Updated => "Incident continues".to_owned(),
         Event::Resolved => format!(
-            "Resolved after {}",
+            "Resolved after {}. The incident was",
             durations::approximate((incident.until - incident.since).max(0))
         ),
     };
     format!(
         "*{title}:* `{}` <{}|Dashboard>",
-        escape(&incident.text),
+        escape(&sentence),
         link(notice, dashboard)
     )
 }
@@ -109,12 +117,7 @@ fn escape(text: &str) -> String {
 /// Full errors are omitted, because they often quote a task's arguments.
 fn to_json(notice: &Notice, dashboard: &str) -> Value {
     let incident = &notice.incident;
-    let time = |ns: i64| {
-        Timestamp::from_second(ns / 1_000_000_000)
-            .ok()
-            .filter(|_| ns != 0)
-            .map(|at| at.to_string())
-    };
+    let time = |ns: i64| (ns != 0).then(|| rfc3339(ns - ns % 1_000_000_000));
     json!({
         "event": match notice.event {
             Event::Opened => "opened",

@@ -22,8 +22,8 @@ pub const SETTLE_NS: i64 = MINUTE_NS / 2;
 /// A problem that returns within this time is flapping. Its resolution must then last equally long.
 pub const FLAPPING_NS: i64 = 30 * MINUTE_NS;
 /// After this many messages within `BURST_NS`, further ones are `FLOOD_INTERVAL_NS` apart.
-const BURST_MESSAGES: usize = 5;
-const BURST_NS: i64 = 30 * MINUTE_NS;
+const BURST_MESSAGES: usize = 10;
+const BURST_NS: i64 = 60 * MINUTE_NS;
 const FLOOD_INTERVAL_NS: i64 = 5 * MINUTE_NS;
 /// The minimum interval between the messages about dead tasks.
 const UPDATE_INTERVAL_NS: i64 = 15 * MINUTE_NS;

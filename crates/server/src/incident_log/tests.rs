@@ -107,7 +107,7 @@ fn flood_is_bounded_and_leaves_room_for_other_kinds() {
         observed.push(entry("full", "mail", 1));
         messages += leader.observe(1, &observed).len();
     }
-    assert_eq!((messages, leader.stored.len()), (7, MAX_INCIDENTS));
+    assert_eq!((messages, leader.stored.len()), (11, MAX_INCIDENTS));
     assert_eq!(
         leader
             .log()
@@ -173,7 +173,7 @@ fn message_is_bounded_and_contains_no_foreign_markup() {
         "{text}"
     );
     assert!(text.starts_with(
-        "*Incident:* `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
+        "*Incident since 1970-01-01 00:00 UTC:* `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
     ));
     assert_eq!(
         body["omitted"],

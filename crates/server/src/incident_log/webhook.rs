@@ -93,7 +93,7 @@ impl Webhook {
                 .into(),
             Delivery::Throttled(_, delay) | Delivery::Unavailable(_, delay) => SendError {
                 retry_after_s: delay.unwrap_or(0),
-                .."the webhook asked to be called again later"
+                .."the webhook asked to be called again later (HTTP 429 or 503)"
                     .to_owned()
                     .into()
             },

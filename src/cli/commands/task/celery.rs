@@ -32,7 +32,7 @@ pub fn add_fields(
         });
     }
     let retries = match task.requested_retries {
-        0 => String::new(),
+        retries if retries == 0 || task.metadata.contains_key("sidekiq_jid") => String::new(),
         retries => format!("{retries} (limited by Celery's max_retries)"),
     };
     let more = [

@@ -265,6 +265,7 @@ impl Model {
             | Kind::PurgePayloads(_)
             | Kind::DiscardValues(_)
             | Kind::PurgeDead(_)
+            | Kind::RecordIncidents(_)
             | Kind::CancelRun(_) => ModelResponse::Task(None),
         }
     }

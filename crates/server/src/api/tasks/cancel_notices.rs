@@ -6,6 +6,7 @@
 use tonic::Status;
 use uuid::Uuid;
 
+use super::id_lookup::celery_id;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::to_status;
@@ -35,7 +36,7 @@ pub(super) async fn attach(
     };
     let find = |view: &dyn View| view.live(uuid);
     let task = match node.read_local(find) {
-        Ok(Some(task)) if task.extras.framework_id().is_none() => None,
+        Ok(Some(task)) if celery_id(&task).is_none() => None,
         _ => node.read(find).await.map_err(to_status)?,
     };
     if let Some(notice) = task.as_deref().and_then(notice_of)
@@ -59,7 +60,7 @@ pub(super) async fn attach(
 
 /// The framework already knows that a dead task has failed.
 fn notice_of(task: &Task) -> Option<WriteRecords> {
-    task.extras.framework_id().filter(|_| !task.is_dead())?;
+    celery_id(task).filter(|_| !task.is_dead())?;
     let write = RecordWrite {
         key: KEY.to_owned(),
         entry: task.uuid.to_string(),

@@ -29,7 +29,9 @@ pub fn audit_subject(request: &WriteRecordsRequest) -> Option<String> {
         .writes
         .iter()
         .filter(|it| it.key.ends_with(".pidbox"));
-    let mut messages = writes.map(|write| &*write.value).filter(|it| !it.is_empty());
+    let mut messages = writes
+        .map(|write| &*write.value)
+        .filter(|it| !it.is_empty());
     let first = messages.next()?;
     let command = match messages.count() {
         0 => describe(first)?,

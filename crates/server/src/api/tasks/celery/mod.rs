@@ -10,8 +10,8 @@ use tonic::Status;
 use uuid::Uuid;
 
 use self::message::{Message, Object, field};
-use super::json_text::unescape;
 use super::id_lookup::celery_id;
+use super::json_text::unescape;
 use crate::api::convert::{responses, validate};
 use crate::api::request::authorization::WaitingCaller;
 use crate::api::request::backend::Backend;
