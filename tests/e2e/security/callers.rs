@@ -198,7 +198,8 @@ async fn audited(server: &Server) -> Vec<AuditRecord> {
 async fn move_requires_operate_on_both_queues_and_reports_skipped_tasks() {
     let may = [("operate", "a"), ("operate", "b"), ("work", "c")];
     let may = may.map(|(name, queue)| role(name, queue)).join(", ");
-    let guarded = Guarded::start(&(two() + &caller("ann", &may))).await;
+    let guarded =
+        Guarded::start(&(two() + &caller("ann", &may) + &caller("bob", &role("work", "a")))).await;
     let mut api = guarded.server.api().await;
     let (own, other) = (
         submitted(&mut api, "a").await,
@@ -232,6 +233,20 @@ async fn move_requires_operate_on_both_queues_and_reports_skipped_tasks() {
         again.skipped,
         [("already in the target queue".into(), 1)].into()
     );
+    let address = format!("http://{}", guarded.server.grpc);
+    let mut frameworks = framework_service_client::FrameworkServiceClient::connect(address)
+        .await
+        .unwrap();
+    let ids = vec![own.uuid.clone(), other.uuid];
+    let found = frameworks
+        .find_tasks(by("bob", FindTasksRequest { ids }))
+        .await;
+    let hidden = FoundTask {
+        id: own.uuid,
+        status: "waiting".into(),
+        ..Default::default()
+    };
+    assert_eq!(found.unwrap().into_inner().tasks, [hidden]);
 }
 
 fn two() -> String {

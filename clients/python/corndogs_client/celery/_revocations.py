@@ -55,7 +55,7 @@ def _cancel(endpoint: Endpoint, task: FoundTask) -> str | None:
 
 def _is_own(endpoint: Endpoint, task: FoundTask) -> bool:
     """Another application may use the same id, and a queue's name doesn't show where its prefix ends."""
-    if not task.queue.startswith(endpoint.prefix):
+    if not task.uuid or not task.queue.startswith(endpoint.prefix):
         return False
     request = pb.GetTaskStateByIDRequest(uuid=task.uuid)
     payload = endpoint.call("GetTaskStateByID", request, pb.GetTaskStateByIDResponse, changes=False).task.payload

@@ -232,7 +232,8 @@ async fn find_by_celery_id(
     // An older server lacks this call.
     let indexed = client.read(request, FrameworkService::find_tasks).await;
     let indexed = indexed.unwrap_or_default().tasks.into_iter();
-    let indexed = indexed.filter(|task| queue.is_empty() || task.queue == queue);
+    let indexed =
+        indexed.filter(|task| !task.uuid.is_empty() && (queue.is_empty() || task.queue == queue));
     let mut found: Vec<_> = indexed
         .map(|task| (task.uuid, is_finished(&task.status)))
         .collect();

@@ -47,6 +47,18 @@ pub async fn find(
             queue: row.queue.to_string(),
             status: row.status(row.is_archived()).name().to_owned(),
         }));
+        // The workers of a task's first queue must keep its records, wherever it has been moved.
+        let moved = rows.iter().filter(|row| {
+            let first = row.extras.first_queue.as_ref();
+            !row.is_archived()
+                && !is_visible(row)
+                && first.is_some_and(|queue| caller.has_role(ANY_ROLE, RoleScope::Queue(queue)))
+        });
+        tasks.extend(moved.map(|row| FoundTask {
+            id: id.clone(),
+            status: row.status(false).name().to_owned(),
+            ..FoundTask::default()
+        }));
         tokio::task::coop::consume_budget().await;
     }
     Ok(FindTasksResponse { tasks })

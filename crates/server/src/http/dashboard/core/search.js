@@ -54,7 +54,7 @@ async function findByContent(text) {
 /** The page for an indexed Celery id or Sidekiq jid. The search by metadata finds the others. */
 async function findByFrameworkId(value) {
   const { tasks = [] } = await call("FindTasks", { ids: [value] }).catch(() => ({}));
-  return tasks.length > 1 ? link("tasks", "", { value, stands: "live and archived" }) : tasks[0] && link("task", tasks[0].uuid);
+  return tasks.length > 1 ? link("tasks", "", { value, stands: "live and archived" }) : tasks[0]?.uuid && link("task", tasks[0].uuid);
 }
 
 /** Everything whose name contains the text, and tasks with this short id. */
