@@ -121,6 +121,8 @@ nav:
       - operations/high-availability.md
       - operations/monitoring.md
       - operations/dashboard.md
+      - operations/incidents.md
+      - operations/notifications.md
       - operations/alerts.md
       - operations/tracing.md
       - operations/scaling.md

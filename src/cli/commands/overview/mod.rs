@@ -37,7 +37,7 @@ pub struct ShowOverview {
     /// Show all incidents of the last week.
     #[arg(long)]
     history: bool,
-    /// Exit with status 1 if an incident is active, for use in monitoring systems.
+    /// Exit with status 1 if an incident is active or a task is dead, for use in monitoring systems.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     #[command(flatten)]
@@ -76,8 +76,12 @@ impl ShowOverview {
             .iter()
             .filter(|one| one.until == 0)
             .count();
-        if self.check && active > 0 {
-            return Ok(answer.with_failure(&format!("active incidents: {active}")));
+        // A resolved incident can leave dead tasks behind.
+        if self.check && (active > 0 || response.dead > 0) {
+            return Ok(answer.with_failure(&format!(
+                "active incidents: {active}; dead tasks: {}",
+                response.dead
+            )));
         }
         Ok(match response.queues.is_empty() && !is_asked {
             true => unknown_queue::fail_if_unknown(&self.client, &self.search, answer).await,

@@ -15,6 +15,7 @@ use crate::incident_log::notices::{Event, Notice};
 use crate::incident_log::{Entry, IncidentLog, MINUTE_NS, message};
 use crate::node::health::Health;
 use crate::node::{Node, is_disk_almost_full};
+use crate::proto::cluster;
 use crate::proto::durable::NoticeState;
 use crate::proto::v1alpha1::{Incident, Task};
 use crate::version;
@@ -56,9 +57,8 @@ impl Kind {
     }
 
     /// Of the affected nodes that reach each other, only the first reports the problem.
-    async fn is_left_to_peer(self, node: &Node) -> bool {
-        let own = node.status().id.id();
-        node.nodes().await.iter().any(|peer| {
+    fn is_left_to_peer(self, own: u64, nodes: &[cluster::Node]) -> bool {
+        nodes.iter().any(|peer| {
             peer.id < own
                 && match self {
                     Self::Quorum => {
@@ -131,11 +131,15 @@ impl Watcher {
             .map_err(to_status)?
             .entries;
         earlier.retain(|old| old.state.key == entry.state.key);
-        if self.unstored.is_some()
-            || earlier.iter().any(Entry::is_open)
-            || self.kind.is_left_to_peer(node).await
-        {
+        if self.unstored.is_some() || earlier.iter().any(Entry::is_open) {
             return Ok(());
+        }
+        let nodes = node.nodes().await;
+        if self.kind.is_left_to_peer(node.status().id.id(), &nodes) {
+            return Ok(());
+        }
+        for absent in nodes.iter().filter(|peer| peer.role == "unreachable") {
+            entry.text += &format!("; node {} is unreachable", absent.id);
         }
         entry.assign_id(now_ns);
         // The resolution of a flapping problem has not been reported, so its return needs no message.

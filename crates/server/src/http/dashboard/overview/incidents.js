@@ -84,7 +84,7 @@ function Line({ incident, ends, may, again }) {
     <div><p><${Sentence} text=${text} places=${places} />${then.length > 0 && html`<span class="then">; ${then.join(", ")}</span>`}</p>
       ${quoted && html`<${LastError} ...${causes[0]} />`}
       ${causes.length > 0 && !quoted && html`<${Causes} queue=${onlyQueue} ...${{ causes, causeCount, isResolved }} />`}</div>
-    <span>${!isResolved && html`<${SuggestedAction} ...${{ incident, may, again }} />`}</span>`;
+    <span>${isResolved ? number(incident.dead) > 0 && html`<a href=${link("dead", "", { queue: onlyQueue })}>Check for dead tasks</a>` : html`<${SuggestedAction} ...${{ incident, may, again }} />`}</span>`;
 }
 
 /** A list of incidents in a stable order. Those beyond `most` are collapsed under "n more". */
