@@ -28,6 +28,7 @@ NOT_RUN = {
     ("README.md", "cargo run --release -- run"): "it builds the project",
     ("README.md", "./tests/run.sh"): "it tests the project",
     ("README.md", "import corndogs_client.celery"): "test_python_pages.py runs the Celery guide's lines",
+    ("docs/operations/notifications.md", "{"): "the server sends it; test_notifications.py receives such messages",
     ("docs/operations/backups.md", "export AWS_ACCESS_KEY_ID"): "it needs a bucket; test_backups.py has one",
     ("docs/guides/outbox-orms.md", "from corndogs_client import Submit"): "test_outbox_pages.py runs it",
     ("docs/guides/outbox-orms.md", "package orders"): "the same",
