@@ -40,7 +40,7 @@ unavailable() {
 }
 
 # Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay,
-# lintian for the Debian package, ip for the pods, Redis for Celery, and jq for the manual: PyPI has none of them.
+# lintian for the Debian package, ip for the pods, Redis for Celery and Sidekiq, and jq for the manual: PyPI has none of them.
 system_packages() {
     local missing=()
     command -v jq >/dev/null || missing+=(jq)
@@ -79,11 +79,12 @@ chart_tools() {
     fi
 }
 
-# The clients in Go and TypeScript, and their adapters for the client contract.
+# The clients in Go, TypeScript and Ruby, and their adapters for the client contract.
 other_clients() {
     PATH=$(tests/languages.sh)
     clients/go/build.sh
     clients/typescript/build.sh
+    clients/ruby/install.sh
 }
 
 python_packages requirements.txt

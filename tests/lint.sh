@@ -21,6 +21,7 @@ sources() {
     part "Python" python_client
     part "Go" other_client go
     part "TypeScript" other_client typescript
+    part "Ruby" clients/ruby/lint.sh
 }
 
 clippy_and_rustdoc() {
@@ -39,7 +40,7 @@ planted_patches() {
 }
 
 shell_scripts() {
-    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {cluster,statefulset,tests,examples,clients/python}/*.sh
+    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {cluster,statefulset,tests,examples,clients/python,clients/ruby}/*.sh
 }
 
 dependency_features() {

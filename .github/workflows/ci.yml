@@ -27,6 +27,10 @@ jobs:
           fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends python3-venv iproute2
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
       - run: rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
       - run: ${{ matrix.command }}
   macos:

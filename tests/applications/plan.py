@@ -3,7 +3,7 @@
 import random
 from dataclasses import dataclass, field
 
-RUNTIMES = ["python", "go", "typescript", "rust", "cli", "celery", "django"]
+RUNTIMES = ["python", "go", "typescript", "rust", "cli", "celery", "django", "sidekiq"]
 WORKER_FAULTS = ["none", "kill", "freeze-idle", "poison", "pause", "deploy", "long-cut", "long-freeze", "cut"]
 SERVER_FAULTS = ["long-outage", "failover", "no-quorum", "outage"]
 # A lease survives these, or the server doesn't count their time. They must repeat nothing.
@@ -12,6 +12,7 @@ UNSUPPORTED = {
     "cli": {"batches", "prefetch", "next", "unknown-function"},
     "celery": {"batches", "time-limit", "next", "unknown-function"},
     "django": {"batches", "next"},
+    "sidekiq": {"batches", "time-limit", "next", "prefetch", "polling"},
 }
 TIME_LIMIT_S = 1
 CONCURRENCY_LIMIT = 2
@@ -71,7 +72,7 @@ def make_plan(seed: int, runtime: str) -> Plan:
     if runtime == "celery" and chance.random() < 0.25:
         features = {"acks-early", "prefetch"}
     # Only such workers and tasks get automatic prefetch.
-    if runtime not in ("cli", "celery") and random.Random(f"{seed} {runtime} backlog").random() < 0.3:
+    if runtime not in ("cli", "celery", "sidekiq") and random.Random(f"{seed} {runtime} backlog").random() < 0.3:
         features = features & {"time-limit", "next"} | {"backlog"}
     if fault == "poison":
         return Plan(runtime, fault, features & {"prefetch", "polling", "backlog"}, chance)

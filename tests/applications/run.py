@@ -21,6 +21,7 @@ from checker import Checker  # noqa: E402
 from harness import ADAPTERS, until  # noqa: E402
 from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
 from servers import Cluster  # noqa: E402
+from sidekiq import HAS_RUBY  # noqa: E402
 
 SETTLE_S = 3
 SAGA_INTERVAL = 4
@@ -71,7 +72,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--time", type=float, default=0, help="start further seeds for this many seconds")
-    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=RUNTIMES)
+    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=[name for name in RUNTIMES if HAS_RUBY or name != "sidekiq"])
     parser.add_argument("--out", type=Path, default=ROOT / "target" / "applications", help="a directory for the logs")
     options = parser.parse_args()
     home = options.out / f"run-{time.time_ns()}"

@@ -12,7 +12,14 @@ MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.ge
 # The client libraries have all features.
 _WORKER_FEATURES = {
     "cli": FEATURES - {"library"},
+    "sidekiq": {"lifecycle", "polling", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
+}
+_SIDEKIQ_DIFFERS = {
+    "row_18_a_lease_counts_from_before_the_request": "a disconnection interrupts no job",
+    "row_23_a_failure_says_why": "Sidekiq computes the retry delay",
+    "row_25_a_second_signal_ends_the_wait": "Sidekiq handles the signals",
+    "row_61_the_default_backoff_counts_only_failures": "Sidekiq computes the retry delay",
 }
 assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_TEST_FEATURES may contain only {sorted(FEATURES)}"
 
@@ -33,5 +40,8 @@ def needs_of(row: Callable) -> set[str]:
 
 
 def applies(row: Callable, client: str, polls: bool) -> bool:
+    # It always polls, and supports no earlier server.
+    if client == "sidekiq" and (polls or MISSING_CAPABILITIES or row.__name__ in _SIDEKIQ_DIFFERS):
+        return False
     wanted = needs_of(row) - CAPABILITIES | ({"polling"} if polls else set())
     return wanted <= _WORKER_FEATURES.get(client, FEATURES)

@@ -18,6 +18,7 @@ from pathlib import Path
 from gate import Gate
 from proxy import Proxy
 from servers import BINARY, ROOT, environment
+from sidekiq import GEM, ruby
 
 import corndogs_client
 
@@ -32,11 +33,15 @@ ADAPTERS = {
     "typescript": ["node", str(ROOT / "clients" / "typescript" / "build" / "contract.js")],
 }
 """The program for each client, which speaks as the README says."""
-WORKERS = {**ADAPTERS, "cli": [sys.executable, str(HERE / "adapters" / "cli.py"), BINARY]}
+WORKERS = {
+    **ADAPTERS,
+    "cli": [sys.executable, str(HERE / "adapters" / "cli.py"), BINARY],
+    "sidekiq": [ruby(8), str(GEM / "test" / "support" / "adapter.rb")],
+}
 """The same, and the adapters that are only workers."""
 if EXTERNAL := os.environ.get("CORNDOGS_TEST_ADAPTER"):
     WORKERS["external"] = shlex.split(EXTERNAL)
-BY_CONNECT = {"go", "typescript"} | (set() if os.environ.get("CORNDOGS_TEST_GRPC") else {"external"})
+BY_CONNECT = {"go", "typescript", "sidekiq"} | (set() if os.environ.get("CORNDOGS_TEST_GRPC") else {"external"})
 """The clients that speak JSON, and no gRPC."""
 
 # Generous, since the machine may be busy; a test that waits for a span says so itself.

@@ -1,0 +1,19 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Durations use the monotonic clock, which libraries such as Timecop leave alone.
+    module Clock
+      # The server's timestamps overflow soon afterwards.
+      LATEST = 9e9
+
+      def self.now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+      def self.wall = Process.clock_gettime(Process::CLOCK_REALTIME)
+      def self.seconds(nanoseconds) = Rational(nanoseconds.to_i, 1_000_000_000).to_f
+      def self.due_time(time) = (time.to_f.clamp(wall, LATEST).to_r * 1_000_000_000).round
+
+      # A timestamp in a job: seconds in Sidekiq 7, and milliseconds since.
+      def self.job_time(seconds) = ::Sidekiq::MAJOR >= 8 ? (seconds * 1000).to_i : seconds
+    end
+  end
+end

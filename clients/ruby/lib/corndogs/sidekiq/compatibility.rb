@@ -1,0 +1,60 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Stops an application whose gems or settings would be bypassed.
+    module Compatibility
+      LIMITS = "Corndogs' rate and concurrency limits (`corndogs limit set`)"
+      SCHEDULES = "Corndogs' schedules (`corndogs schedule create`), or remove `redis: false`"
+      # By constant: the gem, and its replacement.
+      INCOMPATIBLE = {
+        "Sidekiq::Throttled" => ["sidekiq-throttled", LIMITS],
+        "Sidekiq::LimitFetch" => ["sidekiq-limit_fetch", LIMITS],
+        "SidekiqUniqueJobs" => ["sidekiq-unique-jobs", "`sidekiq_options corndogs: { unique_key: true }`"],
+        "Sidekiq::Pro" => ["Sidekiq Pro", "the open-source Sidekiq"]
+      }.freeze
+      NEED_REDIS = {
+        "Sidekiq::Cron" => ["sidekiq-cron", SCHEDULES], "SidekiqScheduler" => ["sidekiq-scheduler", SCHEDULES]
+      }.freeze
+      DEAD_SET_DEFAULTS = { dead_max_jobs: 10_000, dead_timeout_in_seconds: 180 * 86_400 }.freeze
+
+      class << self
+        def check_gems
+          unless [7, 8].include?(::Sidekiq::VERSION.to_i)
+            raise Unsupported, "Corndogs supports Sidekiq 7 and 8, but this is #{::Sidekiq::VERSION}"
+          end
+
+          INCOMPATIBLE.merge(Sidekiq.settings.redis? ? {} : NEED_REDIS).each do |constant, (name, replacement)|
+            next unless Object.const_defined?(constant, false)
+
+            raise Unsupported, "#{name} would not work with Corndogs; replace it with #{replacement}"
+          end
+        end
+
+        def check_worker(config)
+          check_gems
+          patch = ::Sidekiq::BasicFetch.instance_method(:retrieve_work).owner
+          foreign = [config[:fetch_class], config[:scheduled_enq], patch] - [Fetch, Import, ::Sidekiq::BasicFetch]
+          raise Unsupported, "#{foreign.first.inspect} fetches jobs from Redis; remove it" unless foreign.empty?
+
+          DEAD_SET_DEFAULTS.each do |name, default|
+            config.logger.warn("Corndogs ignores #{name}; use `corndogs queue set --dead-retention`") if config[name] != default
+          end
+        end
+
+        # Any other pool is a shard, or the Redis of another application. The getters would create the pools too early.
+        def own_pool?(pool)
+          config = ::Sidekiq.default_configuration
+          [config, *config.capsules.values].any? { |owner| owner.instance_variable_get(:@redis).equal?(pool) }
+        end
+
+        def check_api
+          pool = Thread.current[:sidekiq_redis_pool]
+          return if pool.nil? || own_pool?(pool)
+
+          raise Unsupported, "Sidekiq's API reads Corndogs, and doesn't support Sidekiq::Client.via or Sidekiq::Web.redis_pool="
+        end
+      end
+    end
+  end
+end

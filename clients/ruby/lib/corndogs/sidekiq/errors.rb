@@ -1,0 +1,27 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    class Error < StandardError; end
+
+    # No node has responded in time. The call may have taken effect.
+    class Unavailable < Error; end
+
+    # The application uses a feature that would not work on Corndogs.
+    class Unsupported < Error; end
+
+    # Death handlers receive this error for a job whose worker has crashed too often.
+    class WorkerLost < Error; end
+
+    # The server or a proxy has rejected a call. A proxy's rejection has no code.
+    class Rejected < Error
+      attr_reader :code, :reason
+
+      def initialize(message, code = nil, reason = nil)
+        super(message)
+        @code = code
+        @reason = reason || code
+      end
+    end
+  end
+end

@@ -1,0 +1,52 @@
+# frozen_string_literal: true
+
+require "digest"
+
+module Corndogs
+  module Sidekiq
+    # Translates `sidekiq_options corndogs: …` to the fields of a submit.
+    module JobOptions
+      NAMES = %w[labels costs unique_key priority max_attempts].freeze
+
+      class << self
+        # Returns plain data, which the payload can store.
+        def resolve(job)
+          options = job["corndogs"]
+          options = options.call(*arguments(job)) || {} if options.respond_to?(:call)
+          unless options.is_a?(Hash) && (options.keys.map(&:to_s) - NAMES).empty? && plain?(options)
+            raise ArgumentError, "the option `corndogs` must be a hash with plain values for any of #{NAMES.join(", ")}, " \
+                                 "or a lambda that returns one, got #{options.inspect}"
+          end
+          options.transform_keys(&:to_s)
+        end
+
+        def fields(options, job)
+          {
+            metadata: options["labels"].to_h.compact.to_h { |name, value| [name.to_s, value.to_s] },
+            costs: options["costs"]&.transform_values(&:ceil),
+            uniqueKey: unique_key(options["unique_key"], job),
+            priority: options["priority"],
+            maxAttempts: options["max_attempts"],
+            queueMaxAttempts: options["max_attempts"].nil?
+          }.compact
+        end
+
+        private
+
+        def plain?(value) = value.is_a?(Hash) ? value.each_value.all? { |each| plain?(each) } : !value.is_a?(Proc)
+
+        def arguments(job)
+          data = Payload.active_job(job)
+          data ? ::ActiveJob::Arguments.deserialize(data["arguments"]) : job["args"]
+        end
+
+        def unique_key(key, job)
+          return (key.to_s if key) unless key == true
+
+          call = Payload.active_job(job)&.values_at("job_class", "arguments") || job.values_at("class", "args")
+          Digest::SHA256.hexdigest(::Sidekiq.dump_json(call))
+        end
+      end
+    end
+  end
+end

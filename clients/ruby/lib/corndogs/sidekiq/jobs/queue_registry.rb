@@ -1,0 +1,59 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Knows which queues are Sidekiq's, so that `RetrySet#clear` and the like spare the tasks of other frameworks.
+    #
+    # Each queue is marked by a record in its own namespace, which requires no further role.
+    class QueueRegistry
+      # The server never evicts a record with entries.
+      ENTRY = { entry: "registered", ttl: 365 * 86_400 }.freeze
+      RENEW_AFTER = 86_400
+
+      def initialize
+        @renew_at = {}
+        @lock = Mutex.new
+      end
+
+      def register(server_queues, retry_for: nil)
+        due = @lock.synchronize { server_queues.uniq.reject { |queue| @renew_at.fetch(queue, 0) > Clock.now } }
+        due.each do |namespace|
+          Sidekiq.cluster.call("WriteRecords", { namespace:, writes: [ENTRY.merge(key:)] }, retry_for:)
+          @lock.synchronize { @renew_at[namespace] = Clock.now + RENEW_AFTER }
+        end
+      end
+
+      # For each queue that has tasks, recent activity or settings: its number of tasks by status.
+      def counts
+        overview.select { |row| registered?(row["queue"]) }.to_h do |row|
+          statuses = row.fetch("statuses", {}).transform_values(&:to_i)
+          [Sidekiq.settings.sidekiq_queue(row["queue"]), Hash.new(0).update(statuses)]
+        end
+      end
+
+      def registered?(server_queue)
+        return true if @lock.synchronize { @renew_at.key?(server_queue) }
+
+        found = Sidekiq.cluster.call("ReadRecords", { namespace: server_queue, queries: [{ key: }] }).key?("records")
+        @lock.synchronize { @renew_at[server_queue] ||= 0 } if found
+        found
+      end
+
+      private
+
+      def key = "sidekiq:#{Sidekiq.settings.queue_prefix}"
+
+      def overview
+        request = { search: Sidekiq.settings.queue_prefix, byName: true, maxQueues: 200 }
+        rows = []
+        loop do
+          page = Sidekiq.cluster.call("GetOverview", request)
+          rows.concat(page.fetch("queues", []))
+          return rows unless page["hasMore"]
+
+          request[:afterQueue] = rows.last["queue"]
+        end
+      end
+    end
+  end
+end

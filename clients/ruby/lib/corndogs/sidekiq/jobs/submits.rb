@@ -1,0 +1,59 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Submits jobs as tasks.
+    module Submits
+      # Sidekiq's retries use none of these attempts, so they limit crashes.
+      MAX_ATTEMPTS = 10
+      DEFAULTS = {
+        currentState: "submitted", maxAttempts: MAX_ATTEMPTS, queueMaxAttempts: true,
+        retryBackoff: { initial: 1, cap: 300, jitterPercent: 50 }, queueRetryBackoff: true
+      }.freeze
+      DEAD = { currentState: "dead", autoTargetState: "submitted", timeout: -1, uniqueKey: "", notBefore: 0 }.freeze
+      HEADERS = { "corndogs-payload-placeholder" => "omitted" }.freeze
+      BATCH_TASKS = 1000
+      BATCH_BYTES = 1 << 20
+
+      class << self
+        # A duplicate gets the jid of the job that has its unique key.
+        def push(jobs, retry_for: nil)
+          tasks = submit(jobs.map { |job| request(job) }, retry_for:)
+          jobs.zip(tasks) { |job, task| job["jid"] = task.jid if job["corndogs"] }
+        end
+
+        def submit(requests, retry_for: nil)
+          batches(requests).flat_map do |tasks|
+            Sidekiq.queues.register(tasks.map { |task| task[:queue] }, retry_for:)
+            response = Sidekiq.cluster.call("SubmitTasks", { tasks: }, retry_for:, headers: HEADERS)
+            response["tasks"].map { |fields| Task.new(fields) }
+          end
+        end
+
+        def request(job)
+          stored = job.except("at", "enqueued_at")
+          request = DEFAULTS.merge(queue: Sidekiq.settings.server_queue(job["queue"] || "default"), metadata: {})
+          request.update(JobOptions.fields(stored["corndogs"] = JobOptions.resolve(job), job)) if job["corndogs"]
+          request[:metadata].update(labels(job))
+          request[:notBefore] = Clock.due_time(job["at"]) if job["at"].to_f > Clock.wall
+          request.update(payload: Payload.encode(stored))
+        end
+
+        def batches(requests)
+          bytes = 0
+          requests.each_with_object([]) do |request, batches|
+            bytes += request[:payload].bytesize
+            next batches.last << request if batches.any? && batches.last.size < BATCH_TASKS && bytes <= BATCH_BYTES
+
+            bytes = request[:payload].bytesize
+            batches << [request]
+          end
+        end
+
+        private
+
+        def labels(job) = { "function" => (job["wrapped"] || job["class"]).to_s, Task::JID => job["jid"]&.to_s }.compact
+      end
+    end
+  end
+end

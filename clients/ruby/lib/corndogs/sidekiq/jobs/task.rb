@@ -1,0 +1,42 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # A task, as the server has returned it.
+    class Task
+      JID = "sidekiq_jid"
+
+      def initialize(fields)
+        @fields = fields
+      end
+
+      def uuid = @fields["uuid"]
+      def attempt = @fields["attempt"].to_i
+      def state = @fields["currentState"]
+      def queue = Sidekiq.settings.sidekiq_queue(@fields["queue"])
+      def labels = @fields["metadata"] || {}
+      def function = labels["function"]
+      def payload = @fields["payload"].to_s.unpack1("m0").force_encoding(Encoding::UTF_8)
+      def last_error = @fields["lastError"].to_s
+      def failed_attempts = @fields["failedAttempts"].to_i
+      def reserved? = @fields.key?("isReserved")
+      def keeps_result? = @fields.key?("keepResult")
+
+      # The server finds a task without the label, such as a rerun, by its uuid.
+      def jid = labels[JID] || uuid
+
+      def submitted_at = Clock.seconds(@fields["submitTime"])
+      def updated_at = Clock.seconds(@fields["updateTime"])
+      def requeued_at = Clock.seconds(@fields["requeueTime"])
+      def due_at = Clock.seconds(@fields.values_at("submitTime", "notBefore", "requeueTime").map(&:to_i).max)
+
+      # Whether the retry counts in the payload predate an operator's requeue or rerun.
+      def restarted?
+        (@fields.key?("requeueTime") || labels.key?("corndogs.rerun_of")) && !@fields.key?("requestedRetries")
+      end
+
+      # Whether the last attempt has lost its worker, and this delivery only serves to report that.
+      def exhausted? = @fields["maxAttempts"].to_i.between?(1, failed_attempts) && last_error.start_with?("lease expired")
+    end
+  end
+end

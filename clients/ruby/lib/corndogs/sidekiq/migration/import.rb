@@ -1,0 +1,110 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Moves jobs from Redis to Corndogs. In workers, it replaces the step of Sidekiq's poller, which deletes before it pushes.
+    class Import
+      BATCH = 200
+      # Staged jobs are left over from a crash, or were rejected.
+      RESUME_INTERVAL = 60
+
+      def initialize(config)
+        @config = config
+        @staging = Staging.new(config)
+        @resume_at = 0
+      end
+
+      # Other queues may belong to workers that still use Redis.
+      def enqueue_jobs(*)
+        moved = run(@config.capsules.values.flat_map(&:queues).uniq)[:moved]
+        @config.logger.info("Moved #{moved} jobs from Redis to Corndogs") if moved.positive?
+      end
+
+      def terminate = @done = true
+
+      def run(queues = nil)
+        @moved = 0
+        resume if Clock.now >= @resume_at
+        names = queues || @staging.redis("SMEMBERS", "queues")
+        names.each { |name| move_list("queue:#{name}") }
+        TaskList::STATUSES.each_key { |key| move_set(key, queues) }
+        { moved: @moved, left: @staging.size + names.sum { |name| @staging.redis("LLEN", "queue:#{name}") } }
+      rescue Unavailable
+        @resume_at = 0
+        raise
+      end
+
+      private
+
+      def resume
+        @staging.each_batch { |entries| @done ? break : submit(entries) }
+        @resume_at = Clock.now + RESUME_INTERVAL
+      end
+
+      def move_list(key)
+        until @done || (jobs = @staging.redis("LRANGE", key, -BATCH, -1)).empty?
+          break if submit(@staging.stage(key, jobs.reverse)).zero?
+        end
+      end
+
+      def move_set(key, queues)
+        @staging.scan("ZSCAN", key) do |pairs|
+          break if @done
+
+          jobs = pairs.map(&:first).select { |json| queues.nil? || queues.include?(parse(json)&.fetch("queue", "default")) }
+          submit(@staging.stage(key, jobs))
+        end
+      end
+
+      def submit(entries)
+        requests = entries.map { |entry| request(entry).merge(uuid: entry.uuid) }
+        moved = requests.group_by { |each| each[:queue] }.sum do |queue, group|
+          Submits.batches(group).sum { |tasks| @staging.delete(submit_batch(queue, tasks)) }
+        end
+        @moved += moved
+        moved
+      end
+
+      # Returns the uuids that Corndogs has. A shutdown waits for the poller, so it gives up soon.
+      def submit_batch(queue, tasks)
+        Sidekiq.queues.register([queue], retry_for: 2)
+        results = Sidekiq.cluster.call("SubmitEach", { submits: tasks.map { |task| { task: } } }, retry_for: 2)["results"]
+        tasks.zip(results).flat_map do |task, result|
+          result["code"] && result["reason"] != "uuid_taken" ? reject(queue, result["message"]) : [task[:uuid]]
+        end
+      rescue Rejected => e
+        reject(queue, e.message)
+      end
+
+      def reject(queue, message)
+        Background.warn("A job of #{queue} stays in the Redis hash #{Staging::KEY}, and is offered again later: #{message}")
+        []
+      end
+
+      def request(entry)
+        queue = entry.key[/\Aqueue:(.*)/, 1]
+        job = parse(entry.json) or return unreadable(entry, queue)
+        request = job_request(job.merge({ "queue" => queue, "at" => entry.score.to_f }.compact))
+        entry.key == "dead" ? request.merge(Submits::DEAD) : request
+      end
+
+      # Redis has accepted the job, so it is no duplicate. A process without this gem stores a lambda as a string.
+      def job_request(job)
+        Submits.request(job).except(:uniqueKey)
+      rescue ArgumentError, TypeError, NoMethodError
+        Submits.request(job.except("corndogs"))
+      end
+
+      def unreadable(entry, queue)
+        Submits::DEAD.merge(queue: Sidekiq.settings.server_queue(queue || "default"), payload: [entry.json].pack("m0"))
+      end
+
+      def parse(json)
+        job = ::Sidekiq.load_json(json)
+        job if Payload.job?(job) && ::Sidekiq.dump_json(job)
+      rescue JSON::JSONError, EncodingError
+        nil
+      end
+    end
+  end
+end

@@ -1,0 +1,72 @@
+# frozen_string_literal: true
+
+require "json"
+
+module Corndogs
+  module Sidekiq
+    # Makes single tries of calls at one address, over a pool of connections.
+    class Node
+      SERVICES = {
+        "FinishAttempt" => "Framework", "FindTasks" => "Framework", "ReadRecords" => "Record", "WriteRecords" => "Record"
+      }.freeze
+      HEADERS = { "content-type" => "application/json", "corndogs-client" => "sidekiq/#{VERSION}" }.freeze
+      TRANSIENT_CODES = %w[unavailable unknown deadline_exceeded canceled aborted].freeze
+      TRANSIENT_STATUSES = [408, 425, 429, 500, 502, 503, 504, *506..599].freeze
+      # These have the code `unavailable`, but last until workers have made space.
+      FULL = %w[disk_full records_full].freeze
+
+      def initialize(address, endpoint)
+        @address = address
+        @endpoint = endpoint
+        @idle = []
+        @lock = Mutex.new
+      end
+
+      def call(name, body, headers, timeout)
+        status, text = post("/corndogs.v1alpha1.#{SERVICES.fetch(name, "Corndogs")}Service/#{name}", headers, body, timeout)
+        response = parse(text)
+        return response if status == 200 && response
+
+        raise server_error(name, response) if response && response["code"].is_a?(String)
+
+        raise TRANSIENT_STATUSES.include?(status) ? Unavailable : Rejected,
+              "#{@address}: HTTP status #{status}, which is not a response of Corndogs"
+      end
+
+      private
+
+      def post(path, headers, body, timeout)
+        headers = HEADERS.merge(headers)
+        token = @endpoint.token
+        headers["authorization"] = "Bearer #{token}" if token
+        socket = checkout
+        socket.post(path, headers, body, timeout).tap { @lock.synchronize { @idle << socket } }
+      rescue IOError, SystemCallError, SocketError, *(OpenSSL::SSL::SSLError if @endpoint.tls_context) => e
+        raise Unavailable, "#{@address}: #{e.message}"
+      end
+
+      def checkout
+        while (socket = @lock.synchronize { @idle.pop })
+          return socket if socket.reusable?
+
+          socket.close
+        end
+        HttpSocket.new(@address, @endpoint)
+      end
+
+      def parse(text)
+        Hash.try_convert(JSON.parse(text))
+      rescue JSON::ParserError
+        nil
+      end
+
+      def server_error(name, response)
+        code, reason, message = response.values_at("code", "reason", "message")
+        return Unavailable.new("#{@address}: #{message}") if TRANSIENT_CODES.include?(code) && !FULL.include?(reason)
+
+        hint = "; this gem requires Corndogs 0.4.0 or later" if reason == "unknown_field" || code == "unimplemented"
+        Rejected.new("Corndogs rejected #{name}: #{message}#{hint}", code, reason)
+      end
+    end
+  end
+end

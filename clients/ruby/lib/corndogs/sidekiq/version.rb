@@ -1,0 +1,7 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    VERSION = "0.4.0"
+  end
+end

@@ -1,0 +1,54 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # A claimed task, and the state of its job in this process.
+    class Lease
+      attr_reader :task
+      # When the last successful claim or heartbeat was sent, and when the server first rejected a heartbeat.
+      attr_accessor :extended_at, :lost_at
+
+      def initialize(task, extended_at)
+        @task = task
+        @extended_at = extended_at
+        @lock = Mutex.new
+      end
+
+      def start = @started_at = Clock.now
+      def stop = @stopped_at = Clock.now
+      def started? = !@started_at.nil?
+      def stopped? = !@stopped_at.nil?
+      def revoked? = @revoked == true
+
+      # The fields that each operation on the lease has.
+      def target(**report)
+        run_time = started? ? (@stopped_at || Clock.now) - @started_at : 0
+        { uuid: task.uuid, attempt: task.attempt, handler: { state:, runTimeUs: (run_time * 1e6).ceil, **report } }
+      end
+
+      # Only this block can be interrupted, so that the exception never hits the thread's next job.
+      def interruptible
+        @lock.synchronize { revoked? ? raise(::Sidekiq::Shutdown) : @thread = Thread.current }
+        yield
+      ensure
+        @lock.synchronize { @thread = nil }
+      end
+
+      # Jobs already expect this exception, at the end of a shutdown's timeout.
+      def revoke
+        @lock.synchronize do
+          @thread&.raise(::Sidekiq::Shutdown) unless revoked?
+          @revoked = true
+        end
+      end
+
+      private
+
+      def state
+        return "HANDLER_STATE_ENDED" if stopped?
+
+        started? ? "HANDLER_STATE_RUNNING" : "HANDLER_STATE_WAITING"
+      end
+    end
+  end
+end

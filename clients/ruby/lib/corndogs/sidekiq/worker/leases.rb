@@ -1,0 +1,101 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Keeps a capsule's leases alive, from the claim until the server has stored the outcome.
+    #
+    # No lease is given up by the local clock, because the server doesn't count its own downtime.
+    class Leases
+      TICK = 0.25
+      # Heartbeats are also how a job learns of its cancellation.
+      MAX_INTERVAL = 5
+      # The server holds the keys of a job that outlives its lease for this long.
+      MAX_HOLD = 600
+
+      def initialize
+        @duration = Sidekiq.settings.lease
+        @interval = [@duration / 3.0, MAX_INTERVAL].min
+        @held = {}.compare_by_identity
+        @lock = Mutex.new
+        @thread = Background.repeat("heartbeats") { tick }
+      end
+
+      def add(lease) = @lock.synchronize { @held[lease] = nil }
+      def delete(lease) = @lock.synchronize { @held.delete(lease) }
+      def to_a = @lock.synchronize { @held.keys }
+      def close = @thread.kill
+
+      # Whether the job may start. Waits for the server's confirmation if it needs one, while the block returns true.
+      def confirm(lease)
+        confirmed = earlier_attempt(lease).zero? && (!lease.task.reserved? || lease.task.exhausted?)
+        until confirmed && Clock.now - lease.extended_at < @duration * 2 / 3.0
+          return false if lease.lost_at || !yield
+
+          confirmed = request_start(lease)
+          sleep TICK unless confirmed
+        end
+        true
+      end
+
+      private
+
+      def earlier_attempt(lease)
+        return 0 if lease.task.attempt == 1
+
+        to_a.select { |other| other.started? && other.task.uuid == lease.task.uuid }.map { _1.task.attempt }.max || 0
+      end
+
+      def request_start(lease)
+        task = extend_lease(lease, state: "HANDLER_STATE_STARTING", runningAttempt: earlier_attempt(lease))
+        !task.nil? && !task.reserved?
+      rescue Error => e
+        Background.warn(e.message)
+        false
+      end
+
+      # Each heartbeat has a thread. One after another, they would miss their deadlines while jobs use the processor.
+      def tick
+        sleep TICK
+        @lock.synchronize do
+          due = @held.select { |lease, thread| due?(lease) && !thread&.alive? }
+          due.each_key { |lease| @held[lease] = Background.start("heartbeat") { heartbeat(lease) } }
+        end
+      end
+
+      def due?(lease) = Clock.now - lease.extended_at >= @interval && Clock.now - (lease.lost_at || Clock.now) < MAX_HOLD
+
+      def heartbeat(lease)
+        return if extend_lease(lease)
+
+        explain_loss(lease) unless lease.stopped? || lease.revoked?
+        sleep @interval
+      end
+
+      def extend_lease(lease, **report)
+        sent_at = Clock.now
+        request = lease.target(fallbackMaxAttempts: Submits::MAX_ATTEMPTS, **report).update(timeout: @duration)
+        fields = Sidekiq.cluster.call("ExtendTask", request, retry_for: @interval)["task"] or return lose(lease)
+        lease.extended_at = sent_at
+        Task.new(fields)
+      rescue Rejected => e
+        e.code == "failed_precondition" ? lose(lease) : raise
+      end
+
+      def lose(lease)
+        lease.lost_at ||= Clock.now
+        nil
+      end
+
+      # Only an operator's action interrupts a job. After an expiry, its completion may still count.
+      def explain_loss(lease)
+        found = Sidekiq.cluster.call("GetTask", { uuid: lease.task.uuid })
+        if found["status"] == "canceled" || Task.new(found.fetch("task", {})).requeued_at > lease.task.requeued_at
+          ::Sidekiq.logger.warn("Interrupting job #{lease.task.jid}, which was canceled or requeued")
+          lease.revoke
+        else
+          Background.warn("Job #{lease.task.jid} has lost its lease, and may also run elsewhere")
+        end
+      end
+    end
+  end
+end

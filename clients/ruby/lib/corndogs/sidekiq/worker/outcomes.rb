@@ -1,0 +1,109 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Stores the outcomes of attempts, and waits for the server if necessary.
+    class Outcomes
+      # A proxy's error or an expired token says nothing about the outcome.
+      RETRIED_CODES = [nil, "unauthenticated"].freeze
+      MAX_BATCH = 100
+
+      def initialize(leases, slots)
+        @leases = leases
+        # A crash repeats the jobs in this queue, so it is short.
+        @completions = SizedQueue.new(slots)
+        @thread = Background.repeat("completions") { complete_batch }
+      end
+
+      def close = @thread.kill
+      def complete(lease, result) = @completions << [lease, lease.target.update(result)]
+
+      # A worker that waited for capacity in its own queue would never free any.
+      def continue(lease, successor)
+        finish(lease) { call("FinishAttempt", { complete: lease.target, tasks: [successor], exceedsMaxWaiting: true }) }
+      end
+
+      def retry(lease, error, request)
+        moves = request[:queue] != Sidekiq.settings.server_queue(lease.task.queue)
+        # A task cannot be moved once it is running again.
+        due_at = [Clock.seconds(request[:notBefore]), Clock.wall + (moves ? 1 : 0)].max
+        finish(lease, error, retryAfter: (due_at - Clock.wall).ceil.clamp(1, 31_536_000)) do
+          failed = fail_task(lease, error, payload: request[:payload], retryAt: Clock.due_time(due_at))
+          move(lease.task, request[:queue]) if failed && moves
+        end
+      end
+
+      def kill(lease, error, payload = "")
+        finish(lease, error, retryAfter: -1) { fail_task(lease, error, payload:, retryAfter: -1) }
+      end
+
+      # The failure comes first, so that the history and the statistics have the error.
+      def discard(lease, error)
+        finish(lease, error, retryAfter: -1) do
+          failed = fail_task(lease, error, retryAfter: -1)
+          call("CancelTask", lease.target.except(:handler).update(currentState: "dead")) if failed
+        end
+      end
+
+      # For failures outside Sidekiq's retry policy.
+      def back_off(lease, error) = finish(lease) { fail_task(lease, error) }
+
+      def release(lease, **cause)
+        finish(lease) { call("ReleaseTask", lease.target.update(hasBegun: lease.started?, **cause)) }
+      end
+
+      private
+
+      # If the server rejects the outcome, such as an oversized payload, a plain failure takes its place.
+      def finish(lease, error = nil, **fallback)
+        yield
+      rescue Rejected => e
+        handle_rejection(lease, e, error || e, **fallback)
+      ensure
+        @leases.delete(lease)
+      end
+
+      def handle_rejection(lease, rejection, error, **fallback)
+        ::Sidekiq.logger.warn("Cannot store the outcome of job #{lease.task.jid}: #{rejection.message}") unless lease.revoked?
+        fail_task(lease, error, **fallback) unless rejection.reason == "lease_lost"
+      rescue Rejected => e
+        Background.warn(e.message)
+      end
+
+      def fail_task(lease, error, **fields)
+        policy = fields.key?(:retryAt) ? {} : { fallbackBackoff: {}, fallbackMaxAttempts: Submits::MAX_ATTEMPTS }
+        call("FailTask", lease.target.update(Report.failure(error), policy, fields)).key?("task")
+      end
+
+      def move(task, queue)
+        Sidekiq.queues.register([queue], retry_for: Float::INFINITY)
+        filter = { uuids: [task.uuid], queue: Sidekiq.settings.server_queue(task.queue) }
+        skipped = call("UpdateTasks", { target: { filter: }, newQueue: queue })["skipped"]
+        raise Rejected, skipped.keys.join(", ") if skipped
+      rescue Rejected => e
+        ::Sidekiq.logger.error("Job #{task.jid} retries in #{task.queue} instead of #{queue}: #{e.message}")
+      end
+
+      def complete_batch
+        batch = [@completions.pop]
+        batch << @completions.pop until @completions.empty? || batch.size == MAX_BATCH
+        leases, tasks = batch.transpose
+        leases.zip(call("CompleteTasks", { tasks: })["results"]) do |lease, result|
+          finish(lease) { raise Rejected.new(result["message"], nil, result["reason"]) if result["code"] }
+        end
+      rescue Rejected
+        batch.each { |lease, request| finish(lease) { call("CompleteTask", request) } }
+      end
+
+      def call(name, request)
+        Sidekiq.cluster.call(name, request, retry_for: Float::INFINITY)
+      rescue Rejected => e
+        raise unless RETRIED_CODES.include?(e.code)
+
+        Background.warn(e.message)
+        sleep 0.5
+        retry
+      end
+    end
+  end
+end

@@ -1,0 +1,78 @@
+# frozen_string_literal: true
+
+require_relative "support/helper"
+
+class JobsTest < SidekiqTest
+  class Limited < Echo
+    sidekiq_options corndogs: ->(customer, *) { { labels: { customer: }, costs: { tokens: 1.5 }, unique_key: customer } }
+  end
+
+  class Resuming < Echo
+    sidekiq_options corndogs: { unique_key: true }
+
+    def perform = EVENTS.empty? ? super(1) && raise(Sidekiq::Job::Interrupted) : super(2)
+  end
+
+  def test_job_runs_with_its_arguments_and_has_its_class_and_jid_as_labels
+    jid = Echo.perform_async("Müller", { "a" => [1.5, nil] })
+    work
+    assert_equal ["Müller", { "a" => [1.5, nil] }], event
+    assert_equal({ "function" => "Echo", "sidekiq_jid" => jid }, await(jid, :completed)["metadata"])
+    assert_empty redis("KEYS", "queue*")
+  end
+
+  def test_bulk_push_is_split_by_count_and_by_size
+    Echo.perform_bulk(Array.new(1001) { [_1] } + Array.new(3) { ["ü" * 300_000] }, batch_size: 5000)
+    assert_equal 1004, Sidekiq::Queue.new.size
+  end
+
+  def test_oversized_job_raises
+    assert_match(/payload/, assert_raises(Corndogs::Sidekiq::Rejected) { Echo.perform_async("x" * 1_100_000) }.message)
+  end
+
+  def test_queues_without_weights_have_a_strict_order
+    %w[low high].each { |name| Echo.set(queue: name).perform_bulk([[name]] * 3) }
+    work(%w[high low])
+    assert_equal %w[high high high low low low], Array.new(6) { event.first }
+  end
+
+  def test_options_add_labels_and_costs_and_a_duplicate_returns_the_first_jid
+    jid = Limited.perform_async(7, "first")
+    assert_equal jid, Limited.perform_async(7, "second")
+    refute_equal jid, Limited.perform_async(8)
+    assert_equal ["7", { "tokens" => "2" }], [task(jid).dig("metadata", "customer"), task(jid)["costs"]]
+  end
+
+  def test_invalid_options_raise
+    [{ uniq: true }, { unique_key: -> { 1 } }, "text"].each do |corndogs|
+      assert_raises(ArgumentError) { Echo.set(corndogs:).perform_async }
+    end
+  end
+
+  def test_interrupted_job_continues_despite_its_unique_key
+    jid = Resuming.perform_async
+    first = uuid(jid)
+    work
+    await(first, :completed)
+    await(jid, :completed)
+    assert_equal [[1], [2]], [event, event]
+    refute_includes history(first), "failed"
+  end
+
+  def test_another_pool_still_pushes_to_its_redis
+    Sidekiq::Client.via(Sidekiq.default_configuration.new_redis_pool(1)) do
+      Echo.perform_async
+      assert_raises(Corndogs::Sidekiq::Unsupported) { Sidekiq::Queue.new.size }
+    end
+    assert_equal [1, 0], [redis("LLEN", "queue:default"), Sidekiq::Queue.new.size]
+  end
+
+  def test_testing_modes_bypass_the_server
+    capture_io { require "sidekiq/testing" }
+    Echo.perform_async(1)
+    Sidekiq::Testing.inline! { Echo.perform_async(2) }
+    assert_equal [1, [2], 0], [Echo.jobs.size, event, Sidekiq::Queue.new.size]
+  ensure
+    Sidekiq::Testing.disable!
+  end
+end

@@ -1,0 +1,73 @@
+# frozen_string_literal: true
+
+require_relative "support/helper"
+
+class OperatorsTest < SidekiqTest
+  class Endless < Echo
+    def perform
+      super(:started) && sleep
+    ensure
+      super(:ended)
+    end
+  end
+
+  class Identified < Echo
+    def perform = super(jid, Corndogs::Sidekiq.current_task.queue)
+  end
+
+  class Keywords < ActiveJob::Base
+    def perform(order:) = EVENTS << order
+  end
+
+  def test_scheduled_job_can_be_moved_and_run_now
+    jid = Identified.set(queue: "other").perform_in(3600)
+    work
+    update(jid, newQueue: queue)
+    await(jid, :scheduled)
+    requeue(jid)
+    assert_equal [jid, "default"], event
+  end
+
+  def test_requeue_and_cancel_interrupt_a_running_job_without_an_overlap
+    install(lease: 3)
+    jid = Endless.perform_async
+    work(concurrency: 2)
+    assert_equal [:started], event
+    requeue(jid)
+    assert_equal [[:ended], [:started]], [event, event]
+    call("CancelTask", uuid: uuid(jid))
+    assert_equal [:ended], event
+    await(Echo.perform_async, :completed)
+  end
+
+  def test_rerun_has_its_own_jid
+    call("SetQueue", queue:, payloadRetention: 3600)
+    work
+    rerun = call("RerunTask", uuid: await(Identified.perform_async, :completed)["uuid"]).dig("task", "uuid")
+    assert_equal rerun, [event, event].last.first
+  end
+
+  def test_plain_tasks_run_as_jobs
+    work
+    { "[1, 2]" => [1, 2], "" => [], "{}" => [], '{"args": [3]}' => [3], '{"a": 1}' => [{ "a" => 1 }] }.each do |text, args|
+      submit("Echo", text)
+      assert_equal args, event
+    end
+    submit("OperatorsTest::Keywords", '{"order": 4711}')
+    assert_equal 4711, event
+    await(submit("Failing", "[]"), :retrying, requestedRetries: 1)
+  end
+
+  def test_edited_arguments_apply
+    update(Echo.perform_async(1), payload: ["[2]"].pack("m0"))
+    work
+    assert_equal [2], event
+  end
+
+  def test_tasks_that_cannot_run_say_why
+    work
+    await(submit("String", "[]"), :retrying, lastError: "String is not a job class")
+    assert_match(/not JSON/, await(submit("Echo", "hello"), :dead)["lastError"])
+    assert_equal [["hello"]], Sidekiq::DeadSet.new.map(&:args)
+  end
+end

@@ -1,0 +1,13 @@
+"""The Ruby that clients/ruby/install.sh has installed."""
+
+import pytest
+from servers import ROOT
+
+GEM = ROOT / "clients" / "ruby"
+HAS_RUBY = (ROOT / "target" / "ruby" / "installed.txt").exists()
+needs_ruby = pytest.mark.skipif(not HAS_RUBY, reason="clients/ruby/install.sh has not installed Ruby")
+
+
+def ruby(major: int) -> str:
+    """The command for Ruby with this version of Sidekiq."""
+    return str(ROOT / "target" / "ruby" / f"ruby{major}")
