@@ -109,6 +109,9 @@ nav:
       - go/production.md
       - go/river-and-asynq.md
       - Go client library: clients/go/README.md
+  - Ruby:
+      - guides/sidekiq.md
+      - Development of the gem: clients/ruby/README.md
   - Rust:
       - Rust client library: clients/rust/README.md
   - Operations:

@@ -7,5 +7,5 @@ cd "$(dirname "$0")"
 ruby=../../target/ruby/ruby7
 [ -x $ruby ] || exit 0
 $ruby -W0 -S rubocop --cache false --format simple
-$ruby -S rbs -I sig validate --silent
+$ruby -S rbs -I sig validate
 $ruby test/support/check_signatures.rb

@@ -3,6 +3,8 @@
 import os
 from collections.abc import Callable
 
+from sidekiq import HAS_RUBY
+
 FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
 CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses", "handler_reports", "step_order"}
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
@@ -40,8 +42,8 @@ def needs_of(row: Callable) -> set[str]:
 
 
 def applies(row: Callable, client: str, polls: bool) -> bool:
-    # It always polls, and supports no earlier server.
-    if client == "sidekiq" and (polls or MISSING_CAPABILITIES or row.__name__ in _SIDEKIQ_DIFFERS):
+    # It always polls, and supports no earlier server. test_sidekiq.py reports a missing Ruby.
+    if client == "sidekiq" and (not HAS_RUBY or polls or MISSING_CAPABILITIES or row.__name__ in _SIDEKIQ_DIFFERS):
         return False
     wanted = needs_of(row) - CAPABILITIES | ({"polling"} if polls else set())
     return wanted <= _WORKER_FEATURES.get(client, FEATURES)

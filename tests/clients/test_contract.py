@@ -20,7 +20,6 @@ import rows_streams
 import rows_tasks
 from features import MISSING_CAPABILITIES, applies, needs_of
 from harness import WORKERS
-from sidekiq import HAS_RUBY
 
 MODULES = [
     rows_streams,
@@ -103,8 +102,6 @@ def parameter(row, client, polls):
         marks.append(pytest.mark.slow)
     if missing := needs_of(row) & MISSING_CAPABILITIES:
         marks.append(pytest.mark.skip(f"optional: a released server lacks {sorted(missing)}"))
-    if client == "sidekiq" and not HAS_RUBY:
-        marks.append(pytest.mark.skip("clients/ruby/install.sh has not installed Ruby"))
     # A known failure that passes fails the suite: its line has to go.
     if reason := KNOWN.pop((client, name), None):
         marks.append(pytest.mark.xfail(reason=reason, strict=True))

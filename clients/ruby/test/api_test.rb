@@ -8,7 +8,7 @@ class ApiTest < SidekiqTest
   def fill
     work(["failing"])
     @retrying = Failing.set(queue: "failing").perform_async("retrying-job")
-    @dead = Failing.set(queue: "failing", retry: 0).perform_async("dead-job")
+    @dead = Failing.set(queue: "failing", retry: 0, corndogs: { unique_key: true }).perform_async("dead-job")
     @scheduled = Echo.perform_in(3600, "scheduled-job")
     @waiting = Echo.perform_async("waiting-job")
     await(@dead, :dead)

@@ -62,11 +62,16 @@ class SidekiqTest < Minitest::Test
   def call(name, **request) = Corndogs::Sidekiq.cluster.call(name, request)
   def queue(name = "default") = "#{@prefix}#{name}"
   def event = EVENTS.pop(timeout: PATIENCE) || flunk("no job has run")
-  def uuid(jid) = call("FindTasks", ids: [jid]).dig("tasks", 0, "uuid")
   def task(jid) = call("GetTask", uuid: uuid(jid)).then { |found| found.merge(found["task"]) }
   def payload(jid) = JSON.parse(task(jid)["payload"].unpack1("m"))
   def history(jid) = call("GetTaskHistory", uuid: uuid(jid))["transitions"].map { |each| each["kind"] }
   def update(jid, **changes) = call("UpdateTasks", target: { filter: { uuids: [uuid(jid)] } }, **changes)
+
+  def uuid(jid)
+    filter = { metadata: { sidekiq_jid: jid }, orArchived: true }
+    call("FindTasks", ids: [jid]).dig("tasks", 0, "uuid") ||
+      call("ListTasks", filter:, newestFirst: true, pageSize: 1).dig("tasks", 0, "task", "uuid")
+  end
 
   def requeue(jid)
     call("RequeueTasks", target: { filter: { uuids: [uuid(jid)], statuses: [task(jid)["status"]] }, includeInFlight: true })

@@ -39,7 +39,9 @@ module Corndogs
         return [] if jid.to_s.empty?
 
         found = Sidekiq.cluster.call("FindTasks", { ids: [jid.to_s] }).fetch("tasks", [])
-        found.select { |row| row["status"] == @status && covers?(row["queue"]) }.filter_map { |row| get(row["uuid"]) }
+        tasks = found.select { |row| row["status"] == @status && covers?(row["queue"]) }.filter_map { |row| get(row["uuid"]) }
+        # The index lacks a dead task that has given up its unique key.
+        tasks.empty? && @status == "dead" ? each(filter: filter.update(metadata: { Task::JID => jid.to_s })).to_a : tasks
       end
 
       # The state keeps a job from being canceled once it has started.

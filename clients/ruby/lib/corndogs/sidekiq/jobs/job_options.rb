@@ -41,7 +41,8 @@ module Corndogs
         end
 
         def unique_key(key, job)
-          return (key.to_s if key) unless key == true
+          return unless key
+          return key.to_s unless key == true
 
           call = Payload.active_job(job)&.values_at("job_class", "arguments") || job.values_at("class", "args")
           Digest::SHA256.hexdigest(::Sidekiq.dump_json(call))
