@@ -72,7 +72,7 @@ def make_plan(seed: int, runtime: str) -> Plan:
     if runtime == "celery" and chance.random() < 0.25:
         features = {"acks-early", "prefetch"}
     # Only such workers and tasks get automatic prefetch.
-    if runtime not in ("cli", "celery", "sidekiq") and random.Random(f"{seed} {runtime} backlog").random() < 0.3:
+    if runtime not in ("cli", "celery") and random.Random(f"{seed} {runtime} backlog").random() < 0.3:
         features = features & {"time-limit", "next"} | {"backlog"}
     if fault == "poison":
         return Plan(runtime, fault, features & {"prefetch", "polling", "backlog"}, chance)

@@ -10,7 +10,9 @@ class JobsTest < SidekiqTest
   class Resuming < Echo
     sidekiq_options corndogs: { unique_key: true }
 
-    def perform = EVENTS.empty? ? super(1) && raise(Sidekiq::Job::Interrupted) : super(2)
+    RUNS = [1, 2] # rubocop:disable Style/MutableConstant
+
+    def perform = super(RUNS.shift) && RUNS.any? && raise(Sidekiq::Job::Interrupted)
   end
 
   def test_job_runs_with_its_arguments_and_has_its_class_and_jid_as_labels
@@ -51,12 +53,9 @@ class JobsTest < SidekiqTest
 
   def test_interrupted_job_continues_despite_its_unique_key
     jid = Resuming.perform_async
-    first = uuid(jid)
     work
-    await(first, :completed)
-    await(jid, :completed)
     assert_equal [[1], [2]], [event, event]
-    refute_includes history(first), "failed"
+    refute await(jid, :completed).key?("lastError")
   end
 
   def test_another_pool_still_pushes_to_its_redis

@@ -45,7 +45,8 @@ module Corndogs
         # Any other pool is a shard, or the Redis of another application. The getters would create the pools too early.
         def own_pool?(pool)
           config = ::Sidekiq.default_configuration
-          [config, *config.capsules.values].any? { |owner| owner.instance_variable_get(:@redis).equal?(pool) }
+          owners = [config, Thread.current[:sidekiq_capsule], *config.capsules.values]
+          owners.any? { |owner| owner.instance_variable_get(:@redis).equal?(pool) }
         end
 
         def check_api

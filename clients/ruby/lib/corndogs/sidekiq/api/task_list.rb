@@ -39,9 +39,7 @@ module Corndogs
         return [] if jid.to_s.empty?
 
         found = Sidekiq.cluster.call("FindTasks", { ids: [jid.to_s] }).fetch("tasks", [])
-        tasks = found.select { |row| row["status"] == @status && covers?(row["queue"]) }.filter_map { |row| get(row["uuid"]) }
-        # The index lacks a dead task that has given up its unique key.
-        tasks.empty? && @status == "dead" ? each(filter: filter.update(metadata: { Task::JID => jid.to_s })).to_a : tasks
+        found.select { |row| row["status"] == @status && covers?(row["queue"]) }.filter_map { |row| get(row["uuid"]) }
       end
 
       # The state keeps a job from being canceled once it has started.

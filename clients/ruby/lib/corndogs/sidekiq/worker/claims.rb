@@ -8,54 +8,30 @@ module Corndogs
       WAIT = 1
       MAX_TASKS = 1000
 
-      def initialize(capsule, leases)
+      def initialize(capsule, leases, handover, prefetch)
         @leases = leases
+        @handover = handover
+        @prefetch = prefetch
         @request = request(capsule)
         @headers = {
           "corndogs-reports" => "handlers", "corndogs-slots" => capsule.concurrency,
           "corndogs-instance" => SecureRandom.hex(8)
         }
-        @ready = []
-        @idle = 0
-        @lock = Mutex.new
-        @supply = ConditionVariable.new
-        @demand = ConditionVariable.new
       end
 
-      # Raises if the server rejects the worker's configuration. The block receives the leases that are left after `close`.
+      # Raises if the server rejects the worker's configuration. The block receives the leases that no thread will take.
       def start(&release)
         return if @request[:queues].empty?
 
         first_claim
         @thread = Background.repeat("claims") do
-          count = await_demand
-          next claim_patiently(count) unless closed?
-
-          @lock.synchronize { @ready.slice!(0..) }.each(&release)
-          raise StopIteration
+          closed = @handover.closed?
+          unwanted = @handover.remove_unwanted
+          release.call(unwanted) if unwanted.any?
+          closed ? raise(StopIteration) : meet_demand
         end
       end
 
-      # Waits for a lease. Returns nil once closed.
-      def take
-        @lock.synchronize do
-          @idle += 1
-          @demand.signal
-          @supply.wait(@lock) while @ready.empty? && !closed?
-          @ready.shift unless closed?
-        ensure
-          @idle -= 1
-        end
-      end
-
-      def close
-        @lock.synchronize do
-          @closed = true
-          [@supply, @demand].each(&:broadcast)
-        end
-      end
-
-      def closed? = @closed == true
       def join(timeout) = @thread&.join(timeout) || @thread&.kill
 
       private
@@ -70,27 +46,25 @@ module Corndogs
         }
       end
 
-      def await_demand
-        @lock.synchronize do
-          @demand.wait(@lock) until closed? || @idle > @ready.size
-          [@idle - @ready.size, MAX_TASKS].min
-        end
-      end
-
       def first_claim
         claim(1, wait: 0, retry_for: 1)
       rescue Unavailable => e
         Background.warn(e.message)
       end
 
-      def claim_patiently(count)
-        begin
-          Sidekiq.queues.register(@request[:queues], retry_for: 0)
-        rescue Error => e
-          # On a full disk, the worker must still drain its queues.
-          Background.warn(e.message)
-        end
-        claim(count, wait: WAIT, retry_for: Float::INFINITY)
+      def meet_demand
+        count, waiting = @handover.await_demand
+        return if count.zero?
+
+        register
+        claim([count, MAX_TASKS].min, wait: waiting ? WAIT : 0, retry_for: Float::INFINITY)
+      end
+
+      def register
+        Sidekiq.queues.register(@request[:queues], retry_for: 0)
+      rescue Error => e
+        # On a full disk, the worker must still drain its queues.
+        Background.warn(e.message)
       end
 
       def claim(count, wait:, retry_for:)
@@ -102,7 +76,8 @@ module Corndogs
         end
         leases = response.fetch("tasks", []).map { |fields| Lease.new(Task.new(fields), sent_at) }
         leases.each { |lease| @leases.add(lease) }
-        @lock.synchronize { @ready.concat(leases).size.times { @supply.signal } }
+        @prefetch.claimed(leases.map(&:task), count)
+        @handover.give(leases)
       end
     end
   end

@@ -8,16 +8,18 @@ module Corndogs
       STOP_TIMEOUT = 5
 
       def initialize(capsule)
-        @leases = Leases.new
-        @outcomes = Outcomes.new(@leases, capsule.concurrency)
-        @claims = Claims.new(capsule, @leases)
-        @claims.start { |lease| release_later(lease) }
+        prefetch = Prefetch.new(capsule.concurrency)
+        @handover = Handover.new(prefetch)
+        @leases = Leases.new(prefetch)
+        @outcomes = Outcomes.new(@leases)
+        @claims = Claims.new(capsule, @leases, @handover, prefetch)
+        @claims.start { |leases| release_later(leases) }
       end
 
       def retrieve_work
-        lease = @claims.take or return
+        lease = @handover.take or return
         work = prepare(lease) or return
-        return work if @leases.confirm(lease) { !@claims.closed? }
+        return work if @leases.confirm(lease) { !@handover.closed? }
 
         lease.stop
         @outcomes.release(lease)
@@ -27,11 +29,11 @@ module Corndogs
       # Sidekiq interrupts these jobs next. Releasing them before they have ended would let them overlap their next attempts.
       def bulk_requeue(works) = works.each(&:abandon)
 
-      def quiet = @claims.close
+      def quiet = @handover.close
 
       def stop
         deadline = Clock.now + STOP_TIMEOUT
-        @leases.to_a.reject(&:stopped?).each { |lease| release_later(lease) }
+        release_later(@leases.to_a.reject(&:stopped?))
         @claims.join(STOP_TIMEOUT)
         sleep 0.01 until (left = @leases.to_a).empty? || Clock.now > deadline
         ::Sidekiq.logger.warn("Corndogs has not confirmed the end of #{left.size} jobs, which may run again") if left.any?
@@ -40,7 +42,9 @@ module Corndogs
 
       private
 
-      def release_later(lease) = Background.start("release") { @outcomes.release(lease) }
+      def release_later(leases)
+        leases.each_slice(10) { |slice| Background.start("release") { slice.each { |lease| @outcomes.release(lease) } } }
+      end
 
       def prepare(lease)
         Work.new(lease, @outcomes)

@@ -4,13 +4,14 @@ module Corndogs
   module Sidekiq
     # A claimed task, and the state of its job in this process.
     class Lease
-      attr_reader :task
+      attr_reader :task, :received_at
       # When the last successful claim or heartbeat was sent, and when the server first rejected a heartbeat.
       attr_accessor :extended_at, :lost_at
 
       def initialize(task, extended_at)
         @task = task
         @extended_at = extended_at
+        @received_at = Clock.now
         @lock = Mutex.new
       end
 
@@ -19,10 +20,10 @@ module Corndogs
       def started? = !@started_at.nil?
       def stopped? = !@stopped_at.nil?
       def revoked? = @revoked == true
+      def run_time = started? ? (@stopped_at || Clock.now) - @started_at : 0.0
 
       # The fields that each operation on the lease has.
       def target(**report)
-        run_time = started? ? (@stopped_at || Clock.now) - @started_at : 0
         { uuid: task.uuid, attempt: task.attempt, handler: { state:, runTimeUs: (run_time * 1e6).ceil, **report } }
       end
 

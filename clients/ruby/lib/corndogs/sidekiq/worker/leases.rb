@@ -12,7 +12,8 @@ module Corndogs
       # The server holds the keys of a job that outlives its lease for this long.
       MAX_HOLD = 600
 
-      def initialize
+      def initialize(prefetch)
+        @prefetch = prefetch
         @duration = Sidekiq.settings.lease
         @interval = [@duration / 3.0, MAX_INTERVAL].min
         @held = {}.compare_by_identity
@@ -21,9 +22,13 @@ module Corndogs
       end
 
       def add(lease) = @lock.synchronize { @held[lease] = nil }
-      def delete(lease) = @lock.synchronize { @held.delete(lease) }
       def to_a = @lock.synchronize { @held.keys }
       def close = @thread.kill
+
+      def delete(lease)
+        @prefetch.ran(lease.run_time) if lease.started?
+        @lock.synchronize { @held.delete(lease) }
+      end
 
       # Whether the job may start. Waits for the server's confirmation if it needs one, while the block returns true.
       def confirm(lease)
@@ -34,7 +39,7 @@ module Corndogs
           confirmed = request_start(lease)
           sleep TICK unless confirmed
         end
-        true
+        lease.lost_at.nil?
       end
 
       private

@@ -8,10 +8,10 @@ module Corndogs
       RETRIED_CODES = [nil, "unauthenticated"].freeze
       MAX_BATCH = 100
 
-      def initialize(leases, slots)
+      def initialize(leases)
         @leases = leases
-        # A crash repeats the jobs in this queue, so it is short.
-        @completions = SizedQueue.new(slots)
+        # A crash repeats the jobs in this queue, so it is bounded.
+        @completions = SizedQueue.new(MAX_BATCH)
         @thread = Background.repeat("completions") { complete_batch }
       end
 
