@@ -50,10 +50,10 @@ class Setup(ExitStack):
 
     def enqueue(self, jobs: int, seconds: float, queues: int) -> None:
         code = f"Numbered.set(queue: 'q{queues - 1}').perform_bulk(Array.new({jobs}) {{ [_1, {seconds}] }})"
-        assert self.start(ruby(8), "-r", JOBS, "-e", code).wait() == 0
+        assert self.start(ruby(), "-r", JOBS, "-e", code).wait() == 0
 
     def worker(self, queues: int = 1) -> subprocess.Popen[bytes]:
-        return self.start(ruby(8), "-S", "sidekiq", "-r", JOBS, "-c10", *(f"-qq{number}" for number in range(queues)))
+        return self.start(ruby(), "-S", "sidekiq", "-r", JOBS, "-c10", *(f"-qq{number}" for number in range(queues)))
 
     def runs(self, count: int) -> list[list[str]]:
         """Waits for this many runs, or until the workers are idle."""

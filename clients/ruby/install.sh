@@ -70,7 +70,7 @@ export GEM_PATH="$tools/conda/lib/ruby/gems/3.4.0:$tools/sidekiq7/$gems"
 exec "$tools/conda/bin/ruby" "\$@"
 END
     chmod +x "$tools/ruby$1"
-    "$tools/ruby$1" -r sidekiq -e "exit Sidekiq::MAJOR == $1"
+    "$tools/ruby$1" -r sidekiq -r sidekiq/cli -r sidekiq/web -e "exit Sidekiq::MAJOR == $1"
 }
 
 mkdir -p "$tools"
@@ -79,8 +79,11 @@ ruby_job=$!
 retry unpack 7 trixie "${sidekiq[@]}" "${active_job[@]}" "${rubocop[@]}"
 # RuboCop's library looks for its data here, unless it is installed in /usr.
 ln -s "$tools/sidekiq7/usr/share/ruby-unicode-display-width" "$tools/sidekiq7/usr/lib/ruby/data"
-retry unpack_sidekiq8
 wait $ruby_job
 write_wrapper 7
-write_wrapper 8
+if ! { unpack_sidekiq8 && write_wrapper 8; }; then
+    # These suites change daily, which must not fail a commit.
+    echo "warning: Debian has no usable Sidekiq 8, so only Sidekiq 7 is tested; to try again, delete $tools" >&2
+    rm -f "$tools/ruby8"
+fi
 echo "$stamp" >"$tools/installed.txt"

@@ -36,7 +36,7 @@ ADAPTERS = {
 WORKERS = {
     **ADAPTERS,
     "cli": [sys.executable, str(HERE / "adapters" / "cli.py"), BINARY],
-    "sidekiq": [ruby(8), str(GEM / "test" / "support" / "adapter.rb")],
+    "sidekiq": [ruby(), str(GEM / "test" / "support" / "adapter.rb")],
 }
 """The same, and the adapters that are only workers."""
 if EXTERNAL := os.environ.get("CORNDOGS_TEST_ADAPTER"):

@@ -48,7 +48,15 @@ class ApiTest < SidekiqTest
     due = Time.now
     set.fetch(later.to_f, jid).first.add_to_queue
     assert_equal 1, Sidekiq::Queue.new.size
-    assert_operator Sidekiq::Queue.new.latency, :<=, Time.now - due + 0.1
+    assert_operator Sidekiq::Queue.new.latency, :<=, Time.now - due + 0.001
+  end
+
+  def test_latency_of_a_dead_job_starts_at_its_retry
+    Echo.perform_async
+    call("FailTask", uuid: call("GetNextTask", queue:).dig("task", "uuid"), retryAfter: -1)
+    retried = Time.now
+    Sidekiq::DeadSet.new.retry_all
+    assert_operator Sidekiq::Queue.new.first.enqueued_at, :>=, retried - 0.001
   end
 
   def test_retry_uses_no_retry_and_kill_notifies

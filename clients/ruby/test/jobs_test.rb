@@ -15,6 +15,10 @@ class JobsTest < SidekiqTest
     def perform = super(RUNS.shift) && RUNS.any? && raise(Sidekiq::Job::Interrupted)
   end
 
+  class Polling < Resuming
+    def perform = Polling.perform_in(3600)
+  end
+
   def test_job_runs_with_its_arguments_and_has_its_class_and_jid_as_labels
     jid = Echo.perform_async("Müller", { "a" => [1.5, nil] })
     work
@@ -51,11 +55,17 @@ class JobsTest < SidekiqTest
     end
   end
 
-  def test_interrupted_job_continues_despite_its_unique_key
+  def test_interrupted_job_continues_as_the_same_task
     jid = Resuming.perform_async
     work
     assert_equal [[1], [2]], [event, event]
-    refute await(jid, :completed).key?("lastError")
+    refute await(jid, :completed, attempt: 2).key?("failedAttempts")
+  end
+
+  def test_unique_job_can_enqueue_its_next_run
+    work
+    await(Polling.perform_async, :completed)
+    assert_equal [Polling.perform_async], Sidekiq::ScheduledSet.new.map(&:jid)
   end
 
   def test_another_pool_still_pushes_to_its_redis

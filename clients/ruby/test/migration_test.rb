@@ -3,6 +3,10 @@
 require_relative "support/helper"
 
 class MigrationTest < SidekiqTest
+  class Labeled < Echo
+    sidekiq_options corndogs: ->(name) { { labels: { name: } } }
+  end
+
   def job(name, **fields) = JSON.generate(class: "Echo", args: [name], jid: queue(name), queue: "default", **fields)
   def arguments(jobs) = jobs.map { |json| JSON.parse(json)["args"].first }
 
@@ -23,11 +27,12 @@ class MigrationTest < SidekiqTest
   def test_jobs_of_each_kind_survive_a_round_trip
     later = Time.now.to_i + 3600
     enqueue(*%w[a b c].map { job(_1) })
-    redis("ZADD", "schedule", later, job("scheduled", corndogs: "#<Proc>"))
+    redis("ZADD", "schedule", later, job("scheduled", class: Labeled.name, corndogs: "#<Proc>"))
     redis("ZADD", "retry", later + 1, job("retrying", retry_count: 3))
     redis("ZADD", "dead", 5, job("dead"))
     assert_equal [{ moved: 6, left: 0 }, ["queues"]], [Corndogs::Sidekiq.import, redis("KEYS", "*")]
     assert_equal(%w[waiting scheduled scheduled dead], %w[a scheduled retrying dead].map { task(queue(_1))["status"] })
+    assert_equal "scheduled", task(queue("scheduled")).dig("metadata", "name")
 
     assert_equal({ moved: 6, left: 0 }, Corndogs::Sidekiq.export)
     assert_equal %w[c b a], arguments(redis("LRANGE", "queue:default", 0, -1))

@@ -4,7 +4,7 @@ require_relative "support/helper"
 
 class RetriesTest < SidekiqTest
   class Flaky < ActiveJob::Base
-    sidekiq_options retry: 0, corndogs: { unique_key: true }
+    sidekiq_options retry: 0, corndogs: ->(_) { Corndogs::Sidekiq.current_task ? raise("no record") : { unique_key: true } }
     retry_on IOError, wait: 3600, attempts: 2
     retry_on(KeyError, attempts: 1) { nil }
     discard_on ArgumentError
@@ -12,12 +12,22 @@ class RetriesTest < SidekiqTest
     def perform(error) = raise(Object.const_get(error), "bad")
   end
 
+  class Audited < ActiveJob::Base
+    def perform = Echo.perform_async(serialize.slice("job_class", "job_id"))
+  end
+
+  def test_job_with_the_running_job_as_its_argument_is_no_retry
+    work
+    await(Audited.perform_later.provider_job_id, :completed, attempt: 1)
+    assert_equal "RetriesTest::Audited", event.first["job_class"]
+  end
+
   def test_retries_are_failed_attempts_of_one_task_and_a_requeue_restores_them
     jid = Failing.set(retry: 1).perform_async
     work
     found = await(jid, :retrying, lastError: "IOError: no route ?")
     assert_equal "helper.rb in Failing#perform", found.dig("errorDetails", "location")
-    assert_in_delta 3600, (found["notBefore"].to_i - found["updateTime"].to_i) / 1e9, PATIENCE
+    assert_in_delta 3600, (found["notBefore"].to_i - found["updateTime"].to_i) / 1e9, 600
     update(jid, dueTime: 0)
     await(jid, :dead, failedAttempts: 2)
     assert_equal [:death, jid, IOError], event

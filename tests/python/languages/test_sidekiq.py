@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 from document_reader import blocks
 from servers import BINARY, PATIENCE, ROOT, environment
-from sidekiq import GEM, needs_ruby, ruby
+from sidekiq import GEM, NEWEST, needs_ruby, ruby
 
 pytestmark = [pytest.mark.slow, needs_ruby]
-both_versions = pytest.mark.parametrize("major", [7, 8])
+needs_8 = pytest.mark.skipif(NEWEST < 8, reason="optional: Debian has no usable Sidekiq 8")
+both_versions = pytest.mark.parametrize("major", [7, pytest.param(8, marks=needs_8)])
 APPLICATION = GEM / "test" / "support" / "application.rb"
 GUIDE = "docs/guides/sidekiq.md"
 
@@ -30,7 +31,7 @@ def until(condition, what):
 class Application(ExitStack):
     def __init__(self, home):
         super().__init__()
-        self.home, self.major, self.variables = home, 8, {}
+        self.home, self.major, self.variables = home, NEWEST, {}
         self.options = {"redis": False, "retry_for": PATIENCE}
 
     def start(self, *command, **streams):
@@ -154,9 +155,9 @@ def test_the_guide_works_with_the_built_gem(connected):
     app = connected
     app.use_redis()
     version = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(encoding="utf-8"), re.M)[1]
-    assert f"Version: {version}" in app.run(ruby(8), "-C", GEM, "-S", "gem", "build", "-o", app.home / "built.gem")
-    app.run(ruby(8), "-S", "gem", "unpack", "built.gem")
+    assert f"Version: {version}" in app.run(ruby(), "-C", GEM, "-S", "gem", "build", "-o", app.home / "built.gem")
+    app.run(ruby(), "-S", "gem", "unpack", "built.gem")
     app.variables["RUBYOPT"] = "-Ibuilt/lib"
     code = [block.text for block in blocks(GUIDE) if block.language == "ruby" and not block.text.startswith("gem ")]
     assert all(block.text in code for block in blocks("README.md") if block.language == "ruby")
-    assert "{moved: 1, left: 0}" in app.run(ruby(8), "-e", "\n".join(code))
+    assert "{moved: 1, left: 0}" in app.run(ruby(), "-e", "\n".join(code))

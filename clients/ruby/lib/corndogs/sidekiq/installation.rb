@@ -16,6 +16,7 @@ module Corndogs
         %w[api component launcher paginator].each { |name| require "sidekiq/#{name}" }
         PATCHES.each { |name, patches| ::Sidekiq.const_get(name, false).prepend(*patches) }
         ::Sidekiq::Queue.singleton_class.prepend(Api::Queues)
+        ::Sidekiq::Scheduled::Poller.prepend(Patches::Poller)
         config[:fetch_class] ||= Fetch
         config[:scheduled_enq] ||= Import
         WithoutRedis.install unless Sidekiq.settings.redis?

@@ -20,6 +20,19 @@ module Corndogs
           options.transform_keys(&:to_s)
         end
 
+        # The options of the job's class. A process without this gem omits them, or stores their lambda as a string.
+        def declared(job)
+          options = nil
+          ::Sidekiq.default_configuration[:reloader].call do
+            own = Object.const_get(job["wrapped"] || job["class"]).get_sidekiq_options["corndogs"]
+            options = own && resolve(job.merge("corndogs" => own))
+          rescue NameError
+            # The job reports a missing class when it runs.
+            nil
+          end
+          options
+        end
+
         def fields(options, job)
           {
             metadata: options["labels"].to_h.compact.to_h { |name, value| [name.to_s, value.to_s] },

@@ -24,7 +24,7 @@ module Corndogs
         # The serialized Active Job that a job wraps.
         def active_job(job)
           data = job["args"].first
-          data if data.is_a?(Hash) && data.key?("job_class") && data.key?("job_id")
+          data if job["class"].to_s.include?("ActiveJob::") && data.is_a?(Hash) && data.key?("job_class") && data.key?("job_id")
         end
 
         private

@@ -9,9 +9,11 @@ module Corndogs
       # The server never evicts a record with entries.
       ENTRY = { entry: "registered", ttl: 365 * 86_400 }.freeze
       RENEW_AFTER = 86_400
+      RECHECK_AFTER = 10
 
       def initialize
         @renew_at = {}
+        @foreign_until = {}
         @lock = Mutex.new
       end
 
@@ -33,9 +35,10 @@ module Corndogs
 
       def registered?(server_queue)
         return true if @lock.synchronize { @renew_at.key?(server_queue) }
+        return false if @lock.synchronize { @foreign_until.fetch(server_queue, 0) > Clock.now }
 
         found = Sidekiq.cluster.call("ReadRecords", { namespace: server_queue, queries: [{ key: }] }).key?("records")
-        @lock.synchronize { @renew_at[server_queue] ||= 0 } if found
+        @lock.synchronize { found ? @renew_at[server_queue] ||= 0 : @foreign_until[server_queue] = Clock.now + RECHECK_AFTER }
         found
       end
 

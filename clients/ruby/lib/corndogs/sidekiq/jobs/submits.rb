@@ -19,7 +19,10 @@ module Corndogs
         # A duplicate gets the jid of the job that has its unique key.
         def push(jobs, retry_for: nil)
           tasks = submit(jobs.map { |job| request(job) }, retry_for:)
-          jobs.zip(tasks) { |job, task| job["jid"] = task.jid if job["corndogs"] }
+          jobs.zip(tasks) do |job, task|
+            job["jid"] = task.jid if job["corndogs"]
+            job["enqueued_at"] = Clock.job_time(task.submitted_at) unless job["at"]
+          end
         end
 
         def submit(requests, retry_for: nil)

@@ -16,6 +16,7 @@ module Corndogs
       def queue = Sidekiq.settings.sidekiq_queue(@fields["queue"])
       def labels = @fields["metadata"] || {}
       def function = labels["function"]
+      def unique_key = @fields["uniqueKey"]
       def payload = @fields["payload"].to_s.unpack1("m0").force_encoding(Encoding::UTF_8)
       def last_error = @fields["lastError"].to_s
       def failed_attempts = @fields["failedAttempts"].to_i
@@ -28,7 +29,13 @@ module Corndogs
       def submitted_at = Clock.seconds(@fields["submitTime"])
       def updated_at = Clock.seconds(@fields["updateTime"])
       def requeued_at = Clock.seconds(@fields["requeueTime"])
-      def due_at = Clock.seconds(@fields.values_at("submitTime", "notBefore", "requeueTime").map(&:to_i).max)
+
+      # The API's retry of a dead job changes only its state, and so its update time.
+      def due_at
+        times = %w[submitTime notBefore requeueTime]
+        times << "updateTime" if state == "submitted" && failed_attempts.positive?
+        Clock.seconds(@fields.values_at(*times).map(&:to_i).max)
+      end
 
       # Whether the retry counts in the payload predate an operator's requeue or rerun.
       def restarted?

@@ -11,7 +11,7 @@ module Corndogs
       def initialize(config)
         @config = config
         @staging = Staging.new(config)
-        @resume_at = 0
+        @resume_at = @scan_at = 0
       end
 
       # Other queues may belong to workers that still use Redis.
@@ -27,7 +27,7 @@ module Corndogs
         resume if Clock.now >= @resume_at
         names = queues || @staging.redis("SMEMBERS", "queues")
         names.each { |name| move_list("queue:#{name}") }
-        TaskList::STATUSES.each_key { |key| move_set(key, queues) }
+        move_sets(queues) if Clock.now >= @scan_at
         { moved: @moved, left: @staging.size + names.sum { |name| @staging.redis("LLEN", "queue:#{name}") } }
       rescue Unavailable
         @resume_at = 0
@@ -45,6 +45,13 @@ module Corndogs
         until @done || (jobs = @staging.redis("LRANGE", key, -BATCH, -1)).empty?
           break if submit(@staging.stage(key, jobs.reverse)).zero?
         end
+      end
+
+      # The sets may have many jobs of other queues, so a longer scan is followed by a longer pause.
+      def move_sets(queues)
+        began = Clock.now
+        TaskList::STATUSES.each_key { |key| move_set(key, queues) }
+        @scan_at = Clock.now + [20 * (Clock.now - began), RESUME_INTERVAL].min
       end
 
       def move_set(key, queues)
@@ -88,10 +95,12 @@ module Corndogs
         entry.key == "dead" ? request.merge(Submits::DEAD) : request
       end
 
-      # Redis has accepted the job, so it is no duplicate. A process without this gem stores a lambda as a string.
+      # Redis has accepted the job, so it is no duplicate.
       def job_request(job)
-        Submits.request(job).except(:uniqueKey)
-      rescue ArgumentError, TypeError, NoMethodError
+        options = job["corndogs"].is_a?(Hash) ? job["corndogs"] : JobOptions.declared(job)
+        Submits.request(job.except("corndogs").update({ "corndogs" => options }.compact)).except(:uniqueKey)
+      rescue StandardError => e
+        Background.warn("A job of #{job["wrapped"] || job["class"]} is imported without its option `corndogs`: #{e.class}")
         Submits.request(job.except("corndogs"))
       end
 

@@ -59,6 +59,13 @@ module Corndogs
         end
       end
 
+      # Sidekiq polls less often with more processes, but each one imports only its own queues.
+      module Poller
+        private
+
+        def scaled_poll_interval(_processes) = super(1)
+      end
+
       # Runs the checks when the application has loaded completely.
       module Launcher
         # Active Job swallows the errors of `discard_on`, and of `retry_on` with a block.

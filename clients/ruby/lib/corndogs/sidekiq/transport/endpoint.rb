@@ -15,6 +15,7 @@ module Corndogs
       def initialize(address: nil, token: nil, token_file: nil, tls: nil)
         texts = Array(address || variable("CORNDOGS_ADDRESS") || "127.0.0.1").join(",").split(",")
         raise ArgumentError, "address: at least one HOST:PORT is required" if texts.empty?
+        raise ArgumentError, "address: must not contain credentials; use `token`" if texts.any?(/@/)
 
         @addresses = texts.map { |text| parse(text.strip.downcase) }
         @token = token

@@ -7,6 +7,7 @@ module Corndogs
       # A proxy's error or an expired token says nothing about the outcome.
       RETRIED_CODES = [nil, "unauthenticated"].freeze
       MAX_BATCH = 100
+      MAX_DELAY = 365 * 86_400
 
       def initialize(leases)
         @leases = leases
@@ -24,13 +25,20 @@ module Corndogs
       end
 
       def retry(lease, error, request)
-        moves = request[:queue] != Sidekiq.settings.server_queue(lease.task.queue)
         # A task cannot be moved once it is running again.
-        due_at = [Clock.seconds(request[:notBefore]), Clock.wall + (moves ? 1 : 0)].max
-        finish(lease, error, retryAfter: (due_at - Clock.wall).ceil.clamp(1, 31_536_000)) do
+        due_at = [Clock.seconds(request[:notBefore]), Clock.wall + (moves?(lease, request) ? 1 : 0)].max
+        finish(lease, error, retryAfter: delay(request).clamp(1, MAX_DELAY)) do
           failed = fail_task(lease, error, payload: request[:payload], retryAt: Clock.due_time(due_at))
-          move(lease.task, request[:queue]) if failed && moves
+          move(lease.task, request[:queue]) if failed && moves?(lease, request)
         end
+      end
+
+      # Keeps the task if possible, and with it its labels, priority and dependents.
+      def postpone(lease, request)
+        return continue(lease, request) if moves?(lease, request) || delay(request) > MAX_DELAY
+
+        fields = { notTried: true, retryAfter: [delay(request), 1].max, message: "the job continues later" }
+        finish(lease) { call("FailTask", lease.target.update(fields, request.slice(:payload))) }
       end
 
       def kill(lease, error, payload = "")
@@ -53,6 +61,9 @@ module Corndogs
       end
 
       private
+
+      def moves?(lease, request) = request[:queue] != Sidekiq.settings.server_queue(lease.task.queue)
+      def delay(request) = (Clock.seconds(request[:notBefore]) - Clock.wall).ceil
 
       # If the server rejects the outcome, such as an oversized payload, a plain failure takes its place.
       def finish(lease, error = nil, **fallback)

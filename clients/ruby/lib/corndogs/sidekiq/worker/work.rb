@@ -4,9 +4,6 @@ module Corndogs
   module Sidekiq
     # One attempt of a job: Sidekiq's "unit of work". It collects what Sidekiq and Active Job decide, and stores that once.
     class Work
-      # A job that raises one of these continues later, and has not failed.
-      INTERRUPTIONS = %w[Sidekiq::Job::Interrupted ActiveJob::Continuation::Interrupt].freeze
-
       attr_reader :job, :decision
       attr_writer :error
 
@@ -16,8 +13,7 @@ module Corndogs
         @lease = lease
         @outcomes = outcomes
         hash = Payload.decode(lease.task)
-        @active_job = Payload.active_job(hash)
-        @active_job_queue = @active_job&.fetch("queue_name", nil)
+        @successor = Successor.new(lease.task, hash)
         @job = ::Sidekiq.dump_json(hash)
         @decision = RetryDecision.new
         @result = {}
@@ -29,7 +25,8 @@ module Corndogs
       def acknowledge = @acknowledged = true
       def requeue = @outcomes.release(@lease)
       def abandon = @abandoned = true
-      def active_job?(job_id) = !job_id.nil? && job_id == @active_job&.fetch("job_id")
+      def active_job?(job_id) = @successor.active_job?(job_id)
+      def adopt(pushed, rescued) = Process.pid == @pid && @successor.adopt(pushed, rescued)
 
       # Surrounds everything that Sidekiq does with the job.
       def process
@@ -52,40 +49,36 @@ module Corndogs
         @lease.interruptible(&).tap { |value| @result = Report.result(value) if task.keeps_result? }
       end
 
-      # Keeps a job that enqueues itself again, so that it is stored with the outcome. `error` is being rescued meanwhile.
-      def adopt(pushed, error)
-        data = Payload.active_job(pushed)
-        return false if @successor || Process.pid != @pid || !(pushed["jid"] == task.jid || active_job?(data&.fetch("job_id")))
-
-        @retry_error = error unless INTERRUPTIONS.include?(error.class.name)
-        pushed["jid"] = task.jid if @retry_error
-        # Active Job doesn't know that an operator has moved the task.
-        pushed["queue"] = task.queue if data && pushed["queue"] == @active_job_queue
-        @successor = Submits.request(pushed)
-        true
-      end
-
       private
 
       def conclude
         return @outcomes.release(@lease) if @abandoned || @lease.revoked?
         return @outcomes.back_off(@lease, @error || Error.new("the job's thread was interrupted")) unless @acknowledged
-        return conclude_failure if @error
-        return @outcomes.retry(@lease, @retry_error, @successor) if @retry_error && @successor
 
-        @successor ? @outcomes.continue(@lease, @successor) : @outcomes.complete(@lease, @result)
+        @error ? conclude_failure : conclude_success
+      rescue StandardError => e
+        @outcomes.back_off(@lease, e)
       end
 
+      def conclude_success
+        case @successor.kind
+        when :retry then @outcomes.retry(@lease, @successor.error, @successor.request)
+        when :postponement then @outcomes.postpone(@lease, @successor.request)
+        when :next then @outcomes.continue(@lease, @successor.request)
+        else @outcomes.complete(@lease, @result)
+        end
+      end
+
+      # As on Redis, a successor runs although the job has raised afterwards. A unique one needs the key to be free.
       def conclude_failure
-        # The job has enqueued itself, and then raised. As on Redis, both copies continue.
-        Submits.submit([@successor.except(:uniqueKey)], retry_for: Float::INFINITY) if @successor
+        unique, others = [@successor.request].compact.partition { |request| request[:uniqueKey] }
+        Submits.submit(others, retry_for: Float::INFINITY)
         case decision.set
         when "retry" then @outcomes.retry(@lease, @error, decision.request)
         when "dead" then @outcomes.kill(@lease, @error, decision.request[:payload])
         else @outcomes.discard(@lease, @error)
         end
-      rescue StandardError => e
-        @outcomes.back_off(@lease, e)
+        Submits.submit(unique, retry_for: Float::INFINITY)
       end
     end
   end
