@@ -39,7 +39,8 @@ module Corndogs
         return [] if jid.to_s.empty?
 
         found = Sidekiq.cluster.call("FindTasks", { ids: [jid.to_s] }).fetch("tasks", [])
-        found.select { |row| row["status"] == @status && covers?(row["queue"]) }.filter_map { |row| get(row["uuid"]) }
+        found.select! { |row| row.key?("uuid") && row["status"] == @status && covers?(row["queue"]) }
+        found.filter_map { |row| get(row["uuid"]) }
       end
 
       # The state keeps a job from being canceled once it has started.
