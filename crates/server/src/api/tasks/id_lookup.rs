@@ -14,7 +14,7 @@ use crate::proto::v1alpha1::{FindTasksRequest, FindTasksResponse, FoundTask};
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
 use crate::queue::read::indexed;
-use crate::store::rows::{Direction, Label};
+use crate::store::rows::{Direction, Label, Task};
 use crate::store::{StoreError, View};
 
 /// An application can reuse an id, or route one message to several queues.
@@ -47,6 +47,18 @@ pub async fn find(
             queue: row.queue.to_string(),
             status: row.status(row.is_archived()).name().to_owned(),
         }));
+        // The workers of a task's first queue must keep its records, wherever it has been moved.
+        let moved = rows.iter().filter(|row| {
+            let first = row.extras.first_queue.as_ref();
+            !row.is_archived()
+                && !is_visible(row)
+                && first.is_some_and(|queue| caller.has_role(ANY_ROLE, RoleScope::Queue(queue)))
+        });
+        tasks.extend(moved.map(|row| FoundTask {
+            id: id.clone(),
+            status: row.status(false).name().to_owned(),
+            ..FoundTask::default()
+        }));
         tokio::task::coop::consume_budget().await;
     }
     Ok(FindTasksResponse { tasks })
@@ -72,4 +84,9 @@ fn with_id(view: &dyn View, id: &str) -> Result<Vec<TaskRow>, StoreError> {
         );
     }
     Ok(rows)
+}
+
+/// Only Celery has results in records, and workers that read cancellation notices.
+pub(super) fn celery_id(task: &Task) -> Option<&String> {
+    task.extras.metadata.get("celery_id")
 }
