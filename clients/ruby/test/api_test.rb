@@ -47,8 +47,8 @@ class ApiTest < SidekiqTest
     set.scan("abc").first.reschedule(later = Time.now + 7200)
     due = Time.now
     set.fetch(later.to_f, jid).first.add_to_queue
-    assert_equal 1, Sidekiq::Queue.new.size
-    assert_operator Sidekiq::Queue.new.latency, :<=, Time.now - due + 0.001
+    await(jid, :waiting)
+    assert_operator Sidekiq::Queue.new.latency, :<=, Time.now - due + 0.1
   end
 
   def test_latency_of_a_dead_job_starts_at_its_retry

@@ -9,8 +9,10 @@ module Corndogs
 
       def self.now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
       def self.wall = Process.clock_gettime(Process::CLOCK_REALTIME)
-      def self.seconds(nanoseconds) = Rational(nanoseconds.to_i, 1_000_000_000).to_f
       def self.due_time(time) = (time.to_f.clamp(wall, LATEST).to_r * 1_000_000_000).round
+
+      # Rounds only once, so that a job's score equals the time for which it was scheduled.
+      def self.seconds(nanoseconds) = nanoseconds.to_i.divmod(1_000_000_000).then { |whole, rest| whole + (rest / 1e9) }
 
       # A timestamp in a job: seconds in Sidekiq 7, and milliseconds since.
       def self.job_time(seconds) = ::Sidekiq::MAJOR >= 8 ? (seconds * 1000).to_i : seconds
