@@ -42,7 +42,7 @@ REACH = {
 }
 # Values that are for the nodes alone, or for no pod.
 OTHERS = {
-    "options, extraArgs, bindAddress, nodeIds, autoJoin, autoReplace, electionTimeout, restore": "options of the server",
+    "options, extraArgs, bindAddress, nodeIds, autoJoin, autoReplace, electionTimeout, restore, notifications": "options of the server",
     "extraContainers, extraInitContainers": "they would never end, or need the data's volume: `backup.pod` takes what a backup needs",
     "startupProbe, livenessProbe, readinessProbe, preStopSleepSeconds, terminationGracePeriodSeconds": "nobody calls a backup",
     "resources": "`backup.resources`",
