@@ -116,6 +116,8 @@ def test_incident_keeps_its_causes_across_restarts_and_shows_each_reader_its_own
     node.call("CancelTasks", target={"filter": {"currentState": "dead"}})
     server.stop()
     server.start_again()
+    # This read also starts the node's failure counts, which otherwise begin half a second after it is ready.
+    assert "provider is down" in history(node)[0]["text"]
     clock.start_minute()
     kill_tasks(node, "mail", 3, "provider is down")
     kill_tasks(node, "mail", 1, "bad address")
