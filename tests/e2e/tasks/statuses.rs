@@ -264,5 +264,6 @@ async fn a_cancel_that_older_nodes_would_widen_is_rejected() {
         assert!(error_mentions(&error, &["upgrade"]), "{error}");
     }
     let page = list(&mut api, json!({"filter": {"statuses": ["waiting"]}})).await;
-    assert_eq!((page.tasks.len(), page.capabilities.len()), (1, 0));
+    assert_eq!(page.tasks.len(), 1);
+    assert_eq!(page.capabilities, ["argument_search"]);
 }
