@@ -76,7 +76,7 @@ pub enum TimeFieldKind {
 /// The unit of a timestamp or duration field; `None` for other fields.
 pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
     Some(match &*normalize_name(field) {
-        "attime" | "notbefore" | "now" | "readat" | "retryat" | "since" | "until" => {
+        "attime" | "duetime" | "notbefore" | "now" | "readat" | "retryat" | "since" | "until" => {
             TimeFieldKind::Time
         }
         "submittedfrom" | "submittedbefore" | "updatedfrom" | "updatedbefore" => {
