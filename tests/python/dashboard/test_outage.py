@@ -127,7 +127,7 @@ def test_why_does_this_task_not_run(day, reader):
 def test_run_again_exactly_what_should(day, reader):
     reader.click(reader.incident("charges").get_by_role("link", name="Show errors"))
     for cause in ["connect to", "503 Service Unavailable"]:
-        again = reader.page.get_by_role("row").filter(has_text=cause).get_by_role("button", name="Requeue", exact=True)
+        again = reader.page.get_by_role("row").filter(has_text=cause).locator("button.primary", has_text="Requeue")
         reader.click(again)
         reader.click(reader.page.get_by_role("dialog").get_by_role("button", name="Requeue"))
         expect(again).to_have_count(0)
