@@ -7,7 +7,14 @@ cd "$(dirname "$0")"
 gem=$PWD
 tools=$(cd ../.. && pwd)/target/ruby
 stamp="$gem $(cksum <install.sh)"
-[ "$(cat "$tools/installed.txt" 2>/dev/null)" != "$stamp" ] || exit 0
+
+installed() {
+    [ -x "$tools/ruby$1" ] && [ "$(cat "$tools/installed$1.txt" 2>/dev/null)" = "$stamp" ]
+}
+
+if installed 7 && installed 8; then
+    exit 0
+fi
 
 sidekiq=(ruby-{sidekiq,redis-client,connection-pool,rack})
 active_job=(ruby-{activejob,activesupport,globalid,concurrent,i18n,tzinfo})
@@ -74,16 +81,25 @@ END
 }
 
 mkdir -p "$tools"
-retry install_ruby &
-ruby_job=$!
-retry unpack 7 trixie "${sidekiq[@]}" "${active_job[@]}" "${rubocop[@]}"
-# RuboCop's library looks for its data here, unless it is installed in /usr.
-ln -s "$tools/sidekiq7/usr/share/ruby-unicode-display-width" "$tools/sidekiq7/usr/lib/ruby/data"
-wait $ruby_job
-write_wrapper 7
-if ! { unpack_sidekiq8 && write_wrapper 8; }; then
-    # These suites change daily, which must not fail a commit.
-    echo "warning: Debian has no usable Sidekiq 8, so only Sidekiq 7 is tested; to try again, delete $tools" >&2
-    rm -f "$tools/ruby8"
+rm -f "$tools"/{ruby8,installed8.txt}
+if ! installed 7; then
+    rm -f "$tools"/{ruby7,installed7.txt}
+    retry install_ruby &
+    ruby_job=$!
+    retry unpack 7 trixie "${sidekiq[@]}" "${active_job[@]}" "${rubocop[@]}"
+    # RuboCop's library looks for its data here, unless it is installed in /usr.
+    ln -s "$tools/sidekiq7/usr/share/ruby-unicode-display-width" "$tools/sidekiq7/usr/lib/ruby/data"
+    wait $ruby_job
+    write_wrapper 7
+    echo "$stamp" >"$tools/installed7.txt"
 fi
-echo "$stamp" >"$tools/installed.txt"
+if unpack_sidekiq8 && write_wrapper 8; then
+    echo "$stamp" >"$tools/installed8.txt"
+    exit 0
+fi
+rm -f "$tools/ruby8"
+if [ "${CI:-}" = true ]; then
+    echo "error: Debian has no usable Sidekiq 8; CI must not skip the tests that need it" >&2
+    exit 1
+fi
+echo "warning: Debian has no usable Sidekiq 8, so only Sidekiq 7 is tested; the next run tries again" >&2

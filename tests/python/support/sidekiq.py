@@ -4,8 +4,8 @@ import pytest
 from servers import ROOT
 
 GEM = ROOT / "clients" / "ruby"
-HAS_RUBY = (ROOT / "target" / "ruby" / "installed.txt").exists()
-NEWEST = 8 if (ROOT / "target" / "ruby" / "ruby8").exists() else 7
+HAS_RUBY = (ROOT / "target" / "ruby" / "installed7.txt").exists()
+NEWEST = 8 if (ROOT / "target" / "ruby" / "installed8.txt").exists() else 7
 needs_ruby = pytest.mark.skipif(not HAS_RUBY, reason="clients/ruby/install.sh has not installed Ruby")
 
 
