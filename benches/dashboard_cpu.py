@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 sys.path += [str(ROOT / "tests" / "python" / "support"), str(ROOT / "tests" / "python" / "dashboard")]
 
-from dashboard_support import CHROMIUM
+from browsers import launch
 from outage_scenario import Outage
 from playwright.sync_api import sync_playwright
 from scenario import access_file
@@ -43,8 +43,7 @@ def look(cluster: Cluster, day: Outage, seconds: int) -> None:
     """Compares the nodes with and without open pages."""
     alone = measure(cluster, day, seconds)
     with sync_playwright() as playwright:
-        quiet = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"]
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=quiet)
+        browser = launch(playwright)
         address = f"http://127.0.0.1:{cluster.http_ports[0]}/#/"
         for path in PAGES:
             browser.new_page().goto(address + path)

@@ -20,8 +20,10 @@ from application import Application  # noqa: E402
 from checker import Checker  # noqa: E402
 from harness import ADAPTERS, until  # noqa: E402
 from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
+from seeds import SEED  # noqa: E402
 from servers import Cluster  # noqa: E402
 from sidekiq import HAS_RUBY  # noqa: E402
+from skips import IS_CI  # noqa: E402
 
 SETTLE_S = 3
 SAGA_INTERVAL = 4
@@ -70,11 +72,18 @@ def run_seed(seed: int, runtimes: list[str], cluster: Cluster, home: Path) -> bo
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--seed", type=int, default=SEED, help="the first seed (default: CORNDOGS_SEED, or 0)")
+    parser.add_argument("--seeds", type=int, default=1, help="the number of seeds; --time can add more")
     parser.add_argument("--time", type=float, default=0, help="start further seeds for this many seconds")
-    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=[name for name in RUNTIMES if HAS_RUBY or name != "sidekiq"])
+    parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=RUNTIMES)
     parser.add_argument("--out", type=Path, default=ROOT / "target" / "applications", help="a directory for the logs")
     options = parser.parse_args()
+    if "sidekiq" in options.runtimes and not HAS_RUBY:
+        reason = "clients/ruby/install.sh has not installed Ruby"
+        if IS_CI or options.runtimes is not RUNTIMES:
+            parser.error(reason)
+        print(f"skipped Sidekiq: {reason}")
+        options.runtimes = [name for name in RUNTIMES if name != "sidekiq"]
     home = options.out / f"run-{time.time_ns()}"
     home.mkdir(parents=True)
 
@@ -85,7 +94,7 @@ def main() -> None:
             failures += not run_seed(seed, options.runtimes, cluster, home / str(seed))
             if seed % SAGA_INTERVAL == 1 and (clients := [name for name in options.runtimes if name in ADAPTERS]):
                 failures += not sagas.run_seed(seed, clients, cluster, home)
-            if time.monotonic() >= end:
+            if seed + 1 >= options.seed + options.seeds and time.monotonic() >= end:
                 break
     finally:
         cluster.stop()

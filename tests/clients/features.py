@@ -37,11 +37,23 @@ def needs(*names: str) -> Callable:
     return declare
 
 
+def server_rule(*others: str) -> Callable:
+    """Declares that only the server enforces a row's rule. It runs with one library, an external worker, and `others`."""
+
+    def declare(row: Callable) -> Callable:
+        row.clients = {"rust", "external", *others}
+        return row
+
+    return declare
+
+
 def needs_of(row: Callable) -> set[str]:
     return getattr(row, "needs", {"library"})
 
 
 def applies(row: Callable, client: str, polls: bool) -> bool:
+    if client not in getattr(row, "clients", {client}):
+        return False
     # It always polls, and supports no earlier server. test_sidekiq.py reports a missing Ruby.
     if client == "sidekiq" and (not HAS_RUBY or polls or MISSING_CAPABILITIES or row.__name__ in _SIDEKIQ_DIFFERS):
         return False

@@ -6,6 +6,7 @@ import json
 import os
 import queue
 import re
+import select
 import shlex
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
 
+import polling
 from gate import Gate
 from proxy import Proxy
 from servers import BINARY, ROOT, environment
@@ -25,7 +27,9 @@ import corndogs_client
 HERE = Path(__file__).resolve().parent
 PYTHON = Path(corndogs_client.__file__).resolve().parents[1]
 # Read once: pytest changes os.environ while the rows run in other threads.
-ENVIRONMENT = environment(PYTHONPATH=str(PYTHON), PYTHONDONTWRITEBYTECODE="1")
+ENVIRONMENT = environment(PYTHONPATH=str(PYTHON))
+# No row verifies a certificate, and Node.js would parse these at every start.
+ENVIRONMENT.pop("NODE_EXTRA_CA_CERTS", None)
 ADAPTERS = {
     "python": [sys.executable, str(HERE / "adapters" / "python.py")],
     "rust": [os.path.join(os.path.dirname(BINARY), "examples", "contract")],
@@ -59,19 +63,17 @@ class Refused(Exception):
 
 def until(condition, what, patience_s=PATIENCE_S):
     """Waits for a condition, and returns what it says."""
-    end = time.monotonic() + patience_s
-    while not (met := condition()):
-        assert time.monotonic() < end, f"waited {patience_s} s for {what}"
-        time.sleep(0.03)
-    return met
+    return polling.until(condition, what, patience_s)
 
 
 class Adapter:
     """A process that uses the client under test."""
 
     def __init__(self, command, address, log, variables):
-        self.events = []
         self.on_event = lambda event: None
+        self._events = []
+        self._reading = threading.Lock()
+        self._partial_line = b""
         self._log = log
         self._ids = itertools.count(1)
         self._answers = {}
@@ -80,20 +82,43 @@ class Adapter:
             self.process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True, env=known
             )
+        os.set_blocking(self.process.stdout.fileno(), False)
         self.listener = threading.Thread(target=self._listen, daemon=True)
         self.listener.start()
 
+    @property
+    def events(self):
+        """All events that the process has written, even if the listener lags behind.
+
+        A handler writes its events before the worker reports its outcome, so they are complete once the server has that.
+        """
+        self._read_available()
+        return self._events
+
     def _listen(self):
-        for line in self.process.stdout:
-            # A kill can truncate the last line.
-            if not line.endswith("\n"):
-                return
-            said = json.loads(line)
-            if "event" in said:
-                self.events.append({**said, "time": time.monotonic()})
-                self.on_event(said)
-            else:
-                self._answers[said["id"]].put(said)
+        output = select.poll()
+        output.register(self.process.stdout, select.POLLIN)
+        while self._read_available():
+            output.poll()
+
+    def _read_available(self):
+        """Returns whether more output can follow."""
+        with self._reading:
+            try:
+                while data := os.read(self.process.stdout.fileno(), 1 << 16):
+                    *lines, self._partial_line = (self._partial_line + data).split(b"\n")
+                    for line in lines:
+                        self._dispatch(json.loads(line))
+            except BlockingIOError:
+                return True
+        return False
+
+    def _dispatch(self, message):
+        if "event" in message:
+            self._events.append({**message, "time": time.monotonic()})
+            self.on_event(message)
+        else:
+            self._answers[message["id"]].put(message)
 
     def begin(self, do, **arguments):
         """Sends a request, and returns a function that waits for its answer."""

@@ -2,7 +2,7 @@
 
 import time
 
-from features import needs
+from features import needs, server_rule
 from harness import until
 
 S = 10**9
@@ -35,6 +35,7 @@ def claims(trial, tasks):
 
 
 @needs()
+@server_rule()
 def row_28_each_customer_has_30_a_minute(trial):
     calls = limit(trial, "calls", by=["customer"], amount=30, per=60)
     for customer in ("acme", "zoo"):
@@ -49,6 +50,7 @@ def row_28_each_customer_has_30_a_minute(trial):
         assert use(trial, calls, customer)["waiting"] == 3
 
 
+@server_rule()
 def row_28_no_time_of_that_length_has_more(trial):
     limit(trial, "calls", by=["customer"], amount=4, per=2)
     tasks = [trial.submit(**of("acme")) for _ in range(12)]
@@ -114,6 +116,7 @@ def row_30_a_refusal_pauses_one_key_and_no_other(trial):
 
 
 @needs()
+@server_rule()
 def row_31_a_killed_worker_holds_no_units(trial):
     at_once = limit(trial, "at-once", by=["customer"], amount=2)
     tokens = limit(trial, "tokens", by=["customer"], unit="tokens", amount=100_000, per=3600)
@@ -131,7 +134,9 @@ def row_31_a_killed_worker_holds_no_units(trial):
     assert use(trial, tokens, "acme")["spent"] == 6000
 
 
+# Sidekiq runs neither row 29 nor 30, and has its own retries, which must keep the order.
 @needs()
+@server_rule("sidekiq")
 def row_32_an_account_has_one_at_a_time_in_order(trial):
     trial.call("SetQueue", queue=trial.queue, orderBy=["account"])
     fails = {"do": "fail_first", "times": 1}

@@ -11,6 +11,7 @@ from branch_model.ledger import BranchRun, cancel_points
 from branch_model.world import BranchDriver, execute_in_process
 from features import IS_RELEASED_SERVER, MISSING_CAPABILITIES
 from harness import ADAPTERS, Trial
+from seeds import SEED
 from servers import Server
 from step_model import in_process
 from step_model.driver import Driver
@@ -21,7 +22,7 @@ from step_model.scheduling import Limits, OrderingKeys
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(IS_RELEASED_SERVER, reason="optional: needs step_recovery")]
 
-SEEDS = range(*map(int, os.environ.get("CORNDOGS_TEST_SEEDS", "0..1").split("..")))
+SEEDS = range(*map(int, os.environ.get("CORNDOGS_TEST_SEEDS", f"{SEED}..{SEED + 1}").split("..")))
 RELEASED = os.environ.get("CORNDOGS_TEST_OPERATIONS") == "released"
 CASES = [(client, seed) for seed in SEEDS for client in ADAPTERS]
 DRIVERS = [Driver, LostLease, TimeLimit, Crash, Shutdown, Deploy] + ([] if RELEASED else [Limits, OrderingKeys])

@@ -7,6 +7,7 @@ import uuid
 from contextlib import asynccontextmanager
 from datetime import timedelta
 
+from polling import pause_s
 from servers import PATIENCE
 
 from corndogs_client import Claim, Client
@@ -31,15 +32,14 @@ def drive(addresses, script, **options):
 
 async def until(condition, what):
     """Waits for a condition, which may be a coroutine function."""
-    patience = time.monotonic() + PATIENCE
+    began = time.monotonic()
     while True:
         met = condition()
         if asyncio.iscoroutine(met):
             met = await met
         if met:
             return met
-        assert time.monotonic() < patience, f"waited {PATIENCE} s for {what}"
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(pause_s(began, what))
 
 
 @asynccontextmanager

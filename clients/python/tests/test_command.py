@@ -8,6 +8,7 @@ import time
 
 import pytest
 from driving import address, process_exists
+from polling import until
 from servers import BINARY, PATIENCE, environment
 
 from corndogs_client import SyncClient
@@ -64,14 +65,6 @@ def app(server):
 
 def who(pause: float = 0) -> list:
     raise AssertionError("this is for the worker")
-
-
-def until(condition, what):
-    patience = time.monotonic() + PATIENCE
-    while not (met := condition()):
-        assert time.monotonic() < patience, what
-        time.sleep(0.05)
-    return met
 
 
 @pytest.mark.slow

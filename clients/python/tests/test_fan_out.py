@@ -1,10 +1,10 @@
 """Functions that end their task with many next ones."""
 
-import time
 from datetime import timedelta
 from uuid import UUID, uuid4
 
 import pytest
+from polling import until
 
 from corndogs_client import App, Gather, Next, Submit, current_job, gather
 from pytest_corndogs import corndogs
@@ -42,14 +42,6 @@ def send_all(count: int, size: int) -> Gather:
 
 def counts():
     return {queue: found.count for queue, found in app.client.counts().items()}
-
-
-def until(condition):
-    end = time.monotonic() + 60
-    while not (found := condition()):
-        assert time.monotonic() < end
-        time.sleep(0.05)
-    return found
 
 
 def test_all_are_submitted_as_the_task_ends(corndogs):

@@ -9,6 +9,7 @@ import time
 
 import pytest
 from driving import SECOND, address, drive, running, until
+from seeds import SEED
 from servers import PATIENCE, ROOT
 
 from corndogs_client import Claim, CorndogsError, Next, Part, Submit, Worker
@@ -134,7 +135,7 @@ def example(cluster):
 def test_a_sum_of_many_parts_is_made_once(example, cluster):
     workers = [example("work") for _ in range(2)]
     asking = example("letters", "--words=1000", stdout=subprocess.PIPE)
-    for victim in random.sample(["worker", "worker", "leader"], 3):
+    for victim in random.Random(SEED).sample(["worker", "worker", "leader"], 3):
         time.sleep(0.4)
         if victim == "leader":
             node = cluster.leader()

@@ -14,6 +14,7 @@ import pytest
 from document_reader import blocks
 from driving import address, drive, states, until
 from servers import PATIENCE, ROOT
+from type_checks import mypy_cache
 
 from corndogs_client._worker import session
 
@@ -57,9 +58,7 @@ assert b.Task.FromString(sent.SerializeToString()) == b.Task(uuid="u", payload=b
     subprocess.run([sys.executable, "-c", script], env=path, check=True)
 
 
-def test_a_wheel_can_be_built(tmp_path):
-    module("pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation", "--wheel-dir", str(tmp_path), ".")
-    [wheel] = tmp_path.glob("corndogs_client-*.whl")
+def assert_wheel_is_complete(wheel):
     names = set(zipfile.ZipFile(wheel).namelist())
     assert {"corndogs_client/py.typed", "corndogs_client/worker.py", str(GENERATED / "corndogs_pb2.py")} <= names
     assert not [name for name in names if name.startswith("tests")]
@@ -85,7 +84,8 @@ def test_installed_package_runs_the_readmes_example(source, tmp_path, server):
         package = f"git+{repository.as_uri()}#subdirectory=clients/python"
     else:
         module("pip", "wheel", *offline, "./clients/python", cwd=repository)
-        [package] = repository.glob("*.whl")
+        [package] = repository.glob("corndogs_client-*.whl")
+        assert_wheel_is_complete(package)
     bare_venv.make(home)
     [site] = home.glob("lib/python*/site-packages")
     module("pip", "install", *offline, "--target", site, package, cwd=tmp_path)
@@ -112,4 +112,4 @@ def test_the_readmes_code_is_typed(tmp_path):
     for number, block in enumerate(blocks):
         (tmp_path / f"block{number}.py").write_text(block, encoding="utf-8")
     files = [str(path) for path in sorted(tmp_path.glob("*.py"))]
-    module("mypy", "--strict", "--cache-dir", str(tmp_path / "mypy"), *files)
+    module("mypy", "--strict", "--cache-dir", mypy_cache(tmp_path), *files)

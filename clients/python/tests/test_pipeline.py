@@ -7,10 +7,11 @@ import re
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
+from polling import until
+from seeds import SEED
 from servers import PATIENCE, ROOT
 
 PIPELINE = ROOT / "examples" / "pipeline" / "pipeline.py"
@@ -52,7 +53,7 @@ class Workers:
 
     def stop(self):
         # One that has only just begun would die of the signal.
-        wait_for(lambda: all(catches_sigterm(process.pid) for process in self.processes), "all workers to run")
+        until(lambda: all(catches_sigterm(process.pid) for process in self.processes), "all workers to run")
         for process in self.processes:
             process.terminate()
         return [process.wait(PATIENCE) for process in self.processes]
@@ -79,18 +80,9 @@ def outcome(results):
     return sorted(path.stem for path in results.glob("*.json"))
 
 
-def wait_for(condition, what):
-    patience = time.monotonic() + 2 * PATIENCE
-    while not condition():
-        assert time.monotonic() < patience, f"waited {2 * PATIENCE} s for {what}"
-        time.sleep(0.02)
-
-
 @pytest.mark.slow
 def test_each_job_comes_out_once(cluster, workers, tmp_path):
-    seed = int(os.environ.get("CORNDOGS_SEED", random.randrange(1 << 32)))
-    print(f"CORNDOGS_SEED={seed}")
-    chance = random.Random(seed)
+    chance = random.Random(SEED)
     results = tmp_path / "results"
 
     submitters = [workers.submit(JOBS // 3) for _ in range(3)]
@@ -98,7 +90,7 @@ def test_each_job_comes_out_once(cluster, workers, tmp_path):
     away = None
     for number, victim in enumerate(victims):
         enough = JOBS * number // (len(victims) + 1)
-        wait_for(lambda: len(outcome(results)) >= enough, f"{enough} results")
+        until(lambda: len(outcome(results)) >= enough, f"{enough} results")
         print(f"{enough} results or more: kill -9 of a {victim}")
         if away is not None and victim != "worker":
             cluster.start(away)
@@ -113,9 +105,9 @@ def test_each_job_comes_out_once(cluster, workers, tmp_path):
     assert [submitter.returncode for submitter in submitters] == [0, 0, 0]
     assert len(set(names)) == len(names) == JOBS
 
-    wait_for(lambda: len(outcome(results)) >= JOBS, "all results")
+    until(lambda: len(outcome(results)) >= JOBS, "all results")
     total = len(STAGES) * JOBS
-    wait_for(lambda: cluster.metric("corndogs_completed_tasks_total") >= total, "all completions")
+    until(lambda: cluster.metric("corndogs_completed_tasks_total") >= total, "all completions")
     assert workers.stop() == [0] * len(workers.processes)
     assert outcome(results) == names
     # One completion for each stage of each job: nothing was done twice, and nothing is left over.

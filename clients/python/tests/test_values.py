@@ -16,6 +16,7 @@ import msgspec
 import pydantic
 import pytest
 from markupsafe import Markup
+from seeds import case_seeds
 
 from corndogs_client import App, Pydantic, ResultMissing
 
@@ -190,7 +191,7 @@ class Maker:
         )
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", case_seeds(60))
 def test_what_the_types_name_arrives_as_that(seed):
     maker = Maker(seed)
     for _ in range(5):

@@ -10,6 +10,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from seeds import SEED
 from servers import PATIENCE, ROOT, free_ports
 
 WEB = ROOT / "examples" / "web" / "web.py"
@@ -54,7 +55,7 @@ def test_every_request_gets_its_result(run, cluster):
     assert get(port, "first") == "a small picture of first\n"
     with ThreadPoolExecutor(10) as requests:
         asked = [requests.submit(get, port, f"{number}.jpg") for number in range(REQUESTS)]
-        for victim in random.sample(["worker", "worker", "leader"], 3):
+        for victim in random.Random(SEED).sample(["worker", "worker", "leader"], 3):
             time.sleep(0.5)
             if victim == "leader":
                 node = cluster.leader()

@@ -8,6 +8,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "corndogs-client";
 import type { Worker } from "corndogs-client/worker";
 
+/** The seed of all generators. */
+export const SEED = Number(process.env.CORNDOGS_SEED ?? 0);
+
 /** Generous, since the machine may be busy. */
 export const PATIENCE_MS = 60_000;
 

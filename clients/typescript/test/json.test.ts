@@ -5,10 +5,11 @@ import { parse, stringify } from "../src/json.js";
 import { FrameReader, frame } from "../src/link/frames.js";
 import { truncate } from "../src/platform.js";
 import { ResponseReader } from "../src/transport/response-reader.js";
+import { SEED } from "./helpers.js";
 
-/** Numbers below `end`, the same in each run. */
+/** Numbers below `end`, the same in each run with this `SEED`. */
 function seeded(seed: number): (end: number) => number {
-  let state = seed;
+  let state = seed + 1000 * SEED;
   return (end) => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
     return Math.floor((state / 2 ** 32) * end);

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ResponseReader } from "../src/transport/response-reader.js";
+import { SEED } from "./helpers.js";
 
 const CASES = 2000;
 const OK = "HTTP/1.1 200 OK\r\n";
@@ -51,7 +52,7 @@ function chunked(random: Random, body: string): string {
 }
 
 function* cases() {
-  const random = new Random(1);
+  const random = new Random(1 + SEED);
   for (let count = 0; count < CASES; count++) {
     const [status, retryAfter] = [random.pick(200, 404, 503), random.pick(undefined, "7")];
     const body = random.join(random.below(5), ...FRAGMENTS);

@@ -25,7 +25,8 @@ def absolute(path: str) -> Path:
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--programs", type=int, default=100, help="the number of programs")
-    parser.add_argument("--seed", type=int, default=0, help="selects the programs and the order of faults")
+    seed = os.environ.get("CORNDOGS_SEED") or 0
+    parser.add_argument("--seed", type=int, default=seed, help="selects the programs and the order of faults")
     parser.add_argument("--setups", nargs="+", choices=FATAL, default=list(FATAL))
     parser.add_argument("--jobs", type=int, default=1, help="the number of setups that run concurrently")
     parser.add_argument("--client", type=absolute, default=ROOT / "clients/python", help="the client's source tree")

@@ -4,6 +4,7 @@ import random
 import time
 from collections import Counter
 
+from seeds import SEED
 from step_model import in_process
 from step_model.driver import Driver, encode
 from step_model.generator import NEVER_S
@@ -16,7 +17,7 @@ class BranchDriver(Driver):
 
     def __init__(self, trial, runs):
         super().__init__(trial, runs)
-        self._random = random.Random(0)
+        self._random = random.Random(SEED)
         self._delayed = []
         self._suspensions = Counter()
 

@@ -20,9 +20,6 @@ import trustme
 import yaml
 from chart import CHART
 from databases import sql
-from grafana_foundation_sdk.cog.encoder import JSONEncoder
-from grafana_foundation_sdk.cog.plugins import register_default_plugins
-from grafana_foundation_sdk.models.dashboard import Dashboard
 from prometheus import MINUTE_S, PROMETHEUS, PROMTOOL, Prometheus, quick_rules
 from relays import create_table, fill_up, insert
 from servers import BINARY, PATIENCE, ROOT, Cluster, ServerClock, environment
@@ -95,6 +92,10 @@ def assert_within(part, whole, path=""):
 
 def test_grafana_knows_every_field_of_the_dashboard():
     """Its published types drop what they don't know, and add defaults."""
+    from grafana_foundation_sdk.cog.encoder import JSONEncoder
+    from grafana_foundation_sdk.cog.plugins import register_default_plugins
+    from grafana_foundation_sdk.models.dashboard import Dashboard
+
     register_default_plugins()
     assert_within(DASHBOARD, json.loads(json.dumps(Dashboard.from_json(DASHBOARD), cls=JSONEncoder)))
 

@@ -7,32 +7,10 @@ import subprocess
 import threading
 import time
 
-import pytest
-from buckets import Buckets
 from chart import documents
 from servers import BINARY, PATIENCE, environment
 
 PLACE = "s3://backups/a/b"
-
-
-@pytest.fixture(scope="module")
-def started(tmp_path_factory):
-    buckets = Buckets(tmp_path_factory.mktemp("buckets"))
-    yield buckets
-    buckets.close()
-
-
-@pytest.fixture
-def buckets(started):
-    """An S3 server with one empty bucket, `backups`."""
-    started.client.create_bucket(Bucket="backups")
-    yield started
-    started.gate.decide = lambda _method, _path: None
-    for name in started.names("backups"):
-        started.client.delete_object(Bucket="backups", Key=name)
-    for upload in started.unfinished("backups"):
-        started.client.abort_multipart_upload(Bucket="backups", Key=upload["Key"], UploadId=upload["UploadId"])
-    started.client.delete_bucket(Bucket="backups")
 
 
 def run(buckets, *arguments, check=True):
@@ -54,7 +32,7 @@ def wait(what, why):
     patience = time.monotonic() + PATIENCE
     while not what():
         assert time.monotonic() < patience, why()
-        time.sleep(0.02)
+        time.sleep(0.1)
 
 
 def last_backup(buckets, server):

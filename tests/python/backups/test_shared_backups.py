@@ -10,8 +10,6 @@ import threading
 import time
 from pathlib import Path
 
-import pytest
-from buckets import Buckets
 from servers import BINARY, PATIENCE, ROOT, Server, environment, free_ports, is_ready
 
 PLACE = "s3://backups/shared"
@@ -81,16 +79,6 @@ class Kept(threading.Thread):
             process.wait(PATIENCE)
         # A signal may come when a backup is stored, and older ones aren't deleted yet.
         self.last = run(self.variables, "backup", "--to", PLACE, "--keep", 2, "-a", self.address)["file"]
-
-
-@pytest.fixture
-def buckets(tmp_path):
-    home = tmp_path / "buckets"
-    home.mkdir()
-    started = Buckets(home)
-    started.client.create_bucket(Bucket="backups")
-    yield started
-    started.close()
 
 
 def found_together(home, count):

@@ -6,9 +6,9 @@ import pty
 import re
 import signal
 import subprocess
-import time
 
 import pytest
+from polling import until
 from servers import BINARY, PATIENCE, environment
 from test_cli import FAILED, USAGE, Cli
 
@@ -42,13 +42,6 @@ def outage(cli):
         die(cli, "charges", f"no answer from pay.example within {len(tenant)} s", "--metadata", f"tenant={tenant}")
     die(cli, "refunds", "no answer from pay.example within 30 s", "--metadata", "tenant=acme")
     die(cli, "refunds", "the card has expired")
-
-
-def until(holds):
-    patience = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < patience
-        time.sleep(0.1)
 
 
 def test_what_goes_wrong(cli):

@@ -4,10 +4,10 @@ import contextlib
 import json
 import signal
 import subprocess
-import time
 
 import pytest
-from servers import BINARY, PATIENCE, environment
+from polling import until
+from servers import BINARY, environment
 from test_cli import FAILED, USAGE, Cli
 
 
@@ -49,13 +49,6 @@ def work(cli, queue, script, *options):
 
 def is_over(cli, task):
     return cli.json("get-task", task)["is_archived"]
-
-
-def until(holds):
-    patience = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < patience
-        time.sleep(0.05)
 
 
 def test_each_customer_has_an_amount_of_its_own(cli):

@@ -1,7 +1,7 @@
 """A real browser for the dashboard's tests."""
 
 import pytest
-from dashboard_support import CHROMIUM
+from browsers import CHROMIUM, launch
 from playwright.sync_api import expect, sync_playwright
 
 # Several browsers and clusters share two cores, so a page can take longer than the default of 5 s.
@@ -12,11 +12,9 @@ expect.set_options(timeout=30_000)
 @pytest.fixture(scope="module")
 def browser():
     if CHROMIUM is None:
-        pytest.skip("needs the browser chromium")
+        pytest.skip("needs chromium-headless-shell or chromium")
     with sync_playwright() as playwright:
-        # Otherwise Chromium contacts its vendor's hosts.
-        quiet = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"]
-        opened = playwright.chromium.launch(executable_path=CHROMIUM, args=quiet)
+        opened = launch(playwright)
         yield opened
         opened.close()
 

@@ -2,10 +2,8 @@
 
 import base64
 import json
-import shutil
 import urllib.request
 
-CHROMIUM = shutil.which("chromium")
 PAGES = ["", "queue/mail", "tasks", "dead", "runs", "workers", "schedules", "cluster", "audit"]
 
 

@@ -69,8 +69,9 @@ class Outage(Scenario):
     def pass_by(self, cluster: Cluster, home: Path) -> None:
         self.wait_for_version(cluster)
         # A short outage must fit into one minute: a few failures in another one would be the new queue's baseline.
-        if not self.minutes and 5 < (second := self.now() % 60) < 60 - CALM_S - DEPLOYED_S:
-            time.sleep(60 - CALM_S - DEPLOYED_S - second)
+        if not self.minutes:
+            skip = self.clock.advance if self.clock else time.sleep
+            skip(-(self.now() + CALM_S + DEPLOYED_S) % 60)
         self.prepare()
         payers = [functools.partial(self.pay, f"payments-{place}") for place in range(1, PAYERS + 1)]
         resizers = [functools.partial(self.resize, place) for place in "ab"]

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from dashboard_support import CHROMIUM
+from browsers import launch
 from playwright.sync_api import Browser, Route, TimeoutError, sync_playwright
 from scenario import Scenario
 from servers import Cluster
@@ -54,9 +54,7 @@ def take_screenshots(cluster: Cluster, directory: Path, files: Path | None, day:
     """Takes the screenshots that the documentation links; the overview also dark and on a phone. May stop two nodes."""
     directory.mkdir(parents=True, exist_ok=True)
     with sync_playwright() as playwright:
-        # Otherwise Chromium contacts its vendor's hosts.
-        quiet = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"]
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=quiet)
+        browser = launch(playwright)
         for name, path in day.screenshots().items():
             if name == "no-quorum":
                 for node in (1, 2):

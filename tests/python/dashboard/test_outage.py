@@ -44,7 +44,8 @@ class Reader:
 def day(tmp_path_factory):
     home = tmp_path_factory.mktemp("day")
     clock = ServerClock(home)
-    nodes = Cluster(home, "--access", str(access_file(home)), clock=clock)
+    # An election on a busy machine would fail the page's bulk operations, which it does not retry.
+    nodes = Cluster(home, "--access", str(access_file(home)), "--election-timeout", "6s", clock=clock)
     day = Outage(payments=900, minutes=0, clock=clock)
     day.node.http_port = nodes.http_ports[0]
     try:
@@ -127,7 +128,8 @@ def test_why_does_this_task_not_run(day, reader):
 def test_run_again_exactly_what_should(day, reader):
     reader.click(reader.incident("charges").get_by_role("link", name="Show errors"))
     for cause in ["connect to", "503 Service Unavailable"]:
-        again = reader.page.get_by_role("row").filter(has_text=cause).locator("button.primary", has_text="Requeue")
+        # The accessible name includes the row's subject. The colon excludes "Requeue retrying" and the dialog's button.
+        again = reader.page.get_by_role("button", name=re.compile(f"^Requeue: .*{cause}"))
         reader.click(again)
         reader.click(reader.page.get_by_role("dialog").get_by_role("button", name="Requeue"))
         expect(again).to_have_count(0)

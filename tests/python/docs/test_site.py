@@ -3,14 +3,15 @@
 import functools
 import os
 import re
-import shutil
 import subprocess
 import sys
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
+from browsers import CHROMIUM, launch
 from servers import PATIENCE, ROOT
+from type_checks import mypy_cache
 
 from manual.anchors import PageAnchors
 
@@ -93,7 +94,7 @@ def test_links_to_a_repository_without_a_url_become_text():
     assert rewrite_links("[`log`](crates/log) and [top](#top)", page, Files([page]), "") == "`log` and [top](#top)"
 
 
-@pytest.mark.skipif(not shutil.which("chromium"), reason="Chromium is not installed")
+@pytest.mark.skipif(not CHROMIUM, reason="Chromium is not installed")
 def test_search_finds_pages_and_uses_no_other_host(site):
     from playwright.sync_api import expect, sync_playwright
 
@@ -102,7 +103,7 @@ def test_search_finds_pages_and_uses_no_other_host(site):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         origin, foreign = f"http://127.0.0.1:{server.server_port}/", []
         try:
-            page = playwright.chromium.launch(executable_path=shutil.which("chromium")).new_page()
+            page = launch(playwright).new_page()
             page.route(
                 lambda url: not url.startswith(origin), lambda route: (foreign.append(route.request.url), route.abort())
             )
@@ -120,6 +121,6 @@ def test_search_finds_pages_and_uses_no_other_host(site):
 def test_types_and_style(tmp_path):
     """The generator and the hooks follow the configuration of the Python client."""
     configuration = "clients/python/pyproject.toml"
-    run("mypy", "--config-file", configuration, "--cache-dir", str(tmp_path), "manual")
+    run("mypy", "--config-file", configuration, "--cache-dir", mypy_cache(tmp_path), "manual")
     run("ruff", "check", "--no-cache", "--config", configuration, "manual")
     run("ruff", "format", "--no-cache", "--config", configuration, "--check", "manual")

@@ -499,7 +499,7 @@ class Cluster:
             ended = [pod.name for pod in self.pods if pod.process and pod.process.poll() is not None]
             assert not ended, f"{ended} ended by themselves\n{self.printed()}"
             assert time.monotonic() < patience, f"waited {PATIENCE} s for {what}\n{self.printed()}"
-            time.sleep(0.05)
+            time.sleep(0.25)
 
     def printed(self):
         return "\n".join(f"== {pod.name}\n{pod.printed()}" for pod in self.pods)

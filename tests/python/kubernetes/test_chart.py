@@ -92,9 +92,14 @@ VALUE_SETS = {
 FROM_OPERATORS = ("ServiceMonitor", "PrometheusRule", "Certificate", "Issuer")
 
 
-@pytest.fixture(params=VALUE_SETS)
+@pytest.fixture(scope="module", params=VALUE_SETS)
 def values(request):
     return VALUE_SETS[request.param]
+
+
+@pytest.fixture(scope="module")
+def docs(values):
+    return documents(values)
 
 
 def test_helm_finds_no_fault(values):
@@ -108,8 +113,7 @@ def validate_once(doc_json):
         kubernetes_validate.validate(json.loads(doc_json), version, strict=True)
 
 
-def test_kubernetes_knows_every_field(values):
-    docs = documents(values)
+def test_kubernetes_knows_every_field(values, docs):
     for (kind, _), doc in docs.items():
         if kind not in FROM_OPERATORS:
             validate_once(json.dumps(doc))
@@ -203,8 +207,7 @@ def test_parent_chart_can_enable_and_disable_the_subchart(tmp_path, enabled):
     assert ("kind: StatefulSet" in rendered) == enabled
 
 
-def test_pods_are_locked_down(values):
-    docs = documents(values)
+def test_pods_are_locked_down(docs):
     pod = stateful_set(docs)["spec"]["template"]["spec"]
     assert pod["automountServiceAccountToken"] is False
     assert pod["securityContext"]["runAsNonRoot"] is True
@@ -304,8 +307,7 @@ def test_pods_take_further_parts():
     assert stateful_set(docs)["spec"]["updateStrategy"]["rollingUpdate"] == {"partition": 2}
 
 
-def test_selectors_fit_the_pods(values):
-    docs = documents(values)
+def test_selectors_fit_the_pods(docs):
     labels = stateful_set(docs)["spec"]["template"]["metadata"]["labels"].items()
     for (kind, _), doc in docs.items():
         if kind in ("Secret", "ConfigMap", "PrometheusRule", "Certificate", "Issuer", "CronJob", "Job", "Pod"):
@@ -324,12 +326,12 @@ def test_selectors_fit_the_pods(values):
             assert {port["targetPort"] for port in spec["ports"]} <= ports
 
 
-def test_every_variable_is_an_option_of_the_program(values):
+def test_every_variable_is_an_option_of_the_program(docs):
     known = set()
     for command in (["--help"], ["run", "--help"]):
         ran = subprocess.run([BINARY, *command], capture_output=True, text=True, check=True, env=environment())
         known |= set(re.findall(r"CORNDOGS_[A-Z_]+", ran.stdout))
-    ours = {name for name in environment_of(documents(values)) if name.startswith("CORNDOGS_")}
+    ours = {name for name in environment_of(docs) if name.startswith("CORNDOGS_")}
     assert ours <= known and "CORNDOGS_MEMBERS" in ours
 
 

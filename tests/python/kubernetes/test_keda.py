@@ -15,7 +15,6 @@ import grpc
 import kubernetes_validate
 import pytest
 import yaml
-from cloudcoil.models.keda import v1alpha1 as keda
 from servers import BINARY, PATIENCE, ROOT, Cluster, environment
 
 MANIFESTS = ROOT / "statefulset" / "workers.yaml"
@@ -34,6 +33,9 @@ def documents():
 
 
 def test_kubernetes_and_keda_know_every_field():
+    # This import takes seconds, which every pytest process would spend during collection.
+    from cloudcoil.models.keda import v1alpha1 as keda
+
     docs = documents()
     kubernetes_validate.validate(docs.pop("Deployment"), kubernetes_validate.latest_version(), strict=True)
     assert set(docs) == {"TriggerAuthentication", "ScaledObject"}

@@ -21,7 +21,7 @@ def home(tmp_path_factory):
     home = tmp_path_factory.mktemp("connect")
     for file in HERE.iterdir():
         shutil.copy(file, home)
-    subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund"], cwd=home, check=True, timeout=300)
+    subprocess.run(["npm", "ci", "--prefer-offline", "--silent", "--no-audit", "--no-fund"], cwd=home, check=True, timeout=300)
     googles = Path(grpc_tools.__file__).parent / "_proto"
     made = ["protoc", f"-I{ROOT / 'proto'}", f"-I{googles}", "--include_imports", f"--descriptor_set_out={home / 'descriptors.bin'}"]
     assert protoc.main([*made, "corndogs/v1alpha1/corndogs.proto"]) == 0

@@ -11,6 +11,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from seeds import SEED
 from servers import BINARY, PATIENCE, ROOT, environment
 
 CLIENT = ROOT / "clients" / "go"
@@ -70,7 +71,7 @@ class Project:
 
 
 def test_its_own_tests():
-    Project(CLIENT).run("go test -count=1 -vet=off -parallel 4 ./...")
+    Project(CLIENT, CORNDOGS_SEED=str(SEED)).run("go test -count=1 -vet=off -parallel 4 ./...")
 
 
 @pytest.fixture
@@ -99,7 +100,7 @@ def test_what_the_pages_show_works(shop):
         shop.run(f"{BINARY} submit-task -q mail --payload '{json.dumps({'order': 9})}'")
 
     shop.work("bin/worker", "mailing order 7", "mailing order 8", "mailing order 9", meanwhile=submit)
-    shop.run(f"go test -vet=off -timeout {3 * PATIENCE}s . ./work ./refunds")
+    shop.run(f"go test -count=1 -vet=off -timeout {3 * PATIENCE}s . ./work ./refunds")
 
 
 def module_files():

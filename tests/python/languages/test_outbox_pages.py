@@ -137,7 +137,7 @@ def test_gorm(shop, database, tmp_path):
 def test_prisma(shop, database, tmp_path):
     home = shutil.copytree(HERE / "prisma", tmp_path / "prisma")
     test_typescript.run(test_typescript.CLIENT / "build.sh", cwd=home)
-    test_typescript.run("npm", "ci", "--silent", cwd=home)
+    test_typescript.run("npm", "ci", "--prefer-offline", "--silent", cwd=home)
     (home / "node_modules" / "corndogs-client").symlink_to(test_typescript.CLIENT)
     (home / "node_modules" / "zod").symlink_to(test_typescript.TOOLS / "zod")
     # Only migrations need that engine, but Prisma would download it for any command. Nor shall it ask for newer versions.

@@ -5,27 +5,20 @@ import re
 import signal
 import subprocess
 import tempfile
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from document_reader import blocks
+from polling import until
 from servers import BINARY, PATIENCE, ROOT, environment
 from sidekiq import GEM, NEWEST, needs_ruby, ruby
 
 pytestmark = [pytest.mark.slow, needs_ruby]
-needs_8 = pytest.mark.skipif(NEWEST < 8, reason="optional: Debian has no usable Sidekiq 8")
+needs_8 = pytest.mark.skipif(NEWEST < 8, reason="clients/ruby/install.sh has not installed Sidekiq 8")
 both_versions = pytest.mark.parametrize("major", [7, pytest.param(8, marks=needs_8)])
 APPLICATION = GEM / "test" / "support" / "application.rb"
 GUIDE = "docs/guides/sidekiq.md"
-
-
-def until(condition, what):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, f"waited for {what}"
-        time.sleep(0.02)
 
 
 class Application(ExitStack):

@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from seeds import SEED
 from servers import BINARY, PATIENCE, ROOT, environment
 
 CLIENT = ROOT / "clients" / "typescript"
@@ -113,8 +114,9 @@ def start_worker(pages, address):
 
 @pytest.mark.parametrize("name", sorted(path.name.split(".")[0] for path in (CLIENT / "test").glob("*.test.ts")))
 def test_its_own_tests(package, name):
-    said = run("node", "--test-reporter=tap", f"build/test/{name}.test.js", cwd=CLIENT)
+    said = run("node", "--test-reporter=tap", f"build/test/{name}.test.js", cwd=CLIENT, CORNDOGS_SEED=str(SEED))
     assert re.search(r"^# pass [1-9]", said, re.MULTILINE), said
+    assert "\n# skipped 0\n# todo 0\n" in said, said
 
 
 def test_the_package_by_import_and_by_require(package, address, tmp_path):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import platform
 import runpy
 import shutil
 import signal
@@ -26,8 +27,12 @@ def run(*command, **options):
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
-    """All packages of the program that the tests use."""
+    """All packages of the program that the tests use, or those of a release for this machine's architecture."""
     into = tmp_path_factory.mktemp("packages")
+    if release := os.environ.get("CORNDOGS_TEST_PACKAGES"):
+        names = runpy.run_path(str(BUILD))["NAMES"]
+        foreign = [f"*{name}*" for other in names if other != platform.machine() for name in (other, *names[other].values())]
+        return shutil.copytree(release, into, ignore=shutil.ignore_patterns(*foreign), dirs_exist_ok=True)
     variables = {**os.environ, "DEBFULLNAME": "Test Packager", "DEBEMAIL": "packager@example.com"}
     # A debug build's symbol table is large, and each package would compress it.
     binary = tmp_path_factory.mktemp("stripped") / "corndogs"
@@ -66,10 +71,11 @@ def does_a_task(home, corndogs, variables):
 
 
 def test_pip(packages, tmp_path):
-    run(sys.executable, "-m", "venv", str(tmp_path / "venv"), cwd=tmp_path)
+    run(sys.executable, "-m", "venv", "--without-pip", str(tmp_path / "venv"), cwd=tmp_path)
     programs = tmp_path / "venv" / "bin"
     variables = bare(tmp_path, programs)
-    run(str(programs / "pip"), "install", "--no-index", "--find-links", str(packages), "corndogs", env=variables)
+    pip = [sys.executable, "-m", "pip", "--python", programs / "python"]
+    run(*pip, "install", "--no-index", "--find-links", str(packages), "corndogs", env=variables)
     does_a_task(tmp_path, ["corndogs"], variables)
     # The published client has the module of that name.
     left = [str(programs / "python"), "-c", "import importlib.util as u; print(u.find_spec('corndogs'))"]

@@ -21,9 +21,11 @@ import original_schema
 import psycopg
 from databases import PROGRAMS, Postgres, sql, value
 from relays import Program, call, claim_all, create_table, payload, until, uuids
+from seeds import SEED
 from servers import Cluster, Server, metric
 
 ORDERS = "CREATE TABLE orders (number bigint PRIMARY KEY, mail uuid NOT NULL)"
+CHANCE = random.Random(SEED)
 SUBMITTERS = 4
 # Even a few orders take so long, so that kills meet them.
 LEAST_S = 3
@@ -95,7 +97,7 @@ def submit_share(url, share, orders):
     with psycopg.connect(url, autocommit=True) as link:
         (done,) = link.execute(last, [SUBMITTERS, share]).fetchone() or [share - SUBMITTERS]
         for number in range(done + SUBMITTERS, orders, SUBMITTERS):
-            write_order(link, number, notifies=random.random() < 0.01)
+            write_order(link, number, notifies=CHANCE.random() < 0.01)
             time.sleep(LEAST_S * SUBMITTERS / orders)
             (link.rollback if is_rolled_back(number) else link.commit)()
 
@@ -137,13 +139,13 @@ class Shop:
             self.kills[kind] += 1
 
     def kill_submitter(self):
-        share = random.choice(self.busy_shares() or [0])
+        share = CHANCE.choice(self.busy_shares() or [0])
         self.submitters[share].kill()
         self.submitters[share].join()
         self.submitters[share] = self.new_submitter(share)
 
     def kill_relay(self):
-        node = random.randrange(3)
+        node = CHANCE.randrange(3)
         self.assert_relays_run()
         self.relays[node].kill()
         self.relays[node] = self.new_relay(node)
@@ -167,7 +169,7 @@ class Shop:
                 assert relay.runs(), f"a relay has ended by itself:\n{relay.said()}"
 
     def work(self):
-        port, request = random.choice(self.cluster.ports), {"queue": "mail", "waitMs": 200, "overrideTimeout": LEASE_S}
+        port, request = CHANCE.choice(self.cluster.ports), {"queue": "mail", "waitMs": 200, "overrideTimeout": LEASE_S}
         try:
             if tasks := call(port, "GetNextTasks", next=request, maxTasks=1000).get("tasks"):
                 self.claims.update((order_of(task), task["uuid"], task["submitTime"]) for task in tasks)
@@ -178,7 +180,7 @@ class Shop:
     def kill_while_orders_come(self):
         while self.busy_shares():
             for kind in ROUND:
-                time.sleep(random.uniform(0, BETWEEN_KILLS_S))
+                time.sleep(CHANCE.uniform(0, BETWEEN_KILLS_S))
                 self.kill(kind)
 
     def is_quiet(self):
@@ -233,7 +235,7 @@ def waits_ms(url, server, numbers, notifies):
 
     with meanwhile(work), psycopg.connect(url, autocommit=True) as link:
         for number in numbers:
-            time.sleep(random.expovariate(ORDERS_PER_S))
+            time.sleep(CHANCE.expovariate(ORDERS_PER_S))
             write_order(link, number, notifies)
             committed[number] = time.monotonic()
             link.commit()
@@ -330,8 +332,8 @@ def rate(home, rows=200_000):
 def old_worker(link, done):
     """One claim at the old server; a fifth of the tasks is given back."""
     name = original_schema.claim(link, "mail")
-    time.sleep(random.uniform(0, 0.02))
-    if name and random.random() < 0.2:
+    time.sleep(CHANCE.uniform(0, 0.02))
+    if name and CHANCE.random() < 0.2:
         original_schema.update(link, name, "submitted", "submitted-working")
     elif name:
         original_schema.complete(link, name)
@@ -344,7 +346,7 @@ def import_for_a_while(home, url, server, waits_for_a_submit):
     with Program(home, "import", url, server.port) as importer:
         if waits_for_a_submit:
             until(lambda: not importer.runs() or metric(server.http_port, "corndogs_tasks_total") > before)
-        time.sleep(random.uniform(0, 0.08))
+        time.sleep(CHANCE.uniform(0, 0.08))
     assert importer.exit_code() in (0, -9), importer.said()
     return importer.exit_code() == 0
 

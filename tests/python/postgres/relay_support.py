@@ -10,6 +10,7 @@ import uuid
 import psycopg
 from databases import sql
 from relays import INSERT, INSERT_AT, call, claim_all, insert, uuids
+from seeds import SEED
 from servers import BINARY, PATIENCE, environment
 
 BATCH = 500
@@ -38,7 +39,7 @@ def insert_in_order(url, *tasks, age_s=60):
         for number, task in enumerate(map(dict, tasks))
     ]
     with psycopg.connect(url) as link:
-        link.cursor().executemany(INSERT_AT, random.sample(rows, len(rows)))
+        link.cursor().executemany(INSERT_AT, random.Random(SEED).sample(rows, len(rows)))
     return [name for name, _, _ in rows]
 
 

@@ -11,6 +11,7 @@ import pytest
 from databases import deletes_held, end_connections, sql
 from original_schema import PARKED, add, row
 from relays import call, claim_all, fill_up, payload, task_of, uuids
+from seeds import SEED
 from servers import ROOT
 
 
@@ -87,8 +88,9 @@ def test_times_begin_anew_and_the_archive_stays(importer, old, worker, shared, q
 
 
 def test_tasks_come_in_the_order_in_which_old_workers_would_have_got_them(importer, old, shared, queue):
-    times = random.sample(range(10**18, 10**18 + 10**6), 1300)
-    add(old, *(row(queue, priority=random.randrange(-1, 2), update_time=one) for one in times))
+    chance = random.Random(SEED)
+    times = chance.sample(range(10**18, 10**18 + 10**6), 1300)
+    add(old, *(row(queue, priority=chance.randrange(-1, 2), update_time=one) for one in times))
     expected = [name for (name,) in sql(old, "SELECT uuid::text FROM tasks ORDER BY priority DESC, update_time")]
     assert importer().exit_code() == 0
     assert uuids(claim_all(shared, queue)) == expected

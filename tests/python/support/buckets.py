@@ -8,7 +8,6 @@ import urllib.error
 import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import boto3
 from servers import PATIENCE, environment, free_ports
 
 KEYS = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "us-east-1"}
@@ -55,6 +54,9 @@ class Buckets:
     """The server; `client` looks past the gate."""
 
     def __init__(self, home):
+        # Every pytest process imports this module, but few need this large library.
+        import boto3
+
         [port] = free_ports(1)
         with open(home / "moto", "w", encoding="utf-8") as log:
             command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
@@ -75,6 +77,12 @@ class Buckets:
         self.gate.decide = lambda _method, _path: None
         threading.Thread(target=self.gate.serve_forever, args=[0.05], daemon=True).start()
         self.environment = environment(**KEYS, AWS_ENDPOINT_URL=f"http://127.0.0.1:{self.gate.server_port}")
+
+    def reset(self):
+        """Deletes all buckets, and lets all requests pass."""
+        self.gate.RequestHandlerClass = Gate
+        self.gate.decide = lambda _method, _path: None
+        urllib.request.urlopen(f"{self.gate.behind}/moto-api/reset", b"", timeout=PATIENCE).close()
 
     def names(self, bucket):
         """The objects in a bucket."""

@@ -4,7 +4,6 @@ import base64
 import json
 import subprocess
 import tempfile
-import time
 import urllib.request
 import uuid
 from pathlib import Path
@@ -12,19 +11,11 @@ from pathlib import Path
 import psycopg
 import pytest
 from databases import sql, value
+from polling import until
 from servers import BINARY, PATIENCE, Server, environment, free_ports, metric
 
 INSERT = "INSERT INTO corndogs_outbox (uuid, task) VALUES (%s, %s)"
 INSERT_AT = "INSERT INTO corndogs_outbox (uuid, task, at) VALUES (%s, %s, %s)"
-
-
-def until(condition):
-    """Waits until a condition holds, and returns its value."""
-    patience = time.monotonic() + PATIENCE
-    while not (found := condition()):
-        assert time.monotonic() < patience, f"not within {PATIENCE} s"
-        time.sleep(0.03)
-    return found
 
 
 def call(port, method, token=None, **request):

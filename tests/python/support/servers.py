@@ -14,10 +14,10 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+from polling import PATIENCE
 
 ROOT = Path(__file__).resolve().parents[3]
 BINARY = os.environ.get("CORNDOGS_BIN", str(ROOT / "target" / "release" / "corndogs"))
-PATIENCE = 60
 PORT_TRIES = 10
 
 # A shell's background jobs ignore SIGINT, and what they start inherits that: then no Ctrl-C would reach a script.

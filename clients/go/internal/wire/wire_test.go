@@ -2,11 +2,14 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
 	"math"
 	"math/rand/v2"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -35,8 +38,12 @@ func end(content string) []byte {
 }
 
 func TestFramesArriveHoweverTheyAreCut(t *testing.T) {
+	runSeed, err := strconv.ParseUint(cmp.Or(os.Getenv("CORNDOGS_SEED"), "0"), 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for seed := range uint64(200) {
-		random := rand.New(rand.NewPCG(seed, 0))
+		random := rand.New(rand.NewPCG(seed, runSeed))
 		var sent []string
 		var stream []byte
 		for range random.IntN(8) {

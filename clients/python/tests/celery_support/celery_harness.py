@@ -5,26 +5,18 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from uuid import uuid4
 
 from celery import Celery
+from polling import until
 from servers import PATIENCE, environment
 
 import corndogs_client.celery  # noqa: F401
 from corndogs_client import SyncClient, TaskFilter
 
 HERE = Path(__file__).parent
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE
-    while not (value := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
-    return value
 
 
 def lines(path):

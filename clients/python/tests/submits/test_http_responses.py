@@ -5,6 +5,7 @@ from collections import deque
 from itertools import pairwise
 
 import pytest
+from seeds import case_seeds
 
 from corndogs_client._runtime.event_loops import run_blocking
 from corndogs_client._status import Code, TryFailed
@@ -98,7 +99,7 @@ def mutated(rng, data):
 
 
 def cases():
-    for seed in range(CASES):
+    for seed in case_seeds(CASES):
         rng = random.Random(seed)
         yield rng, *valid(rng)
 

@@ -1,5 +1,6 @@
-"""A thousand tasks whose handlers misbehave in all ways at once: each ends as its own handler deserves."""
+"""Hundreds of tasks whose handlers misbehave in all ways at once: each ends as its own handler deserves."""
 
+import asyncio
 import os
 import random
 import subprocess
@@ -12,11 +13,12 @@ from multiprocessing import get_context
 
 import pytest
 from driving import address, drive
+from polling import pause_s
+from seeds import SEED
 
 from corndogs_client import Dead, Retry, RetryBackoff, Submit
 
-TASKS = 1000
-SEED = 31
+ROUNDS = 3
 LEASE = timedelta(seconds=10)
 
 
@@ -107,10 +109,9 @@ asyncio.run(main())
 
 
 @pytest.mark.slow
-def test_a_thousand_misbehaving_handlers(server):
-    chance = random.Random(SEED)
-    weights = [often for _, often, _ in WAYS.values()]
-    ways = chance.choices(list(WAYS), weights, k=TASKS)
+def test_misbehaving_handlers_affect_only_their_own_tasks(server):
+    ways = [way for way, (_, often, _) in WAYS.items() for _ in range(ROUNDS * often)]
+    random.Random(SEED).shuffle(ways)
     backoff = RetryBackoff(timedelta(seconds=1), factor_percent=100)
 
     outcome = {}
@@ -122,15 +123,13 @@ def test_a_thousand_misbehaving_handlers(server):
         worker = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
         try:
             ended = {}
-            until = time.monotonic() + 120
-            while len(ended) < TASKS:
-                assert worker.poll() is None, "the worker has ended"
-                assert time.monotonic() < until, f"{len(ended)} tasks have ended"
-                for task in tasks:
-                    if task.uuid not in ended:
-                        now = await client.get(task.uuid)
-                        if now.current_state in {"completed", "dead"}:
-                            ended[task.uuid] = now
+            began = time.monotonic()
+            for task in tasks:
+                while (now := await client.get(task.uuid)).current_state not in {"completed", "dead"}:
+                    assert worker.poll() is None, "the worker has ended"
+                    await asyncio.sleep(pause_s(began, f"the end of task {len(ended)}", 120))
+                ended[task.uuid] = now
+            assert worker.poll() is None, "the worker has ended"
         finally:
             worker.terminate()
             said = worker.communicate(timeout=60)[0]
