@@ -445,6 +445,12 @@ async fn calls_batches_and_streams_hand_out_each_task_once() {
             let why = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success(), "{over}: {said}{why}");
             assert!(said.contains("each exactly once"), "{over}: {said}{why}");
+            let warning = "is an unoptimized debug build";
+            let warnings = [
+                server.stderr().contains(warning),
+                said.contains(&format!("the server {warning}")),
+            ];
+            assert_eq!(warnings, [cfg!(debug_assertions); 2], "{said}");
         }
     }
 }

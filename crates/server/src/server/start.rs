@@ -70,11 +70,7 @@ pub async fn start(
     threads: ConnectionThreads,
     fetch: FetchBackup,
 ) -> Result<RunningServer, ServerError> {
-    tracing::info!(
-        version = env!("CARGO_PKG_VERSION"),
-        "starting with {}",
-        config.describe()
-    );
+    log_start(config);
     config_checks::check_config(config)?;
     let certificates = NodeTls::load(config)?;
     background::spawn(reload_on_sighup::run(certificates.clone()));
@@ -128,6 +124,20 @@ pub async fn start(
     disk_watchdog::start(started.node.disk().clone(), limits.standby)
         .map_err(|error| start_error("cannot start the disk watchdog")(error.to_string()))?;
     Ok(started)
+}
+
+fn log_start(config: &Config) {
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        "starting with {}",
+        config.describe()
+    );
+    if cfg!(debug_assertions) {
+        tracing::warn!(
+            "this is an unoptimized debug build, which is several times slower; for production and measurements, use \
+             `cargo build --release`"
+        );
+    }
 }
 
 /// The listener for metrics, probes and the dashboard.

@@ -14,9 +14,10 @@ use tonic::Status;
 
 use super::batch::BatchClient;
 use super::stream::BenchStream;
-use crate::cli::connection::client::{ServiceClient, TaskService};
-use crate::cli::connection::endpoint::Dialer;
+use crate::cli::connection::client::{ClusterService, ServiceClient, TaskService};
+use crate::cli::connection::endpoint::{Channel, Dialer};
 use crate::clock;
+use crate::proto::cluster::WhoAmIRequest;
 use crate::proto::v1alpha1::{
     CompleteTaskRequest, GetNextTaskRequest, SubmitTaskRequest, Task, work_act::Act,
 };
@@ -54,6 +55,8 @@ pub struct PoolConfig<'a> {
 #[derive(Debug)]
 pub struct ConnectionPool {
     connections: Vec<SharedConnection>,
+    /// Whether any of the servers is a debug build.
+    pub has_debug_server: bool,
 }
 
 /// One connection, shared by several workers.
@@ -78,6 +81,7 @@ impl ConnectionPool {
     pub async fn connect(plan: &PoolConfig<'_>, queue: &str) -> Result<Self, CommandError> {
         let mut fleet = Self {
             connections: Vec::with_capacity(plan.connections),
+            has_debug_server: false,
         };
         let dialer = Dialer {
             tls: plan.tls.cloned(),
@@ -86,6 +90,9 @@ impl ConnectionPool {
         };
         for target in plan.targets.iter().cycle().take(plan.connections) {
             let channel = dialer.connect(target, plan.deadline).await?;
+            if fleet.len() < plan.targets.len() {
+                fleet.has_debug_server |= is_debug_build(channel.clone(), plan.deadline).await;
+            }
             let service = TaskService::from_channel(channel);
             let way = match plan.over {
                 Transport::Unary => TransportClient::Unary(service),
@@ -122,6 +129,13 @@ impl ConnectionPool {
         let all = self.connections.iter().cycle();
         all.take(workers as usize).cloned()
     }
+}
+
+/// Errors are ignored, because the benchmark also runs against servers and proxies that lack this call.
+async fn is_debug_build(channel: Channel, deadline: Duration) -> bool {
+    let mut service = ClusterService::from_channel(channel);
+    let response = tokio::time::timeout(deadline, service.who_am_i(WhoAmIRequest {})).await;
+    matches!(response, Ok(Ok(node)) if node.get_ref().is_debug_build)
 }
 
 fn claim_request(queue: &str) -> GetNextTaskRequest {

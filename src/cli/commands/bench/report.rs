@@ -52,6 +52,9 @@ pub struct PhaseResult {
     pub duplicates: u64,
     pub unknown: u64,
     pub missing: u64,
+    /// Which of the server and the load generator are debug builds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unoptimized: Vec<&'static str>,
     /// The latencies of the operations, in execution order.
     #[serde(serialize_with = "as_map")]
     pub operations: Vec<OperationLatency>,
@@ -121,6 +124,7 @@ impl BenchReport {
             duplicates: total.duplicates,
             unknown: total.unknown,
             missing: measured.missing,
+            unoptimized: self.unoptimized_binaries(),
             operations: operations
                 .map(|(name, l)| OperationLatency::new(name, l))
                 .collect(),
@@ -137,7 +141,7 @@ impl BenchReport {
         let text = match self.format {
             ReportFormat::Table => {
                 let check = format_check_result(self.run.ledger.claimed_count(), reason.as_deref());
-                format_results(&self.lines) + &check
+                format_results(&self.lines) + &check + &self.build_warnings()
             }
             ReportFormat::Json => format_json_lines(&self.lines)?,
         };
@@ -146,6 +150,24 @@ impl BenchReport {
             note: self.summary_note(reason.as_deref()),
             matched: reason.is_none(),
         })
+    }
+
+    fn unoptimized_binaries(&self) -> Vec<&'static str> {
+        let server = self.run.fleet.has_debug_server.then_some("server");
+        let generator = cfg!(debug_assertions).then_some("load generator");
+        server.into_iter().chain(generator).collect()
+    }
+
+    fn build_warnings(&self) -> String {
+        let warning = |binary| {
+            format!(
+                "warning: the {binary} is an unoptimized debug build; for measurements, use `cargo build --release`\n"
+            )
+        };
+        self.unoptimized_binaries()
+            .into_iter()
+            .map(warning)
+            .collect()
     }
 
     /// The note for stderr: how the run ended, and which tasks it leaves behind.

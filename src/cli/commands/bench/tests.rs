@@ -126,6 +126,7 @@ fn a_table_and_a_line() {
         duplicates: 0,
         unknown: 0,
         missing: 0,
+        unoptimized: Vec::new(),
         operations: vec![operation("claim"), operation("complete")],
     };
     let json = serde_json::to_value(&line).unwrap();

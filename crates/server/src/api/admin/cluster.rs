@@ -100,6 +100,7 @@ pub async fn who_am_i(
         is_unguarded: backend.permits.is_unguarded,
         node_id: backend.node.status().id.id(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        is_debug_build: cfg!(debug_assertions),
     })
 }
 
