@@ -1,5 +1,6 @@
 //! A client command's connection to the server, and its error handling.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::shell_quote;
 use corndogs_console::notice::print_note;
 use corndogs_console::rpc_error::{format_status, is_node_failure, is_outcome_unknown};
+use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response, Status};
@@ -106,6 +108,8 @@ pub struct MutationFlags {
     #[arg(skip)]
     is_unrepeatable: AtomicBool,
 }
+
+type PendingCall<'a> = LocalBoxFuture<'a, Result<(), Status>>;
 
 /// How one call is made.
 struct CallPolicy {
@@ -231,29 +235,44 @@ impl ClientFlags {
         Box::pin(self.call(policy, request, rpc)).await
     }
 
-    /// Makes a call: once if there is one address, and otherwise until a node completes it.
+    /// Makes a call. Only this part is compiled for each method.
     async fn call<S: ServiceClient, Q: Clone, R>(
         &self,
         policy: CallPolicy,
         message: Q,
         rpc: impl AsyncFn(&mut S, Request<Q>) -> Result<Response<R>, Status>,
     ) -> Result<R, CommandError> {
+        let response = Cell::new(None);
+        let send = |channel| -> PendingCall<'_> {
+            Box::pin(async {
+                let mut service = S::from_channel(channel);
+                let received = rpc(&mut service, policy.request(message.clone())).await?;
+                response.set(Some(received.into_inner()));
+                Ok(())
+            })
+        };
+        self.send_with_failover(&policy, &send).await?;
+        response
+            .take()
+            .ok_or_else(|| self.node_error("no response"))
+    }
+
+    /// Sends a request: once if there is one address, and otherwise until a node completes it.
+    async fn send_with_failover<'a>(
+        &self,
+        policy: &CallPolicy,
+        send: &dyn Fn(Channel) -> PendingCall<'a>,
+    ) -> Result<(), CommandError> {
         let (limit, in_doubt) = (policy.limit, policy.in_doubt);
         if !self.can_fail_over() {
-            let mut service = S::from_channel(self.connect().await?);
-            let response = rpc(&mut service, policy.request(message));
-            return Ok(self
-                .with_timeout(limit, in_doubt, response)
-                .await?
-                .into_inner());
+            let response = send(self.connect().await?);
+            return self.with_timeout(limit, in_doubt, response).await;
         }
         let (dialer, mut failover) = (self.dialer()?, self.failover()?);
         loop {
             let channel = self.choose_node(&mut failover, &dialer, in_doubt).await?;
-            let mut service = S::from_channel(channel);
-            let response = rpc(&mut service, policy.request(message.clone()));
-            let status = match tokio::time::timeout(limit, response).await {
-                Ok(Ok(response)) => return Ok(response.into_inner()),
+            let status = match tokio::time::timeout(limit, send(channel)).await {
+                Ok(Ok(())) => return Ok(()),
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded(format!("no response within {limit:?}")),
             };
