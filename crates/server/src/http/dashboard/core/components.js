@@ -114,7 +114,7 @@ export function ActionButton({ children, kind, run, ask, fields, confirm = child
     // Return the focus to the button when the dialog closes.
     return () => button.current?.focus();
   }, [state.question]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     // Other rows have the same button, so screen readers need to know which row this is.
     const about = subjects(button.current.closest("tr, li")).join(", ");
     button.current.ariaLabel = about ? `${button.current.textContent}: ${about}` : null;
