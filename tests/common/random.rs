@@ -1,16 +1,14 @@
 //! Reproducible random numbers.
 
-use super::now_ns;
-
 /// SplitMix64: random enough for tests, and the same on every machine for the same seed.
 #[derive(Clone)]
 pub struct Random(pub u64);
 
 impl Random {
-    /// The seed is `CORNDOGS_SEED` or comes from the time. It is printed, so that a failure can be repeated.
+    /// The seed is `CORNDOGS_SEED`, by default 1. It is printed, so that a failure can be repeated.
     pub fn seeded(what: &str) -> Self {
         let given = std::env::var("CORNDOGS_SEED").ok();
-        let seed = given.map_or_else(now_ns, |seed| seed.parse().unwrap());
+        let seed = given.map_or(1, |seed| seed.parse().unwrap());
         println!("{what}: CORNDOGS_SEED={seed}");
         Self(seed)
     }

@@ -129,9 +129,13 @@ fn env_number(variable: &str, default: u64) -> u64 {
 /// The inputs in a target's corpus.
 fn read_corpus(name: &str) -> Vec<Vec<u8>> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/corpus");
-    let Ok(text) = fs::read_to_string(dir.join(format!("{name}.hex"))) else {
-        return Vec::new();
-    };
+    let path = dir.join(format!("{name}.hex"));
+    let text = fs::read_to_string(&path).unwrap_or_else(|error| {
+        panic!(
+            "cannot read the corpus {}: {error}; a new target needs an empty file",
+            path.display()
+        )
+    });
     let lines = text
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -194,17 +198,24 @@ mod tests {
     }
 
     #[test]
+    #[should_panic(expected = "cannot read the corpus")]
+    fn missing_corpus_fails_its_test() {
+        read_corpus("none");
+    }
+
+    #[test]
+    #[should_panic(expected = "not empty")]
     fn a_failing_input_fails_its_test() {
         fn run(bytes: &[u8]) {
             assert!(bytes.is_empty(), "not empty");
         }
         let target = FuzzTarget {
-            name: "none",
+            name: "segment_file",
             inputs: 10,
             seeds: || vec![Vec::new()],
             run,
         };
-        assert!(catch_unwind(|| target.run_bounded()).is_err());
+        target.run_bounded();
     }
 
     #[test]
