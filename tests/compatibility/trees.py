@@ -106,7 +106,8 @@ class Tree:
         if not self.target.exists():
             copy_dependencies(self.target)
         # Without --workspace and a test or example, the dependencies would be rebuilt with other features.
-        options = ["--workspace", "--target-dir", str(self.target), "--message-format", "json-render-diagnostics"]
+        options = ["--workspace", "--exclude", "simulation"]
+        options += ["--target-dir", str(self.target), "--message-format", "json-render-diagnostics"]
         messages = map(json.loads, output("cargo", "build", *options, *targets, cwd=self.root).splitlines())
         built = {Path(one["target"]["src_path"]): one["executable"] for one in messages if one.get("executable")}
         return {str(source.relative_to(self.root)): Path(executable) for source, executable in built.items()}

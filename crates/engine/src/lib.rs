@@ -6,7 +6,7 @@
 
 pub mod queue;
 pub mod store;
-#[cfg(any(test, feature = "testing"))]
+// Not behind a feature, which would make the tests compile the server again. The linker omits it from the binary.
 pub mod testing;
 pub mod traces;
 

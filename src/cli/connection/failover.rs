@@ -131,7 +131,7 @@ async fn check_health(
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn unrepeatable_call_is_retried_only_if_nothing_was_done() {
         for (status, is_safe) in [
             (Status::unavailable("no leader; nothing was done"), true),

@@ -28,7 +28,6 @@ mod layers;
 pub mod leaky_bucket;
 mod ledger;
 pub mod limit_capacity;
-#[cfg(any(test, feature = "testing"))]
 mod memory;
 mod memtable;
 mod options;
@@ -56,7 +55,6 @@ pub use ledger::{
     Ledger, controls, counts, cow_map, documents, group_counts, history_size, keyed_limits,
     queue_sizes, run_counts, usage,
 };
-#[cfg(any(test, feature = "testing"))]
 pub use memory::MemoryStore;
 pub use memtable::state::StoreState;
 pub use memtable::{claim_wakeups, failed_tasks, hash_history, lease_events, waiters};

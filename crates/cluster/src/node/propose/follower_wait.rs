@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::group_commit::CLIENT_TURNAROUND;
 use crate::clock;
@@ -56,6 +56,15 @@ impl FollowerWait {
         items: &mut mpsc::Receiver<T>,
         waiting: &mut Vec<T>,
     ) {
+        self.wait_with_timer(items, waiting, sleep).await;
+    }
+
+    async fn wait_with_timer<T: EntryItem, F: Future<Output = ()>>(
+        &mut self,
+        items: &mut mpsc::Receiver<T>,
+        waiting: &mut Vec<T>,
+        timer: impl FnOnce(Duration) -> F,
+    ) {
         let Some((followers, until)) = self.expected.take() else {
             return;
         };
@@ -84,18 +93,22 @@ impl FollowerWait {
                 waiting.push(item);
             }
         };
-        if timeout(left, all_back).await.is_err() {
-            self.skipped = (self.skipped * 2 + 2).min(MAX_SKIPPED_WAITS);
-            self.to_skip = self.skipped;
-            return;
+        tokio::select! {
+            biased;
+            // A wait that times out costs about as much as five successful ones save.
+            () = all_back => self.skipped = self.skipped * 7 / 8,
+            () = timer(left) => {
+                self.skipped = (self.skipped * 2 + 2).min(MAX_SKIPPED_WAITS);
+                self.to_skip = self.skipped;
+            }
         }
-        // A wait that times out costs about as much as five successful ones save.
-        self.skipped = self.skipped * 7 / 8;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     /// The follower's session and the number of commands.
@@ -115,7 +128,7 @@ mod tests {
 
     /// After an entry with commands from followers 1 and 2, `earlier` is queued, then a command of the leader arrives,
     /// and then `later`. Returns how many items of `later` were waited for, and whether the wait timed out.
-    async fn measure_wait(
+    fn measure_wait(
         stragglers: &mut FollowerWait,
         earlier: &[Batch],
         later: &[Batch],
@@ -128,15 +141,16 @@ mod tests {
         let at = clock::monotonic() + Duration::from_secs(3600);
         stragglers.expect_followers([1, 2].into(), at, earlier.len());
         let (mut waiting, to_skip) = ([earlier, &[OWN]].concat(), stragglers.to_skip);
-        stragglers.wait(&mut items, &mut waiting).await;
+        let wait = stragglers.wait_with_timer(&mut items, &mut waiting, |_| async {});
+        wait.now_or_never().unwrap();
         (
             waiting.len() - earlier.len() - 1,
             stragglers.to_skip > to_skip,
         )
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn an_entry_waits_for_each_follower_unless_it_is_large() {
+    #[test]
+    fn an_entry_waits_for_each_follower_unless_it_is_large() {
         let (one, two) = ((Some(1), 1), (Some(2), 1));
         for (earlier, later, expected) in [
             (&[][..], &[one, OWN, one, two, OWN][..], (4, false)),
@@ -145,23 +159,23 @@ mod tests {
             (&[], &[(Some(1), ENOUGH_COMMANDS), two], (1, false)),
             (&[(None, ENOUGH_COMMANDS)], &[one], (0, false)),
         ] {
-            let found = measure_wait(&mut FollowerWait::default(), earlier, later).await;
+            let found = measure_wait(&mut FollowerWait::default(), earlier, later);
             assert_eq!(found, expected, "{earlier:?} {later:?}");
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn few_entries_wait_for_clients_that_often_stay_away() {
+    #[test]
+    fn few_entries_wait_for_clients_that_often_stay_away() {
         let (mut stragglers, back) = (FollowerWait::default(), [(Some(1), 1), (Some(2), 1)]);
         let mut in_vain = 0;
         for entry in 0..10_000 {
             let later = if entry % 3 == 0 { &[][..] } else { &back };
-            in_vain += u32::from(measure_wait(&mut stragglers, &[], later).await.1);
+            in_vain += u32::from(measure_wait(&mut stragglers, &[], later).1);
         }
         assert!(in_vain < 100, "{in_vain}");
         for _ in 0..MAX_SKIPPED_WAITS {
-            measure_wait(&mut stragglers, &[], &back).await;
+            measure_wait(&mut stragglers, &[], &back);
         }
-        assert_eq!(measure_wait(&mut stragglers, &[], &back).await, (2, false));
+        assert_eq!(measure_wait(&mut stragglers, &[], &back), (2, false));
     }
 }
