@@ -11,7 +11,7 @@ create_venv() {
     local python
     for python in python3 python3.{15,14,13,12,11,10}; do
         if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
-            "$python" -m venv "$venv"
+            "$python" -m venv --clear "$venv"
             return
         fi
     done
@@ -20,14 +20,19 @@ create_venv() {
     exit 1
 }
 
-# python_packages FILE: installs a file of requirements, unless it and the files that it includes are unchanged.
+# python_packages FILE: creates the environment again if the requirements have changed, so that no removed package remains.
 python_packages() {
-    local installed=$venv/installed-$1 wanted
+    local wanted
     wanted=$(cat "tests/python/$1" tests/python/requirements.txt manual/requirements.txt)
-    [ "$(cat "$installed" 2>/dev/null)" = "$wanted" ] && return
-    [ -x "$venv/bin/pip" ] || create_venv
-    "$venv/bin/pip" install --quiet --disable-pip-version-check -r "tests/python/$1"
-    echo "$wanted" >"$installed"
+    [ "$(cat "$venv/installed.txt" 2>/dev/null)" = "$wanted" ] && return
+    if [ -n "$(ls -A "$venv" 2>/dev/null)" ] && [ ! -f "$venv/pyvenv.cfg" ]; then
+        echo "error: $venv is not a virtual environment; delete it, or name another directory" >&2
+        exit 1
+    fi
+    create_venv
+    # Python compiles the few modules that the tests import on first use.
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "tests/python/$1"
+    echo "$wanted" >"$venv/installed.txt"
 }
 
 # unavailable REASON: tests skip themselves if a program is missing, which must not go unnoticed in CI.
@@ -40,11 +45,12 @@ unavailable() {
 }
 
 # Chromium for the dashboard, Prometheus and strace for the alerts, PostgreSQL, GORM and proxies for the relay,
-# lintian for the Debian package, ip for the pods, Redis for Celery and Sidekiq, and jq for the manual: PyPI has none of them.
+# lintian for the Debian package, ip for the pods, Redis for Celery and Sidekiq, and curl and jq for the manual: PyPI has none of them.
 system_packages() {
     local missing=()
+    command -v curl >/dev/null || missing+=(curl)
     command -v jq >/dev/null || missing+=(jq)
-    command -v chromium >/dev/null || missing+=(chromium)
+    command -v chromium-headless-shell >/dev/null || missing+=(chromium-headless-shell)
     command -v promtool >/dev/null || missing+=(prometheus)
     command -v lintian >/dev/null || missing+=(lintian)
     command -v ip >/dev/null || missing+=(iproute2)
@@ -87,10 +93,8 @@ other_clients() {
     clients/ruby/install.sh
 }
 
-python_packages requirements.txt
-# The tests write no bytecode, so each of their worker processes would compile the client again.
-"$venv/bin/python" -m compileall -q -f --invalidation-mode checked-hash clients/python/corndogs_client
 case "${2:-}" in
+"") python_packages requirements.txt ;;
 --full)
     system_packages
     chart_tools

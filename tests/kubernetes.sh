@@ -21,4 +21,4 @@ venv=${CORNDOGS_TEST_VENV:-${CARGO_TARGET_DIR:-$root/target}/venv-tests}
 # The lifecycle's steps run in order, and print their results as they end.
 options=(-n 3)
 [ -z "${CORNDOGS_TEST_IMAGE:-}" ] || options=(--capture=no)
-PYTHONDONTWRITEBYTECODE=1 exec "$venv/bin/python" -m pytest -q -p no:cacheprovider --tb=short -rfEs "${options[@]}" "$root/tests/python/kubernetes/real" "$@"
+exec "$venv/bin/python" -m pytest -q -p no:cacheprovider --tb=short -rfEs "${options[@]}" "$root/tests/python/kubernetes/real" "$@"

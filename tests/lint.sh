@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Usage: tests/lint.sh [sources] [reference] [macos]
+# Usage: tests/lint.sh [sources] [reference] [macos] [oldest-rust]
 #
 # Runs the deterministic checks. The default is `sources reference`.
-#   sources     formatters, linters, type checkers, dependencies and planted patches
-#   reference   builds the server, and checks that docs/reference is up to date
-#   macos       checks on Linux that the server and the quick tier's tests compile for macOS
+#   sources       formatters, linters, type checkers, dependencies, planted patches and test collection
+#   reference     builds the server, and checks that docs/reference is up to date
+#   macos         checks on Linux that the server and the core tests compile for macOS
+#   oldest-rust   checks that they and the Rust client compile with the declared rust-version
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
@@ -18,6 +19,7 @@ sources() {
     part "Shell" shell_scripts
     part "cargo-deny" "$venv/bin/cargo-deny" --locked check --hide-inclusion-graph bans licenses sources
     part "Shared build" shared_build
+    part "Test collection" collect_tests
     part "Python" python_client
     part "Go" other_client go
     part "TypeScript" other_client typescript
@@ -40,7 +42,7 @@ planted_patches() {
 }
 
 shell_scripts() {
-    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {cluster,statefulset,tests,examples,clients/python,clients/ruby}/*.sh
+    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,clients/python,clients/ruby}/*.sh
 }
 
 dependency_features() {
@@ -48,12 +50,19 @@ dependency_features() {
 }
 
 shared_build() {
-    local different
-    different=$(comm -23 <(dependency_features "${quick_packages[@]}") <(dependency_features --workspace))
+    local server core all different
+    server=$(dependency_features --edges no-dev)
+    core=$(dependency_features "${quick_packages[@]}")
+    all=$(dependency_features "${shared_packages[@]}")
+    different=$(comm -23 <(sort -u <<<"$server"$'\n'"$core") - <<<"$all")
     [ -n "$different" ] || return 0
-    printf 'error: the full tier would compile these crates again, with more features:\n%s\n' "$different" >&2
-    echo "hint: enable those features under [dev-dependencies] in Cargo.toml" >&2
+    printf 'error: the tests would compile these crates again, with more features:\n%s\n' "$different" >&2
+    echo "hint: enable those features in the top-level Cargo.toml" >&2
     return 1
+}
+
+collect_tests() {
+    "$venv/bin/python" -m pytest --collect-only -qq -p no:cacheprovider | sed '/\.py: [0-9]*$/d'
 }
 
 python_client() {
@@ -70,7 +79,7 @@ other_client() {
 }
 
 reference() {
-    cargo build "${quick_packages[@]}" --test e2e
+    cargo build
     CORNDOGS_BIN=$target/debug/corndogs "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/python/docs/test_reference.py -k up_to_date
 }
 
@@ -87,14 +96,28 @@ macos() {
         cargo check --locked --target $triple --target-dir "$tools" "${quick_packages[@]}" --bins --tests
 }
 
+oldest-rust() {
+    local version tools=$target/oldest-rust
+    version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+    if RUSTUP_AUTO_INSTALL=0 rustup run "$version" rustc --version 2>/dev/null; then
+        export RUSTUP_TOOLCHAIN=$version
+    else
+        command -v micromamba >/dev/null || { echo "error: first run: rustup toolchain install $version" >&2 && return 1; }
+        [ -d "$tools/$version" ] || micromamba create --quiet --yes --prefix "$tools/$version" -c conda-forge "rust=$version"
+        PATH=$tools/$version/bin:$PATH
+    fi
+    rustc --version | grep -F "rustc $version"
+    cargo check --locked --target-dir "$tools" "${quick_packages[@]}" -p corndogs-client --bins --tests
+}
+
 [ $# -gt 0 ] || set -- sources reference
 # The other checks, and the installation of their tools, use only one processor.
 [[ $* != *sources* ]] || background_part "Clippy and rustdoc" clippy_and_rustdoc
-[ "$*" = macos ] || prerequisite "Packages" tests/install.sh "$venv" --python
+[[ $* != *sources* && $* != *reference* ]] || prerequisite "Packages" tests/install.sh "$venv" --python
 for check in "$@"; do
     case $check in
     sources) sources ;;
-    reference | macos) part "$check" "$check" ;;
+    reference | macos | oldest-rust) part "$check" "$check" ;;
     *) sed -n '2,/^set/s/^# \{0,1\}//p' tests/lint.sh >&2 && exit 2 ;;
     esac
 done

@@ -88,6 +88,9 @@ target_directory() {
     cargo metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 
-# The Cargo targets of the quick tier.
+# The Cargo targets of the core tests.
 # shellcheck disable=SC2034
 quick_packages=(-p corndogs -p corndogs-engine -p corndogs-log) quick_targets=(--lib --test e2e --test cluster)
+# These packages share the build of `cargo run`. The simulation cannot, because it needs Tokio's simulated clock.
+# shellcheck disable=SC2034
+shared_packages=(--workspace --exclude simulation)

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Usage: tests/run.sh [--install-system-packages] [--full | PART…]
+# Usage: tests/run.sh [--install-system-packages] [--full | --remaining | PART…]
 #
-# Without arguments, this runs the quick tier, which needs only Rust, a C compiler and Python 3.10 or newer.
-# --full runs every test. A part builds and runs only its own tests:
+# Without arguments, this runs the core tests, which need only Rust, a C compiler and Python 3.10 or newer.
+# --full runs every test, and --remaining omits the core tests and two benchmarks. A part builds and runs only its own tests:
 #   Rust:    engine unit e2e cluster rust
 #   pytest:  python clients alerts backups cli dashboard docs kubernetes languages packages postgres protocol
 #   others:  lowest-versions simulation jepsen-lite applications
@@ -11,7 +11,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
 
-# The quick tier names its tests, so that it doesn't grow with each feature.
+# The core tests are listed by name, so that they don't grow with each feature.
 quick_rust_tests=(
     queue::tests::script::
     the_last_write_may_be_torn_anywhere
@@ -21,8 +21,9 @@ quick_rust_tests=(
     tasks::contract::
     tasks::original_suite::
     kill_9_under_load_loses_and_doubles_nothing
-    a_leader_that_is_started_again_at_once_loses_and_doubles_nothing
 )
+# This core test runs again with the others, for more rounds.
+restart_test=a_leader_that_is_started_again_at_once_loses_and_doubles_nothing
 quick_python_tests=(
     tests/python/protocol/test_pycorndogs.py
     'tests/python/docs/test_docs.py::test_what_a_document_shows_works[README.md]'
@@ -44,29 +45,34 @@ quick_tier() {
 quick_rust() {
     local run=(cargo test "${quick_packages[@]}" "${quick_targets[@]}" --quiet --no-fail-fast --) all name
     all=$("${run[@]}" --list)
-    for name in "${quick_rust_tests[@]}"; do
+    for name in "${quick_rust_tests[@]}" "$restart_test"; do
         grep -qF "$name" <<<"$all" || { echo "error: no test matches $name" >&2 && return 1; }
     done
-    CORNDOGS_RESTART_ROUNDS=2 "${run[@]}" --include-ignored "${quick_rust_tests[@]}"
+    CORNDOGS_RESTART_ROUNDS=2 "${run[@]}" --include-ignored "${quick_rust_tests[@]}" "$restart_test"
+}
+
+omit_core_tests() {
+    local name
+    for name in "${quick_rust_tests[@]}"; do rust_skips+=(--skip "$name"); done
+    pytest_options+=("${quick_python_tests[@]/#/--deselect=}")
 }
 
 full_tier() {
     prerequisite "Packages" tests/install.sh "$venv" --full
     prerequisite "Optimized build" build_optimized
-    prerequisite "Build" cargo build --workspace --lib --tests --examples
+    prerequisite "Build" build --lib --tests --examples
     export CORNDOGS_BIN=$target/optimized/corndogs
     skip_unsupported_tests
-    # Its clock is simulated, so it can use the CPU time that the other tests leave idle.
+    part "Rust tests" rust_tests "${shared_packages[@]}"
+    # These have no deadlines in real time, so they can use the CPU time that the other tests leave idle.
     background_part "Simulation" simulation nice -n 19
-    part "Rust tests" rust_tests --workspace
-    part "Rust doctests" cargo test --workspace --doc --quiet
+    background_part "Rust doctests" nice -n 19 cargo test "${shared_packages[@]}" --doc --quiet
+    part "Applications" applications
+    celery_programs_part
+    part "jepsen-lite" jepsen_lite
     part "Python tests" python_tests
     # Only if a cluster is named: starting a control plane doesn't fit the time budget.
     [ -z "${CORNDOGS_TEST_KUBECONFIG:-}" ] || part "Kubernetes" env CORNDOGS_TEST_IMAGE= CORNDOGS_TEST_VENV="$venv" tests/kubernetes.sh
-    part "Applications" applications
-    background_part "Lowest versions" clients/python/test_lowest.sh
-    celery_programs_part
-    part "jepsen-lite" jepsen_lite
     printf '\n== the 30 slowest tests\n'
     "$venv/bin/python" tests/slowest.py 30 "${reports[@]}"
 }
@@ -74,7 +80,7 @@ full_tier() {
 single_part() {
     case $1 in
     engine) part "$1" rust_tests -p corndogs-engine -p corndogs-log --lib ;;
-    unit) part "$1" rust_tests --workspace --lib --bins ;;
+    unit) part "$1" rust_tests "${shared_packages[@]}" --lib --bins ;;
     e2e | cluster)
         skip_unsupported_tests "tests/$1"
         part "$1" rust_tests "${quick_packages[@]}" --test "$1"
@@ -115,14 +121,13 @@ pytest_part() {
     part "$1" python_tests "$2"
 }
 
-# Naming an example enables the features of dev-dependencies, so that all builds share their libraries.
 build() {
-    cargo build --workspace --example hello "$@"
+    cargo build "${shared_packages[@]}" --example hello "$@"
 }
 
 # The binaries are copied, because the next unoptimized build replaces them. Tests look for the examples beside the server.
 build_optimized() {
-    build --config .config/optimized.toml --bin corndogs --bin simulation
+    cargo build "${optimized[@]}" --bin corndogs --bin simulation
     rm -rf "$target/optimized"
     mkdir "$target/optimized"
     cp "$target/debug/corndogs" "$target/debug/simulation" "$target/optimized"
@@ -161,24 +166,26 @@ rust_tests() {
 }
 
 run_pytest() {
-    CORNDOGS_TEST_KUBECONFIG='' PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m pytest -q -rfEs -p no:cacheprovider "$@"
+    CORNDOGS_TEST_KUBECONFIG='' "$venv/bin/python" -m pytest -q -rfEs -p no:cacheprovider "$@"
 }
 
 python_tests() {
     PATH=$(tests/languages.sh)
-    run_pytest -n "$pytest_workers" --dist loadgroup --junitxml "${reports[1]}" "$@"
+    run_pytest "${pytest_options[@]}" --junitxml "${reports[1]}" "$@"
 }
 
 # Real processes, with all faults that this machine supports.
 jepsen_lite() {
     "$target/debug/jepsen-lite" --binary "$CORNDOGS_BIN" --out "$target/jepsen-lite" \
-        --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-50}" --seed "${CORNDOGS_SEED:-$(date +%s)}"
+        --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-50}" --seed "${CORNDOGS_SEED:-1}"
 }
 
+# By default, two seeds that together have every feature, operator's action and worker fault.
 applications() {
+    local length=(--seeds 2)
+    [ -z "${CORNDOGS_TEST_SECONDS:-}" ] || length=(--time "$CORNDOGS_TEST_SECONDS")
     PATH=$(tests/languages.sh)
-    PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" tests/applications/run.py --out "$target/applications" \
-        --time "${CORNDOGS_TEST_SECONDS:-110}" --seed "${CORNDOGS_SEED:-0}"
+    "$venv/bin/python" tests/applications/run.py --out "$target/applications" --seed "${CORNDOGS_SEED:-257}" "${length[@]}"
 }
 
 # The setups run concurrently, because they mostly wait for faults to end.
@@ -186,15 +193,16 @@ celery_programs_part() {
     command -v redis-server >/dev/null || { skipped "Celery programs" "needs redis-server" && return; }
     local setups
     read -ra setups <<<"${CORNDOGS_TEST_CELERY_SETUPS:-corndogs redis-backend}"
-    part "Celery programs" "$venv/bin/python" -B tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
+    part "Celery programs" "$venv/bin/python" tests/applications/celery_programs/run_celery_programs.py --out "$target/applications" \
         --programs "${CORNDOGS_TEST_CELERY_PROGRAMS:-70}" --seed "${CORNDOGS_SEED:-0}" --setups "${setups[@]}" --jobs 2
 }
 
 # simulation [WRAPPER…]
 simulation() {
-    local seeds=${CORNDOGS_SIMULATION_SEEDS:-12}
-    "$@" "$target/optimized/simulation" --seeds "0..$seeds"
-    "$@" "$target/optimized/simulation" --seeds "0..$((seeds * 2 / 5))" --restores
+    local first=${CORNDOGS_SEED:-0} seeds=${CORNDOGS_SIMULATION_SEEDS:-5}
+    "$@" cargo test "${optimized[@]}" --bin simulation --quiet
+    "$@" "$target/optimized/simulation" --seeds "$first..$((first + seeds))"
+    "$@" "$target/optimized/simulation" --seeds "$first..$((first + seeds * 2 / 5))" --restores
 }
 
 parts=
@@ -209,15 +217,18 @@ done
 target=$(target_directory)
 venv=$target/venv-tests
 reports=("$target/nextest/default/junit.xml" "$target/pytest.xml")
+optimized=(--config .config/optimized.toml -p corndogs -p simulation)
 cores=$(getconf _NPROCESSORS_ONLN)
 # With these numbers, the tests keep the processors busy. More would only make them time out.
-threads=$((3 * cores)) pytest_workers=$((2 * cores))
+threads=$((3 * cores)) pytest_options=(-n $((2 * cores)) --dist loadgroup)
 # `tests/reliability.sh compatibility` runs this test.
 rust_skips=(--skip an_earlier_release_is_upgraded_without_an_error)
 # The tests are for this tree's binary, even if the environment names another one.
 export CORNDOGS_BIN=$target/debug/corndogs
-# Property tests try the same cases each time.
-export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+# Property tests try the same cases for the same seed.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-${CORNDOGS_SEED:-1}}
+# The environments are installed without bytecode.
+unset PYTHONDONTWRITEBYTECODE
 # macOS allows only 256 open files by default.
 [ "$(ulimit -Sn)" != 256 ] || ulimit -Sn 4096 || true
 rm -f "${reports[@]}"
@@ -225,6 +236,11 @@ rm -f "${reports[@]}"
 case $parts in
 "") quick_tier ;;
 --full) full_tier ;;
+--remaining)
+    omit_core_tests
+    rust_skips+=(--skip from_submit_to_answer --skip from_submit_to_claim_while_many_wait)
+    full_tier
+    ;;
 *) for name in $parts; do single_part "$name"; done ;;
 esac
 report

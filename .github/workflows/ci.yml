@@ -1,4 +1,4 @@
-# Runs the lints and every test on Linux, and the README's test command on macOS.
+# Runs the gate for every change.
 name: ci
 on:
   push:
@@ -7,35 +7,30 @@ on:
 permissions:
   contents: read
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: true
 jobs:
-  ci:
-    strategy:
-      fail-fast: false
-      matrix:
-        command: [.ci/run, tests/reliability.sh compatibility]
+  gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 150
+    timeout-minutes: 90
     # The tests install Debian packages, and need root for namespaces and mounts.
     container:
       image: rust:1.95.0-bookworm
       options: --privileged --init
+      volumes: ["/usr/local/lib/android:/unused-sdks/android", "/usr/share/dotnet:/unused-sdks/dotnet"]
+    env:
+      CORNDOGS_TEST_CACHE: /var/cache/corndogs-gate
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update && apt-get install -y --no-install-recommends python3-venv iproute2
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/setup
+      # The gate itself discards whatever is outdated.
+      - uses: actions/cache@v5
         with:
-          init-shell: none
-          micromamba-binary-path: /usr/local/bin/micromamba
-      - run: rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
-      - run: ${{ matrix.command }}
-  macos:
-    runs-on: macos-latest
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v4
-      - run: ./tests/run.sh
+          path: |
+            /var/cache/corndogs-gate
+            /usr/local/cargo/registry
+          key: gate-${{ hashFiles('Cargo.*', '**/requirements*.txt', '**/install.sh', '.github/workflows/ci.yml') }}
+          restore-keys: gate-
+      - run: .ci/run

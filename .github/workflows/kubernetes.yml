@@ -7,7 +7,7 @@ on:
 permissions:
   contents: read
 concurrency:
-  group: kubernetes-${{ github.ref }}
+  group: kubernetes-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: true
 jobs:
   kind:
@@ -17,7 +17,7 @@ jobs:
       KUBECONFIG: ${{ github.workspace }}/target/kubeconfig
       SKAFFOLD_VERSION: v2.21.0
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The upgrade test installs the chart of an earlier commit.
           fetch-depth: 0
@@ -45,7 +45,7 @@ jobs:
       - if: failure()
         run: kind export logs "$RUNNER_TEMP/logs" --name corndogs
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: kind-logs
           path: ${{ runner.temp }}/logs

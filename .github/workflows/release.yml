@@ -1,4 +1,4 @@
-# Makes the packages of a version, and publishes them with its release.
+# Publishes the packages that the release checks have built and tested.
 name: release
 on:
   push:
@@ -6,22 +6,18 @@ on:
 permissions:
   contents: read
 jobs:
-  packages:
+  version:
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup target add x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu
-      # For profile-guided optimization.
-      - run: rustup component add llvm-tools
-      - run: python3 packaging/build.py --target x86_64 aarch64
-      - uses: actions/upload-artifact@v4
-        with:
-          name: packages
-          path: dist/
-          if-no-files-found: error
+      - uses: actions/checkout@v6
+      - name: Check that the tag matches the version in Cargo.toml
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+  checks:
+    needs: version
+    uses: ./.github/workflows/release-checks.yml
   # Nothing is compiled here, so this can be repeated if it fails.
   publish:
-    needs: packages
+    needs: checks
     runs-on: ubuntu-latest
     permissions:
       contents: write
@@ -29,7 +25,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
           path: dist

@@ -5,8 +5,9 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-target=${CARGO_TARGET_DIR:-$PWD/target}
-tree=$target/planted
+tree=${CARGO_TARGET_DIR:-$PWD/target}/planted
+# In a shared directory, Cargo would later take a build with a planted bug for that of the working tree.
+target=$tree-target
 git worktree remove --force "$tree" 2>/dev/null || true
 git worktree add --quiet --force --detach "$tree" HEAD
 trap 'git worktree remove --force "$tree"' EXIT

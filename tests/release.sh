@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# Usage: tests/release.sh [--here] [PART…]
+#
+# Runs the checks for a release, in a new copy of the working tree, without earlier builds or tools.
+# With --here, it uses this directory and its builds instead. The default is all parts:
+#   gate              .ci/run
+#   seeds             all tests with a random seed, and longer fault suites; CORNDOGS_SEED repeats a run
+#   lowest-versions   the oldest supported Rust, and the Python client's oldest dependencies
+#   macos             checks on Linux that the server and the core tests compile for macOS
+#   packages          builds the release into dist/, installs each package, and runs a task with it
+#   compatibility     the previous release's clusters, clients and tests
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. tests/parts.sh
+
+all_parts=(gate seeds lowest-versions macos packages compatibility)
+
+usage() {
+    sed -n '2,/^set/s/^# \{0,1\}//p' tests/release.sh
+}
+
+gate() {
+    env -u CORNDOGS_SEED .ci/run --here
+}
+
+seeds() {
+    export CORNDOGS_SEED=${CORNDOGS_SEED:-$((RANDOM << 15 | RANDOM))}
+    echo "CORNDOGS_SEED=$CORNDOGS_SEED"
+    CORNDOGS_FUZZ_SEED=$CORNDOGS_SEED CORNDOGS_FUZZ_TIMES=10 CORNDOGS_SIMULATION_SEEDS=100 CORNDOGS_JEPSEN_SECONDS=600 \
+        CORNDOGS_TEST_SECONDS=600 CORNDOGS_TEST_CELERY_PROGRAMS=200 tests/run.sh --full
+}
+
+lowest-versions() {
+    tests/lint.sh oldest-rust
+    tests/run.sh lowest-versions
+}
+
+macos() {
+    tests/lint.sh macos
+}
+
+packages() {
+    local architectures
+    read -ra architectures <<<"${CORNDOGS_TEST_ARCHITECTURES:-$(uname -m)}"
+    PATH=$(tests/languages.sh)
+    rm -rf dist
+    python3 packaging/build.py --target "${architectures[@]}"
+    packaging/check.sh dist
+}
+
+compatibility() {
+    tests/reliability.sh compatibility
+}
+
+in_new_copy() {
+    local copy
+    copy=$(mktemp -d /var/tmp/corndogs-release.XXXXXX)
+    if ! GOCACHE=$copy/go .ci/in-copy.sh "$copy" tests/release.sh --here "$@"; then
+        echo "the builds and logs remain in $copy/tree/target" >&2
+        exit 1
+    fi
+    if [ -d "$copy/tree/dist" ]; then
+        rm -rf dist
+        mv "$copy/tree/dist" dist
+    fi
+    rm -rf "$copy"
+}
+
+is_here=false
+[ "${1:-}" != --here ] || { is_here=true && shift; }
+[ $# -gt 0 ] || set -- "${all_parts[@]}"
+for name in "$@"; do
+    [[ $name != -h && $name != --help ]] || { usage && exit; }
+    [[ " ${all_parts[*]} " = *" $name "* ]] || { echo "error: unknown part: $name" >&2 && usage >&2 && exit 2; }
+done
+
+if $is_here; then
+    for name in "$@"; do part "$name" "$name"; done
+    report
+else
+    CARGO_INCREMENTAL=0 in_new_copy "$@"
+fi
