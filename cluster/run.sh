@@ -2,7 +2,7 @@
 # Run a three-node cluster on this machine until Ctrl-C: ./cluster/run.sh [--fresh]
 #
 #   --fresh               delete the data of earlier runs first
-#   CORNDOGS_BIN          the binary to run (default: build this tree in release mode)
+#   CORNDOGS_BIN          the binary to run (default: this tree's debug build, as for `cargo run`)
 #   CLUSTER_DATA          directory for data and logs (default: cluster/data)
 #   CLUSTER_PORT_OFFSET   offset added to every port (default: 0)
 set -euo pipefail
@@ -35,7 +35,7 @@ pause() {
 build() {
     command -v cargo >/dev/null ||
         fail "cargo not found; install Rust from https://rustup.rs, or set CORNDOGS_BIN to an existing binary"
-    bin=$(cargo build --release --bin corndogs --message-format json-render-diagnostics |
+    bin=$(cargo build --bin corndogs --message-format json-render-diagnostics |
         sed -n 's/.*"executable":"\([^"]*\)".*/\1/p' | tail -n 1)
     [ -n "$bin" ]
 }

@@ -1,10 +1,20 @@
 """Runs the commands in the documents like a reader who follows them."""
 
+import re
+import subprocess
 from pathlib import Path
 
 import pytest
 from document_reader import DOCUMENTS, NOT_RUN, WITH_DATABASE, Reader, blocks, read
-from servers import BINARY, Cluster, Server
+from servers import BINARY, ROOT, Cluster, Server, metric
+
+GENERATED_CLIENT = """
+import grpc
+from corndogs.v1alpha1 import corndogs_pb2, corndogs_pb2_grpc
+
+client = corndogs_pb2_grpc.CorndogsServiceStub(grpc.insecure_channel("127.0.0.1:5080"))
+print(client.GetNextTask(corndogs_pb2.GetNextTaskRequest(queue="orders", current_state="paid")).task.payload)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -33,6 +43,34 @@ def test_the_rust_hello_example_processes_its_task(nodes, tmp_path):
 )
 def test_what_a_document_shows_works(document, nodes, tmp_path):
     read(document, Reader(tmp_path, *nodes))
+
+
+def readme_block(beginning):
+    [block] = [block for block in blocks("README.md") if block.text.startswith(beginning)]
+    return block
+
+
+def test_readme_next_task_appears_over_http_in_metrics_and_in_a_generated_client(nodes, server, tmp_path):
+    reader = Reader(tmp_path, *nodes)
+    reader.ports = [server.port]
+    reader.follow(readme_block("corndogs task submit -q orders"))
+    reader.follow(readme_block("curl"))
+    assert '"stateCounts":{"paid":"1"}' in reader.output.read_text()
+    [series] = re.findall(r"`(corndogs_\w+\{.*?\})`", (ROOT / "README.md").read_text(encoding="utf-8"))
+    assert metric(server.http_port, series) == 1
+    reader.follow(readme_block("pip install grpcio-tools"))
+    reader.run(reader.fill(f"python -c '{GENERATED_CLIENT}'"), "the generated client")
+    assert reader.output.read_text().endswith("b'4711'\n")
+
+
+@pytest.mark.slow
+def test_readme_helm_command_installs_three_nodes_with_the_built_image():
+    # The core tests' environment lacks this module's dependencies.
+    from chart import helm_program
+
+    build, install = map(str.split, readme_block("docker build").text.replace("REGISTRY", "registry.example").splitlines())
+    rendered = subprocess.check_output([helm_program(), "template", *install[2:]], cwd=ROOT, text=True)
+    assert "replicas: 3\n" in rendered and f"image: {build[build.index('-t') + 1]}\n" in rendered
 
 
 def test_nothing_is_left_out_that_is_not_there():

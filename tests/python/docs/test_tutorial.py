@@ -11,7 +11,7 @@ from document_reader import blocks
 from servers import BINARY, PATIENCE, environment
 
 # The fixture provides the binary and the server.
-PROVIDED = ["cargo install --locked --path .\n", "corndogs run\n"]
+PROVIDED = ['cargo build\nexport PATH="$PWD/target/debug:$PATH"\n', "corndogs run\n"]
 # These only read, so they are repeated until the worker has caught up.
 QUERY = re.compile(r"corndogs \w+ (list|get|history)\b")
 

@@ -152,5 +152,4 @@ def test_the_guide_works_with_the_built_gem(connected):
     app.run(ruby(), "-S", "gem", "unpack", "built.gem")
     app.variables["RUBYOPT"] = "-Ibuilt/lib"
     code = [block.text for block in blocks(GUIDE) if block.language == "ruby" and not block.text.startswith("gem ")]
-    assert all(block.text in code for block in blocks("README.md") if block.language == "ruby")
     assert "{moved: 1, left: 0}" in app.run(ruby(), "-e", "\n".join(code))

@@ -25,12 +25,13 @@ WITH_DATABASE = ["docs/operations/import.md", "docs/guides/outbox.md"]
 
 # How the blocks begin that are not run, and why they aren't.
 NOT_RUN = {
-    ("README.md", "cargo run --release -- run"): "it builds the project",
+    ("README.md", "cargo run -- run"): "it builds the project",
     ("README.md", "./tests/run.sh"): "it tests the project",
-    ("README.md", "import corndogs_client.celery"): "test_python_pages.py runs the Celery guide's lines",
+    ("README.md", "curl"): "the core tests need no curl or protoc, so test_docs.py runs it separately",
+    ("README.md", "pip install grpcio-tools"): "the same",
+    ("README.md", "docker build"): "it needs Docker and Kubernetes; test_docs.py renders the chart with its options",
     ("docs/operations/notifications.md", "{"): "the server sends it; test_notifications.py receives such messages",
-    ("README.md", "# config/initializers"): "test_sidekiq.py runs it",
-    ("docs/guides/sidekiq.md", "# config/initializers"): "the same",
+    ("docs/guides/sidekiq.md", "# config/initializers"): "test_sidekiq.py runs it",
     ("docs/guides/sidekiq.md", "class SyncJob"): "the same",
     ("docs/guides/sidekiq.md", "p Corndogs::Sidekiq"): "the same",
     ("docs/guides/sidekiq.md", 'gem "corndogs-sidekiq"'): "it is a line of a Gemfile",
@@ -51,6 +52,8 @@ NOT_RUN = {
     ("docs/operations/docker.md", "services:"): "the same",
     ("docs/operations/capacity.md", "cargo run --example attacks"): "it builds the project",
     ("docs/design/testing.md", "./tests/run.sh"): "it tests the project",
+    ("docs/design/testing.md", ".ci/run"): "it tests the project",
+    ("docs/design/testing.md", "tests/release.sh"): "it tests the project",
     ("docs/design/testing.md", "tests/reliability.sh"): "it tests the project",
     ("docs/design/testing.md", "CORNDOGS_TEST_KUBECONFIG="): "it needs a Kubernetes cluster",
     ("docs/design/testing.md", "kind create cluster"): "the same",
@@ -91,14 +94,12 @@ SHOWS = {
 # What the documents assume to exist.
 KEYS = '{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}'
 BEFORE = {
-    "README.md": "pip install ./clients/python",
     "docs/operations/tls.md": "pip install pycorndogs grpclib protobuf",
     "docs/operations/authentication.md": f"echo '{KEYS}' | tee kubernetes.json login.json",
 }
 
 # Values for placeholders; `Reader.fill` has more.
 MEANT = {
-    "target/release/corndogs": "corndogs",
     "corndogs.example": "localhost",
     "10.0.0.7": "127.0.0.1",
     "client.crt": "tls.crt",
@@ -160,7 +161,7 @@ class Reader:
         self.home = home / "tree"
         self.home.mkdir()
         for path in ROOT.iterdir():
-            if path.name not in ("target", ".git"):
+            if path.name not in ("target", ".git", "corndogs"):
                 (self.home / path.name).symlink_to(path)
         programs = home / "venv" / "bin"
         bare_venv.make(programs.parent)
