@@ -9,11 +9,13 @@
 //! `update`, `complete`, `cancel` and `fail` default to the task's own queue and state, and no attempt. `key` stores the response
 //! for `window` seconds (600). `request` distinguishes requests with the same key, and defaults to the command's name.
 //! `forecast` applies the open entry, and prints how many tasks were predicted and how many claims then succeed in each lane.
-//! `UPDATE_GOLDENFILES=1` rewrites the outputs.
+//!
+//! A script starts at cluster version 1, and [`newest`] runs it again at the newest one. `UPDATE_GOLDENFILES=1` rewrites the outputs.
 
 pub(super) mod args;
 mod forecast;
 pub(super) mod limits;
+mod newest;
 pub(super) mod output;
 pub(super) mod queries;
 mod steps;
@@ -48,15 +50,17 @@ use output::{
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
+const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/queue/testdata");
+
 macro_rules! scripts {
-    ($($name:ident),+ $(,)?) => {$(
-        #[test]
+    ($($name:ident),+ $(,)?) => {
+        const SCRIPTS: &[&str] = &[$(stringify!($name)),+];
+
+        $(#[test]
         fn $name() {
-            let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/queue/testdata/");
-            let path = format!("{directory}{}", stringify!($name));
-            goldenscript::run(&mut Script::default(), path).unwrap();
-        }
-    )+};
+            newest::check(stringify!($name)).unwrap();
+        })+
+    };
 }
 
 scripts!(
