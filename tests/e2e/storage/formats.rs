@@ -1,28 +1,27 @@
 //! Earlier releases' files can be read: a backup, a data directory without its checkpoint, and from version 4 on also with it.
 //!
 //! `tests/formats/N` holds the files written by the first release with cluster version N. To write that directory, run the test
-//! `every_released_version` with `CORNDOGS_NEW_FORMAT=N`, with the released binary in `CORNDOGS_BIN` and its Python client in
-//! `PYTHONPATH`, and with a `python3` that has Celery.
+//! `every_released_version` with `CORNDOGS_NEW_FORMAT=N`, the released binary in `CORNDOGS_BIN`, and the release's `clients`
+//! directory in `CORNDOGS_OLD_CLIENTS`. That needs a `python3` that has Celery, and the Ruby of `clients/ruby/install.sh`.
 
 mod version_5;
 mod version_6;
+mod version_7;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use corndogs::proto::v1alpha1::*;
 use corndogs::version;
 use serde_json::{Value, json};
 
-use crate::common::{
-    Api, Server, ServerSetup, TestClock, binary, wait_until, with_idempotency_key,
-};
+use crate::common::{Api, Server, ServerSetup, TestClock, binary, with_idempotency_key};
 use crate::limits::keyed_limits;
 use crate::security::access::{by, caller, role};
 use crate::security::teams;
 use version_5::{Fixture, large_payload};
+use version_7::incidents::{self, Webhook};
 
 /// How the names of files begin that a later program may build anew, or that belong to a running process.
 const NOT_KEPT: [&str; 4] = ["LOCK", "checkpoint", "redo", "spare"];
@@ -62,7 +61,7 @@ fn corndogs(args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {stderr}");
 }
 
-/// All tasks, with a placeholder for each intact large payload.
+/// All tasks except the many prefetched ones, with a placeholder for each intact large payload.
 async fn all_tasks(api: &mut Api) -> Vec<ListedTask> {
     let everything = ListTasksRequest {
         filter: Some(TaskFilter {
@@ -74,6 +73,7 @@ async fn all_tasks(api: &mut Api) -> Vec<ListedTask> {
         ..Default::default()
     };
     let (mut tasks, _) = api.list(everything).await.unwrap();
+    tasks.retain(|listed| !listed.task.as_ref().unwrap().queue.ends_with("-prefetched"));
     for task in tasks.iter_mut().filter_map(|listed| listed.task.as_mut()) {
         if task.payload == large_payload() {
             task.payload = "the large payload".into();
@@ -472,12 +472,33 @@ async fn assert_limits_hold(server: &Server) {
 
 /// The data that exists twice, so that both the snapshot and the log contain it.
 async fn fill_copy(server: &Server, prefix: &'static str) {
+    let mut fixture = version_7::Fixture::new(server, prefix).await;
+    fixture.cause_incidents().await;
     Fixture::new(server, prefix).await.fill().await;
     version_6::Fixture::new(server, prefix).await.fill().await;
+    fixture.fill().await;
+    fill_by_frameworks(server, prefix);
+    // This takes over a minute, so the statistics also have a finished one.
+    fixture.wait_for_incidents().await;
+}
+
+fn fill_by_frameworks(server: &Server, prefix: &str) {
+    let clients = PathBuf::from(std::env::var_os("CORNDOGS_OLD_CLIENTS").unwrap());
     let mut celery = Command::new("python3");
-    celery.arg(formats().join("celery_app.py")).arg(prefix);
+    celery
+        .arg("celery_app.py")
+        .env("PYTHONPATH", clients.join("python"));
     celery.env("FORMATS_CELERY_URL", format!("corndogs://{}", server.grpc));
-    assert!(celery.status().unwrap().success());
+    let mut sidekiq = Command::new(formats().join("../../target/ruby/ruby7"));
+    sidekiq
+        .arg("-I")
+        .arg(clients.join("ruby/lib"))
+        .arg("sidekiq_app.rb");
+    sidekiq.env("CORNDOGS_ADDRESS", server.grpc.to_string());
+    for mut application in [celery, sidekiq] {
+        let status = application.arg(prefix).current_dir(formats()).status();
+        assert!(status.unwrap().success(), "{application:?}");
+    }
 }
 
 fn back_up(server: &Server, backup: &Path) {
@@ -498,49 +519,53 @@ async fn write(format: &Path, version: u32) {
     fs::write(&access, caller("ops", &role("admin", "*"))).unwrap();
     // A restored cluster has an ancestry.
     let ancestor = home.path().join("ancestor");
-    back_up(&Server::start().await, &ancestor);
+    write_ancestor(&ancestor, version).await;
     restore(&ancestor, &data);
-    let without_snapshots = ServerSetup::new(&data).arg("--result-retention", "36500d");
-    let setup = without_snapshots.clone().arg("--snapshot-every", "5");
+    let setup = ServerSetup::new(&data)
+        .arg("--result-retention", "36500d")
+        .arg("--max-results", "64KiB");
     let guarded = setup.clone().arg("--access", access.to_str().unwrap());
     let mut server = guarded.start().await;
     teams::version(&server, version).await;
     fill_by_callers(&server).await;
     server.stop().await;
-    let mut server = server.restart_with(setup).await;
+    let webhook = Webhook::new().await;
+    let mut server = server.restart_with(webhook.apply_to(setup)).await;
     fill_copy(&server, "snapshot").await;
+    // A backup first writes a snapshot, which contains everything so far.
+    back_up(&server, &home.path().join("unused"));
+    server.stop().await;
+    let mut server = server.restart().await;
     fill(&server).await;
     fill_with_answers(&server).await;
     fill_with_joins(&server).await;
     fill_with_limits(&server).await;
-    // A minute's figures are summed up when it is over.
-    tokio::time::sleep(Duration::from_secs(61)).await;
-    let snapshots = data.join("group-0/snapshot");
-    wait_until("a snapshot", async || {
-        let mut names = fs::read_dir(&snapshots)
-            .unwrap()
-            .map(|name| name.unwrap().path());
-        names
-            .any(|name| {
-                name.extension()
-                    .is_some_and(|extension| extension == "snap")
-            })
-            .then_some(())
-    })
-    .await;
-    server.api().await.submit(by_key()).await.unwrap();
-    server.stop().await;
-    let mut server = server.restart_with(without_snapshots).await;
     fill_copy(&server, "log").await;
+    let incidents = incidents::describe(&server).await;
     server.stop().await;
     let _ = fs::remove_dir_all(format);
     copy(&data, &format.join("data"));
     copy_checkpoint(&data.join("group-0"), &format.join("with-checkpoint"));
-    // A backup first writes another snapshot, which contains everything.
     let server = server.restart().await;
     back_up(&server, &format.join("backup"));
-    let told = serde_json::to_string_pretty(&told(&server).await).unwrap();
-    fs::write(format.join("told.json"), told + "\n").unwrap();
+    for (name, value) in [
+        ("told.json", told(&server).await),
+        ("incidents.json", incidents),
+    ] {
+        fs::write(format.join(name), format!("{value:#}\n")).unwrap();
+    }
+}
+
+async fn write_ancestor(backup: &Path, version: u32) {
+    let server = Server::start().await;
+    teams::version(&server, version).await;
+    for prefix in ["snapshot", "log"] {
+        version_7::Fixture::new(&server, prefix)
+            .await
+            .fill_ancestor()
+            .await;
+    }
+    back_up(&server, backup);
 }
 
 /// The newest cluster version counts as released, unless the changelog introduces it under an unreleased heading.
@@ -593,8 +618,14 @@ async fn assert_is_read(version: u32) {
             if version::RECORDS.is_in(version) {
                 version_6::Fixture::new(&server, prefix).await.check().await;
             }
+            if version::HANDLER_REPORTS.is_in(version) {
+                version_7::Fixture::new(&server, prefix).await.check().await;
+            }
         };
         tokio::join!(check("snapshot"), check("log"));
+    }
+    if version::INCIDENTS.is_in(version) {
+        incidents::assert_are_kept(&format).await;
     }
 }
 
@@ -616,6 +647,7 @@ version_tests! {
     4 files_of_version_4_are_read
     5 files_of_version_5_are_read
     6 files_of_version_6_are_read
+    7 files_of_version_7_are_read
 }
 
 #[tokio::test]

@@ -15,6 +15,8 @@ import corndogs_client.celery  # noqa: F401
 FORMATS = ROOT / "tests" / "formats"
 NEWEST_FORMAT = max(int(path.name) for path in FORMATS.glob("[0-9]*"))
 RESULTS = {"finished": 3, "waiting": 500, "compressed": 7, "callback": 30}
+# From format 7 on. The retry has other arguments than the first attempt, and is due in 2100.
+RETRY_RESULTS = {"retrying": [41, 1], "after-retry": 42}
 
 
 @pytest.mark.parametrize("version", [6, *range(7, NEWEST_FORMAT + 1)])
@@ -35,5 +37,10 @@ def test_worker_finishes_stored_tasks_and_chords_years_later(
             for prefix in ["snapshot", "log"]:
                 assert {name: app.AsyncResult(f"{prefix}-{name}").get(PATIENCE) for name in RESULTS} == RESULTS
             assert routed.get(PATIENCE) == 11
+            if version >= 7:
+                clock.advance(80 * 365 * 86_400)
+                for prefix in ["snapshot", "log"]:
+                    results = {name: app.AsyncResult(f"{prefix}-{name}").get(PATIENCE) for name in RETRY_RESULTS}
+                    assert results == RETRY_RESULTS
         finally:
             worker.kill()

@@ -16,8 +16,9 @@ macro_rules! call {
         $client.$method(request).await.unwrap().into_inner()
     }};
 }
+pub(super) use call;
 
-fn request<T: prost::Message + Default>(fields: Value) -> Request<T> {
+pub fn request<T: prost::Message + Default>(fields: Value) -> Request<T> {
     Request::new(message(fields))
 }
 
