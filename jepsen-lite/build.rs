@@ -8,6 +8,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let public = protox::compile(
         [
             "corndogs/v1alpha1/corndogs.proto",
+            "corndogs/v1alpha1/frameworks.proto",
             "corndogs/cluster/v1alpha1/cluster.proto",
         ],
         ["../proto"],

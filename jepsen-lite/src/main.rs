@@ -50,6 +50,9 @@ struct Options {
     /// Server binary [default: `corndogs` next to this binary, which `cargo run` builds]
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// Exit without a verdict if a checker or a basic call was not exercised
+    #[arg(long, conflicts_with_all = ["workload", "old_binary"])]
+    require_coverage: bool,
     /// Directory for the history, the reports and the nodes' logs
     #[arg(long, default_value = "target/jepsen-lite")]
     out: PathBuf,
@@ -147,6 +150,7 @@ async fn run_command(mut options: Options) -> Result<bool, RunError> {
         }) => Ok(check_simulated(calls, clients, seed)),
         Some(Command::Planted) => Ok(print_planted_table()),
         None => {
+            let requires_coverage = options.require_coverage;
             let plan = run_settings(options)?;
             let report = tokio::select! {
                 report = run(&plan) => report?,
@@ -154,6 +158,10 @@ async fn run_command(mut options: Options) -> Result<bool, RunError> {
                 () = wait_for_interrupt() => return Err("interrupted".into()),
             };
             print_report(&report, &plan.out)?;
+            let gaps = report.coverage_gaps();
+            if requires_coverage && report.is_valid && !gaps.is_empty() {
+                return Err(gaps.join("; ").into());
+            }
             Ok(report.is_valid)
         }
     }
@@ -197,7 +205,8 @@ fn print_report(report: &Report, out: &Path) -> Result<(), RunError> {
     for event in &report.smallest {
         println!("{}", serde_json::to_string(event)?);
     }
-    eprintln!("\n{}", report.verdict());
+    eprintln!("\n{}", report.worker_paths);
+    eprintln!("{}", report.verdict());
     eprintln!("{}", out.join("report.html").display());
     Ok(())
 }

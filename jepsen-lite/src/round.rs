@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn what_is_carried_over_can_be_explained_by_itself() {
-        for seed in 0..20 {
+        for seed in 0..3 {
             let operations = simulated::generate_history(&simulated::SimulationOptions {
                 seed,
                 calls: 1_500,

@@ -4,14 +4,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::RunError;
-use crate::api::{NodeAddrs, NodeClient, WorkerStream};
+use crate::api::{CALL_TIMEOUT, NodeAddrs, NodeClient, WorkerStream};
 use crate::history::{OperationKind, Outcome, Request, Response};
-use crate::proto::v1alpha1::WorkHello;
+use crate::proto::v1alpha1::{WorkHello, WorkLease};
 use crate::random::Random;
 use crate::recorder::Recorder;
 
 /// How long a client waits for a new cluster to raise its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Enough to outlast an election.
+const CAPABILITY_TRIES: usize = 20;
+/// A new cluster may not have raised its version by the first response.
+const CAPABILITY_RESPONSES: usize = 3;
 
 /// A client's connections, its random numbers, and the record.
 pub struct Session {
@@ -59,6 +63,46 @@ impl Session {
                 matches!(status, Outcome::Ok(Response::Status(view)) if view.has_version_6);
             self.sleep_up_to(100).await;
         }
+    }
+
+    /// Whether a node announces all these capabilities.
+    pub async fn has_capabilities(&mut self, needed: &[&str]) -> bool {
+        let mut responses = 0;
+        for _ in 0..CAPABILITY_TRIES {
+            // A held task makes the server respond immediately.
+            let uuid = self.random.uuid().to_string();
+            let hello = WorkHello {
+                held: vec![WorkLease { uuid, attempt: 1 }],
+                ..WorkHello::default()
+            };
+            if let Ok(mut stream) = self.open_stream(hello, 0, None).await
+                && let Ok(first) = stream.receive(CALL_TIMEOUT).await
+            {
+                let announced = first.unwrap_or_default().capabilities;
+                let has_all = needed
+                    .iter()
+                    .all(|name| announced.iter().any(|one| one == name));
+                responses += 1;
+                if has_all || responses == CAPABILITY_RESPONSES {
+                    return has_all;
+                }
+            }
+            self.next_node();
+            self.sleep_up_to(400).await;
+        }
+        false
+    }
+
+    /// Its number among its workload's clients, from 1.
+    pub fn client_number(&self) -> u64 {
+        let number = self.name.rsplit('.').next();
+        number.and_then(|number| number.parse().ok()).unwrap_or(0)
+    }
+
+    /// Whether any client has made such a request in this round.
+    pub fn round_has(&self, matches: impl Fn(&Request) -> bool) -> bool {
+        self.record
+            .with_operations(|all| all.iter().any(|one| matches(&one.request)))
     }
 
     /// Chooses one of the ways to return a task to its queue.
@@ -124,9 +168,10 @@ impl Session {
         &self,
         hello: WorkHello,
         credit: i64,
+        reporting_slots: Option<usize>,
     ) -> Result<WorkerStream, tonic::Status> {
         match self.nodes.get(self.at % self.nodes.len().max(1)) {
-            Some(api) => api.open_stream(hello, credit).await,
+            Some(api) => api.open_stream(hello, credit, reporting_slots).await,
             None => Err(tonic::Status::unavailable("no nodes")),
         }
     }

@@ -1,4 +1,4 @@
-//! A run of ten seconds against real servers.
+//! The files and exit codes of a run. `tests/run.sh jepsen-lite` covers the workloads and the faults.
 //!
 //! `CORNDOGS_BIN` names the server's binary; by default it is the one in the same target directory.
 
@@ -21,17 +21,11 @@ fn server_binary() -> PathBuf {
 
 #[test]
 #[ignore = "slow"]
-fn a_short_run_under_all_nemeses_is_valid() {
+fn run_writes_reports_and_a_history_with_the_same_verdict() {
     let out = tempfile::tempdir().unwrap();
     let ran = Command::new(env!("CARGO_BIN_EXE_jepsen-lite"))
-        .args([
-            "--time",
-            "10",
-            "--nemesis",
-            "kill,pause,term",
-            "--seed",
-            "7",
-        ])
+        .args(["--time", "1", "--nodes", "1", "--clients", "2"])
+        .args(["--nemesis", "pause", "--seed", "7"])
         .arg("--binary")
         .arg(server_binary())
         .arg("--out")
@@ -44,18 +38,7 @@ fn a_short_run_under_all_nemeses_is_valid() {
     let report = std::fs::read(out.path().join("report.json")).unwrap();
     let report: Report = serde_json::from_slice(&report).unwrap();
     assert!(report.is_valid);
-    assert!(!report.timeline.faults.is_empty(), "no fault was injected");
     assert!(report.timeline.leader().is_some());
-    for call in [
-        "submit", "claim", "update", "complete", "cancel", "fail", "extend", "get", "list",
-        "states", "totals", "status",
-    ] {
-        assert!(report.calls[call].ok > 0, "no {call} succeeded: {report:?}");
-    }
-    for (name, looked) in &report.checkers {
-        assert!(looked.looked_at > 0, "{name} checked nothing");
-        assert_eq!(looked.undecided, 0, "{name}");
-    }
     let history = File::open(out.path().join("history.jsonl")).unwrap();
     let operations = read(BufReader::new(history)).unwrap();
     let mut history_checkers = report.checkers;

@@ -9,7 +9,7 @@ use tonic::transport::{Channel, Endpoint};
 use super::convert::{self, with_idempotency_key};
 use super::failure::classify_failure;
 use super::http::{CALL_TIMEOUT, http_get};
-use super::steps;
+use super::{effects, steps};
 use crate::RunError;
 use crate::history::{
     Claim, ObservedTask, OperationKind, Outcome, Request, Response, Totals, WorkerOperation,
@@ -43,6 +43,7 @@ pub struct NodeClient {
     pub node: u64,
     pub(super) service: CorndogsServiceClient<Channel>,
     cluster: ClusterServiceClient<Channel>,
+    channel: Channel,
     http: SocketAddr,
 }
 
@@ -60,7 +61,8 @@ impl NodeClient {
         Ok(Self {
             node: place.node,
             service: service.max_decoding_message_size(64 << 20),
-            cluster: ClusterServiceClient::new(channel),
+            cluster: ClusterServiceClient::new(channel.clone()),
+            channel,
             http: place.http,
         })
     }
@@ -97,6 +99,7 @@ impl NodeClient {
             Request::Get { uuid } => return self.get(uuid, 0).await,
             Request::Wait { uuid } => return self.get(uuid, WAIT_MS).await,
             Request::List { queue } => return self.list(queue).await,
+            Request::Effects { queue } => return effects::read(self.channel.clone(), queue).await,
             Request::States { queue } => {
                 let queue = queue.clone();
                 let request = GetTaskStateCountsRequest { queue };
@@ -157,6 +160,9 @@ impl NodeClient {
         act: &WorkerOperation,
         key: Option<&str>,
     ) -> Result<Response, Status> {
+        if let Some(effect) = &act.effect {
+            return effects::finish_attempt(self.channel.clone(), act, effect, key).await;
+        }
         let mut service = self.service.clone();
         let mut next = None;
         let task = match &act.deed {

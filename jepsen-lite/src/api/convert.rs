@@ -6,7 +6,7 @@ use tonic::Request as Message;
 use tonic::metadata::AsciiMetadataValue;
 
 use crate::history::{
-    Claim, ClusterView, Limit, LimitUsage, NodeView, ObservedTask, Response, TaskSpec,
+    Claim, ClusterView, Handler, Limit, LimitUsage, NodeView, ObservedTask, Response, TaskSpec,
     WorkerOperation, payload,
 };
 use crate::proto::cluster::StatusResponse;
@@ -68,6 +68,7 @@ pub fn complete_request(act: &WorkerOperation, next: Option<&TaskSpec>) -> Compl
         attempt: act.attempt,
         next_task: next.map(submit_request),
         result: act.result.clone().map(String::into_bytes),
+        handler: act.handler.map(handler_report),
         used: used_units(act),
         ..Default::default()
     }
@@ -99,6 +100,7 @@ pub fn fail_request(act: &WorkerOperation) -> FailTaskRequest {
         used: used_units(act),
         pause_limits: report.pause_limits,
         retry_after: report.retry_after_s,
+        handler: act.handler.map(handler_report),
         ..Default::default()
     }
 }
@@ -107,18 +109,41 @@ pub fn release_request(act: &WorkerOperation) -> ReleaseTaskRequest {
     ReleaseTaskRequest {
         uuid: act.uuid.clone(),
         attempt: act.attempt,
-        has_begun: true,
+        has_begun: act.handler != Some(Handler::Unstarted),
+        handler: act.handler.map(handler_report),
         used: used_units(act),
         ..Default::default()
     }
 }
 
 pub fn extend_request(act: &WorkerOperation) -> ExtendTaskRequest {
+    let (only_handler, timeout) = match act.handler {
+        Some(Handler::Receipt { lease_s }) => (true, lease_s),
+        _ => (false, 0),
+    };
     ExtendTaskRequest {
+        handler: act.handler.map(handler_report),
+        only_handler,
+        timeout,
         uuid: act.uuid.clone(),
         queue: act.queue.clone(),
         current_state: act.state.clone(),
         attempt: act.attempt,
+        ..Default::default()
+    }
+}
+
+fn handler_report(handler: Handler) -> HandlerReport {
+    let (state, running_attempt, run_time_us) = match handler {
+        Handler::Starting { running_attempt } => (HandlerState::Starting, running_attempt, 0),
+        Handler::Receipt { .. } | Handler::Running => (HandlerState::Running, 0, 0),
+        Handler::Ended { run_time_us } => (HandlerState::Ended, 0, run_time_us),
+        Handler::Unstarted => (HandlerState::Ended, 0, 0),
+    };
+    HandlerReport {
+        state: state.into(),
+        running_attempt,
+        run_time_us,
         ..Default::default()
     }
 }
@@ -171,6 +196,8 @@ pub fn to_observed_task(task: Task) -> ObservedTask {
         submit_time_ns: task.submit_time,
         update_time_ns: task.update_time,
         timeout_s: task.timeout,
+        is_reserved: task.is_reserved,
+        is_prefetched: false,
         result: None,
     }
 }

@@ -2,6 +2,7 @@
 
 mod client;
 mod convert;
+mod effects;
 mod failure;
 mod http;
 mod steps;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::SinkExt;
 use futures::channel::mpsc;
+use tonic::metadata::MetadataValue;
 use tonic::{Status, Streaming};
 
 use super::client::NodeClient;
@@ -23,12 +24,27 @@ pub struct WorkerStream {
 }
 
 impl NodeClient {
-    /// Opens a stream that may bring `credit` tasks.
+    /// Opens a stream that may bring `credit` tasks. With `reporting_slots`, it uses handler reports and automatic prefetch.
     ///
     /// # Errors
     /// If the node refuses it.
-    pub async fn open_stream(&self, hello: WorkHello, credit: i64) -> Result<WorkerStream, Status> {
+    pub async fn open_stream(
+        &self,
+        hello: WorkHello,
+        credit: i64,
+        reporting_slots: Option<usize>,
+    ) -> Result<WorkerStream, Status> {
         let (mut requests, outgoing) = mpsc::channel(8);
+        let mut request = tonic::Request::new(outgoing);
+        if let Some(slots) = reporting_slots {
+            let headers = request.metadata_mut();
+            headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
+            headers.insert("corndogs-prefetch", MetadataValue::from_static("auto"));
+            headers.insert("corndogs-slots", slots.into());
+            if let Ok(instance) = hello.session.parse() {
+                headers.insert("corndogs-instance", instance);
+            }
+        }
         let first = WorkRequest {
             hello: Some(hello),
             credit,
@@ -37,7 +53,7 @@ impl NodeClient {
         // The receiver is here, and has room.
         let _ = requests.try_send(first);
         let mut service = self.service.clone();
-        let responses = service.work(outgoing).await?;
+        let responses = service.work(request).await?;
         Ok(WorkerStream {
             node: self.node,
             requests,
@@ -57,21 +73,24 @@ impl WorkerStream {
         .await;
     }
 
-    /// Sends a change, and returns the number that its answer will have. None if no act of a stream makes this change.
-    pub async fn send_operation(&mut self, request: &Request, key: &str) -> Option<i64> {
-        let act = to_stream_operation(request)?;
-        self.last_id += 1;
-        let act = WorkAct {
-            id: self.last_id,
-            act: Some(act),
-            key: key.to_owned(),
-        };
+    /// Sends changes with their idempotency keys in one message, and returns the ids that their responses will have.
+    pub async fn send_operations(&mut self, changes: &[(Request, Option<String>)]) -> Vec<i64> {
+        let mut acts = Vec::new();
+        for (request, key) in changes {
+            self.last_id += 1;
+            acts.push(WorkAct {
+                id: self.last_id,
+                act: to_stream_operation(request),
+                key: key.clone().unwrap_or_default(),
+            });
+        }
+        let ids = acts.iter().map(|act| act.id).collect();
         self.send(WorkRequest {
-            acts: vec![act],
+            acts,
             ..Default::default()
         })
         .await;
-        Some(self.last_id)
+        ids
     }
 
     /// If the stream is broken, the next response says so.

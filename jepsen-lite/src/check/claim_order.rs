@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::history::{Claim, ObservedTask, Request};
+use crate::history::{Claim, ObservedTask, OperationKind, Request};
 
 use super::finding::Findings;
 use super::history_index::HistoryIndex;
@@ -35,6 +35,9 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
     }
     for (line, claims) in claims {
         if let Some(stints) = lines.get_mut(&line) {
+            if view.ops.iter().any(|op| reports_handlers(op, line.0)) {
+                stints.retain(|stint| !may_be_suspect(view, stint));
+            }
             check_lane(view, stints, &claims, findings);
         }
     }
@@ -49,6 +52,25 @@ fn is_unconstrained(view: &HistoryIndex, stint: &StateInterval) -> bool {
         let is_free = submitted.newest_key.is_empty() && submitted.after.is_empty();
         is_free && submitted.metadata.is_empty()
     })
+}
+
+fn reports_handlers(op: &Op, queue: &str) -> bool {
+    matches!(op.request, Request::Claim(claim) if claim.reports_handlers && claim.queue == queue)
+}
+
+/// Whether one of its leases may have expired. Workers that report their handlers then skip it while they run other such tasks.
+fn may_be_suspect(view: &HistoryIndex, stint: &StateInterval) -> bool {
+    let was_returned = |attempt| {
+        let task = view.tasks.get(stint.uuid).into_iter();
+        task.flat_map(|task| &task.touches)
+            .any(|touch| match touch.op.request {
+                Request::Act(act) if act.attempt == attempt && touch.seen.is_some() => {
+                    matches!(act.deed, OperationKind::Fail | OperationKind::Release)
+                }
+                _ => false,
+            })
+    };
+    !(1..=stint.attempt).all(was_returned)
 }
 
 /// The claims must be in the order in which they began.

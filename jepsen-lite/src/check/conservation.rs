@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use crate::history::{OperationKind, Request, Response, RoundPhase, Totals};
 
+use super::effects::{self, Effects};
 use super::finding::Findings;
 use super::history_index::{AccessKind, HistoryIndex, TaskHistory};
 use super::op::Op;
@@ -34,6 +35,7 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
         });
     let (began, from) = base.unwrap_or_default();
     let [step_submits, step_ends] = submits_and_ends(view);
+    let effects = effects::collect(view);
     for op in &view.ops {
         let Some(Response::Totals(totals)) = op.response() else {
             continue;
@@ -45,7 +47,7 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
                 totals.submitted - from.submitted,
                 step_submits.counted_by(op),
             );
-            check_submits(view, op, submitted, began, findings);
+            check_submits(view, &effects, op, submitted, began, findings);
             let archived = (totals.archived - from.archived, step_ends.counted_by(op));
             check_ends(view, op, archived, began, findings);
         }
@@ -95,6 +97,7 @@ fn may_appear_later(task: &TaskHistory) -> bool {
 
 fn check_submits(
     view: &HistoryIndex,
+    effects: &Effects,
     read: &Op,
     counted: Counted,
     began: usize,
@@ -106,7 +109,9 @@ fn check_submits(
     for origin in origins.filter(|origin| origin.done != Certainty::No) {
         let is_possible = origin.since < read.returned && origin.op.returned > began;
         possible += i64::from(is_possible);
-        if is_certainly_counted(origin, read, began) {
+        let effect = effects.get(origin.submitted.payload.as_str());
+        let is_acknowledged = effect.is_some_and(|effect| effect.acknowledged < read.invoked);
+        if is_acknowledged || is_certainly_counted(origin, read, began) {
             sure.push(&origin.op);
         }
     }

@@ -32,7 +32,8 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
                 || has_operation_kind(&touch.op, &OperationKind::Extend);
             let known = leases.get(&seen.attempt);
             let is_longer = known.is_none_or(|known| known.from_ns < seen.update_time_ns);
-            if is_lease && is_longer && seen.timeout_s > 0 {
+            // A stream may take a reserved task back until its start is confirmed.
+            if is_lease && is_longer && seen.timeout_s > 0 && !seen.is_reserved {
                 let lease = Lease {
                     op: touch.op,
                     from_ns: seen.update_time_ns,

@@ -1,4 +1,6 @@
 //! Once a task has a later attempt, a call with an earlier one changes nothing.
+//!
+//! A reserved attempt excludes a reported completion only from its confirmed start on, which `linearizability` checks.
 
 use crate::history::{ObservedTask, Request};
 
@@ -27,7 +29,9 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
             let mut earlier = claims
                 .iter()
                 .take_while(|(claim, _)| claim.is_before(&touch.op));
-            let fence = earlier.find(|(_, held)| held.attempt > act.attempt);
+            let fence = earlier.find(|(_, held)| {
+                held.attempt > act.attempt && !(held.is_reserved && act.is_reported_completion())
+            });
             if let (Some(seen), Some((fence, held))) = (touch.seen, fence) {
                 let says = format!(
                     "attempt {} changed task {uuid} after attempt {} was delivered: {seen}",

@@ -123,6 +123,7 @@ impl<'a> HistoryIndex<'a> {
                 }
             }
             Request::States { .. }
+            | Request::Effects { .. }
             | Request::CancelRun { .. }
             | Request::SetLimit(_)
             | Request::RemoveLimit { .. }

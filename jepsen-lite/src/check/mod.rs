@@ -15,6 +15,7 @@ mod counts;
 mod double_completion;
 mod double_lease;
 mod early_lease;
+mod effects;
 mod fencing;
 mod finding;
 mod history_index;
@@ -73,7 +74,7 @@ impl Checker {
 }
 
 /// All checkers.
-const CHECKERS: [Checker; 29] = [
+const CHECKERS: [Checker; 30] = [
     checker(
         "lost",
         "every later read and list finds an acknowledged task",
@@ -134,6 +135,11 @@ const CHECKERS: [Checker; 29] = [
         "results",
         "a task keeps the result that it was completed with",
         results::check,
+    ),
+    checker(
+        "effects",
+        "an attempt's tasks and records take effect together and once, if it was finished",
+        effects::check,
     ),
     checker(
         "newest",

@@ -17,6 +17,7 @@ pub struct StateInterval<'a> {
     pub uuid: &'a str,
     pub queue: &'a str,
     pub state: &'a str,
+    pub attempt: i64,
     /// The answer that proves that it had begun.
     pub first: Op<'a>,
     /// The answer that proves that it had not ended.
@@ -76,6 +77,7 @@ pub fn state_intervals<'a>(view: &HistoryIndex<'a>) -> Vec<StateInterval<'a>> {
                     uuid,
                     queue: &origin.submitted.queue,
                     state,
+                    attempt,
                     first: first.op,
                     last: last.op,
                     seen: first.seen,
@@ -101,6 +103,8 @@ fn evidence_from<'a>(
     let seen = touch.seen;
     let before = seen.and_then(|seen| match touch.op.request {
         Request::Claim(claim) => Some(sign(&claim.state, seen.attempt - 1, seen)),
+        // Its lease may have expired.
+        Request::Act(act) if act.is_reported_completion() => None,
         Request::Act(act) if touch.role == AccessKind::Act && !is_retry(task, touch) => {
             Some(sign(act.state.as_str(), act.attempt, seen))
         }

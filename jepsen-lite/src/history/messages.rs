@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::handler::Handler;
 use super::limit::{AttemptReport, Limit, LimitUsage, Units};
 use super::steps::{StepRequest, StepResponse};
 
@@ -61,6 +62,9 @@ pub struct Claim {
     /// Unless it is 0, the queue's weight against a second queue, which is always empty.
     #[serde(default)]
     pub weight: i64,
+    /// Whether its stream uses handler reports and automatic prefetch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reports_handlers: bool,
 }
 
 /// A holder's act on a task. It names queue, state and attempt as the claim returned them.
@@ -80,9 +84,22 @@ pub struct WorkerOperation {
     /// What the attempt did cost, and which limits it pauses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<AttemptReport>,
+    /// The state of the task's handler, if the worker reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handler: Option<Handler>,
+    /// Makes the call a `FinishAttempt`, which submits this task and appends its payload's name to the queue's record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effect: Option<Box<TaskSpec>>,
     /// The kind of act.
     #[serde(flatten)]
     pub deed: OperationKind,
+}
+
+impl WorkerOperation {
+    /// Whether it also counts after its lease has expired, until a later attempt may have started.
+    pub fn is_reported_completion(&self) -> bool {
+        self.handler.is_some() && matches!(self.deed, OperationKind::Complete { .. })
+    }
 }
 
 /// The kinds of acts.
@@ -154,6 +171,11 @@ pub enum Request {
         /// The queue.
         queue: String,
     },
+    /// `ReadRecords`: all entries that a queue's effects have appended, after all its tasks have finished.
+    Effects {
+        /// The queue.
+        queue: String,
+    },
     /// `CancelRun`.
     CancelRun {
         /// The run.
@@ -197,6 +219,7 @@ impl Request {
         match self {
             Self::Submit(_) => "submit",
             Self::Claim(_) => "claim",
+            Self::Act(act) if act.effect.is_some() => "finish attempt",
             Self::Act(act) => match act.deed {
                 OperationKind::Update { .. } => "update",
                 OperationKind::Complete { .. } => "complete",
@@ -209,6 +232,7 @@ impl Request {
             Self::Wait { .. } => "wait",
             Self::List { .. } => "list",
             Self::States { .. } => "states",
+            Self::Effects { .. } => "effects",
             Self::CancelRun { .. } => "cancel run",
             Self::SetLimit(_) => "set limit",
             Self::RemoveLimit { .. } => "remove limit",
@@ -220,9 +244,10 @@ impl Request {
         }
     }
 
-    /// The task that it submits with a completion.
+    /// The task that it submits with the end of an attempt.
     pub fn next_task(&self) -> Option<&TaskSpec> {
         match self {
+            Self::Act(act) if act.effect.is_some() => act.effect.as_deref(),
             Self::Act(WorkerOperation {
                 deed: OperationKind::Complete { next },
                 ..
@@ -257,6 +282,12 @@ pub struct ObservedTask {
     pub timeout_s: i64,
     /// Whether it has ended.
     pub is_archived: bool,
+    /// Whether its handler must wait for a confirmed start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reserved: bool,
+    /// Whether a stream delivered it beyond the worker's credit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_prefetched: bool,
     /// Its result, which only `GetTask` shows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<String>,
@@ -334,6 +365,8 @@ pub enum Response {
         /// Those in each state.
         states: BTreeMap<String, i64>,
     },
+    /// The names in the entries of a record.
+    Effects(Vec<String>),
     /// A run.
     Run {
         /// Whether there is such a run.
@@ -354,6 +387,6 @@ pub enum Response {
     Status(ClusterView),
     /// Tasks with durable steps, or their values.
     Steps(StepResponse),
-    /// The change was made; a worker stream doesn't show the task.
+    /// The change was made; worker streams and `FinishAttempt` don't show the task.
     Done,
 }

@@ -1,6 +1,7 @@
 //! The history of client requests and responses.
 
 mod event;
+mod handler;
 mod limit;
 mod messages;
 mod operation;
@@ -8,6 +9,7 @@ pub mod payload;
 mod steps;
 
 pub use event::{Event, EventKind, read, to_events};
+pub use handler::Handler;
 pub use limit::{AttemptReport, Limit, LimitUsage, Units};
 pub use messages::{
     Claim, ClusterView, NodeView, ObservedTask, OperationKind, Request, Response, RoundPhase,

@@ -87,7 +87,9 @@ pub fn describe_request(request: &Request) -> String {
             act.attempt
         ),
         Request::Get { uuid } | Request::Wait { uuid } => format!("{name} {}", short_uuid(uuid)),
-        Request::List { queue } | Request::States { queue } => format!("{name} {queue}"),
+        Request::List { queue } | Request::States { queue } | Request::Effects { queue } => {
+            format!("{name} {queue}")
+        }
         Request::CancelRun { run } => format!("{name} {run}"),
         Request::SetLimit(limit) => format!("{name} {} to {}", limit.name, limit.amount),
         Request::RemoveLimit { name: limit } | Request::Limits { name: limit } => {
@@ -125,6 +127,7 @@ pub fn describe_response(what: &EventKind) -> String {
                 task: Some(task), ..
             } => task.to_string(),
             Response::List { tasks } => format!("{} tasks", tasks.len()),
+            Response::Effects(names) => format!("{} entries", names.len()),
             Response::States { states, .. } => format!("{states:?}"),
             Response::Totals(totals) => format!(
                 "{} live, {} submitted, {} archived",

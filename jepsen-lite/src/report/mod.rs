@@ -4,15 +4,18 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+mod coverage;
 mod history_diagram;
 mod html;
 mod summary;
 mod svg;
 mod time_series;
 mod timeline_chart;
+mod worker_paths;
 
 pub use summary::{CallCounts, Report};
 pub use time_series::SecondStats;
+pub use worker_paths::WorkerPaths;
 
 impl Report {
     /// Writes both files.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::time_series::{self, SecondStats};
+use super::worker_paths::WorkerPaths;
 use crate::check::{CheckerSummary, Verdict, Violation};
 use crate::format::format_count;
 use crate::history::{Event, Operation, Outcome, to_events};
@@ -41,6 +42,8 @@ pub struct Report {
     pub rounds: u64,
     /// Calls by kind.
     pub calls: BTreeMap<String, CallCounts>,
+    /// The use of automatic prefetch, handler reports and effects.
+    pub worker_paths: WorkerPaths,
     /// Calls by the second in which they ended, since the start of the run.
     pub seconds: Vec<SecondStats>,
     /// The ids of the nodes that got calls.
@@ -92,6 +95,7 @@ impl Report {
         let new = operations.iter().filter(|one| one.at_us >= began_us);
         for operation in new.clone() {
             self.count_call(operation);
+            self.worker_paths.count(operation);
         }
         time_series::add_round(&mut self.seconds, new);
         self.rounds += 1;

@@ -259,6 +259,8 @@ impl World {
             state: held.state.clone(),
             result: None,
             report: None,
+            handler: None,
+            effect: None,
             deed,
         })
     }

@@ -157,8 +157,7 @@ impl Server {
             submit_time_ns: self.now_ns,
             update_time_ns: self.now_ns,
             timeout_s: 0,
-            is_archived: false,
-            result: None,
+            ..ObservedTask::default()
         };
         self.changes += 1;
         if self.has_bug(Bug::LosesSubmits) && self.changes.is_multiple_of(20) {

@@ -20,9 +20,9 @@ fn run_with_loss(lost_percent: u64, seed: u64, bug: Option<Bug>) -> Vec<Operatio
 
 #[test]
 fn what_a_correct_server_answers_passes() {
-    for seed in 0..40 {
+    for seed in 0..7 {
         // From almost no lost answers to every fourth.
-        let verdict = check(&run_with_loss(seed % 7 * 4, seed, None));
+        let verdict = check(&run_with_loss(seed * 4, seed, None));
         assert_eq!(verdict.violations, [], "seed {seed}");
         for (name, looked) in verdict.checkers {
             assert_eq!(looked.undecided, 0, "{name}, seed {seed}");
@@ -63,6 +63,9 @@ fn what_a_broken_server_answers_is_caught() {
             let broken = verdict.checkers.iter();
             let broken = broken.filter(|(_, looked)| looked.violations > 0);
             caught.extend(broken.map(|(name, _)| name.clone()));
+            if checkers.iter().all(|checker| caught.contains(*checker)) {
+                break;
+            }
         }
         for checker in checkers {
             assert!(

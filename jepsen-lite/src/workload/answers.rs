@@ -73,6 +73,8 @@ fn complete_with_result(session: &mut Session, task: &ObservedTask) -> Request {
         state: task.state.clone(),
         result: Some(session.unique_name()),
         report: None,
+        handler: None,
+        effect: None,
         deed: OperationKind::Complete { next: None },
     })
 }

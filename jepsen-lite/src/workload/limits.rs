@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::retries::call_idempotently;
-use super::streams::StreamWorker;
+use super::stream_worker::StreamWorker;
 use super::{WAITING_STATES, WorkloadContext, operation_request, operation_with_report};
 use crate::RunError;
 use crate::history::{
@@ -241,8 +241,7 @@ fn metadata(org: u64, user: u64) -> BTreeMap<String, String> {
 
 /// Works until the round's clients must stop. The first client changes limits, too, and each second one works on a stream.
 pub async fn work(session: Session, desk: WorkloadContext) {
-    let number = session.name.rsplit('.').next();
-    let number: u64 = number.and_then(|number| number.parse().ok()).unwrap_or(0);
+    let number = session.client_number();
     let queues = queues(&desk.queue);
     let at = usize::from(number % 4 >= 2);
     let queue = queues.get(at).cloned().unwrap_or_default();

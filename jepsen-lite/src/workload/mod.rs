@@ -14,6 +14,8 @@ use crate::history::{
 use crate::session::Session;
 
 mod answers;
+mod claim_pool;
+mod handlers;
 mod joins;
 mod leases;
 mod limits;
@@ -22,6 +24,7 @@ mod queue;
 mod reads;
 mod retries;
 mod steps;
+mod stream_worker;
 mod streams;
 
 /// The two states in which tasks wait: they are submitted in the first, and updates move them to the second.
@@ -43,7 +46,7 @@ pub enum Workload {
     Retries,
     /// Continuous reads of a few tasks on all nodes; counts and lists.
     Reads,
-    /// Worker streams that break and resume on other nodes.
+    /// Worker streams that break and resume on other nodes; handler reports, automatic prefetch and effects.
     Streams,
     /// Waiting for results, expiring tasks, and newer tasks with the same unique key.
     Answers,
@@ -101,6 +104,7 @@ impl Workload {
     pub fn queues(self, name: String) -> Vec<String> {
         match self {
             Self::Limits => limits::queues(&name).into(),
+            Self::Streams => vec![handlers::queue(&name), name],
             // It drains and lists its own queue.
             Self::Steps => Vec::new(),
             _ => vec![name],
@@ -137,6 +141,7 @@ impl Workload {
     pub async fn finish(self, session: &mut Session, queue: &str) -> Result<(), RunError> {
         match self {
             Self::Limits => limits::finish(session, queue).await,
+            Self::Streams => handlers::read_effects(session, queue).await,
             _ => Ok(()),
         }
     }
@@ -230,6 +235,7 @@ impl WorkloadContext {
             worker: session.name.to_string(),
             wait_ms: 0,
             weight: session.random.choose(&[0, 0, 1, 5]).copied().unwrap_or(0),
+            reports_handlers: false,
         }
     }
 
@@ -265,6 +271,8 @@ pub fn operation_with_report(
         state: task.state.clone(),
         result: None,
         report,
+        handler: None,
+        effect: None,
         deed,
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::history::Request;
 
+use super::effects::{self, Effects};
 use super::finding::Findings;
 use super::history_index::{AccessKind, HistoryIndex, TaskAccess, TaskHistory};
 use super::op::Op;
@@ -30,6 +31,7 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
                 .or_insert(op.invoked);
         }
     }
+    let effects = effects::collect(view);
     for (uuid, task) in &view.tasks {
         // A task that nobody submitted is a phantom, newer submits change a task, and its run may be canceled: all have checkers of
         // their own.
@@ -39,12 +41,18 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
             origin.done != Certainty::No && is_alone
         };
         if task.origin.as_ref().is_some_and(is_one) {
-            check_task(uuid, task, &lost_claims, findings);
+            check_task(uuid, task, &lost_claims, &effects, findings);
         }
     }
 }
 
-fn check_task(uuid: &str, view: &TaskHistory, lost: &LostClaims, findings: &mut Findings) {
+fn check_task(
+    uuid: &str,
+    view: &TaskHistory,
+    lost: &LostClaims,
+    effects: &Effects,
+    findings: &mut Findings,
+) {
     let mut names = StateNames::default();
     let queue = view.queue().unwrap_or_default();
     let lost_claims = lost
@@ -70,9 +78,15 @@ fn check_task(uuid: &str, view: &TaskHistory, lost: &LostClaims, findings: &mut 
             step,
         };
         ops.push(touch.op);
-        match touch.op.is_unknown() {
-            true => task.optional.push(call),
-            false => task.required.push(call),
+        match effects::name_in(touch.op.request).and_then(|name| effects.get(name)) {
+            _ if !touch.op.is_unknown() => task.required.push(call),
+            None => task.optional.push(call),
+            // The record shows whether a `FinishAttempt` took effect.
+            Some(effect) if effect.entries > 0 && effect.op.call == touch.op.call => {
+                let returned = effect.acknowledged;
+                task.required.push(Call { returned, ..call });
+            }
+            Some(_) => {}
         }
     }
     let shown = view.touches.iter().filter_map(|touch| touch.seen);

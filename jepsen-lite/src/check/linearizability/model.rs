@@ -46,6 +46,7 @@ impl StateNames {
             auto: self.intern(&seen.auto_target_state),
             attempt: seen.attempt,
             is_timed: seen.timeout_s > 0,
+            is_reserved: seen.is_reserved,
             time_ns: seen.update_time_ns,
         }
     }
@@ -79,6 +80,7 @@ impl StateNames {
             attempt: act.attempt,
             does,
             told,
+            may_be_late: act.is_reported_completion(),
         })
     }
 }
@@ -91,6 +93,7 @@ pub struct Observation {
     auto: StateId,
     attempt: i64,
     is_timed: bool,
+    is_reserved: bool,
     time_ns: i64,
 }
 
@@ -125,6 +128,7 @@ pub enum Step {
         attempt: i64,
         does: Effect,
         told: StepResponse,
+        may_be_late: bool,
     },
     Look(Option<Observation>),
 }
@@ -147,6 +151,8 @@ pub struct Model {
     is_timed: bool,
     /// Whether a worker holds it.
     is_held: bool,
+    /// Earlier attempts can no longer complete it, because they have returned it or a later one was allowed to start.
+    first_completable: i64,
     /// When it last changed, by the server's clock. If no answer shows that, a lower bound.
     time_ns: i64,
     is_exact: bool,
@@ -161,6 +167,7 @@ impl Model {
         attempt: 0,
         is_timed: false,
         is_held: false,
+        first_completable: 0,
         time_ns: i64::MIN,
         is_exact: false,
     };
@@ -181,14 +188,27 @@ impl Model {
                     is_held: true,
                     ..claimed
                 };
-                is_there.then_some(claimed)?.unify(shown)
+                is_there.then_some(claimed)?.with_start(shown).unify(shown)
             }
             Step::Act {
                 state,
                 attempt,
                 does,
                 told,
-            } => self.after_operation(*state, *attempt, *does, told),
+                may_be_late,
+            } => {
+                let is_late = *may_be_late
+                    && self.phase == Phase::Live
+                    && (self.first_completable..=self.attempt).contains(attempt);
+                match told {
+                    StepResponse::Shown(shown) if is_late => self.apply(*does).unify(shown),
+                    StepResponse::Unknown if is_late => Some(self.apply(*does)),
+                    StepResponse::Shown(shown) if *does == Effect::Extend => self
+                        .with_start(shown)
+                        .after_operation(*state, *attempt, *does, told),
+                    _ => self.after_operation(*state, *attempt, *does, told),
+                }
+            }
             Step::Look(None) => (self.phase == Phase::Absent).then_some(*self),
             Step::Look(Some(shown)) => self.unify(shown),
         }
@@ -255,6 +275,10 @@ impl Model {
                 auto: state,
                 ..changed
             },
+            Effect::Fail if self.first_completable == self.attempt => Self {
+                first_completable: self.attempt + 1,
+                ..self.timed_out()
+            },
             Effect::Fail => self.timed_out(),
             Effect::Extend => changed,
         }
@@ -281,6 +305,17 @@ impl Model {
             is_exact: true,
             ..*self
         })
+    }
+
+    /// The task after a response to its holder, which may start unless the task is reserved.
+    fn with_start(&self, shown: &Observation) -> Self {
+        match shown.is_reserved {
+            true => *self,
+            false => Self {
+                first_completable: shown.attempt,
+                ..*self
+            },
+        }
     }
 
     fn with_states_swapped(&self) -> Self {

@@ -223,6 +223,8 @@ pub fn worker_operation(name: &str, attempt: i64, deed: OperationKind) -> Reques
         state: "submitted-working".into(),
         result: None,
         report: None,
+        handler: None,
+        effect: None,
         deed,
     })
 }
@@ -258,8 +260,7 @@ pub fn leased_task(name: &str, attempt: i64, second: i64) -> Option<ObservedTask
         submit_time_ns: submit_time_ns(name),
         update_time_ns: second * NS_PER_S,
         timeout_s: LEASE_S,
-        is_archived: false,
-        result: None,
+        ..ObservedTask::default()
     })
 }
 

@@ -6,6 +6,7 @@ use super::{Violation, check};
 use history_builder::HistoryBuilder;
 use writes::BUGS;
 
+mod handlers;
 mod history_builder;
 mod joins;
 mod keyed_limits;
@@ -79,6 +80,7 @@ pub fn check_planted_bugs() -> Vec<PlantedResult> {
     let bugs = BUGS.iter().chain(&queries::BUGS);
     let bugs = bugs
         .chain(&results::BUGS)
+        .chain(&handlers::BUGS)
         .chain(&joins::BUGS)
         .chain(&steps::BUGS)
         .chain(&messages::BUGS)
