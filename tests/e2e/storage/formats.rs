@@ -624,7 +624,8 @@ async fn assert_is_read(version: u32) {
         };
         tokio::join!(check("snapshot"), check("log"));
     }
-    if version::INCIDENTS.is_in(version) {
+    // The check sets the wall clock back with `LD_PRELOAD`.
+    if version::INCIDENTS.is_in(version) && cfg!(target_os = "linux") {
         incidents::assert_are_kept(&format).await;
     }
 }
