@@ -10,7 +10,9 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use turmoil::{Builder, Sim};
 
-use crate::client::{Caller, ExplainClient, HandlerWorker, StreamWorker, with_history};
+use crate::client::{
+    Backlog, Caller, ExplainClient, SingleAttempts, StreamWorker, run_handlers, with_history,
+};
 use crate::invariants::Invariants;
 use crate::joins::{self, Joins};
 use crate::lasting_fault::LastingFault;
@@ -104,6 +106,8 @@ fn run_workload(seed: u64, home: &Path) {
         let tasks = last.list_all().await;
         with_history(|told| told.check_final_state(&tasks));
         last.check_final_steps(&tasks, quiet_since_ms).await;
+        let entries = last.read_effects().await;
+        with_history(|told| told.check_effects(&tasks, &entries));
         Ok(())
     });
     let nemesis = Nemesis::new(chance, home, may_hang_disks);
@@ -142,9 +146,9 @@ fn add_clients(sim: &mut Sim<'_>, chance: &mut StdRng) {
             StreamWorker::new(&client, seed).work().await
         });
         let client = format!("h{number}");
-        sim.client(client.clone(), async move {
-            HandlerWorker::new(&client, seed).work().await
-        });
+        sim.client(client.clone(), run_handlers::<SingleAttempts>(client, seed));
+        let client = format!("p{number}");
+        sim.client(client.clone(), run_handlers::<Backlog>(client, !seed));
     }
     let seed = chance.random();
     sim.client("explainer", async move {

@@ -31,7 +31,7 @@ mod stream_worker;
 mod unique_keys;
 
 pub use explain::ExplainClient;
-pub use handler_worker::HandlerWorker;
+pub use handler_worker::{Backlog, SingleAttempts, run_handlers};
 pub use history::with_history;
 use history::{
     LEASE_S, Lease, NAME_KEY, check_payload, check_payload_name, check_read, expected_result,
@@ -65,6 +65,8 @@ pub struct Caller {
     name: String,
     chance: StdRng,
     nodes: Vec<Client>,
+    /// The same connections, for other services.
+    channels: Vec<Channel>,
     calls: u64,
     /// Whether the servers have said of every try of the last call that nothing was done.
     did_nothing: bool,
@@ -73,11 +75,12 @@ pub struct Caller {
 impl Caller {
     /// A client that connects with its first call.
     pub fn new(name: &str, seed: u64) -> Self {
-        let nodes = (1..=NODES).map(|id| CorndogsServiceClient::new(channel(id)));
+        let channels: Vec<_> = (1..=NODES).map(channel).collect();
         Self {
             name: name.to_owned(),
             chance: StdRng::seed_from_u64(seed),
-            nodes: nodes.collect(),
+            nodes: channels.iter().cloned().map(Client::new).collect(),
+            channels,
             calls: 0,
             did_nothing: false,
         }

@@ -1,5 +1,6 @@
 //! Records the responses that clients received, and checks their consistency.
 
+pub(super) mod backlog;
 pub(super) mod handlers;
 pub(super) mod joins;
 pub(super) mod keyed_limits;
@@ -44,6 +45,7 @@ pub struct ClientHistory {
     pub(super) expired: BTreeMap<String, u64>,
     pub(super) newest: ReplaceHistory,
     pub(super) handlers: handlers::HandlerHistory,
+    pub(super) backlog: backlog::BacklogHistory,
     pub(super) joined: JoinHistory,
     pub(super) limited: LimitHistory,
     pub(super) steps: StepHistory,
