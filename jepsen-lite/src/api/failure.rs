@@ -16,7 +16,12 @@ pub fn classify_failure(status: &Status) -> Outcome {
             false => Outcome::Unknown(why),
         };
     }
+    let reason = status.metadata().get("corndogs-reason");
     match status.code() {
+        // A node with an empty disk doesn't know the cluster version. Its rejection implies nothing about the lease.
+        Code::FailedPrecondition if reason.is_some_and(|name| name == "cluster_version") => {
+            Outcome::Fail(why)
+        }
         Code::FailedPrecondition => Outcome::Fenced(why),
         // The server has said that nothing was done, so an effect of this call is a violation.
         Code::Unavailable => Outcome::Fail(why),

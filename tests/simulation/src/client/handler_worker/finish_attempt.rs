@@ -6,7 +6,7 @@ use corndogs_protocol::proto::v1alpha1::framework_service_client::FrameworkServi
 use corndogs_protocol::proto::v1alpha1::record_service_client::RecordServiceClient;
 use corndogs_protocol::proto::v1alpha1::*;
 use rand::Rng;
-use tonic::Code;
+use tonic::Status;
 
 use crate::client::history::backlog::{Effect, Ending, QUEUE, new_task};
 use crate::client::{CALL_TIMEOUT, Caller, Client, now_ms, with_history};
@@ -105,11 +105,17 @@ async fn send(caller: &mut Caller, request: FinishAttemptRequest) -> Option<bool
             .finish_attempt(request)
             .await
         {
-            Err(status) if status.code() == Code::FailedPrecondition => Ok(false),
+            Err(status) if is_lease_lost(&status) => Ok(false),
             response => Ok(response?.into_inner().is_finished),
         }
     };
     caller.call("finish attempt", request, finish).await
+}
+
+/// The status code is not enough: a node with an empty volume also uses it, for the cluster version.
+fn is_lease_lost(status: &Status) -> bool {
+    let reason = status.metadata().get("corndogs-reason");
+    reason.is_some_and(|name| name == "lease_lost")
 }
 
 impl Caller {
