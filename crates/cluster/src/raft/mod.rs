@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -58,7 +58,7 @@ mod timeout_scale;
 pub mod types;
 pub mod verify;
 
-use crate::store::{Store, View, read_log_conflict_marker};
+use crate::store::{StagedSnapshot, Store, View, read_log_conflict_marker};
 use crate::{background, clock};
 use claimable_hook::ClaimableHook;
 pub use config::RaftOptions;
@@ -103,6 +103,8 @@ pub struct Raft {
     incoming: Arc<AtomicU64>,
     /// The part of a peer's snapshot that has been received so far.
     partial: Arc<Mutex<Option<PartialSnapshot>>>,
+    /// A completely received snapshot, until it is installed or rejected.
+    received: Arc<Mutex<Weak<StagedSnapshot>>>,
     /// The index of the last snapshot that Raft fetched to send to a peer.
     lent_snapshot: Arc<AtomicU64>,
     given_snapshot: Arc<AtomicU64>,
@@ -158,6 +160,7 @@ impl Raft {
                 contact_ms: Arc::default(),
                 incoming: Arc::default(),
                 partial: Arc::default(),
+                received: Arc::default(),
                 lent_snapshot,
                 given_snapshot,
                 step_times,
@@ -398,13 +401,14 @@ impl Raft {
         })
     }
 
-    /// Whether this node has begun to receive a snapshot that would advance its state.
+    /// Whether this node is receiving a snapshot that would advance its state, or is installing one.
     pub fn is_receiving_snapshot(&self) -> bool {
         let applied = self.status().applied_index;
         self.partial
             .lock()
             .as_ref()
             .is_some_and(|partial| partial.index > applied)
+            || self.received.lock().strong_count() > 0
     }
 
     fn openraft(&self) -> &openraft::Raft<TypeConfig, StateMachine> {

@@ -130,6 +130,9 @@ async fn transfer(
         Ok(()) => staging_of(raft, &path, sources)?.await,
         Err(error) => Err(Status::unavailable(format!("{}: {error}", path.display()))),
     };
+    if let Ok(staged) = &staged {
+        *raft.received.lock() = Arc::downgrade(staged);
+    }
     // Of two connections for the same file, only one may install it.
     let finished = raft.partial.lock().take_if(|one| one.path == path);
     finished.ok_or_else(superseded_status).and(staged)
