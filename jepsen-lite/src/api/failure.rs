@@ -18,7 +18,7 @@ pub fn classify_failure(status: &Status) -> Outcome {
     }
     let reason = status.metadata().get("corndogs-reason");
     match status.code() {
-        // A node with an empty disk doesn't know the cluster version. Its rejection implies nothing about the lease.
+        // A rejection for the cluster version implies nothing about the lease.
         Code::FailedPrecondition if reason.is_some_and(|name| name == "cluster_version") => {
             Outcome::Fail(why)
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use corndogs::proto::v1alpha1::*;
 use corndogs::version::NEWEST;
+use tonic::Code;
 
 use crate::common::cluster::Cluster;
 use crate::common::history::{CallOutcome, Event, History};
@@ -132,4 +133,26 @@ async fn a_cluster_goes_to_the_next_version_and_back_under_load() {
     node.start();
     node.wait_ready().await;
     cluster.assert_same_state().await;
+}
+
+#[tokio::test]
+async fn node_that_may_be_outdated_is_unavailable_instead_of_demanding_an_upgrade() {
+    let mut cluster = Cluster::start_with(3, |setup| setup.env(HOLD, "2")).await;
+    let request = SubmitTaskRequest {
+        keep_result: true,
+        ..Default::default()
+    };
+    wait_until("the ready node demands an upgrade", async || {
+        let error = cluster.api(1).submit(request.clone()).await.unwrap_err();
+        (error.code() == Code::FailedPrecondition).then_some(())
+    })
+    .await;
+    for id in [2, 3] {
+        cluster.node_mut(id).kill();
+    }
+    wait_until("the isolated node is unavailable", async || {
+        let error = cluster.api(1).submit(request.clone()).await.unwrap_err();
+        (error.code() == Code::Unavailable).then_some(())
+    })
+    .await;
 }

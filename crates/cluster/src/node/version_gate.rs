@@ -128,7 +128,11 @@ impl Node {
         for (is_meant, gate, why) in REQUIREMENTS {
             let mut kinds = commands.iter().filter_map(|command| command.kind.as_ref());
             if kinds.any(is_meant) && !self.has(gate) {
-                return Err(NodeError::TooEarly(why.into()));
+                return Err(match self.health.get().read_rejection() {
+                    // This node's version may be outdated, so the client should try another one.
+                    Some(why) => NodeError::Unavailable(why),
+                    None => NodeError::TooEarly(why.into()),
+                });
             }
         }
         Ok(())

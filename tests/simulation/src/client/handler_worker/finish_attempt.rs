@@ -112,7 +112,7 @@ async fn send(caller: &mut Caller, request: FinishAttemptRequest) -> Option<bool
     caller.call("finish attempt", request, finish).await
 }
 
-/// The status code is not enough: a node with an empty volume also uses it, for the cluster version.
+/// The status code is not enough, because rejections for the cluster version have it too.
 fn is_lease_lost(status: &Status) -> bool {
     let reason = status.metadata().get("corndogs-reason");
     reason.is_some_and(|name| name == "lease_lost")
