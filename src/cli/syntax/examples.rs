@@ -1,5 +1,7 @@
 //! The examples in the help, the manual pages and the reference.
 
+use std::sync::LazyLock;
+
 /// One command line per line, without the program's name. An example belongs to the command that it runs.
 const EXAMPLES: &str = include_str!("examples.txt");
 /// How many examples the page of a command with subcommands shows.
@@ -8,8 +10,12 @@ const MAX_GROUP_EXAMPLES: usize = 4;
 /// Returns the examples of the command at `path`, such as `["task", "submit"]`. A command with subcommands gets the
 /// first example of each of its first subcommands.
 pub fn examples_of(path: &[&str], has_subcommands: bool) -> Vec<String> {
-    let mut lines: Vec<&str> = EXAMPLES.lines().collect();
-    lines.retain(|line| line.split(' ').take(path.len()).eq(path.iter().copied()));
+    // Each start of the binary calls this for every command.
+    static LINES: LazyLock<Vec<&str>> = LazyLock::new(|| EXAMPLES.lines().collect());
+    let (mut lines, command) = (LINES.clone(), path.join(" "));
+    lines.retain(|line| {
+        line.starts_with(&command) && line.split(' ').take(path.len()).eq(path.iter().copied())
+    });
     if has_subcommands {
         lines.dedup_by_key(|line| line.split(' ').nth(path.len()));
         lines.truncate(MAX_GROUP_EXAMPLES);

@@ -5,6 +5,7 @@ use prost_reflect::DescriptorPool;
 use tonic::{Code, Status};
 
 use super::*;
+use crate::proto::PUBLIC_DESCRIPTORS;
 use crate::proto::v1alpha1::*;
 
 const SERVICE: &str = "/corndogs.v1alpha1.CorndogsService/";
