@@ -177,7 +177,7 @@ python_tests() {
 # Real processes, with all faults that this machine supports.
 jepsen_lite() {
     "$target/debug/jepsen-lite" --binary "$CORNDOGS_BIN" --out "$target/jepsen-lite" \
-        --nemesis all --time "${CORNDOGS_JEPSEN_SECONDS:-50}" --seed "${CORNDOGS_SEED:-1}"
+        --nemesis all --require-coverage --time "${CORNDOGS_JEPSEN_SECONDS:-50}" --seed "${CORNDOGS_SEED:-1}"
 }
 
 # By default, two seeds that together have every feature, operator's action and worker fault.

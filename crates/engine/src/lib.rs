@@ -2,6 +2,7 @@
 //!
 //! - [`queue`]: the pure state machine, built on the store
 //! - [`store`]: rows and indexes in the memtable, checkpoint and snapshot
+//! - [`testing`]: sample rows and consistency checks, for the tests of other crates too
 //! - [`traces`]: spans for the waits and leases of traced tasks
 
 pub mod queue;
