@@ -59,7 +59,7 @@ def test_readme_next_task_appears_over_http_in_metrics_and_in_a_generated_client
     [series] = re.findall(r"`(corndogs_\w+\{.*?\})`", (ROOT / "README.md").read_text(encoding="utf-8"))
     assert metric(server.http_port, series) == 1
     reader.follow(readme_block("pip install grpcio-tools"))
-    reader.run(reader.fill(f"python -c '{GENERATED_CLIENT}'"), "the generated client")
+    reader.run(reader.fill(f"cd generated && python -c '{GENERATED_CLIENT}'"), "the generated client")
     assert reader.output.read_text().endswith("b'4711'\n")
 
 

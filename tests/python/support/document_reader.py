@@ -161,7 +161,7 @@ class Reader:
         self.home = home / "tree"
         self.home.mkdir()
         for path in ROOT.iterdir():
-            if path.name not in ("target", ".git", "corndogs"):
+            if path.name not in ("target", ".git", "generated"):
                 (self.home / path.name).symlink_to(path)
         programs = home / "venv" / "bin"
         bare_venv.make(programs.parent)
