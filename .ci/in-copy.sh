@@ -8,20 +8,18 @@
 # contents instead, and rewrites each file that differs. Cargo then rebuilds the crates that use such a file.
 set -euo pipefail
 
-if [ "$1" != --locked ]; then
-    mkdir -p "$1"
-    flock --nonblock "$1/lock" true || echo "waiting for another run in $1" >&2
-    # With --close, a process that a test leaves behind doesn't hold the lock.
-    exec flock --close "$1/lock" "$0" --locked "$@"
-fi
-cache=$(cd "$2" && pwd)
+mkdir -p "$1"
+cache=$(cd "$1" && pwd)
 origin=$(cd "$(dirname "$0")/.." && pwd)
-shift 2
+shift
+# Child processes inherit the lock, so the sources cannot change under a build that outlives an interrupted run.
+exec 9>"$cache/lock"
+flock --nonblock 9 || { echo "waiting for another run; 'fuser -v $cache/lock' lists its processes" >&2 && flock 9; }
 # In a git hook, these variables would direct the following commands at the original repository.
 # shellcheck disable=SC2046
 unset $(git rev-parse --local-env-vars)
 
-builds=(target/debug)
+builds=(target/{debug,doc,.rustdoc_fingerprint.json})
 tools=(target/{venv-quick,venv-tests,languages,ruby,mypy,packaging-tools} clients/typescript/node_modules)
 
 # Prints a commit of the working tree. A new index has no modification times, so git reads every file.

@@ -97,8 +97,14 @@ macos() {
 }
 
 oldest-rust() {
+    check_with_rust_version Cargo.toml "${quick_packages[@]}" --bins --tests
+    check_with_rust_version clients/rust/Cargo.toml -p corndogs-client --features tls
+}
+
+# check_with_rust_version MANIFEST CARGO_OPTION…
+check_with_rust_version() (
     local version tools=$target/oldest-rust
-    version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+    version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$1")
     if RUSTUP_AUTO_INSTALL=0 rustup run "$version" rustc --version 2>/dev/null; then
         export RUSTUP_TOOLCHAIN=$version
     else
@@ -107,8 +113,8 @@ oldest-rust() {
         PATH=$tools/$version/bin:$PATH
     fi
     rustc --version | grep -F "rustc $version"
-    cargo check --locked --target-dir "$tools" "${quick_packages[@]}" -p corndogs-client --bins --tests
-}
+    cargo check --locked --target-dir "$tools" "${@:2}"
+)
 
 [ $# -gt 0 ] || set -- sources reference
 # The other checks, and the installation of their tools, use only one processor.

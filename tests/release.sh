@@ -2,6 +2,7 @@
 # Usage: tests/release.sh [--here] [PART…]
 #
 # Runs the checks for a release, in a new copy of the working tree, without earlier builds or tools.
+# As in CI, a skipped test fails, and missing system packages are installed, which needs root.
 # With --here, it uses this directory and its builds instead. The default is all parts:
 #   gate              .ci/run
 #   seeds             all tests with a random seed, and longer fault suites; CORNDOGS_SEED repeats a run
@@ -13,6 +14,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
 
+export CI=true
 all_parts=(gate seeds lowest-versions macos packages compatibility)
 
 usage() {
@@ -20,7 +22,7 @@ usage() {
 }
 
 gate() {
-    env -u CORNDOGS_SEED .ci/run --here
+    .ci/run --here
 }
 
 seeds() {

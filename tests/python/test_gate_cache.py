@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -80,3 +81,12 @@ def test_changed_input_deletes_its_part_of_the_cache(clone, changed, deleted, ke
 def test_builds_are_deleted_after_the_clock_moved_back(clone):
     in_copy(clone, f"{create(BUILD)}; touch -d tomorrow target/debug/.fingerprint")
     in_copy(clone, f"test ! -e {BUILD}")
+
+
+def test_process_that_outlives_its_run_keeps_the_lock(clone):
+    survivor = int(in_copy(clone, "sleep 60 >/dev/null 2>&1 & echo $!").split()[-1])
+    try:
+        assert subprocess.run(["flock", "--nonblock", clone.parent / "cache/lock", "true"]).returncode == 1
+    finally:
+        os.kill(survivor, signal.SIGKILL)
+    in_copy(clone, "true")

@@ -38,8 +38,9 @@ impl Report {
             if checker.looked_at == 0 {
                 gaps.push(format!("the checker `{name}` checked nothing"));
             }
-            if checker.undecided > 0 {
-                gaps.push(format!("the checker `{name}` left cases undecided"));
+            // A fault's timing can leave a case undecided on a correct server, for example if it fails a backup.
+            if checker.undecided > checker.looked_at.div_ceil(100) {
+                gaps.push(format!("the checker `{name}` left many cases undecided"));
             }
         }
         gaps

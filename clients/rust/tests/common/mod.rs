@@ -28,7 +28,7 @@ pub fn built(name: &str) -> PathBuf {
     let path = test.parent().unwrap().parent().unwrap().join(name);
     assert!(
         path.exists(),
-        "{path:?} is missing: `cargo test --workspace` builds it"
+        "{path:?} is missing: `tests/run.sh rust` builds it"
     );
     path
 }
@@ -271,13 +271,10 @@ pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T 
 pub struct Random(u64);
 
 impl Random {
-    /// The seed is `CORNDOGS_SEED`, or a new one each time. It is printed, so that a failure can be repeated.
+    /// The seed is `CORNDOGS_SEED`, by default 1. It is printed, so that a failure can be repeated.
     pub fn seeded() -> Self {
         let given = std::env::var("CORNDOGS_SEED").ok();
-        let seed = given.map_or_else(
-            || Uuid::new_v4().as_u64_pair().0,
-            |seed| seed.parse().unwrap(),
-        );
+        let seed = given.map_or(1, |seed| seed.parse().unwrap());
         println!("CORNDOGS_SEED={seed}");
         Self(seed)
     }
