@@ -2,7 +2,7 @@
 //!
 //! `tests/formats/N` holds the files written by the first release with cluster version N. To write that directory, run the test
 //! `every_released_version` with `CORNDOGS_NEW_FORMAT=N`, the released binary in `CORNDOGS_BIN`, and the release's `clients`
-//! directory in `CORNDOGS_OLD_CLIENTS`. That needs a `python3` that has Celery, and the Ruby of `clients/ruby/install.sh`.
+//! directory in `CORNDOGS_TEST_OLD_CLIENTS`. That needs a `python3` that has Celery, and the Ruby of `clients/ruby/install.sh`.
 
 mod version_5;
 mod version_6;
@@ -483,7 +483,7 @@ async fn fill_copy(server: &Server, prefix: &'static str) {
 }
 
 fn fill_by_frameworks(server: &Server, prefix: &str) {
-    let clients = PathBuf::from(std::env::var_os("CORNDOGS_OLD_CLIENTS").unwrap());
+    let clients = PathBuf::from(std::env::var_os("CORNDOGS_TEST_OLD_CLIENTS").unwrap());
     let mut celery = Command::new("python3");
     celery
         .arg("celery_app.py")
