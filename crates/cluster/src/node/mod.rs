@@ -217,7 +217,7 @@ impl Node {
     }
 
     fn check_writes(&self, commands: &[durable::Command]) -> Result<(), NodeError> {
-        self.check_version(commands)?;
+        self.check_known_version(commands)?;
         self.check_admission(commands)
     }
 

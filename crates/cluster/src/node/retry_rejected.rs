@@ -47,7 +47,7 @@ impl Node {
         };
         Box::pin(async move {
             let Some(held) = held else {
-                return Err(refusal);
+                return Err(node.unavailable_if_outdated(refusal));
             };
             let began = clock::monotonic();
             while clock::monotonic().saturating_sub(began) < node.retry_timeout(&refusal) {
@@ -63,7 +63,7 @@ impl Node {
                     Err(error) => refusal = error,
                 }
             }
-            Err(refusal)
+            Err(node.unavailable_if_outdated(refusal))
         })
     }
 }

@@ -122,17 +122,26 @@ impl Node {
     /// # Errors
     /// If a command needs a later cluster version.
     pub fn check_version(&self, commands: &[Command]) -> Result<(), NodeError> {
+        self.check_known_version(commands)
+            .map_err(|error| self.unavailable_if_outdated(error))
+    }
+
+    /// A node that serves no reads may not know the cluster's version, so the client should try another one.
+    pub(super) fn unavailable_if_outdated(&self, error: NodeError) -> NodeError {
+        match (error, self.health.get().read_rejection()) {
+            (NodeError::TooEarly(_), Some(why)) => NodeError::Unavailable(why),
+            (error, _) => error,
+        }
+    }
+
+    pub(super) fn check_known_version(&self, commands: &[Command]) -> Result<(), NodeError> {
         if self.version() >= version::NEWEST {
             return Ok(());
         }
         for (is_meant, gate, why) in REQUIREMENTS {
             let mut kinds = commands.iter().filter_map(|command| command.kind.as_ref());
             if kinds.any(is_meant) && !self.has(gate) {
-                return Err(match self.health.get().read_rejection() {
-                    // This node's version may be outdated, so the client should try another one.
-                    Some(why) => NodeError::Unavailable(why),
-                    None => NodeError::TooEarly(why.into()),
-                });
+                return Err(NodeError::TooEarly(why.into()));
             }
         }
         Ok(())
