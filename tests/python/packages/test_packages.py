@@ -54,9 +54,10 @@ def does_a_task(home, corndogs, variables):
         server = subprocess.Popen(command, cwd=home, env=variables, stderr=log)
     try:
         patience = time.monotonic() + PATIENCE
-        while not (found := [line for line in (home / "log").read_text().splitlines() if '"listening"' in line]):
+        while '"ready"' not in (home / "log").read_text():
             assert time.monotonic() < patience and server.poll() is None, (home / "log").read_text()
             time.sleep(0.01)
+        found = [line for line in (home / "log").read_text().splitlines() if '"listening"' in line]
         address = {"CORNDOGS_ADDRESS": json.loads(found[0])["fields"]["address"]}
         submit = [*corndogs, "submit-task", "-q", "mail", "--payload", "hello", "--keep-result", "--format", "json"]
         uuid = json.loads(run(*submit, env={**variables, **address}))["task"]["uuid"]
