@@ -5,16 +5,26 @@ from collections.abc import Callable
 
 from sidekiq import HAS_RUBY
 
-FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
-CAPABILITIES = {"reasons", "release", "queue_weights", "ordered_queues", "step_recovery", "task_statuses", "handler_reports", "step_order"}
+FEATURES = {"abandonment", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
+CAPABILITIES = {
+    "reasons",
+    "release",
+    "queue_weights",
+    "ordered_queues",
+    "step_recovery",
+    "task_statuses",
+    "handler_reports",
+    "step_order",
+    "abandoned_handlers",
+}
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The client libraries have all features.
 _WORKER_FEATURES = {
-    "cli": FEATURES - {"library"},
-    "sidekiq": {"lifecycle", "polling", "weights"},
+    "cli": FEATURES - {"abandonment", "library"},
+    "sidekiq": {"abandonment", "lifecycle", "polling", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }
 _SIDEKIQ_DIFFERS = {
@@ -54,8 +64,9 @@ def needs_of(row: Callable) -> set[str]:
 def applies(row: Callable, client: str, polls: bool) -> bool:
     if client not in getattr(row, "clients", {client}):
         return False
-    # It always polls, and supports no earlier server. test_sidekiq.py reports a missing Ruby.
-    if client == "sidekiq" and (not HAS_RUBY or polls or MISSING_CAPABILITIES or row.__name__ in _SIDEKIQ_DIFFERS):
+    # It always polls, and supports no server before 0.4.0. test_sidekiq.py reports a missing Ruby.
+    is_too_old = "handler_reports" in MISSING_CAPABILITIES
+    if client == "sidekiq" and (not HAS_RUBY or polls or is_too_old or row.__name__ in _SIDEKIQ_DIFFERS):
         return False
     wanted = needs_of(row) - CAPABILITIES | ({"polling"} if polls else set())
     return wanted <= _WORKER_FEATURES.get(client, FEATURES)

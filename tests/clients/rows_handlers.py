@@ -1,11 +1,19 @@
-"""Rows of the contract about handler reports. `tests/applications` combines them with faults."""
+"""Rows of the contract about handler reports and abandoned handlers. `tests/applications` combines them with faults."""
 
+import os
+import re
 import signal
 import time
 
-from features import needs
+from features import needs, server_rule
 from harness import until
-from rows_tasks import WAIT
+from rows_tasks import LONG_LEASE_S, STAY, WAIT, S
+
+HANG = {"do": "work", "s": 1e6, "mode": "stubborn"}
+# A polling worker learns at its next heartbeat that an attempt has ended.
+POLLING_LEASE_S = 9
+# Less than the 30 s after which a worker starts a task beside its abandoned handler.
+BEFORE_RETRY_S = 28
 
 
 @needs("lifecycle", "stream", "handler_reports")
@@ -44,3 +52,176 @@ def row_83_a_frozen_worker_loses_a_reserved_task_without_starting_it(trial):
     frozen.process.send_signal(signal.SIGCONT)
     frozen.wait("begun", trial.submit())
     assert not frozen.of("begun", uuid)
+
+
+def running(trial, worker, step, **fields):
+    uuid = trial.submit(step, **fields)
+    worker.wait("start" if step == HANG else "begun", uuid)
+    return uuid
+
+
+def expire_leases(trial):
+    trial.call("CleanUpTimedOut", queue=trial.queue, atTime=str(time.time_ns() + 3600 * S))
+
+
+def connected(trial):
+    return trial.call("ListConnectedWorkers", queue=trial.queue).get("workers")
+
+
+def shows_abandoned(trial, count, slots):
+    shown = [(int(one.get("abandoned", 0)), int(one.get("abandonedSlots", 0))) for one in connected(trial) or []]
+    return shown == [(count, slots)]
+
+
+@needs("lifecycle", "abandoned_handlers")
+def row_89_a_slot_is_reused_whatever_ends_the_attempt(trial):
+    worker = trial.worker(concurrency=4, lease_s=POLLING_LEASE_S, grace_s=600)
+    canceled, requeued, failed, _ = (running(trial, worker, STAY, maxAttempts=count) for count in (9, 9, 9, 1))
+    ended_at = time.monotonic()
+    trial.call("CancelTask", uuid=canceled)
+    trial.call("RequeueTasks", target={"filter": {"uuids": [requeued]}, "includeInFlight": True})
+    trial.call("FailTask", uuid=failed, retryAfter=1)
+    expire_leases(trial)
+
+    # The retries are ahead in the queue. They may start only if their handlers were killed.
+    for uuid in [trial.submit(WAIT, priority=1 if trial.client == "cli" else -1) for _ in range(4)]:
+        assert worker.wait("begun", uuid, BEFORE_RETRY_S)["time"] > ended_at + 4.5
+    worker.do("go")
+    for uuid in (requeued, failed):
+        trial.ends(uuid)
+    assert time.monotonic() < ended_at + BEFORE_RETRY_S
+
+
+@needs("library", "abandoned_handlers")
+def row_89_a_batch_is_abandoned_once_all_of_its_attempts_have_ended(trial):
+    hung = [trial.submit(function="bulk", arguments={"n": 10**9, "mode": "work"}) for _ in range(4)]
+    worker = trial.worker(concurrency=2, batch_size=2, linger_s=600, grace_s=600)
+    until(lambda: len(worker.of("start")) == 4, "two batches")
+    for uuid in reversed(hung[:3]):
+        trial.call("CancelTask", uuid=uuid)
+    for uuid in [trial.submit(function="bulk", arguments={"n": 1, "mode": "ok"}) for _ in range(2)]:
+        trial.ends(uuid)
+    until(lambda: shows_abandoned(trial, 1, 0), "one abandoned handler")
+
+
+@needs("lifecycle", "time_limit", "abandoned_handlers")
+def row_90_a_retry_after_the_default_time_limit_occupies_no_slot(trial):
+    worker = trial.worker(default_time_limit_s=2)
+    hung = trial.submit({**HANG, "first_s": HANG["s"], "s": 0}, priority=1)
+    until(lambda: "time limit" in trial.task(hung)["task"].get("lastError", ""), "the failure")
+    worker.wait("begun", trial.submit(), BEFORE_RETRY_S)
+    trial.worker()
+    trial.ends(hung, patience_s=15)
+
+
+@needs("library", "abandoned_handlers")
+def row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit(trial):
+    worker = trial.worker(time_limit_s=6, default_time_limit_s=600, lease_s=POLLING_LEASE_S, grace_s=600)
+    uuid = running(trial, worker, STAY)
+    expire_leases(trial)
+    until(lambda: len(worker.of("begun", uuid)) == 2, "the retry", BEFORE_RETRY_S)
+
+
+@needs("abandonment", "abandoned_handlers")
+def row_91_abandoned_handlers_are_bounded_and_shown(trial):
+    worker = trial.worker(concurrency=2, max_abandoned=1, lease_s=POLLING_LEASE_S, grace_s=600)
+    for uuid in [running(trial, worker, STAY) for _ in range(2)]:
+        trial.call("CancelTask", uuid=uuid)
+    worker.logs("(?i)restart")
+    # A polling worker reports with its next claim.
+    until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 2, 1), "both handlers")
+
+    running(trial, worker, HANG)
+    waiting = trial.submit()
+    time.sleep(0.5)
+    assert not worker.of("begun", waiting)
+    worker.do("go")
+    until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 0, 0), "the end of both handlers")
+
+
+@needs("abandonment", "stream", "abandoned_handlers")
+def row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header(trial):
+    gate = trial.gate()
+    between = trial.proxy(gate.port)
+    worker = trial.worker(between.address, max_abandoned=0, grace_s=600)
+    trial.call("CancelTask", uuid=running(trial, worker, STAY))
+    waiting = trial.submit()
+    until(lambda: shows_abandoned(trial, 1, 1), "the kept slot")
+
+    gate.answer = lambda response: response.ClearField("capabilities") or response
+    before = len(gate.streams())
+    between.cut()
+    stream = until(lambda: gate.streams()[before:], "the next stream")[0]
+    assert stream.metadata["corndogs-abandoned"] == "1,1"
+    assert not worker.of("begun", waiting)
+    worker.do("go")
+    trial.ends(waiting)
+    assert not any(request.HasField("abandoned") for request in stream.requests)
+
+
+@needs("lifecycle", "abandoned_handlers")
+def row_92_holds_end_when_their_worker_exits(trial):
+    old = trial.worker(concurrency=2, lease_s=LONG_LEASE_S)
+    interrupted, canceled = (running(trial, old, HANG, uniqueKey=key) for key in "ab")
+    new = trial.worker(concurrency=2)
+    trial.call("CancelTask", uuid=canceled)
+    old.process.terminate()
+    successor = trial.submit(uniqueKey="b")
+
+    new.wait("begun")
+    # A killed program cannot write its `stop`.
+    assert old.process.poll() is not None or old.of("stop") or trial.client == "cli"
+    old.ended()
+    for uuid in (interrupted, successor):
+        new.wait("begun", uuid, 15)
+
+
+@needs("abandonment", "abandoned_handlers")
+@server_rule()
+def row_92_a_forced_cancellation_ends_a_hold_and_begins_none(trial):
+    worker = trial.worker(concurrency=3, grace_s=600)
+    first = running(trial, worker, STAY, uniqueKey="a")
+    trial.call("CancelTask", uuid=first)
+    second = trial.submit(STAY, uniqueKey="a")
+    trial.ends(trial.submit())
+    assert not worker.of("begun", second)
+    trial.call("CancelTask", uuid=first, force=True)
+    worker.wait("begun", second)
+    trial.call("CancelTask", uuid=second, force=True)
+    trial.ends(trial.submit(uniqueKey="a"))
+
+
+@needs("lifecycle", "abandoned_handlers")
+def row_93_a_kill_during_a_shutdown_makes_no_suspects(trial):
+    """On their last attempts, suspects would run one at a time."""
+    old = trial.worker(concurrency=2, lease_s=LONG_LEASE_S, grace_s=600)
+    tasks = [running(trial, old, WAIT, maxAttempts=2) for _ in range(2)]
+    # In place of the first heartbeats, which record the starts.
+    for uuid in tasks:
+        trial.call("ExtendTask", uuid=uuid, attempt=1, handler={"state": "HANDLER_STATE_RUNNING"})
+    old.process.terminate()
+    new = trial.worker(concurrency=2)
+    time.sleep(3)
+    old.kill()
+    expire_leases(trial)
+    for uuid in tasks:
+        new.wait("begun", uuid)
+        assert trial.task(uuid)["task"]["failedAttempts"] == "1"
+
+
+@needs("lifecycle", "abandoned_handlers")
+def row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on(trial):
+    trial.call("SetQueue", queue=trial.queue, orderBy=["account"])
+    worker = trial.worker(lease_s=3)
+    until(lambda: connected(trial), "the worker's claim")
+    pid = int(re.search(r"started (\d+)", worker.log())[1]) if trial.client == "cli" else worker.process.pid
+    # A polling worker's first claim may not wait.
+    time.sleep(1)
+    os.kill(pid, signal.SIGSTOP)
+    stale, following = (trial.submit(metadata={"account": "a"}) for _ in range(2))
+    # A reservation would end without this entry.
+    until(lambda: "timed_out" in trial.history(stale), "the end of the lease")
+    trial.call("CancelTask", uuid=stale)
+    os.kill(pid, signal.SIGCONT)
+    trial.ends(following)
+    assert not worker.of("begun", stale)

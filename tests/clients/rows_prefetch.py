@@ -118,14 +118,14 @@ def row_58_prefetched_tasks_are_released_when_a_shutdown_begins(trial):
 
 
 def never_starts(trial, worker, uuid):
-    """Tasks start in order, so the task would have started before a later one."""
+    """Tasks start in order, so the first attempt would have started before a later task."""
     worker.wait("begun", trial.submit())
-    assert not worker.of("begun", uuid)
+    assert 1 not in [event["attempt"] for event in worker.of("begun", uuid)]
 
 
 def prefetched_without_reservation(trial):
-    """Only the worker can keep this task from starting. Its backoff outlasts the test."""
-    uuid = trial.submit(retryBackoff={"initial": 600})
+    """Only the worker can keep this task from starting."""
+    uuid = trial.submit()
     await_claim(trial, uuid)
     await_heartbeat(trial, uuid)
     return uuid
@@ -152,7 +152,7 @@ def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
     expired = prefetched_without_reservation(trial)
 
     def drop_heartbeats(request):
-        kept = [act for act in request.acts if act.extend.uuid != expired]
+        kept = [act for act in request.acts if (act.extend.uuid, act.extend.attempt) != (expired, 1)]
         request.ClearField("acts")
         request.acts.extend(kept)
         return request
@@ -162,7 +162,7 @@ def row_59_a_prefetched_task_never_starts_after_its_lease(trial):
         return response
 
     gate.ask, gate.answer = drop_heartbeats, hide_losses
-    trial.ends(expired, "submitted")
+    until(lambda: "timed_out" in trial.history(expired), "the end of the lease")
     worker.do("go")
     never_starts(trial, worker, expired)
 
@@ -172,7 +172,7 @@ def row_59_a_prefetched_task_never_starts_after_a_pause_longer_than_its_lease(tr
     worker = busy_worker_with_short_leases(trial)
     expired = prefetched_without_reservation(trial)
     worker.process.send_signal(signal.SIGSTOP)
-    trial.ends(expired, "submitted")
+    until(lambda: "timed_out" in trial.history(expired), "the end of the lease")
     worker.begin("go")
     worker.process.send_signal(signal.SIGCONT)
     never_starts(trial, worker, expired)
@@ -196,7 +196,7 @@ def submit_backlog(trial, count):
 
 
 @needs("library", "handler_reports")
-def row_84_a_backlog_of_short_tasks_is_prefetched_by_default(trial):
+def row_84_a_backlog_of_short_tasks_is_prefetched_automatically(trial):
     gate, seen = trial.gate(), {"credit": 0, "tasks": 0, "overdraft": 0}
 
     def count_credit(request):
@@ -209,7 +209,7 @@ def row_84_a_backlog_of_short_tasks_is_prefetched_by_default(trial):
         return response
 
     gate.ask, gate.answer = count_credit, count_tasks
-    worker = trial.worker(gate.address)
+    worker = trial.worker(gate.address, prefetch="auto")
     # On a busy machine, a backlog's tasks may not be short.
     for total in range(100, 1001, 100):
         submit_backlog(trial, 100)
@@ -220,8 +220,8 @@ def row_84_a_backlog_of_short_tasks_is_prefetched_by_default(trial):
     assert seen["overdraft"] > 0
 
 
-def row_84_an_explicit_zero_or_a_batch_handler_disables_automatic_prefetch(trial):
-    for options in ({"prefetch": 0}, {"batch_size": 2, "linger_s": 1}):
+def row_84_automatic_prefetch_is_off_by_default_and_with_a_batch_handler(trial):
+    for options in ({}, {"prefetch": "auto", "batch_size": 2, "linger_s": 1}):
         gate = trial.gate()
         trial.worker(gate.address, **options)
         assert until(gate.streams, "a stream")[0].metadata.get("corndogs-prefetch", "0") == "0"
@@ -241,7 +241,7 @@ def overdrawing_gate(trial):
 
 def returns_tasks_behind(trial, step):
     running, *stuck = trial.submit(step), trial.submit(), trial.submit()
-    worker = trial.worker(overdrawing_gate(trial).address)
+    worker = trial.worker(overdrawing_gate(trial).address, prefetch="auto")
     for uuid in stuck:
         until(lambda: "released" in trial.history(uuid), "the release")
     worker.wait("begun", running)
@@ -264,7 +264,7 @@ def row_84_prefetched_tasks_behind_a_blocking_handler_return_to_the_queue(trial)
 @needs("library", "release")
 def row_84_returned_tasks_keep_their_order(trial):
     running, *stuck = trial.submit(WAIT), trial.submit(), trial.submit(), trial.submit()
-    worker = trial.worker(overdrawing_gate(trial).address)
+    worker = trial.worker(overdrawing_gate(trial).address, prefetch="auto")
     until(lambda: all("released" in trial.history(uuid) for uuid in stuck[:2]), "the releases")
     worker.do("go")
     for uuid in stuck:

@@ -52,6 +52,15 @@ SLOW_ROWS = {
     rows_faults.row_40_a_result_after_an_unconfirmed_lease_is_sent,
     rows_calls.row_02_the_next_node_is_asked,
     rows_calls.row_27_an_unreachable_server_is_logged,
+    rows_handlers.row_89_a_slot_is_reused_whatever_ends_the_attempt,
+    rows_handlers.row_89_a_batch_is_abandoned_once_all_of_its_attempts_have_ended,
+    rows_handlers.row_90_a_retry_after_the_default_time_limit_occupies_no_slot,
+    rows_handlers.row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit,
+    rows_handlers.row_91_abandoned_handlers_are_bounded_and_shown,
+    rows_handlers.row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header,
+    rows_handlers.row_92_holds_end_when_their_worker_exits,
+    rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
+    rows_handlers.row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on,
     rows_limits.row_28_no_time_of_that_length_has_more,
     rows_rejections.row_68_a_running_worker_survives_any_status,
     rows_streams.row_03_a_silent_link_is_left,
@@ -82,6 +91,11 @@ POLLING_ROWS = [
     rows_policy.row_63_a_release_keeps_an_operators_priority_and_uses_no_attempt,
     rows_policy.row_64_a_task_that_one_worker_cannot_run_goes_to_another,
     rows_policy.row_65_queues_are_served_in_proportion_to_their_weights,
+    rows_handlers.row_89_a_slot_is_reused_whatever_ends_the_attempt,
+    rows_handlers.row_91_abandoned_handlers_are_bounded_and_shown,
+    rows_handlers.row_92_holds_end_when_their_worker_exits,
+    rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
+    rows_handlers.row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on,
 ]
 
 

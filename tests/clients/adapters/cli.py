@@ -21,8 +21,8 @@ def start(options: dict[str, Any], go: int) -> subprocess.Popen[bytes]:
     command = [sys.argv[1], "work", "-q", options["queue"], f"-c{options['concurrency']}"]
     command += [f"--lease={options['lease_s']}s", "--grace=5s"]
     command += [f"--queue-weight={name}={weight}" for name, weight in options.get("queue_weights", {}).items()]
-    if "time_limit_s" in options:
-        command.append(f"--time-limit={options['time_limit_s']}s")
+    if time_limit_s := options.get("time_limit_s", options.get("default_time_limit_s")):
+        command.append(f"--time-limit={time_limit_s}s")
     command += ["--", sys.executable, "-IS", str(Path(__file__).with_name("cli_program.py")), str(events), str(go)]
 
     def die_with_adapter() -> None:
@@ -42,7 +42,7 @@ def supervise(worker: subprocess.Popen[bytes], grace_s: float) -> None:
     signal.signal(signal.SIGTERM, forward)
     signal.signal(signal.SIGALRM, lambda *_: worker.terminate())
     threading.Thread(target=lambda: os._exit(worker.wait()), daemon=True).start()
-    os.write(2, b"started\n")
+    os.write(2, b"started %d\n" % worker.pid)
 
 
 def main() -> None:

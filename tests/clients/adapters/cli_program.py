@@ -51,7 +51,7 @@ def main() -> None:
             case "spin" | "report":
                 time.sleep(step["s"])
             case "work":
-                work(step["s"], step["mode"])
+                work(step["s"] if FAILED else step.get("first_s", step["s"]), step["mode"])
             case "child":
                 emit("child", pid=os.spawnlp(os.P_NOWAIT, "sleep", "sleep", str(step["s"])))
             case "use":
