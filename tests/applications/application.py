@@ -13,11 +13,13 @@ from typing import Any
 from uuid import uuid4
 
 from harness import until
+from ledger import Ledger, Run, Task
 from plan import CONCURRENCY_LIMIT, Plan
 from servers import Cluster
-from workers import Run, Worker
+from workers import Worker
 
 Json = dict[str, Any]
+SLOW_CALL_S = 2
 
 
 def call(cluster: Cluster, method: str, **request: Any) -> Json:
@@ -43,8 +45,10 @@ class Application(ExitStack):
     def __init__(self, plan: Plan, cluster: Cluster, home: Path) -> None:
         super().__init__()
         self.plan, self.cluster, self.home = plan, cluster, home
-        self.queue = f"{plan.runtime}-{home.name}"
+        self.name = f"{plan.runtime}-{plan.fault}"
+        self.queue = f"{self.name}-{home.name}"
         self.workers: list[Worker] = []
+        self.ledger = Ledger(plan.settings(), self.workers)
         self.submitted: list[str] = []
         self.scheduled: set[str] = set()
         self.poison = ""
@@ -54,7 +58,20 @@ class Application(ExitStack):
         """The name of a worker that was frozen before it had any task, and when it continued."""
 
     def call(self, method: str, **request: Any) -> Json:
-        return call(self.cluster, method, **request)
+        began = time.time()
+        response = call(self.cluster, method, **request)
+        # The workers' calls were probably as slow.
+        if time.time() - began > SLOW_CALL_S:
+            self.ledger.disturbances.append((began, time.time()))
+        return response
+
+    def record_fault(self, began: float) -> None:
+        """The fault has just ended, but the leases that it has orphaned have not."""
+        self.ledger.disturbances.append((began, time.time() + self.plan.lease_s))
+
+    def close_ledger(self) -> Ledger:
+        self.ledger.closed_at, self.ledger.runs = time.time(), self.runs()
+        return self.ledger
 
     def configure(self) -> None:
         settings = {"concurrency": {"maxInFlight": CONCURRENCY_LIMIT}, "order": {"orderBy": ["key"]}}
@@ -65,44 +82,59 @@ class Application(ExitStack):
             self.call("SetLimit", limit={"name": f"{self.queue}-{feature}", "queues": [self.queue], **limits[feature]})
 
     def start_worker(self) -> Worker:
-        log = self.home / f"{self.plan.runtime}{len(self.workers)}.log"
+        log = self.home / f"{self.name}{len(self.workers)}.log"
         self.workers.append(self.enter_context(Worker(self.plan, self.queue, self.cluster.ports, log)))
         return self.workers[-1]
+
+    def start_ready_worker(self) -> Worker:
+        known, worker = {each.listed_as for each in self.workers}, self.start_worker()
+        [worker.listed_as] = until(lambda: {each["name"] for each in self.connected()} - known, f"the worker {worker.name}", 60)
+        worker.ready_at = time.time()
+        return worker
 
     def connected(self) -> list[Json]:
         return self.call("ListConnectedWorkers", queue=self.queue).get("workers", [])
 
     def submit(self, seconds: float, mode: str, function: str = "", **fields: Any) -> str:
-        self.submitted.append(self.call("SubmitTask", **self._task(seconds, mode, function, fields))["task"]["uuid"])
-        return self.submitted[-1]
+        task = self.task({"s": seconds, "mode": mode}, f"k{len(self.submitted) % 3}", function, **fields)
+        return self._record(self.call("SubmitTask", **task)["task"]["uuid"], task)
+
+    def submit_all(self, tasks: list[Json]) -> list[str]:
+        accepted = self.call("SubmitTasks", tasks=tasks)["tasks"]
+        return [self._record(each["uuid"], task) for each, task in zip(accepted, tasks, strict=True)]
+
+    def _record(self, uuid: str, task: Json) -> str:
+        features = self.plan.features
+        key = task["metadata"]["key"] if features & {"order", "keyed-concurrency"} else task.get("uniqueKey", "")
+        self.ledger.tasks.setdefault(uuid, Task(time.time(), "queue" if "concurrency" in features else key))
+        self.submitted.append(uuid)
+        return uuid
 
     def submit_backlog(self, count: int) -> None:
         """Short tasks, which the server prefetches."""
         if "backlog" in self.plan.features:
-            tasks = self.call("SubmitTasks", tasks=[self._task(0.001, "stubborn", "", {})] * count)["tasks"]
-            self.submitted += [task["uuid"] for task in tasks]
+            self.submit_all([self.task({"s": 0.001, "mode": "stubborn"}, "backlog")] * count)
 
-    def _task(self, seconds: float, mode: str, function: str, fields: Json) -> Json:
-        features, key = self.plan.features, f"k{len(self.submitted) % 3}"
-        known, payload = self._encode(seconds, mode)
-        if "unique" in features and not function and not fields:
+    def task(self, step: Json, key: str, function: str = "", **fields: Any) -> Json:
+        known, payload = self._encode(step)
+        if "unique" in self.plan.features and not function and not fields:
             fields = {"uniqueKey": key, "uniqueMode": "UNIQUE_MODE_REPLACE"}
         task = {
             "queue": self.queue,
             "payload": base64.b64encode(json.dumps(payload).encode()).decode(),
-            "metadata": {"function": function or known, "key": function or key},
-            "maxAttempts": 1 if "one-attempt" in features else 2,
-            "retryBackoff": {"initial": 1},
+            "metadata": {"function": function or known, "key": function or key, "customer": self.queue},
+            "maxAttempts": self.plan.max_attempts,
+            "retryBackoff": {"initial": self.ledger.settings.backoff_s, "factorPercent": 100},
         }
         return task | fields
 
-    def _encode(self, seconds: float, mode: str) -> tuple[str, Json]:
+    def _encode(self, step: Json) -> tuple[str, Json]:
         """The function's name and the payload."""
-        steps = [{"do": "work", "s": seconds, "mode": mode}]
+        steps = [{"do": "work", **step}]
         if "next" in self.plan.features:
             steps.append({"do": "next", "queue": f"{self.queue}-next"})
         if "batches" in self.plan.features:
-            return "bulk", {"n": round(seconds * 1000), "mode": "work"}
+            return "bulk", {"n": round(step["s"] * 1000), "mode": "work"}
         if self.plan.runtime == "django":
             return "__main__.act", {"args": [steps]}
         if self.plan.runtime != "celery":
@@ -129,6 +161,7 @@ class Application(ExitStack):
     def operate(self, action: str) -> None:
         if action == "pause-queue":
             self.call("SetQueue", queue=self.queue, paused=True, pauseFor=1)
+            self.ledger.disturbances.append((time.time(), time.time() + 1))
         elif action == "run-now":
             self.scheduled.add(self.submit(*self.plan.work(), notBefore=str(time.time_ns() + 3600 * 10**9)))
             self.call("RequeueTasks", target={"filter": {"queue": self.queue, "statuses": ["scheduled"]}})

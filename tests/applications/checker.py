@@ -4,11 +4,10 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 from application import Application
+from ledger import CLOCK_S, Run
 from plan import CONCURRENCY_LIMIT, HARMLESS_FAULTS, SERVER_FAULTS, TIME_LIMIT_S
-from workers import Run
+from progress import Progress
 
-# JavaScript's clock has whole milliseconds.
-CLOCK_S = 0.002
 # A run time includes the framework's work, or the start of a program.
 OVERHEAD_S, PROGRAM_OVERHEAD_S = 1.0, 4.0
 UNRESPONSIVE_S = 6.0
@@ -34,6 +33,7 @@ class Checker:
             "guarantee 4": [self.copies],
             "guarantee 5": [],
             "guarantee 6": [self.suspects],
+            "idle slot": [Progress(self.app.close_ledger()).idle_slots],
             "status": [self.statuses],
             "statistics": [self.statistics],
         }

@@ -16,6 +16,7 @@ sys.path += [str(ROOT / path) for path in ("tests/clients", "tests/python/suppor
 
 import sagas  # noqa: E402
 import scenario  # noqa: E402
+import situations  # noqa: E402
 from application import Application  # noqa: E402
 from checker import Checker  # noqa: E402
 from harness import ADAPTERS, until  # noqa: E402
@@ -27,47 +28,77 @@ from skips import IS_CI  # noqa: E402
 
 SETTLE_S = 3
 SAGA_INTERVAL = 4
+SITUATION_INTERVAL = 2
+
+
+def check_guarantees(app: Application, all_ready: threading.Barrier) -> list[str]:
+    scenario.run(app, all_ready)
+    if not Checker(app).violations():
+        return []
+    # A late completion may still be on its way to a task that seems dead.
+    time.sleep(SETTLE_S)
+    return Checker(app).violations()
 
 
 def run_application(app: Application, all_ready: threading.Barrier) -> list[str]:
     try:
         with app:
-            scenario.run(app, all_ready)
-            if violations := (checker := Checker(app)).violations():
-                # A late completion may still be on its way to a task that seems dead.
-                time.sleep(SETTLE_S)
-                violations = (checker := Checker(app)).violations()
+            violations = app.play(all_ready) if isinstance(app, situations.Situation) else check_guarantees(app, all_ready)
+            if violations:
+                history = {uuid: app.call("GetTaskHistory", uuid=uuid).get("transitions") for uuid in app.submitted}
+                record = json.dumps({"ledger": vars(app.ledger), "history": history}, indent=1, default=str)
+                (app.home / f"{app.name}.json").write_text(record, encoding="utf-8")
+            return violations
     except threading.BrokenBarrierError:
         return []
     except Exception:
         all_ready.abort()
         return [traceback.format_exc()]
-    record = {"ledger": list(map(str, checker.runs)), "history": checker.history}
-    (app.home / f"{app.plan.runtime}.json").write_text(json.dumps(record, indent=1), encoding="utf-8")
-    return violations
 
 
-def run_seed(seed: int, runtimes: list[str], cluster: Cluster, home: Path) -> bool:
-    """Returns whether all checks passed. Otherwise, the logs stay in `home`."""
+def run_together(title: str, apps: list[Application], fault: str | None = None) -> bool:
+    """Returns whether all checks passed. Otherwise, the logs stay in the applications' directory."""
+    cluster, home = apps[0].cluster, apps[0].home
     home.mkdir()
-    apps = [Application(make_plan(seed, runtime), cluster, home) for runtime in runtimes]
     began, all_ready = time.monotonic(), threading.Barrier(len(apps) + 1)
     with ThreadPoolExecutor(len(apps)) as pool:
         results = [pool.submit(run_application, app, all_ready) for app in apps]
         try:
             all_ready.wait()
-            if fault := server_fault(seed):
+            if fault:
+                disturbed_at = time.time()
                 scenario.disturb_cluster(cluster, fault)
+                cluster.leader()
+                for app in apps:
+                    app.record_fault(disturbed_at)
         except threading.BrokenBarrierError:
             pass
 
     lines = [f"  {app.plan}: {text}" for app, found in zip(apps, results, strict=True) for text in found.result()]
     handlers = sum(len(app.runs()) for app in apps)
     verdict = f"FAILED, see {home}" if lines else "ok"
-    print(f"seed {seed}: {handlers} handlers in {time.monotonic() - began:.0f} s: {verdict}", *lines, sep="\n", flush=True)
+    print(f"{title}: {handlers} handlers in {time.monotonic() - began:.0f} s: {verdict}", *lines, sep="\n", flush=True)
     if not lines:
         shutil.rmtree(home)
     return not lines
+
+
+def run_seed(seed: int, runtimes: list[str], cluster: Cluster, home: Path) -> bool:
+    apps = [Application(make_plan(seed, runtime), cluster, home / str(seed)) for runtime in runtimes]
+    passed = run_together(f"seed {seed}", apps, server_fault(seed))
+    if seed % SAGA_INTERVAL == 1 and (clients := [name for name in runtimes if name in ADAPTERS]):
+        passed &= sagas.run_seed(seed, clients, cluster, home)
+    if seed % SITUATION_INTERVAL == 0:
+        passed &= run_situations(seed, [], runtimes, cluster, home)
+    return passed
+
+
+def run_situations(seed: int, names: list[str], runtimes: list[str], cluster: Cluster, home: Path) -> bool:
+    plans = situations.make_plans(seed, names or list(situations.SITUATIONS), runtimes)
+    if not plans:
+        sys.exit("these runtimes support none of these situations")
+    apps = [situations.Situation(plan, cluster, home / f"situations-{seed}") for plan in plans]
+    return run_together(f"seed {seed}, {len(apps)} situations", apps)
 
 
 def main() -> None:
@@ -76,6 +107,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=1, help="the number of seeds; --time can add more")
     parser.add_argument("--time", type=float, default=0, help="start further seeds for this many seconds")
     parser.add_argument("--runtimes", nargs="+", choices=RUNTIMES, default=RUNTIMES)
+    parser.add_argument("--situations", nargs="*", choices=situations.SITUATIONS, help="run only situations: these, or all")
     parser.add_argument("--out", type=Path, default=ROOT / "target" / "applications", help="a directory for the logs")
     options = parser.parse_args()
     if "sidekiq" in options.runtimes and not HAS_RUBY:
@@ -91,9 +123,10 @@ def main() -> None:
     try:
         until(lambda: any("raising the cluster version" in cluster.stderr(node) for node in range(3)), "the upgrade")
         for seed in itertools.count(options.seed):
-            failures += not run_seed(seed, options.runtimes, cluster, home / str(seed))
-            if seed % SAGA_INTERVAL == 1 and (clients := [name for name in options.runtimes if name in ADAPTERS]):
-                failures += not sagas.run_seed(seed, clients, cluster, home)
+            if options.situations is None:
+                failures += not run_seed(seed, options.runtimes, cluster, home)
+            else:
+                failures += not run_situations(seed, options.situations, options.runtimes, cluster, home)
             if seed + 1 >= options.seed + options.seeds and time.monotonic() >= end:
                 break
     finally:

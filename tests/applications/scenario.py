@@ -7,7 +7,6 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from application import Application
-from harness import until
 from plan import SERVER_FAULTS
 from servers import Cluster
 from workers import Worker
@@ -21,20 +20,22 @@ FINISH_WITHIN_S = 120
 def run(app: Application, all_ready: threading.Barrier) -> None:
     """Returns once all tasks and handlers have ended."""
     app.configure()
-    victim = app.start_worker()
-    name = until(app.connected, "the first worker", 60)[0]["name"]
+    victim = app.start_ready_worker()
     if app.plan.fault != "poison":
-        app.start_worker()
-        until(lambda: len({each["name"] for each in app.connected()}) == 2, "the second worker", 60)
+        app.start_ready_worker()
     all_ready.wait()
+    began = time.time()
 
     if app.plan.fault == "poison":
+        # Suspects run apart, which leaves slots idle.
+        app.ledger.disturbances.append((began, math.inf))
         submit_with_poison(app)
     elif app.plan.fault == "freeze-idle":
         victim.freeze()
         submit_and_operate(app, interval_s=0.6)
-        app.frozen = name, time.time()
+        app.frozen = victim.listed_as, time.time()
         victim.signal(signal.SIGKILL if app.plan.chance.random() < 0.5 else signal.SIGCONT)
+        app.record_fault(began)
     else:
         with ThreadPoolExecutor(1) as pool:
             fault = pool.submit(disturb_worker, app, victim)
@@ -80,10 +81,10 @@ def disturb_worker(app: Application, victim: Worker) -> None:
     victim.is_victim = fault in ("kill", "long-freeze", "long-cut")
     app.away = time.time(), time.time() + duration_s + 1
     if fault == "kill":
-        victim.signal(signal.SIGKILL)
+        victim.kill()
     elif fault == "deploy":
-        victim.adapter.process.terminate()
-        app.start_worker()
+        victim.terminate()
+        app.start_ready_worker()
     elif fault in ("pause", "long-freeze"):
         victim.signal(signal.SIGSTOP)
         time.sleep(duration_s)
@@ -95,6 +96,8 @@ def disturb_worker(app: Application, victim: Worker) -> None:
         time.sleep(duration_s if victim.is_victim else duration_s / 2)
         for proxy in victim.proxies:
             proxy.reopen()
+    if fault in ("pause", "long-freeze", "cut", "long-cut"):
+        app.record_fault(app.away[0])
 
 
 def disturb_cluster(cluster: Cluster, fault: str) -> None:

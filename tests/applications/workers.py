@@ -8,31 +8,15 @@ import sys
 import threading
 import time
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from gate import Gate
 from harness import BY_CONNECT, HERE, WORKERS, Adapter, until
+from ledger import Process, Run
 from plan import Plan
 from proxy import Proxy
 
 FRAMEWORKS = {name: [sys.executable, str(HERE / "adapters" / "frameworks.py"), name] for name in ("celery", "django")}
-
-
-@dataclass
-class Run:
-    """One call of a handler, for one task."""
-
-    task: str
-    attempt: int
-    worker: "Worker"
-    start: float
-    stop: float
-    finished: bool = False
-    """Whether it had its effect: it ran to its end without noticing a cancellation."""
-
-    def __str__(self) -> str:
-        return f"{self.task}/{self.attempt} on {self.worker.name} from {self.start % 1000:.3f} to {self.stop % 1000:.3f}"
 
 
 def process_tree(pid: int) -> list[int]:
@@ -61,11 +45,11 @@ class Balancer(Proxy):
         return next(self._ports)
 
 
-class Worker(ExitStack):
+class Worker(Process, ExitStack):
     def __init__(self, plan: Plan, queue: str, ports: list[int], log: Path) -> None:
-        super().__init__()
-        self.name = log.stem
-        self.exited_at = math.inf
+        Process.__init__(self, log.stem)
+        ExitStack.__init__(self)
+        self.listed_as = ""
         self.is_victim = False
         if "polling" in plan.features:
             gates = [self.enter_context(Gate(port, plan.runtime in BY_CONNECT)) for port in ports]
@@ -90,6 +74,15 @@ class Worker(ExitStack):
         for pid in process_tree(self.adapter.process.pid) if self.exited_at == math.inf else ():
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
+
+    def terminate(self) -> None:
+        self.stopped_at = time.time()
+        self.adapter.process.terminate()
+
+    def kill(self) -> None:
+        self.stopped_at, self.is_killed = min(self.stopped_at, time.time()), True
+        self.signal(signal.SIGKILL)
+        until(lambda: self.exited_at < math.inf, "a killed worker's exit")
 
     def freeze(self) -> None:
         """SIGSTOP takes effect only once one of the threads handles it. Until then, the others can still start a task."""
