@@ -124,7 +124,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("--language", choices=ADAPTERS, default="python")
-    parser.add_argument("--prefetch", type=int, help="default: automatic")
+    parser.add_argument("--prefetch", type=lambda text: text if text == "auto" else int(text), metavar="N|auto", help="default: the client's own")
     parser.add_argument("--mixed", action="store_true", help="measure short, slow and urgent tasks instead")
     with tempfile.TemporaryDirectory() as scratch:
         asyncio.run(asyncio.wait_for(main(parser.parse_args(), Path(scratch)), 600))

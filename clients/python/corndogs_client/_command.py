@@ -21,6 +21,7 @@ from ._processes.supervisor import CHANGED, REFUSED, FileWatcher, ParentWatcher,
 from ._processes.task_process import TaskProcess
 from ._runtime import event_loops, logs, sentry
 from ._runtime.job_context import running
+from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from .app import App
 from .worker import Worker
 
@@ -66,9 +67,22 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--prefetch",
-        type=functools.partial(_count, least=0),
+        type=_prefetch,
+        metavar="N|auto",
+        help="tasks that each process claims beyond its free slots; auto prefetches only short tasks (default: 0)",
+    )
+    parser.add_argument(
+        "--time-limit",
+        type=_seconds,
+        metavar="SECONDS",
+        help="fail attempts that run longer, unless their function sets time_limit (default: the app's limit, or none)",
+    )
+    parser.add_argument(
+        "--max-abandoned",
+        type=functools.partial(_count, least=0, most=10**9),
+        default=DEFAULT_MAX_ABANDONED,
         metavar="N",
-        help="tasks that each process claims beyond its free slots (default: automatic, for short tasks only)",
+        help="hung functions per process whose slots are reused after their attempts have ended (default: %(default)s)",
     )
     parser.add_argument(
         "--grace",
@@ -169,17 +183,19 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
         return CHANGED
     # The application's own logging configuration takes precedence, and is applied when its modules are imported.
     logs.log_to_stderr(with_others=True)
+    time_limit = None if options.time_limit is None else timedelta(seconds=options.time_limit)
     if options.channel is not None:
-        TaskProcess(app.worker(), options.channel).run()
+        TaskProcess(app.worker(time_limit=time_limit), options.channel).run()
         return 0
-    if options.prefetch is None and options.max_tasks_per_process:
-        # Prefetched tasks would return to the queue whenever a process is replaced.
-        options.prefetch = 0
+    if pool and isinstance(options.prefetch, int):
+        options.prefetch = min(options.prefetch * pool.size, _MAX_COUNT)
     try:
         worker = app.worker(
             *options.queue,
             concurrency=pool.size if pool else options.concurrency,
-            prefetch=options.prefetch and min(options.prefetch * (pool.size if pool else 1), _MAX_COUNT),
+            prefetch=options.prefetch,
+            time_limit=time_limit,
+            max_abandoned=options.max_abandoned,
             grace=timedelta(seconds=options.grace),
             queue_weights=dict(options.queue_weight),
         )
@@ -263,6 +279,10 @@ def _count(text: str, least: int = 1, most: int = _MAX_COUNT) -> int:
     if not text.isdecimal() or not least <= int(text) <= most:
         raise argparse.ArgumentTypeError(f"must be a number from {least} to {most}, got {text!r}")
     return int(text)
+
+
+def _prefetch(text: str) -> int | str:
+    return text if text == "auto" else _count(text, least=0)
 
 
 def _seconds(text: str) -> float:

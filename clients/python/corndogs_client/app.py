@@ -12,6 +12,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
+from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, cast, overload
 from uuid import UUID
 
@@ -27,6 +28,7 @@ from ._runtime import event_loops
 from ._runtime.job_context import is_working
 from ._serialization.values import AppValues
 from ._transport import node_addresses
+from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from .batch import BatchFunction, BatchOptions, check_options, for_one_item
 from .client import Client
 from .codec import RAW
@@ -79,6 +81,8 @@ class App(Registry, TaskCalls):
 
     `on_submit` receives each task that a task function builds, and may return a replacement. A worker calls `on_dead`,
     which may be a coroutine function, after the server has confirmed that a failure on that worker made a task dead.
+
+    `time_limit` applies to functions without their own, unless the worker has one. By default, there is no limit.
     """
 
     def __init__(
@@ -92,11 +96,14 @@ class App(Registry, TaskCalls):
         retry_for: timedelta = _PATIENCE,
         on_submit: Callable[[Submit], Submit | None] | None = None,
         on_dead: Callable[[Task, TaskFailed], object] | None = None,
+        time_limit: timedelta | None = None,
     ) -> None:
         if not isinstance(name, str) or not name:
             raise ValueError(f'name: must be a string, as in App("shop"), got {name!r}')
         scalars.check_duration("retry_for", retry_for)
+        scalars.check_time_limit(time_limit)
         super().__init__(name, around)
+        self._time_limit = time_limit
         self.on_submit = on_submit
         self.on_dead = on_dead
         self.module: str = sys._getframe(1).f_globals.get("__name__", "")
@@ -137,7 +144,7 @@ class App(Registry, TaskCalls):
         priority: int = DEFAULT_PRIORITY,
         expires_in: timedelta | None = None,
         keep_result: bool = False,
-        time_limit: timedelta | None = None,
+        time_limit: timedelta | EllipsisType | None = ...,
         costs: Costs | None = None,
         handles_cancel: bool = False,
     ) -> Callable[[Callable[P, R]], TaskFunction[P, R]]: ...
@@ -157,7 +164,7 @@ class App(Registry, TaskCalls):
         priority: int = DEFAULT_PRIORITY,
         expires_in: timedelta | None = None,
         keep_result: bool = False,
-        time_limit: timedelta | None = None,
+        time_limit: timedelta | EllipsisType | None = ...,
         costs: Costs | None = None,
         handles_cancel: bool = False,
     ) -> Any:
@@ -174,10 +181,12 @@ class App(Registry, TaskCalls):
         through `current_job().cancelled`. `costs` is the maximum cost of an attempt in the units that quotas count,
         such as {"tokens": 2000}, or a function that computes it and whose parameters name the task arguments it needs.
 
-        Each saved durable step restarts the time limit. With `handles_cancel`, canceling the task raises Canceled from
-        the function's next step or wait, so that it can compensate. See Submit for the other options.
+        The time limit defaults to the worker's, and then the app's; None disables it. Each saved durable step restarts
+        it. With `handles_cancel`, canceling the task raises Canceled from the function's next step or wait, so that it
+        can compensate. See Submit for the other options.
         """
-        scalars.check_time_limit(time_limit)
+        own_limit = None if isinstance(time_limit, EllipsisType) else time_limit
+        scalars.check_time_limit(own_limit)
         options = Submit(
             queue or self.name,
             unique_mode=unique_mode,
@@ -190,7 +199,7 @@ class App(Registry, TaskCalls):
 
         def define(function: Callable[..., Any]) -> TaskFunction[Any, Any]:
             known = kind_of(function)(self, function, name, aliases, unique, labels, options, costs)
-            known.time_limit = time_limit
+            known.time_limit, known._inherits_time_limit = own_limit, time_limit is ...
             known.handles_cancel = handles_cancel
             self.add(known)
             return known
@@ -384,12 +393,18 @@ class App(Registry, TaskCalls):
         self,
         *queues: str,
         concurrency: int = 8,
-        prefetch: int | None = None,
+        prefetch: int | Literal["auto"] | None = None,
         queue_weights: Mapping[str, int] | None = None,
         lease: timedelta = timedelta(seconds=30),
         grace: timedelta = timedelta(seconds=20),
+        time_limit: timedelta | None = None,
+        max_abandoned: int = DEFAULT_MAX_ABANDONED,
     ) -> Worker[bytes]:
-        """Creates a worker for the given queues, or for all of the app's queues. `corndogs-worker` runs this worker."""
+        """Creates a worker for the given queues, or for all of the app's queues. `corndogs-worker` runs this worker.
+
+        `time_limit` replaces the app's default. See Worker for the other options.
+        """
+        scalars.check_time_limit(time_limit)
         here = {known.queue for known in self.functions.values()}
         if here:
             here |= self.queues.keys()
@@ -405,14 +420,14 @@ class App(Registry, TaskCalls):
                 ", ".join(sorted(unknown)),
             )
         first, *others = sorted(set(queues) or here)
-        if prefetch is None and any(isinstance(known, BatchFunction) for known in self.functions.values()):
+        if prefetch == "auto" and any(isinstance(known, BatchFunction) for known in self.functions.values()):
             # Prefetched tasks would start to linger early, and so form smaller batches.
             prefetch = 0
         client = self._connect(max(self._retry_for, _PATIENCE))
         return Worker(
             client,
             first,
-            FunctionHandler(self),
+            FunctionHandler(self, time_limit or self._time_limit),
             queues=others,
             concurrency=concurrency,
             prefetch=prefetch,
@@ -420,6 +435,7 @@ class App(Registry, TaskCalls):
             lease=lease,
             grace=grace,
             codec=RAW,
+            max_abandoned=max_abandoned,
         )
 
     @contextlib.contextmanager

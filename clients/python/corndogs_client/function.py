@@ -94,6 +94,7 @@ class TaskFunction(Generic[P, R]):
         self.function = function
         self.arguments = Arguments(function, self.name)
         self.time_limit: timedelta | None = None
+        self._inherits_time_limit = True
         self.handles_cancel = False
         self.returned = ReturnValueCodec(lambda: return_type(function), self.name)
         self.is_coroutine = isinstance(self, CoroutineFunction)

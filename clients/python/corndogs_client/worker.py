@@ -8,10 +8,11 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from datetime import timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from ._protocol import scalars, wire
 from ._runtime import event_loops, logs
+from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from ._worker.handler import Handler, is_async
 from ._worker.held_task import State
 from ._worker.leases import Leases
@@ -53,16 +54,17 @@ class Worker(Generic[T]):
     worker extends each `lease` (the visibility timeout, rounded up to whole seconds) when a third of it has elapsed. If
     a lease is lost, the handler is cancelled; if it finishes anyway, its result counts unless the task was claimed again.
 
-    During a backlog of short tasks, the server also sends those that will start within a few commits (automatic
-    prefetch). With `prefetch`, the worker instead claims up to that many tasks beyond its free slots; 0 disables both.
-    They start in order, keep their leases while they wait, and are released at the start of a shutdown. A fixed
+    With `prefetch`, the worker claims up to that many tasks beyond its free slots. With "auto", the server instead
+    sends those that will start within a few commits, during a backlog of short tasks. The default is no prefetch.
+    Such tasks start in order, keep their leases while they wait, and are released at the start of a shutdown. A fixed
     prefetch holds concurrency limits. A worker that long-polls doesn't prefetch.
 
     Delivery is at-least-once: a handler may run twice for one task, for example after a crash between its side effect
     and the completion. Handlers should therefore be idempotent.
 
-    An attempt fails if it exceeds `time_limit`: its handler is cancelled, as when the lease is lost, and abandoned if
-    it doesn't stop.
+    An attempt fails if it exceeds `time_limit`. Whatever ends an attempt, its handler is cancelled; if it still runs
+    five seconds later, it is abandoned, and its slot is reused. Beyond `max_abandoned` such handlers, further ones keep
+    their slots, so with 0, the worker never exceeds its concurrency.
 
     The worker claims from `queues` in addition to `queue`, always taking the next task across all of them. With
     `queue_weights`, it also claims from the queues named there, and serves all in proportion to their weights (default:
@@ -85,17 +87,21 @@ class Worker(Generic[T]):
         grace: timedelta = timedelta(seconds=20),
         backoff: Callable[[int], timedelta] | None = None,
         time_limit: timedelta | None = None,
-        prefetch: int | None = None,
+        prefetch: int | Literal["auto"] | None = None,
         queue_weights: Mapping[str, int] | None = None,
+        max_abandoned: int = DEFAULT_MAX_ABANDONED,
     ) -> None:
         if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
             raise ValueError(
                 "a worker needs real threads, but gevent has patched them; don't call monkey.patch_all() in a worker"
             )
-        if not isinstance(prefetch, int | None) or isinstance(prefetch, bool):
-            raise TypeError(f"prefetch: must be an integer, got {prefetch!r}")
-        if not 0 <= (prefetch or 0) <= _MAX_PREFETCH:
-            raise ValueError(f"prefetch: must be from 0 to {_MAX_PREFETCH:,}, got {prefetch}")
+        if prefetch is not None and prefetch != "auto":
+            if not isinstance(prefetch, int) or isinstance(prefetch, bool):
+                raise TypeError(f'prefetch: must be an integer or "auto", got {prefetch!r}')
+            if not 0 <= prefetch <= _MAX_PREFETCH:
+                raise ValueError(f"prefetch: must be from 0 to {_MAX_PREFETCH:,}, got {prefetch}")
+        if not isinstance(max_abandoned, int) or max_abandoned < 0:
+            raise ValueError(f"max_abandoned: must be an integer of at least 0, got {max_abandoned!r}")
         if concurrency < 1:
             raise ValueError(f"concurrency: must be at least 1, got {concurrency}")
         if lease <= timedelta(0):
@@ -118,7 +124,8 @@ class Worker(Generic[T]):
         claim.queue_weights.update(weights)
         policy = Policy(is_async(handler), time_limit, backoff)
         self._handler = Handler(handler, codec, client._codec, concurrency, policy)
-        self._link = Link(Leases(client, claim, concurrency, prefetch, self._handler), self._handler, grace)
+        leases = Leases(client, claim, concurrency, prefetch or 0, self._handler, max_abandoned)
+        self._link = Link(leases, self._handler, grace)
         self._ran = False
 
     async def run(self, *, handle_signals: bool = True) -> None:

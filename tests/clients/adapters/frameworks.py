@@ -18,11 +18,11 @@ def say(**fields: Any) -> None:
     os.write(EVENTS, json.dumps(fields).encode() + b"\n")
 
 
-def work(step: dict[str, Any], uuid: str, attempt: int) -> None:
+def work(step: dict[str, Any], uuid: str, attempt: int, failures: int) -> None:
     say(event="start", task=uuid, attempt=attempt, at=time.time())
     if step["mode"] == "crash":
         os.killpg(0, signal.SIGKILL)
-    end = time.monotonic() + step["s"]
+    end = time.monotonic() + (step["s"] if failures else step.get("first_s", step["s"]))
     while (left_s := end - time.monotonic()) > 0:
         # Celery interrupts a canceled task with an exception.
         with suppress(Exception):
@@ -36,12 +36,14 @@ def run_celery(options: dict[str, Any]) -> None:
 
     app = Celery(broker=[f"corndogs://{address}" for address in os.environ["CORNDOGS_ADDRESS"].split(",")])
     app.conf.broker_transport_options = {"lease": options["lease_s"]}
-    app.conf.worker_prefetch_multiplier = 1 + options.get("prefetch", 0) // options["concurrency"]
+    prefetch = 0 if options.get("prefetch") == "auto" else options.get("prefetch", 0)
+    app.conf.worker_prefetch_multiplier = 1 + prefetch // options["concurrency"]
 
     @app.task(name="act", bind=True, acks_late=not options.get("acks_early"))
     def act(self: Any, steps: list[dict[str, Any]]) -> None:
         uuid, attempt = self.request.properties["delivery_tag"].split("/")
-        work(steps[0], uuid, int(attempt))
+        # A Celery task cannot see its failed attempts, so releases count too.
+        work(steps[0], uuid, int(attempt), int(attempt) - 1)
 
     pool = "prefork" if options["concurrency"] <= 8 else "threads"
     flags = f"-q worker -Q {options['queue']} -c {options['concurrency']} -P {pool} -n celery-{os.getpid()}@test"
@@ -51,7 +53,8 @@ def run_celery(options: dict[str, Any]) -> None:
 def act(steps: list[dict[str, Any]]) -> None:
     from corndogs_client import current_job
 
-    work(steps[0], current_job().task.uuid, current_job().task.attempt)
+    task = current_job().task
+    work(steps[0], task.uuid, task.attempt, task.failed_attempts)
 
 
 def run_django(options: dict[str, Any]) -> None:
@@ -71,7 +74,8 @@ def run_django(options: dict[str, Any]) -> None:
     worker, lease = App.worker, timedelta(seconds=options["lease_s"])
     App.worker = lambda *arguments, **others: worker(*arguments, **{**others, "lease": lease})
     flags = f"-c {options['concurrency']} --grace {options['grace_s']}"
-    flags += f" --prefetch {options['prefetch']}" if "prefetch" in options else ""
+    optional = {"prefetch": "--prefetch", "max_abandoned": "--max-abandoned", "default_time_limit_s": "--time-limit"}
+    flags += "".join(f" {flag}={options[name]}" for name, flag in optional.items() if name in options)
     call_command("corndogs_worker", *flags.split())
 
 

@@ -42,6 +42,7 @@ KINDS = {
     ResultMissing: "missing",
     TypeError: "arguments",
 }
+FLAGS = {"prefetch": "--prefetch", "max_abandoned": "--max-abandoned", "default_time_limit_s": "--time-limit"}
 
 lock = threading.Lock()
 go = threading.Event()
@@ -163,7 +164,8 @@ async def work(step: dict[str, Any], jobs: Any = None) -> None:
         for task in (job.task for job in jobs or [current_job()]):
             say(event=event, task=task.uuid, attempt=task.attempt, at=time.time(), finished=not cancellation)
 
-    end, cancellation = time.monotonic() + step["s"], None
+    seconds = step["s"] if current_job().task.failed_attempts else step.get("first_s", step["s"])
+    end, cancellation = time.monotonic() + seconds, None
     write("start")
     if step["mode"] == "crash":
         os._exit(9)
@@ -385,8 +387,9 @@ def main() -> None:
     lease = timedelta(seconds=wanted["lease_s"])
     for name in set(app.functions) - set(wanted.get("functions", app.functions)):
         del app.functions[name]
-    time_limit = timedelta(seconds=wanted["time_limit_s"]) if "time_limit_s" in wanted else None
-    options = {"time_limit": time_limit, "max_attempts": wanted.get("max_attempts")}
+    options = {"max_attempts": wanted.get("max_attempts")}
+    if "time_limit_s" in wanted:
+        options["time_limit"] = timedelta(seconds=wanted["time_limit_s"])
     if "act" in app.functions:
         app.task(keep_result=True, **options)(act.function)
     if "cancelable" in wanted.get("functions", ()):
@@ -397,8 +400,7 @@ def main() -> None:
     sys.modules["contract"] = sys.modules["__main__"]
     command = ["corndogs-worker", "contract:app", "-q", wanted["queue"]]
     sys.argv = [*command, "-c", str(wanted["concurrency"]), "--grace", str(wanted["grace_s"])]
-    if "prefetch" in wanted:
-        sys.argv += ["--prefetch", str(wanted["prefetch"])]
+    sys.argv += [f"{flag}={wanted[name]}" for name, flag in FLAGS.items() if name in wanted]
     for name, weight in wanted.get("queue_weights", {}).items():
         sys.argv += ["--queue-weight", f"{name}={weight}"]
     worker()

@@ -1,6 +1,7 @@
 """Runs an app's functions on the tasks that its worker claims."""
 
 import asyncio
+from datetime import timedelta
 from typing import Any
 
 from .._proto import corndogs_pb2 as pb
@@ -17,8 +18,9 @@ from .registry import Registry
 class FunctionHandler(Dispatcher):
     """The handler for all of an app's tasks. Coroutine functions run in the event loop, and others in threads."""
 
-    def __init__(self, app: Registry) -> None:
+    def __init__(self, app: Registry, time_limit: timedelta | None) -> None:
         self._app = app
+        self._time_limit = time_limit
         self._policies: dict[TaskFunction[Any, Any], Policy] = {}
         self._on_dead: DeadHook | None = None
 
@@ -35,7 +37,7 @@ class FunctionHandler(Dispatcher):
             declared = function._options
             self._policies[function] = Policy(
                 function.is_coroutine,
-                function.time_limit,
+                function.time_limit or (self._time_limit if function._inherits_time_limit else None),
                 None if declared.retry_backoff is DEFAULT_BACKOFF else declared.retry_backoff,
                 0 if isinstance(declared.max_attempts, DefaultAttempts) else declared.max_attempts,
                 self._batch_policy(function) if isinstance(function, BatchFunction) else None,

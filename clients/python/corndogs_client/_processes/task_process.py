@@ -119,6 +119,9 @@ class TaskProcess:
         assert isinstance(held, _ForwardedTask)
         return Journal(held, held.attempt(self._codec))
 
+    def ended_late(self, held: HeldTask, act: pb.WorkAct | None) -> None:
+        """The worker kills this process instead of abandoning its function."""
+
     def ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         self._outcomes[held] = act
         if len(self._outcomes) < len(self._tasks):

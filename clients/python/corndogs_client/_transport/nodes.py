@@ -103,6 +103,8 @@ class Nodes:
         random.shuffle(self._addresses)
         # A forked process can't use its parent's connections, and must not close them.
         self._by_process: dict[int, Sequence[Node]] = {}
+        self._background: dict[asyncio.Task[Any], int] = {}
+        """With the id of each one's process."""
         self._at = 0
         self._abandoned = 0
 
@@ -255,11 +257,18 @@ class Nodes:
         if self._addresses[at] == address:
             self._at, self._abandoned = (at + 1) % len(self._addresses), 0
 
+    def cancel_at_close(self, job: "asyncio.Task[Any]") -> None:
+        """Keeps a job of the I/O loop from reopening the connections."""
+        self._background[job] = os.getpid()
+        job.add_done_callback(self._background.pop)
+
     async def close(self) -> None:
         """Closes the connections, and cancels the calls that the caller's event loop waits for."""
         await self._run(self._close(_running_loop()))
 
     async def _close(self, by: object) -> None:
+        while jobs := [job for job, pid in self._background.items() if pid == os.getpid() and job.cancel()]:
+            await asyncio.wait(jobs, timeout=_PAUSE_FIRST_S)
         for node in self._by_process.pop(os.getpid(), ()):
             await node.close(by)
 

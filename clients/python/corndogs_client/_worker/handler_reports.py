@@ -1,7 +1,7 @@
 """Tells the server when a function starts, and when one ends that has outlived its attempt."""
 
 import asyncio
-import math
+from collections.abc import Callable
 from contextlib import suppress
 
 from .. import errors
@@ -18,14 +18,18 @@ _FIRST_PAUSE_S = 0.05
 _MAX_PAUSE_S = 2.0
 # The server holds a function's keys for at most this long after its attempt.
 _MAX_HOLD_S = 600.0
+# How long the server holds them after the process has exited.
+_EXIT_HOLD_S = 3
 
 
 class HandlerReports:
     """Runs in the I/O loop."""
 
-    def __init__(self, session: Session, lease_s: int) -> None:
+    def __init__(self, session: Session, lease_s: int, on_lost: Callable[[HeldTask], None]) -> None:
         self._session = session
         self._lease_s = lease_s
+        self._on_lost = on_lost
+        self.is_exiting = False
         self._attempts: dict[str, list[HeldTask]] = {}
         """By uuid, until the function has ended and its outcome is acknowledged."""
 
@@ -33,7 +37,13 @@ class HandlerReports:
         act = pb.WorkAct(extend=pb.ExtendTaskRequest(**wire.target(held.task), timeout=self._lease_s))
         act.extend.only_handler = only_handler
         held.describe(act.extend.handler, state)
+        if held.cancelled.is_worker_stopping and self.reports_stop(held):
+            act.extend.handler.is_stopping = True
         return act
+
+    def reports_stop(self, held: HeldTask) -> bool:
+        """Whether heartbeats announce a shutdown. On a stream, the drain does."""
+        return self._session.stream.closed and held.message.reports_handler and self._session.server.knows_abandoned
 
     def add(self, held: HeldTask) -> list[HeldTask]:
         """Returns the earlier attempts of its task."""
@@ -48,7 +58,8 @@ class HandlerReports:
 
     def _running_attempt(self, held: HeldTask) -> int:
         for other in reversed(self._attempts.get(held.task.uuid, ())):
-            if other.began and not other.is_suspending:
+            is_hung = other.is_abandoned and other.is_overdue(event_loops.now())
+            if other.began and not other.is_suspending and not (is_hung and self._session.server.knows_abandoned):
                 return other.task.attempt
         return 0
 
@@ -84,27 +95,45 @@ class HandlerReports:
 
     async def follow(self, held: HeldTask, ended: asyncio.Event) -> None:
         """Keeps the lease, or the keys that the server holds instead, until the function has ended."""
-        give_up_at = math.inf
-        while held.handler_state == pb.HANDLER_STATE_RUNNING and (asked := event_loops.now()) < give_up_at:
-            with suppress(errors.CorndogsError):
-                answer = await self._send(held, self.heartbeat(held, pb.HANDLER_STATE_RUNNING))
-                if answer is None or held.timeout_failure is not None:
-                    give_up_at = min(give_up_at, asked + _MAX_HOLD_S)
-                elif held.lease is Lease.EXPIRED and held.state is State.RUNNING and not held.cancelled.is_requested:
-                    # Nothing has interrupted the function, so any outcome counts again.
-                    held.lease, held.until, held.end_event = Lease.HELD, asked + self._lease_s, None
-                    return
-            await wait_first(ended.wait(), asyncio.sleep(asked + self._lease_s / 3 - event_loops.now()))
+        while _is_running(held) and (now := event_loops.now()) < held.follow_until:
+            if now < held.renew_at:
+                await wait_first(ended.wait(), asyncio.sleep(held.renew_at - now))
+                continue
+            is_kept = await self.renew(held) and held.lease is Lease.EXPIRED
+            if is_kept and held.state is State.RUNNING and not held.cancelled.is_requested:
+                # Nothing has interrupted the function, so any outcome counts again.
+                held.lease, held.until, held.end_event = Lease.HELD, now + self._lease_s, None
+                return
 
-        if held.timeout_report is not None:
-            # That failure begins the hold.
-            await asyncio.wait({held.timeout_report})
+        # A timeout's failure begins the hold, and a late completion must precede the next attempt's start.
+        if report := held.timeout_report or held.late_report:
+            await asyncio.wait({report})
         held.end_event = None
         self.forget(held)
         with suppress(errors.CorndogsError):
             await self._session.send(held, self.heartbeat(held, pb.HANDLER_STATE_ENDED, only_handler=True))
 
+    async def renew(self, held: HeldTask) -> bool:
+        """Reports that a followed function still runs. Returns whether the server has extended its lease."""
+        asked, act = event_loops.now(), self.heartbeat(held, pb.HANDLER_STATE_RUNNING)
+        if self.is_exiting:
+            act.extend.timeout = _EXIT_HOLD_S
+        held.renew_at = asked + min(act.extend.timeout, self._lease_s) / 3
+        if held.is_abandoned:
+            held.follow_until = min(held.follow_until, asked + _MAX_HOLD_S)
+        with suppress(errors.CorndogsError):
+            if await self._send(held, act) is not None:
+                return True
+            held.follow_until = min(held.follow_until, asked + _MAX_HOLD_S)
+            self._on_lost(held)
+        return False
+
     async def _send(self, held: HeldTask, act: pb.WorkAct) -> pb.WorkAnswer | None:
         with suppress(errors.LeaseLost, errors.PermissionDenied):
-            return await self._session.send(held, act, self._lease_s)
+            return await self._session.send(held, act, act.extend.timeout)
         return None
+
+
+def _is_running(held: HeldTask) -> bool:
+    # A coroutine that its event loop has left behind neither runs nor returns.
+    return held.handler_state == pb.HANDLER_STATE_RUNNING and not (held.running and held.running.get_loop().is_closed())

@@ -51,6 +51,7 @@ class Owner(Protocol):
     """The receiver of a task's outcome and steps."""
 
     def ended(self, held: "HeldTask", act: pb.WorkAct | None) -> None: ...
+    def ended_late(self, held: "HeldTask", act: pb.WorkAct | None) -> None: ...
     def journal(self, held: "HeldTask") -> Journal: ...
 
 
@@ -72,6 +73,13 @@ class HeldTask:
     """When its function ended, which may be after its attempt."""
     end_event: asyncio.Event | None = None
     """Present while its function is followed beyond its lease."""
+    renew_at = 0.0
+    follow_until = math.inf
+    abandon_at = math.inf
+    is_abandoned = False
+    """Whether the worker has stopped waiting for its function."""
+    late_report: "asyncio.Task[None] | None" = None
+    """Sends the completion of an abandoned function."""
     receipt = -1
     """The last state of its function that was reported before a heartbeat."""
     is_suspending = False
@@ -98,7 +106,6 @@ class HeldTask:
         left_ns = message.start_by - message.update_time
         self.start_by = self.since + left_ns / 1e9 if left_ns > 0 else math.inf
         self.began = 0.0
-        self.abandon_at: float | None = None
         self.timeout_failure: pb.WorkAct | None = None
         self.timeout_report: asyncio.Task[None] | None = None
 
@@ -131,6 +138,11 @@ class HeldTask:
         if self.ended:
             return pb.HANDLER_STATE_ENDED
         return pb.HANDLER_STATE_RUNNING if self.began else pb.HANDLER_STATE_WAITING
+
+    def is_overdue(self, now: float) -> bool:
+        """Whether its function, which must have begun, has exceeded its time limit."""
+        limit, run_s = self.policy.time_limit, (self.ended or now) - max(self.began, self.saved_at)
+        return self.timeout_failure is not None or (limit is not None and run_s > limit.total_seconds())
 
     def describe(self, report: pb.HandlerReport, state: "pb.HandlerState") -> None:
         """Fills in the report about its function, if the server takes one."""
@@ -166,8 +178,10 @@ class HeldTask:
             self.ended = event_loops.now()
             if self.end_event is not None:
                 self.end_event.set()
+            if self.is_abandoned:
+                self._owner.ended_late(self, how)
         if self.state not in _ENDED:
-            self.state = State.REPORTING
+            self.state, self.is_abandoned = State.REPORTING, is_running
             self._owner.ended(self, how)
 
     def drop_stale_guard(self, act: pb.WorkAct) -> bool:
@@ -179,7 +193,7 @@ class HeldTask:
         return True
 
     def unwind(self) -> None:
-        """Limits how long the function keeps its slot, now that its return value no longer matters."""
+        """Limits how long the function keeps its slot, now that its attempt has ended."""
         self.abandon_at = event_loops.now() + CLEAN_UP_S
 
     def close(self) -> None:

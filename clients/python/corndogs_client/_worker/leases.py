@@ -5,7 +5,7 @@ All of this runs in the I/O loop. No handler runs there, so none can block it.
 
 import asyncio
 import math
-from collections.abc import Coroutine
+from collections.abc import Collection, Coroutine
 from datetime import timedelta
 from functools import partial
 from typing import Any, Protocol
@@ -19,11 +19,12 @@ from ..client import Client
 from ..job import Retry
 from ..messaging import load_steps
 from . import outcomes, steps
+from .abandoned import Abandoned
 from .handler import Handler
 from .handler_reports import HandlerReports
 from .held_task import HeldTask, Lease, State
 from .reporter import Reporter
-from .session import Session
+from .session import Prefetch, Session
 from .slots import Slots
 from .stream import Response
 
@@ -37,7 +38,7 @@ _EXTENSIONS = 3
 _TICK_S = 0.25
 _TICKS_PER_LEASE = 12
 _PROGRESS_INTERVAL_S = 1.0
-# For this long after the process has stalled, arriving tasks may have been sent before or during the stall.
+# For this long after the process or its stream has stalled, arriving tasks may have been sent before or during the stall.
 _AFTER_STALL_S = 1.0
 # On an ordered queue, a lingering batch blocks the next tasks of its keys.
 _ORDERED_LINGER_S = 0.05
@@ -74,20 +75,23 @@ class Leases:
         client: Client,
         claim: pb.GetNextTaskRequest,
         concurrency: int,
-        prefetch: int | None,
+        prefetch: Prefetch,
         handler: Handler[Any],
+        max_abandoned: int,
     ) -> None:
         self.runner: Runner = handler
-        self.slots = Slots(concurrency, prefetch or 0, self._run)
+        self.slots = Slots(concurrency, 0 if prefetch == "auto" else prefetch, self._run)
         self.session = Session(client._nodes, claim, self, concurrency, prefetch)
         self.reporter = Reporter(self.session)
         self.is_stopping = False
         self.is_blocked = False
         """Whether the application's event loop is unresponsive."""
-        self.jobs: set[asyncio.Task[None]] = set()
+        self.jobs: set[asyncio.Task[Any]] = set()
         self.checked_at = event_loops.now()
         self.tick_s = min(_TICK_S, claim.override_timeout / _TICKS_PER_LEASE)
-        self._reports = HandlerReports(self.session, claim.override_timeout)
+        self._reports = HandlerReports(self.session, claim.override_timeout, self._end_attempt)
+        self._abandoned = Abandoned(max_abandoned)
+        self._is_closed = False
         self._client = client
         self._lease_s = claim.override_timeout
         self._policy = handler.policy
@@ -104,6 +108,12 @@ class Leases:
 
     def has_backlog(self) -> bool:
         return self.slots.has_backlog()
+
+    def abandoned(self) -> tuple[int, int]:
+        return len(self._abandoned.tasks), self.slots.occupied
+
+    def doubt_leases(self) -> None:
+        self._doubt_leases_until = event_loops.now() + _AFTER_STALL_S
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         # The task may have arrived at any time since the last check.
@@ -128,8 +138,14 @@ class Leases:
 
     def lose(self, uuid: str, attempt: int) -> None:
         held = self._held.get((uuid, attempt))
-        if held is None or held.lease is not Lease.HELD:
-            return
+        if held is not None and held.lease is Lease.HELD:
+            self._give_up_lease(held)
+        if held is not None and not held.is_suspending:
+            self._end_attempt(held)
+
+    def _give_up_lease(self, held: HeldTask) -> None:
+        """This alone doesn't end the attempt: after an outage, the server may have kept the lease."""
+        uuid = held.task.uuid
         held.lease = Lease.EXPIRED if event_loops.now() >= held.until else Lease.LOST
         if held.withdraw():
             log.warning("task %s: lease lost before the handler started", uuid)
@@ -140,6 +156,15 @@ class Leases:
                 self.runner.cancel(held)
         self._follow(held)
 
+    def _end_attempt(self, held: HeldTask) -> None:
+        """Cancels a function that has outlived its attempt, for whatever reason. It is abandoned unless it stops."""
+        if held.state is State.RUNNING and held.abandon_at == math.inf:
+            held.unwind()
+            if not held.cancelled.is_requested:
+                self.runner.cancel(held)
+            if held.lease is Lease.SETTLED:
+                self._follow(held)
+
     def _follow(self, held: HeldTask) -> None:
         if held.message.reports_handler and held.end_event is None:
             held.end_event = asyncio.Event()
@@ -147,19 +172,38 @@ class Leases:
             self._followed[job] = held
             job.add_done_callback(self._followed.pop)
 
-    def _follow_if_settled(self, held: HeldTask) -> None:
-        """A step can be the first to learn that the lease is lost."""
-        if held.lease is Lease.SETTLED and not held.is_suspending and held.timeout_report is None:
-            self._follow(held)
+    def announce_stop(self) -> None:
+        """Tells the functions and the server that a shutdown has begun, so that a kill doesn't count as a crash."""
+        for held in self.held():
+            held.notify(is_worker_stopping=True)
+            if held.state is State.RUNNING and held.lease is Lease.HELD and self._reports.reports_stop(held):
+                self._spawn(self._extend(held))
 
-    async def flush_reports(self) -> None:
-        """Waits briefly until the ends of functions are reported, which frees their keys."""
-        if jobs := [job for job, held in self._followed.items() if held.ended]:
-            await asyncio.wait(jobs, timeout=_FLUSH_S)
+    def interrupt(self) -> None:
+        """Cancels all functions, because the process is about to exit."""
+        self._reports.is_exiting = True
+        for held in self.held():
+            if held.state is State.RUNNING:
+                self.runner.cancel(held)
+
+    async def close(self) -> None:
+        """Frees the keys of ended functions. Running ones keep theirs until shortly after the process has exited."""
+        last = [job if held.ended else self._spawn(self._reports.renew(held)) for job, held in self._followed.items()]
+        if last:
+            await asyncio.wait(last, timeout=_FLUSH_S)
+        for job in self.jobs:
+            job.cancel()
+        self._is_closed = self.session.stream.closed = True
+        # They may have been waiting for the stream, and continue with individual calls.
+        for held in [held for job, held in self._followed.items() if not job.done()]:
+            held.end_event = None
+            self._follow(held)
 
     def store(self, held: HeldTask) -> Store:
         """Returns the storage of a task's durable steps."""
-        return steps.ServerStore(self._client._nodes, self.reporter, held)
+        # The delay lets the function unwind from the step's own exception.
+        lose = partial(event_loops.loop().call_later, self.tick_s, self.lose, held.task.uuid, held.task.attempt)
+        return steps.ServerStore(self._client._nodes, self.reporter, held, lose)
 
     def journal(self, held: HeldTask) -> Journal:
         return Journal(self.store(held), held.attempt(self._client._codec))
@@ -175,8 +219,8 @@ class Leases:
                 is_late = is_late or not any(step.value for step in held.steps)
         except errors.CorndogsError as error:
             _postpone(held, f"cannot load the task's steps: {error}")
-        if is_late and held.state is State.LOADING:
-            await self._extend(held)
+        if is_late and held.state is State.LOADING and not await self._extend(held):
+            held.withdraw()
         if held.state is State.LOADING:
             self._schedule(held)
 
@@ -247,6 +291,14 @@ class Leases:
             self._spawn(self._finish(held, act))
         self.slots.end(held, is_plain)
 
+    def ended_late(self, held: HeldTask, act: pb.WorkAct | None) -> None:
+        is_done = act is not None and act.HasField("complete") and not held.is_overdue(held.ended)
+        # After a shutdown, a function is followed only while the client is open.
+        if is_done and held.is_lost and (not self._is_closed or held in self._followed.values()):
+            held.late_report = self._spawn(self.reporter.report(held, act))
+        self._abandoned.tasks.discard(held)
+        self._update_occupied()
+
     def _confirm(self, held: HeldTask, act: pb.WorkAct, sent: Response) -> None:
         if sent.exception() or (answer := sent.result()) is None or answer.code or answer.warnings:
             self._spawn(self._finish(held, act, sent))
@@ -270,7 +322,10 @@ class Leases:
         del self._held[held.task.uuid, held.task.attempt]
         if held.began and held.lease is Lease.EXPIRED:
             self.session.stream.abandon(held)
-        self._follow_if_settled(held)
+        # The server has not learned of the function's end from an outcome.
+        is_unreported = held.is_abandoned or held.lease is Lease.SETTLED
+        if is_unreported and not held.is_suspending and held.timeout_report is None:
+            self._follow(held)
         held.is_forgotten = True
         self._reports.forget(held)
         self.slots.remove(held)
@@ -280,13 +335,12 @@ class Leases:
         """Enforces all deadlines, and sends heartbeats. Must be called every `tick_s`."""
         self.checked_at = now
         if stalled_s > self._lease_s / _EXTENSIONS:
-            self._doubt_leases_until = now + _AFTER_STALL_S
+            self.doubt_leases()
         for held in self.held():
             if now > held.slot_by:
                 self._return_prefetched()
             if held.state is State.RUNNING:
                 self._check_time_limit(held, now)
-                self._follow_if_settled(held)
             if held.lease in (Lease.HELD, Lease.SUSPENDING) and held.state not in (State.CONFIRMING, State.REPORTING):
                 self._reports.send_receipt(held, now)
                 self._check_lease(held, now)
@@ -296,11 +350,15 @@ class Leases:
                 held.since += stalled_s
                 if now - held.since > BLOCKED_S and held.withdraw():
                     log.warning("%s: released because it could not be started within %g s", held, BLOCKED_S)
+        for tasks in self.slots.running():
+            if tasks and all(now > held.abandon_at for held in tasks):
+                self._abandon_call(tasks)
         self.session.stream.check_timeouts(now)
 
     def _check_lease(self, held: HeldTask, now: float) -> None:
         if now >= held.until:
-            self.lose(held.task.uuid, held.task.attempt)
+            if held.lease is Lease.HELD:
+                self._give_up_lease(held)
         elif self._expiry(now) - held.until > self._lease_s / _EXTENSIONS and not held.is_extending:
             self._spawn(self._extend(held))
         if held.progress is not None and now - held.reported_at >= _PROGRESS_INTERVAL_S:
@@ -309,10 +367,7 @@ class Leases:
 
     def _check_time_limit(self, held: HeldTask, now: float) -> None:
         limit = held.policy.time_limit
-        if held.abandon_at is not None:
-            if now > held.abandon_at:
-                self.abandon(held)
-        elif limit is not None and now - max(held.began, held.saved_at) > limit.total_seconds():
+        if held.timeout_failure is None and held.lease is not Lease.SETTLED and held.is_overdue(now):
             held.timeout_failure = outcomes.failed(
                 held, TimeoutError(f"the attempt exceeded its time limit of {limit}")
             )
@@ -321,9 +376,19 @@ class Leases:
             if not self.runner.can_kill and may_be_held:
                 held.lease = Lease.SETTLED
                 held.timeout_report = self._spawn(self.reporter.report(held, held.timeout_failure))
-                self._follow(held)
-            held.unwind()
-            self.runner.cancel(held)
+            self._end_attempt(held)
+
+    def _abandon_call(self, tasks: Collection[HeldTask]) -> None:
+        if not self.runner.can_kill:
+            self._abandoned.add(next(iter(tasks)))
+            self._update_occupied()
+        for held in list(tasks):
+            self.abandon(held)
+
+    def _update_occupied(self) -> None:
+        self.slots.occupied = self._abandoned.occupied_slots
+        self.slots.start_queued()
+        self.session.notify_free()
 
     def abandon(self, held: HeldTask) -> None:
         """Stops waiting for a function."""
@@ -335,19 +400,22 @@ class Leases:
         # The margin leaves time to kill the function before the server delivers its task again.
         return start + self._lease_s - (2 * self.tick_s if self.runner.can_kill else 0)
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def _spawn(self, work: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
         job = asyncio.create_task(work)
         self.jobs.add(job)
         job.add_done_callback(self.jobs.discard)
+        if self._is_closed:
+            self._client._nodes.cancel_at_close(job)
         return job
 
-    async def _extend(self, held: HeldTask) -> None:
+    async def _extend(self, held: HeldTask) -> bool:
         asked = event_loops.now()
         request = self._reports.heartbeat(held, held.handler_state).extend
         held.is_extending = True
-        if await self._heartbeat(held, request):
+        if is_extended := await self._heartbeat(held, request):
             held.until = max(held.until, self._expiry(asked))
         held.is_extending = False
+        return is_extended
 
     async def _report_progress(self, held: HeldTask) -> None:
         progress, held.progress = held.progress, None

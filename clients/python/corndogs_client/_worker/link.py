@@ -69,9 +69,9 @@ class Link:
         cleanup.
         """
         self.leases.is_stopping = True
-        self._stopping.set()
-        for held in self.leases.held():
-            held.notify(is_worker_stopping=True)
+        if not self._stopping.is_set():
+            self._stopping.set()
+            self.leases.announce_stop()
         if is_hurried:
             self._is_hurried.set()
         if grace is not None:
@@ -144,8 +144,7 @@ class Link:
             held.withdraw()
         await wait_first(self._all_ended(), self._grace_over.wait())
         self._grace_over.set()
-        for held in self._running():
-            self.leases.runner.cancel(held)
+        self.leases.interrupt()
         await wait_first(self._all_ended(), asyncio.sleep(CLEAN_UP_S), self._is_hurried.wait())
         for held in self._running():
             self.leases.abandon(held)
@@ -154,9 +153,7 @@ class Link:
             log.warning(
                 "task %s: cannot report the outcome to the server; the task will be delivered again", held.task.uuid
             )
-        await self.leases.flush_reports()
-        for job in self.leases.jobs:
-            job.cancel()
+        await self.leases.close()
 
     def _running(self) -> list[HeldTask]:
         return [held for held in self.leases.held() if held.state is State.RUNNING]

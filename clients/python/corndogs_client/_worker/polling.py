@@ -13,7 +13,7 @@ from .._runtime.event_loops import wait_first
 from .._status import Code
 from .._transport.nodes import new_key
 from .._transport.token_file import Metadata
-from .stream import Holder, Server
+from .stream import Holder, Server, abandoned_header
 
 log = logs.logger()
 
@@ -87,7 +87,7 @@ class Poller:
             key=key,
             wait_s=request.next.wait_ms / 1000,
             on_retry=retried.set,
-            headers=self._headers,
+            headers=self._headers + abandoned_header(self._holder),
         )
         self._server.has_accepted = True
         if answer.tasks:
@@ -102,8 +102,10 @@ class Poller:
         what = act.WhichOneof("act") or ""
         method, kind = _CALLS[what]
         request = getattr(act, what)
+        # A worker whose slots are all occupied sends no claims.
+        headers = self._headers + abandoned_header(self._holder)
         answer = await self._nodes.call(
-            method, request, kind, fenced=True, headers=self._headers, retry_for_s=max(timeout_s, 0.1)
+            method, request, kind, fenced=True, headers=headers, retry_for_s=max(timeout_s, 0.1)
         )
         is_step = what in ("begin_step", "save_step")
         if not answer.HasField("step" if is_step else "task"):

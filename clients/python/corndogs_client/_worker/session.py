@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+from typing import Literal
 from uuid import uuid4
 
 from .. import _legacy, errors
@@ -18,12 +19,14 @@ log = logs.logger()
 _CLIENT = "python/0.5.0"
 _TOO_OLD = "gather: submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old"
 
+Prefetch = int | Literal["auto"]
+
 
 class Session:
     """Delivers tasks to the holder, and sends its operations. Runs in the I/O loop."""
 
     def __init__(
-        self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: int | None
+        self, nodes: Nodes, claim: pb.GetNextTaskRequest, holder: Holder, slots: int, prefetch: Prefetch
     ) -> None:
         headers = (
             ("corndogs-client", _CLIENT),
@@ -32,7 +35,7 @@ class Session:
             ("corndogs-reports", "handlers"),
         )
         self.server = Server(nodes, claim)
-        prefetch_header = ("corndogs-prefetch", "auto" if prefetch is None else str(prefetch))
+        prefetch_header = ("corndogs-prefetch", str(prefetch))
         self.stream = Stream(self.server, holder, (*headers, prefetch_header))
         self.freed = asyncio.Event()
         """Set when the holder may have free slots."""

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from .held_task import HeldTask, State
 from .policy import BatchPolicy
@@ -27,6 +27,8 @@ class Slots:
     def __init__(self, concurrency: int, prefetch: int, start: Callable[[list[HeldTask]], None]) -> None:
         self.concurrency = concurrency
         self.prefetch = prefetch
+        self.occupied = 0
+        """The slots that abandoned functions keep."""
         self.overdraft = 0
         """How many tasks the server may send beyond the credit, once it has begun to."""
         self._start = start
@@ -43,7 +45,7 @@ class Slots:
         """Returns how many tasks to claim: one for each idle slot, enough to fill the open batches, and the prefetch.
         The result is negative if too many are waiting.
         """
-        idle = max(self.concurrency - len(self._running), 0)
+        idle = max(self.concurrency - self.occupied - len(self._running), 0)
         if self._filling:
             # A prefetched task must not bring a whole batch with it.
             filled = list(self._filling)[: idle if self.prefetch else None]
@@ -51,6 +53,10 @@ class Slots:
         # A completion doesn't delay the next claim, so that both share one log entry on the server.
         exempt = min(len(self._completing), self.concurrency + self.prefetch + self.overdraft)
         return idle + self.prefetch - self._without_slot - (len(self._reporting) - exempt)
+
+    def running(self) -> list[Collection[HeldTask]]:
+        """Returns the tasks of each slot that have not ended."""
+        return [batch.tasks for batch in self._running]
 
     def has_backlog(self) -> bool:
         """Whether more than half of a fixed prefetch is waiting for a slot, or many tasks of an automatic one."""
@@ -121,7 +127,7 @@ class Slots:
             return
         self._is_starting = True
         try:
-            while self._queued and len(self._running) < self.concurrency:
+            while self._queued and len(self._running) < self.concurrency - self.occupied:
                 batch, _ = self._queued.popitem(last=False)
                 self._running.add(batch)
                 tasks = list(batch.tasks)

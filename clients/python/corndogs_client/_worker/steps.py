@@ -1,7 +1,7 @@
 """Saves a held task's durable steps on the server."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from datetime import timedelta
 
@@ -25,10 +25,11 @@ _RETRY = timedelta(seconds=2)
 class ServerStore:
     """The store of one attempt's journal."""
 
-    def __init__(self, nodes: Nodes, reporter: Reporter, held: HeldTask) -> None:
+    def __init__(self, nodes: Nodes, reporter: Reporter, held: HeldTask, on_lost: Callable[[], object]) -> None:
         self._nodes = nodes
         self._reporter = reporter
         self._held = held
+        self._on_lost = on_lost
 
     def send(self, act: pb.WorkAct) -> "Future[Sequence[Step]]":
         request = getattr(act, act.WhichOneof("act") or "")
@@ -78,6 +79,8 @@ class ServerStore:
             answer = await self._reporter.deliver(self._held, act)
         except errors.CorndogsError as error:
             why = f"step {name!r}: {error}"
+            if isinstance(error, errors.LeaseLost):
+                self._on_lost()
             if error._code is Code.UNIMPLEMENTED and error.reason != "gateway":
                 raise errors.StepError(f"step {name!r}: the server is too old to support durable steps") from None
             if is_permanent(error) or error.reason == "cluster_version":
@@ -86,6 +89,6 @@ class ServerStore:
             raise errors.Suspended(why) from Retry(_RETRY, why, counts=act.HasField("save_step"))
         if answer is None:
             self._held.lease = Lease.SETTLED
-            self._held.unwind()
+            self._on_lost()
             raise errors.Suspended("the task no longer exists")
         return answer

@@ -69,11 +69,22 @@ class Holder(Protocol):
     def has_backlog(self) -> bool:
         """Returns whether its slots stay busy for a while without new tasks."""
 
+    def abandoned(self) -> tuple[int, int]:
+        """Returns how many abandoned functions are running, and how many slots they occupy."""
+
+    def doubt_leases(self) -> None:
+        """Treats the tasks that are about to arrive as late."""
+
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         """Accepts a task. A late one's lease may have started long ago, and a prefetched one exceeds the credit."""
 
     def lose(self, uuid: str, attempt: int) -> None:
         """Handles the loss of a task's lease."""
+
+
+def abandoned_header(holder: Holder) -> Metadata:
+    count, occupied = holder.abandoned()
+    return (("corndogs-abandoned", f"{count},{occupied}"),) if count else ()
 
 
 class Server:
@@ -86,6 +97,10 @@ class Server:
         self.legacy = _legacy.Probe(nodes.call)
         self.has_accepted = False
         self._has_warned = False
+
+    @property
+    def knows_abandoned(self) -> bool:
+        return "abandoned_handlers" in self.capabilities
 
     def announce(self, capabilities: Iterable[str]) -> None:
         self.capabilities = frozenset(capabilities)
@@ -115,6 +130,7 @@ class Stream:
         self._wake_writer = asyncio.Event()
         self._coalescing: asyncio.TimerHandle | None = None
         self._written_at = 0.0
+        self._reported_abandoned = (0, 0)
         self._credit = 0
         self._received = 0
         self._draining = False
@@ -130,7 +146,8 @@ class Stream:
         tries, address = 0, ""
         try:
             while True:
-                connection = self._connection = self._nodes.open("Work", self._headers)
+                self._reported_abandoned = self._holder.abandoned()
+                connection = self._connection = self._nodes.open("Work", self._headers + abandoned_header(self._holder))
                 if connection is None:
                     return
                 if connection.address != address:
@@ -192,6 +209,9 @@ class Stream:
         try:
             while (data := await connection.read()) is not None:
                 has_spoken = self._server.has_accepted = True
+                if event_loops.now() - self._last_received_at > self._server.claim.override_timeout:
+                    # The network may have delayed messages for all that time.
+                    self._holder.doubt_leases()
                 self._last_received_at = event_loops.now()
                 self._nodes.answered(connection)
                 if not self._take(pb.WorkResponse.FromString(data)):
@@ -221,6 +241,9 @@ class Stream:
             request = pb.WorkRequest(acts=self._next_operations(), drain=self._draining)
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
+            counts = self._holder.abandoned()
+            if counts != self._reported_abandoned and self._untranslated is None and self._server.knows_abandoned:
+                request.abandoned.count, request.abandoned.occupied_slots = self._reported_abandoned = counts
             if request.ByteSize():
                 self._written_at = event_loops.now()
                 await connection.write(request)
@@ -264,6 +287,8 @@ class Stream:
             untranslated, self._untranslated = self._untranslated, None
             for each in untranslated or ():
                 self._enqueue(each)
+            if self._holder.abandoned() != self._reported_abandoned:
+                self._wake_writer.set()
 
         for answer in response.answers:
             code = answer.code

@@ -182,10 +182,13 @@ class Channel(virtual.Channel):
         for session in self._sessions[-1:]:
             session.resize(self.capacity().slots)
 
-    def _replace_session(self) -> None:
-        """Queues are added and removed one at a time, so the new session starts only with the next drain."""
+    def stop_claiming(self) -> None:
         for session in self._sessions[-1:]:
             session.drain()
+
+    def _replace_session(self) -> None:
+        """Queues are added and removed one at a time, so the new session starts only with the next drain."""
+        self.stop_claiming()
         if not self._is_outdated:
             self._is_outdated = True
             self._transport.inbox.put(self._start_session)

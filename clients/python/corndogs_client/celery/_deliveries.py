@@ -169,6 +169,9 @@ class _Leases(Leases):
         held.lease, delivery.is_lost = Lease.LOST, True
         asyncio.get_running_loop().call_later(_RETURN_S, self._check_loss, held, delivery)
 
+    def _end_attempt(self, held: HeldTask) -> None:
+        """Only Celery can stop a function, or reuse its slot."""
+
     def _check_loss(self, held: HeldTask, delivery: Delivery) -> None:
         if not delivery.is_committed:
             self._follow(held)
@@ -181,6 +184,9 @@ class _Leases(Leases):
             kinds = {each.kind for each in history.transitions if each.attempt == held.task.attempt}
             if kinds and kinds.isdisjoint(("completed", "failed")):
                 log.warning("task %s: lease lost; abandoning the attempt", held.task.uuid)
+                if delivery.celery_id and not delivery.awaits_pool and held not in self.runner._parked:
+                    # If it keeps running, its slot is shown as occupied.
+                    held.unwind()
                 if "canceled" in kinds:
                     self.runner.inbox.put(delivery.interrupt)
 
@@ -211,7 +217,7 @@ class Deliveries:
         policies = Policy(), Policy(at_most_once=True)
         handler.policy = lambda task: policies[capacity.acknowledges_early(task.metadata.get(wire.FUNCTION, ""))]
         self._occupied = 0
-        self._leases = _Leases(background, request, capacity.slots, capacity.prefetch, handler)
+        self._leases = _Leases(background, request, capacity.slots, capacity.prefetch, handler, max_abandoned=0)
         self._leases.runner = self
         self._link = Link(self._leases, handler, _GRACE)
         self.has_ended = self._link.ended.is_set
@@ -231,7 +237,7 @@ class Deliveries:
         post = self._background.post
         if not self._undelivered.pop(held, False):
             return False
-        if held.is_lost or self._leases.is_stopping:
+        if held.is_lost or now() >= held.until or self._leases.is_stopping:
             post(partial(_release_unstarted, held))
             return False
         delivery = Delivery(held.message, lambda act: post(partial(self._end, held, act)))
@@ -275,6 +281,8 @@ class Deliveries:
                 await self._background.nodes.call(
                     "CancelTask", pb.CancelTaskRequest(uuid=held.task.uuid), pb.CancelTaskResponse
                 )
+            # The server cannot tell that it has not started.
+            self._leases._follow(held)
 
         def find() -> None:
             for held in self._leases.held():
@@ -318,7 +326,8 @@ class Deliveries:
         if delivery is not None and delivery.awaits_pool:
             _release_unstarted(held)
         else:
-            held.end(None, is_running=True)
+            # Other consumers than Celery never settle the messages of a closed channel.
+            held.end(None, is_running=delivery is not None and bool(delivery.celery_id))
 
     def close(self) -> None:
         pass

@@ -242,6 +242,9 @@ class Request(request.Request):
     def on_failure(self, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
         self._free_slot()
         error = unwrapped(exc_info.exception)
+        if isinstance(error, Terminated) and self._already_cancelled and self._delivery is not None:
+            # Celery never settles such a task, so it would count as running.
+            self._delivery.reject(requeue=True)
         if isinstance(error, Reject) and isinstance(error.reason, errors.Unavailable):
             # Celery gives up on a task whose retry it could not send.
             error.requeue = True

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
-from celery import bootsteps
+from celery import bootsteps, signals
 from celery.concurrency import prefork
 from celery.exceptions import NotRegistered
 from celery.utils.imports import symbol_by_name
@@ -55,8 +55,21 @@ class Corndogs(bootsteps.StartStopStep):
         if not isinstance(c.pool, prefork.TaskPool):
             apply = c.pool.on_apply
             c.pool.on_apply = lambda trace, *args, **options: apply(functools.partial(_catch, trace), *args, **options)
+        # Celery cancels its consumer only after a soft shutdown's wait, or after the solo pool's task.
+        self._consumer = c
+        signals.worker_shutting_down.connect(self._stop_claiming)
+        if wait := getattr(c.controller, "wait_for_soft_shutdown", None):
+            c.controller.wait_for_soft_shutdown = functools.partial(self._shut_down_softly, wait)
         # Pool processes are forked before the first update.
         _adapt_tasks(c.app)
+
+    def _stop_claiming(self, **_: Any) -> None:
+        if consuming := getattr(self._consumer, "task_consumer", None):
+            consuming.channel.stop_claiming()
+
+    def _shut_down_softly(self, wait: Callable[[], None]) -> None:
+        self._stop_claiming()
+        wait()
 
     def start(self, c: Any) -> None:
         channel = c.task_consumer.channel

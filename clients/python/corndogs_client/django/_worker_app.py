@@ -24,7 +24,7 @@ class WorkerApp(App):
     """An app with one function, which runs any of the project's tasks."""
 
     def __init__(self, backend: Backend) -> None:
-        super().__init__(backend.alias, **backend._connection)
+        super().__init__(backend.alias, time_limit=backend.options.get("time_limit"), **backend._connection)
         _registry.discover(backend.options.get("imports", ()))
         declared = {each.queue_name for each in _registry.definitions.values() if each.backend == backend.alias}
         for queue in backend.queues or declared or ["default"]:
@@ -33,7 +33,7 @@ class WorkerApp(App):
         def run(args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
             return _attempt(backend, current_job(), {"args": args, "kwargs": kwargs or {}})
 
-        options = backend._select("max_attempts", "backoff", "time_limit")
+        options = backend._select("max_attempts", "backoff")
         self._function: TaskFunction[Any, Any] = self.task(queue=min(self.queues), **options)(run)
 
     def function_of(self, task: Task) -> TaskFunction[Any, Any]:

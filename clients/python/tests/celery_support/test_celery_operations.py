@@ -10,6 +10,7 @@ from servers import PATIENCE
 
 from corndogs_client import FailedPrecondition, Submit, TaskFilter
 from corndogs_client._proto.looking_pb2 import UpdateTasksRequest, UpdateTasksResponse
+from corndogs_client._proto.workers_pb2 import ListConnectedWorkersRequest, ListConnectedWorkersResponse
 
 
 @pytest.fixture(scope="module")
@@ -117,3 +118,20 @@ def test_edit_keeps_the_chain_but_is_rejected_while_a_worker_holds_the_task(shop
         shop.app.backend.endpoint.call("UpdateTasks", edit, UpdateTasksResponse)
     (tmp_path / "1").touch()
     assert result.get(PATIENCE) == "1"
+
+
+@pytest.mark.slow
+def test_solo_worker_drains_while_its_task_runs(shared_server, tmp_path):
+    def statuses():
+        request = ListConnectedWorkersRequest(queue=shop.queue)
+        response = shop.app.backend.endpoint.call("ListConnectedWorkers", request, ListConnectedWorkersResponse)
+        return [worker.status for worker in response.workers]
+
+    shop = Shop(shared_server)
+    with shop.worker("solo") as process:
+        result = shop.send("gated", str(tmp_path))
+        until(lambda: lines(tmp_path / "log"))
+        process.terminate()
+        until(lambda: statuses() == ["draining"])
+        (tmp_path / "1").touch()
+        assert (result.get(PATIENCE), process.wait(PATIENCE)) == ("1", 0)

@@ -104,6 +104,26 @@ def test_a_task_that_was_sent_during_a_stall_never_starts_after_its_lease(server
         drive(address(server), script)
 
 
+def test_a_task_that_the_network_has_delayed_beyond_its_lease_never_starts(app, shared_server):
+    def delay(response):
+        if any(task.uuid == lost.uuid for task in response.tasks):
+            app.client.cancel(lost)
+            worker._link._stream._last_received_at -= 10
+        response.ClearField("lost")
+        return response
+
+    async def script(_):
+        async with worker.client, running(worker):
+            await until(lambda: "later" in begun, "the later task")
+
+    begun, (lost, _) = [], [app.client.submit(Submit(app.name, name)) for name in ("lost", "later")]
+    with Gate(shared_server.port) as gate:
+        gate.answer, options = delay, {"concurrency": 1, "lease": timedelta(seconds=10)}
+        worker = Worker(Client(gate.address), app.name, lambda job: begun.append(job.payload), **options)
+        drive(gate.address, script)
+    assert begun == ["later"]
+
+
 def test_a_prefetched_task_does_not_bring_a_whole_batch(app):
     batches, proceed = [], threading.Event()
 

@@ -402,7 +402,9 @@ async def has(client, queue, wanted):
     return await states(client, queue) == wanted
 
 
-def test_a_thread_is_told_that_its_lease_is_lost_and_keeps_its_slot(server):
+def test_a_thread_is_told_that_its_lease_is_lost_and_keeps_its_slot(server, monkeypatch):
+    monkeypatch.setattr("corndogs_client._worker.held_task.CLEAN_UP_S", PATIENCE)
+
     async def script(client):
         begun, may_end = [], threading.Event()
 
