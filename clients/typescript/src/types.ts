@@ -82,8 +82,11 @@ export interface TaskOptions<Args> extends CommonOptions {
     | ((args: Args) => Readonly<Record<string, string | number | bigint | null | undefined>>);
   /** The maximum cost of an attempt, in the units that quotas count. */
   costs?: Readonly<Record<string, number>> | ((args: Args) => Readonly<Record<string, number>>);
-  /** An attempt that takes longer fails, and its `signal` is aborted. Each saved durable step restarts the time. */
-  timeLimit?: Span;
+  /**
+   * An attempt that takes longer fails, and its `signal` is aborted. Each saved durable step restarts the time. Default:
+   * the worker's `timeLimit`, which `"off"` disables.
+   */
+  timeLimit?: Span | "off";
   /** Canceling the task makes its next durable step or wait throw `Canceled`, so that the handler can compensate. */
   handlesCancel?: boolean;
   /** Previous names, which queued tasks may still use. */

@@ -69,6 +69,29 @@ describe("a program", { concurrency: true }, () => {
     assert.equal((await client.get(task))?.state, "submitted");
   });
 
+  for (const end of ["exit", "return", "signal"]) {
+    test(`that outlives its worker holds a running handler's key until the ${end}`, async (t) => {
+      const queue = `outlives-${end}`;
+      const program = await start(
+        t,
+        `const worker = new Worker(new Client(), { lease: { hours: 1 } });
+        const stay = () => new Promise((resolve) => process.stdin.on("data", resolve) && worker.stop({ now: true }));
+        await worker.handle(defineTask("stay", { queue: "${queue}" }), stay).run();
+        console.log("cleaned up");`,
+      );
+      const claim = async (waitMs: number) => (await client.call("GetNextTask", { queue, waitMs })).task;
+      await client.submit(defineTask("stay", { queue, unique: "key" }));
+      await until(() => program.said.includes("cleaned up"));
+      // Longer than one renewal lasts.
+      assert.equal(await claim(4500), undefined);
+      if (end === "exit") program.child.stdin.end();
+      else if (end === "return") program.child.stdin.write("go");
+      else program.child.kill("SIGTERM");
+      await until(() => claim(1000));
+      if (end !== "return") assert.deepEqual(await program.ended, end === "exit" ? [0, null] : [null, "SIGTERM"]);
+    });
+  }
+
   test("with an open resource logs why it stays after a signal", async (t) => {
     const program = await start(
       t,

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
-import { Client, defineTask, ResultMissing, TaskFailed } from "corndogs-client";
+import { Client, defineTask, ResultMissing, type Span, TaskFailed } from "corndogs-client";
 import { startServer } from "corndogs-client/testing";
 import { currentJob, Dead, RetryAfter, Worker } from "corndogs-client/worker";
 import * as z from "zod";
+import { Latch } from "../src/abort.js";
 import { aborted, recorder, until, working } from "./helpers.js";
 
 const server = await startServer();
@@ -99,6 +100,21 @@ describe("a worker", { concurrency: 4 }, () => {
       new Worker(client).handle(slow, (_, { signal }) => aborted(signal)),
     );
     await assert.rejects(client.result(await client.submit(slow)), /exceeded its time limit of 0.03 s/);
+  });
+
+  test("applies its own time limit, unless a definition has another or opts out", async (t) => {
+    const [worker, go] = [new Worker(client, { timeLimit: { milliseconds: 30 } }), new Latch()];
+    const submit = (name: string, timeLimit?: Span | "off") => {
+      const definition = defineTask(name, { queue: "default-limit", maxAttempts: 1, keepResult: true, timeLimit });
+      worker.handle(definition, () => go.promise);
+      return client.submit(definition);
+    };
+    const [off, own, unset] = [await submit("off", "off"), await submit("own", { milliseconds: 300 }), await submit("unset")];
+    working(t, worker);
+    await assert.rejects(client.result(unset), /time limit of 0.03 s/);
+    await assert.rejects(client.result(own), /time limit of 0.3 s/);
+    go.set();
+    await client.result(off);
   });
 
   test("finds handlers by an alias, or as the only one of their queue", async (t) => {
@@ -349,6 +365,7 @@ describe("a worker", { concurrency: 4 }, () => {
     assert.throws(() => new Worker(client, { concurrency: "8" as unknown as number }), /concurrency: .*got "8"/);
     assert.throws(() => new Worker(client, { prefetch: Number.NaN }), /prefetch: .*got NaN/);
     assert.throws(() => new Worker(client, { prefetch: 8n as unknown as number }), /prefetch: .*got 8n/);
+    assert.throws(() => new Worker(client, { maxAbandoned: -1 }), /maxAbandoned: .*got -1/);
     await assert.rejects(new Worker(client).run(), /no handler/);
   });
 });

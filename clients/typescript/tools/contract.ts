@@ -187,7 +187,7 @@ async function runInPlace({ function: name, steps, replay, inputs = [] }: Loose)
 }
 
 const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
-  work: ({ s, mode }, job) => work([job], s, mode),
+  work: ({ s, first_s = s, mode }, job) => work([job], job.task.failedAttempts ? s : first_s, mode),
   block: () => void Atomics.wait(go, 0, 0),
   spin: ({ s }) => {
     for (const end = performance.now() + s * 1000; performance.now() < end; );
@@ -348,6 +348,8 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     lease_s,
     grace_s,
     time_limit_s,
+    default_time_limit_s,
+    max_abandoned,
     max_attempts,
     queue_weights,
     batch_size,
@@ -359,6 +361,8 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
       queueWeights: queue_weights,
       concurrency,
       prefetch,
+      maxAbandoned: max_abandoned,
+      timeLimit: default_time_limit_s && { seconds: default_time_limit_s },
       lease: { seconds: lease_s },
       grace: { seconds: grace_s },
     });

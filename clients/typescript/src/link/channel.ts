@@ -6,7 +6,7 @@ import { errorOfResponse, type HttpResponse, rejectionOf, withoutUndefined } fro
 import { type Nodes, pathOf } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { FrameReader, frame } from "./frames.js";
-import { now } from "./messages.js";
+import { AFTER_STALL_MS, now } from "./messages.js";
 
 export interface WorkResponse {
   tasks?: wire.Task[];
@@ -18,7 +18,7 @@ export interface WorkResponse {
 }
 
 const LOOK_MS = 1000;
-/** A connection that is idle for this long is pinged. */
+/** A connection that is idle for this long, or for a third of the lease, is pinged. */
 const PING_AFTER_MS = 4000;
 /** A connection that receives no bytes for this long is considered dead. */
 const DEAD_AFTER_MS = 12_000;
@@ -38,12 +38,15 @@ export class Channel {
   readonly #session: ClientHttp2Session;
   readonly #stream: ClientHttp2Stream;
   readonly #timer: NodeJS.Timeout;
+  readonly #leaseMs: number;
   #resolve: ((why: CorndogsError) => void) | undefined;
   #spokeAt = now();
   #heardAt = now();
-  #isPinging = false;
+  #lateUntil = 0;
+  #pingedAt: number | undefined;
 
-  constructor(nodes: Nodes, node: number, extraHeaders: object, hear: (response: WorkResponse) => void) {
+  constructor(nodes: Nodes, node: number, extraHeaders: object, leaseMs: number, hear: (response: WorkResponse) => void) {
+    this.#leaseMs = leaseMs;
     this.ended = new Promise((resolve) => {
       this.#resolve = resolve;
     });
@@ -65,6 +68,17 @@ export class Channel {
     return this.#resolve !== undefined;
   }
 
+  /** Whether a message that arrives now may have been in transit for much of a lease, as a slow ping shows. */
+  get isLate(): boolean {
+    return now() < this.#lateUntil;
+  }
+
+  #onHeard(): void {
+    const time = now();
+    if (time - (this.#pingedAt ?? time) > this.#leaseMs / 3) this.#lateUntil = time + AFTER_STALL_MS;
+    this.#heardAt = time;
+  }
+
   send(json: string): void {
     if (this.isOpen && this.#stream.writable) this.#stream.write(frame(json));
   }
@@ -82,7 +96,8 @@ export class Channel {
     const reader = new FrameReader();
     this.#stream.on("end", () => this.end(errorOf("unavailable", "the node closed the worker stream")));
     this.#stream.on("data", (chunk: Buffer) => {
-      this.#spokeAt = this.#heardAt = now();
+      this.#onHeard();
+      this.#spokeAt = this.#heardAt;
       try {
         for (const { isLast, json } of reader.read(chunk)) {
           if (!this.isOpen) return;
@@ -112,11 +127,11 @@ export class Channel {
       if (quietMs >= openingMs) late("the node did not respond in time");
     } else if (quietMs > DEAD_AFTER_MS) late("the connection stopped responding");
     else if (now() - this.#spokeAt > SILENCE_MS) late("the node stopped responding");
-    else if (quietMs > PING_AFTER_MS && !this.#isPinging && !this.#session.destroyed) {
-      this.#isPinging = true;
+    else if (quietMs > Math.min(PING_AFTER_MS, this.#leaseMs / 3) && !this.#pingedAt && !this.#session.destroyed) {
+      this.#pingedAt = now();
       this.#session.ping((error) => {
-        this.#isPinging = false;
-        if (!error) this.#heardAt = now();
+        if (!error) this.#onHeard();
+        this.#pingedAt = undefined;
       });
     }
   }

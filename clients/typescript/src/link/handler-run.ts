@@ -15,14 +15,19 @@ const MAX_PAUSE_MS = 2000;
 /** The server holds a handler's keys for at most this long after its attempt. */
 const MAX_HOLD_MS = 600_000;
 const END_RETRY_MS = 60_000;
+/** How long a handler's keys stay held after its process has exited. */
+const EXIT_HOLD_S = 3;
 
 export function isLeaseLost(error: CorndogsError | undefined): boolean {
   return error?.code === "not_found" || (error?.code === "failed_precondition" && error.reason !== "cluster_version");
 }
 
 export class HandlerRun {
-  /** Whether the worker has stopped waiting for the handler. */
+  /** Whether the handler has exceeded its time limit. */
   isOverdue = false;
+  isAbandoned = false;
+  /** Whether the handler has run for so long after its attempt that nothing waits for it. */
+  hasOutlivedHold = false;
   /** A suspended handler only unwinds, so the next attempt doesn't wait for it. */
   isSuspending = false;
   /** A start may be committed without a response, so the lease doesn't expire locally meanwhile. */
@@ -32,7 +37,9 @@ export class HandlerRun {
   readonly #extend: (fields: object, until: number) => Promise<Reply>;
   readonly #arrivedAt = now();
   #endedAt = 0;
-  #ended: Latch | undefined;
+  #wakeUp: Latch | undefined;
+  /** Exists once the process may exit, and is set once the server has been told. */
+  #shortened: Latch | undefined;
   #receipt = -1;
 
   constructor(cell: Cell, leaseS: number, extend: (fields: object, until: number) => Promise<Reply>) {
@@ -60,7 +67,7 @@ export class HandlerRun {
   /** Records that the handler has returned, or will never start. */
   end(time = now()): void {
     this.#endedAt ||= time;
-    this.#ended?.set();
+    this.#wakeUp?.set();
   }
 
   /** Returns the time from which the lease counts, or `undefined` if the task is lost or withdrawn. */
@@ -84,15 +91,28 @@ export class HandlerRun {
     void this.#extend({ handler: this.report(), onlyHandler: true }, time + this.#leaseMs);
   }
 
+  /** Makes `follow` renew only briefly from now on. Resolves after its first such renewal, or its last report. */
+  shortenHold(): Promise<void> {
+    if (!this.#shortened) this.#wakeUp?.set();
+    this.#shortened ??= new Latch();
+    return this.#shortened.promise;
+  }
+
   /** Keeps the lease, or the keys that the server holds instead, until the handler has ended. */
-  async follow(): Promise<void> {
-    this.#ended = new Latch();
+  async follow(onLost: () => void): Promise<void> {
     for (let giveUpAt = Infinity; !this.#endedAt && now() < giveUpAt; ) {
-      const next = sleep(this.#leaseMs / 3);
-      const { error } = await this.#extend({ handler: this.report() }, now() + this.#leaseMs);
-      if (isLeaseLost(error) || this.isOverdue) giveUpAt = Math.min(giveUpAt, now() + MAX_HOLD_MS);
-      await Promise.race([next, this.#ended.promise]);
+      this.#wakeUp = new Latch();
+      const shortened = this.#shortened;
+      const holdMs = shortened ? EXIT_HOLD_S * 1000 : this.#leaseMs;
+      const next = sleep(holdMs / 3);
+      const { error } = await this.#extend({ handler: this.report(), timeout: holdMs / 1000 }, now() + holdMs);
+      shortened?.set();
+      if (isLeaseLost(error)) onLost();
+      if (isLeaseLost(error) || this.isOverdue || shortened) giveUpAt = Math.min(giveUpAt, now() + MAX_HOLD_MS);
+      await Promise.race([next, this.#wakeUp.promise]);
     }
+    this.hasOutlivedHold = !this.#endedAt;
     await this.#extend({ handler: this.report(ENDED), onlyHandler: true }, now() + END_RETRY_MS);
+    this.#shortened?.set();
   }
 }

@@ -7,7 +7,7 @@ import type { Logger } from "../log.js";
 import { truncate } from "../platform.js";
 import { loadSteps } from "../task-values.js";
 import * as wire from "../wire.js";
-import { ENDED, HandlerRun, isLeaseLost } from "./handler-run.js";
+import { ENDED, HandlerRun, isLeaseLost, RUNNING } from "./handler-run.js";
 import {
   type Cell,
   nameOf,
@@ -22,7 +22,7 @@ import {
 import type { Session } from "./session.js";
 import type { Reply } from "./stream.js";
 
-export const LOST = "the task was canceled, or its lease was lost";
+const LOST = "the task was canceled, or its lease was lost";
 
 const PROGRESS_INTERVAL_MS = 1000;
 /** The backoff while a queue or the server's disk is full. */
@@ -46,6 +46,8 @@ export interface LeaseOwner {
   readonly counts: Record<State, number>;
   /** `halted` once the grace period has expired. */
   readonly phase: "running" | "stopping" | "halted";
+  /** Whether heartbeats must announce the shutdown, because no stream's `drain` does. */
+  readonly reportsStopping: boolean;
   send(message: ToProgram): void;
   forget(id: number): void;
   /** Keeps track of a handler beyond its lease. */
@@ -71,6 +73,8 @@ export class Lease {
   readonly #startBy: number;
   #state: State = "over";
   #isLost = false;
+  /** Whether the server has reported the loss. */
+  #hasEnded = false;
   /** Whether the lease ran out on this process's clock before the server reported it as lost. */
   #hasExpired = false;
   #isOverdue = false;
@@ -134,7 +138,7 @@ export class Lease {
     this.#hasExpired = next >= this.#until;
     this.#dropStaleState();
     if (this.#state === "completing" || (time >= this.#startBy && this.withdraw())) return;
-    if (this.#hasExpired) this.lose("no server extended its lease in time");
+    if (this.#hasExpired) this.#giveUp("no server extended its lease in time");
     else if (time >= this.#extendAt) void this.extend();
     if (this.progress && time >= this.#reportAt && this.isActive) void this.#reportProgress(this.progress);
   }
@@ -148,18 +152,29 @@ export class Lease {
   withdraw(): boolean {
     if (!this.#cell || !take(this.#cell)) return false;
     this.run?.end();
-    this.#owner.send({ kind: "abort", id: this.id, why: "the task was released" });
+    this.#owner.send({ kind: "abort", id: this.id, why: "the task was released", hasEnded: true });
     void this.end({ release: {} });
     return true;
   }
 
-  lose(why: string): void {
-    if (this.#isLost) return;
+  /** Records that the server has ended the attempt. */
+  lose(): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#giveUp(LOST);
+  }
+
+  #giveUp(why: string): void {
+    if (!this.#isLost) {
+      queueMicrotask(() => this.#owner.follow(this));
+      if (this.#state === "held") this.#owner.log.warn(`${this}: ${why}`);
+    }
     this.#isLost = true;
-    queueMicrotask(() => this.#owner.follow(this));
-    if (this.#state !== "held") return;
-    this.#owner.log.warn(`${this}: ${why}`);
-    if (!this.withdraw()) this.#owner.send({ kind: "abort", id: this.id, why });
+    if (this.#state === "held" && !this.withdraw()) this.#abort(why);
+  }
+
+  #abort(why: string, name?: string): void {
+    this.#owner.send({ kind: "abort", id: this.id, why, name, hasEnded: this.#hasEnded || this.#isOverdue });
   }
 
   /** Enforces the time limit in this thread, since the handler may block its own. */
@@ -169,7 +184,7 @@ export class Lease {
       if (this.run) this.run.isOverdue = true;
       const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
       if (!this.#isLost) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
-      this.#owner.send({ kind: "abort", id: this.id, why: message, name: "TimeoutError" });
+      this.#abort(message, "TimeoutError");
       void this.end({ fail: { message, errorDetails: { errorType: "TimeoutError", location: "", stackTrace: "" } } }, fallback);
     }, limitMs);
   }
@@ -181,7 +196,7 @@ export class Lease {
     const { error } = await this.#heartbeat({ timeout: this.#owner.setup.leaseS, handler: this.run?.report() }, this.#until);
     this.#extendAt = error ? now() + leaseMs / 10 : asked + leaseMs / 3;
     if (!error) this.#renew(asked);
-    else if (isLeaseLost(error)) this.lose(LOST);
+    else if (isLeaseLost(error)) this.lose();
     else if (error.code !== "unavailable") this.#owner.log.warn(`${this}: cannot extend the lease: ${error.message}`);
     return !error;
   }
@@ -199,11 +214,12 @@ export class Lease {
     const asked = await this.run.confirmStart(maxAttempts, runningAttempt);
     this.run.isConfirming = false;
     if (asked) this.#renew(asked);
-    else if (this.isActive) this.lose(LOST);
+    else if (this.isActive) this.lose();
   }
 
-  async #heartbeat(fields: object, until: number): Promise<Reply> {
-    const reply = await this.#send("extend", fields, until);
+  async #heartbeat(fields: Record<string, unknown> & { handler?: object }, until: number): Promise<Reply> {
+    const stopping = this.#owner.reportsStopping && fields.handler && { handler: { ...fields.handler, isStopping: true } };
+    const reply = await this.#send("extend", { ...fields, ...stopping }, until);
     if (reply.isCanceling) this.#owner.send({ kind: "canceling", id: this.id });
     return reply;
   }
@@ -212,7 +228,7 @@ export class Lease {
     this.progress = undefined;
     this.#reportAt = now() + PROGRESS_INTERVAL_MS;
     const { error } = await this.#heartbeat({ progress, onlyProgress: true }, this.#reportAt);
-    if (isLeaseLost(error)) this.lose(LOST);
+    if (isLeaseLost(error)) this.lose();
     else if (error?.code === "unavailable") this.progress ??= progress;
   }
 
@@ -227,10 +243,10 @@ export class Lease {
     );
     if (this.run && kind === "suspend") this.run.isSuspending = Boolean(answer.suspended);
     if (this.#state === "suspending") this.#enter(answer.suspended ? "over" : "held");
-    if (this.#isLost && !answer.suspended) this.#owner.send({ kind: "abort", id: this.id, why: LOST });
+    if (this.#isLost && !answer.suspended) this.#abort(LOST);
 
     if (isLeaseLost(error)) {
-      this.lose(LOST);
+      this.lose();
       throw errorOf("not_found", LOST);
     }
     if (error) throw error;
@@ -256,11 +272,12 @@ export class Lease {
     this.#enter(complete && !complete.nextTask ? "completing" : "reporting");
     // After an outage, the server has kept a lease that has expired here.
     const mayBeHeld = !this.#isLost || (this.#hasExpired && this.run?.isOverdue);
+    const isHandlerRunning = this.run?.state === RUNNING;
     let error: CorndogsError | undefined;
     if (complete) error = await this.#complete(complete, fallback);
     else if (mayBeHeld) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
     if (this.#isOverdue && (error || this.#isLost)) this.#owner.session.stream.abandon(this.task);
-    if (this.#isOverdue) this.#owner.follow(this);
+    if (isHandlerRunning) this.#owner.follow(this);
     this.#enter("over");
     if (error && (!this.#isLost || isFull(error)))
       this.#owner.log.warn(`${this}: the server did not confirm the outcome; the task may be delivered again: ${error.message}`);

@@ -5,8 +5,9 @@ import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { ENDED } from "./handler-run.js";
-import { Lease, type LeaseOwner, LOST } from "./lease.js";
+import { Lease, type LeaseOwner } from "./lease.js";
 import {
+  AFTER_STALL_MS,
   CELL_LENGTH,
   type Cell,
   CLEAN_UP_MS,
@@ -28,8 +29,6 @@ const MAX_AUTO_PREFETCH = 1000;
 /** How long releasing tasks may take at the end of a shutdown. */
 const LAST_MS = 10_000;
 const FLUSH_MS = 1000;
-/** For this long after the process was suspended, arriving tasks may have been sent before the suspension. */
-const AFTER_STALL_MS = 1000;
 const REMIND_MS = 60_000;
 /** Deliveries share a buffer of cells, because passing one to another thread is slow. */
 const SPARE_CELLS = 1024;
@@ -46,6 +45,8 @@ export class Leases implements Holder, LeaseOwner {
   readonly #followed = new Map<number, { lease: Lease; done: Promise<void> }>();
   /** The leases of both maps, by uuid. */
   readonly #attempts = new Map<string, Lease[]>();
+  /** The lost leases in `#byId` that remain only because their abandoned handlers may still complete them. */
+  readonly #abandoned = new Set<number>();
   readonly #remindedAt = new Map<string, number>();
   /** The number of tasks since the start, which is also the next id. */
   #accepted = 0;
@@ -67,16 +68,32 @@ export class Leases implements Holder, LeaseOwner {
     setInterval(() => this.#tick(tickMs), tickMs);
   }
 
+  get reportsStopping(): boolean {
+    return this.phase !== "running" && !this.session.stream.isRunning && this.session.knowsAbandoned;
+  }
+
+  get #heldCount(): number {
+    return this.#byId.size - this.#abandoned.size;
+  }
+
+  #held(): Lease[] {
+    return [...this.#byId.values()].filter(({ id }) => !this.#abandoned.has(id));
+  }
+
+  #find(id: number): Lease | undefined {
+    return this.#byId.get(id) ?? this.#followed.get(id)?.lease;
+  }
+
   /** Unacknowledged outcomes reduce the demand, except for one round of completions: the next claim is sent with them. */
   capacity(prefetch: number): number {
     if (this.phase !== "running" || this.#demand === 0) return -Infinity;
     const round = this.setup.concurrency * this.setup.largestBatch + (this.#hasPrefetched ? MAX_AUTO_PREFETCH : prefetch);
     const wanted = this.#demand - this.#accepted - this.counts.reporting - Math.max(this.counts.completing - round, 0);
-    return Math.min(wanted, MAX_HELD - this.#byId.size) + prefetch;
+    return Math.min(wanted, MAX_HELD - this.#heldCount) + prefetch;
   }
 
   held(): wire.Lease[] {
-    return [...new Map([...this.#byId.values()].map(({ task: { uuid, attempt } }) => [uuid, { uuid, attempt }])).values()];
+    return [...new Map(this.#held().map(({ task: { uuid, attempt } }) => [uuid, { uuid, attempt }])).values()];
   }
 
   async accept(tasks: wire.Task[], isLate: boolean, credit = Infinity): Promise<void> {
@@ -134,31 +151,56 @@ export class Leases implements Holder, LeaseOwner {
 
   /** An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0. */
   #runningAttempt({ uuid }: wire.Task): number {
-    const running = this.#attempts.get(uuid)?.filter(({ run }) => run?.beganAt && !run.isSuspending);
+    const running = this.#attempts.get(uuid)?.filter(({ run }) => {
+      if (!run?.beganAt || run.isSuspending || run.hasOutlivedHold) return false;
+      // Past its time limit, a handler can no longer complete the task.
+      return !(run.isOverdue && run.isAbandoned && this.session.knowsAbandoned);
+    });
     return Number(running?.at(-1)?.task.attempt ?? 0);
   }
 
   follow(lease: Lease): void {
-    if (!lease.run || this.#followed.has(lease.id)) return;
+    if (!lease.run || lease.run.hasOutlivedHold || this.#followed.has(lease.id)) return;
     // A suspended task is forgotten before its handler ends, so that end would never arrive here.
     if (!this.#byId.has(lease.id)) lease.run.end();
-    const done = lease.run.follow().then(() => {
-      this.#followed.delete(lease.id);
-      this.#prune(lease.task.uuid);
-    });
+    const done = lease.run
+      .follow(() => lease.lose())
+      .then(() => {
+        this.#followed.delete(lease.id);
+        this.#prune(lease.task.uuid);
+      });
     this.#followed.set(lease.id, { lease, done });
   }
 
+  /** Each promise resolves once the end of a followed handler has been reported. */
+  following(): Promise<void>[] {
+    return [...this.#followed.values()].map(({ done }) => done);
+  }
+
   lose({ uuid, attempt }: wire.Lease): void {
-    for (const lease of this.#byId.values()) if (lease.task.uuid === uuid && lease.task.attempt === attempt) lease.lose(LOST);
+    for (const lease of this.#byId.values()) if (lease.task.uuid === uuid && lease.task.attempt === attempt) lease.lose();
   }
 
   forget(id: number): void {
     const uuid = this.#byId.get(id)?.task.uuid;
     this.#byId.delete(id);
+    this.#abandoned.delete(id);
     this.#prune(uuid);
+    this.#onFreed();
+  }
+
+  #abandon({ ids, counts }: Extract<ToLink, { kind: "abandoned" }>): void {
+    for (const lease of ids.flatMap((id) => this.#find(id) ?? [])) {
+      if (lease.run) lease.run.isAbandoned = true;
+      if (lease.isActive) this.#abandoned.add(lease.id);
+    }
+    this.session.reportAbandoned(counts);
+    this.#onFreed();
+  }
+
+  #onFreed(): void {
     this.session.wake();
-    if (this.phase !== "running" && this.#byId.size === 0) this.#idle.set();
+    if (this.phase !== "running" && this.#heldCount === 0) this.#idle.set();
   }
 
   remind(topic: string, message: string): void {
@@ -170,7 +212,8 @@ export class Leases implements Holder, LeaseOwner {
   onMessage(message: ToLink): void {
     if (message.kind === "end") {
       for (const outcome of message.outcomes) {
-        const lease = this.#byId.get(outcome.id) ?? this.#followed.get(outcome.id)?.lease;
+        const lease = this.#find(outcome.id);
+        this.#abandoned.delete(outcome.id);
         lease?.run?.end(message.endedAt);
         void lease?.end(outcome, message.fallback);
       }
@@ -179,6 +222,7 @@ export class Leases implements Holder, LeaseOwner {
     } else if (message.kind === "limit") {
       for (const id of message.ids) this.#byId.get(id)?.limit(message.limitMs, message.fallback);
     } else if (message.kind === "report") Object.assign(this.#byId.get(message.id) ?? {}, message.report);
+    else if (message.kind === "abandoned") this.#abandon(message);
     else if (message.kind === "pong") this.#pingedAt = undefined;
     else if (message.kind === "step") void this.#step(message);
     else if (message.kind === "start") void this.#confirmStarts(message);
@@ -214,7 +258,7 @@ export class Leases implements Holder, LeaseOwner {
     if (prefetched.some((lease) => time >= lease.slotBy)) for (const lease of prefetched.reverse()) lease.withdraw();
     for (const lease of this.#byId.values()) lease.tick(time, time + tickMs);
 
-    if ((this.setup.prefetch !== "auto" && this.setup.prefetch > 0) || this.#byId.size === 0) return;
+    if ((this.setup.prefetch !== "auto" && this.setup.prefetch > 0) || this.#heldCount === 0) return;
     if (this.#pingedAt === undefined) this.send({ kind: "ping" });
     this.#pingedAt ??= time;
     if (time - this.#pingedAt < BLOCKED_MS) return;
@@ -226,12 +270,13 @@ export class Leases implements Holder, LeaseOwner {
 
   /** Waits for running tasks, releases the rest, and abandons handlers that don't stop. `hurried` ends the grace period. */
   async shutDown(hurried: Promise<void>): Promise<void> {
-    const running = () => [...this.#byId.values()].filter(({ isActive }) => isActive);
+    const running = () => this.#held().filter(({ isActive }) => isActive);
     const grace = sleep(this.setup.graceMs);
     this.phase = "stopping";
     for (const lease of this.#byId.values()) lease.withdraw();
     this.send({ kind: "stopping" });
     this.log.info(`stopping: waiting up to ${this.setup.graceMs / 1000} s for running tasks: ${running().length}`);
+    if (this.reportsStopping) for (const lease of running()) void lease.extend();
     await this.session.drain();
     await this.#untilIdleOr(grace, hurried);
 
@@ -240,19 +285,23 @@ export class Leases implements Holder, LeaseOwner {
     await this.#untilIdleOr(sleep(CLEAN_UP_MS), hurried);
     for (const lease of running()) {
       this.log.warn(`${lease}: released while its handler is still running`);
-      void lease.end({});
+      void lease.run?.shortenHold();
     }
+    for (const lease of this.#byId.values()) void lease.end({});
 
     await this.#untilIdleOr(sleep(LAST_MS));
-    // These reports free the handlers' keys.
-    const ended = [...this.#followed.values()].filter(({ lease }) => lease.run?.state === ENDED);
-    await Promise.race([Promise.all(ended.map(({ done }) => done)), sleep(FLUSH_MS)]);
+    // These reports free the handlers' keys, now or soon after the process has exited.
+    const reports = [...this.#followed.values()].map(({ lease: { run }, done }) =>
+      run?.state === ENDED ? done : run?.shortenHold(),
+    );
+    await Promise.race([Promise.all(reports), sleep(FLUSH_MS)]);
+    this.session.stream.close();
     for (const lease of this.#byId.values())
       this.log.warn(`${lease}: cannot report the outcome to the server; the task will be delivered again`);
   }
 
   async #untilIdleOr(...others: Promise<void>[]): Promise<void> {
     this.#idle = new Latch();
-    if (this.#byId.size > 0) await Promise.race([this.#idle.promise, ...others]);
+    if (this.#heldCount > 0) await Promise.race([this.#idle.promise, ...others]);
   }
 }

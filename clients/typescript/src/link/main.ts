@@ -34,7 +34,7 @@ const headers = {
 };
 const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });
 const leases = new Leases(setup, nodes, log, tell);
-const [stopping, hurried] = [new Latch(), new Latch()];
+const [stopping, hurried, detached] = [new Latch(), new Latch(), new Latch()];
 
 /** `hurry` ends the grace period. */
 function stop(hurry: boolean): void {
@@ -56,10 +56,15 @@ function onSignal(where: keyof typeof signals): void {
  */
 function listenForSignals(): void {
   try {
-    const { startListeningIfSignal } = require("internal/process/signal");
+    const { startListeningIfSignal, stopListeningIfSignal } = require("internal/process/signal");
     for (const signal of SIGNALS) {
       process.on(signal, () => onSignal("here"));
       startListeningIfSignal(signal);
+      // Otherwise, the signal could no longer end the process.
+      void detached.promise.then(() => {
+        process.removeAllListeners(signal);
+        stopListeningIfSignal(signal);
+      });
     }
   } catch {
     // See above.
@@ -67,14 +72,17 @@ function listenForSignals(): void {
 }
 
 /**
- * Reports that the worker has stopped. The application normally terminates this thread in response. If it doesn't, a
- * handler is blocking it, and only this thread can end the process.
+ * Reports that the worker has stopped. The application normally terminates or detaches this thread in response. If it
+ * doesn't, a handler is blocking it, and only this thread can end the process.
  */
-function end(refusal?: CorndogsError): void {
-  const bySignal = Object.keys(signals).length > 0;
-  tell({ kind: "ended", bySignal, refusal: refusal && { code: refusal.code, message: refusal.message, reason: refusal.reason } });
+function end(error?: CorndogsError): void {
+  const [bySignal, following] = [Object.keys(signals).length > 0, leases.following()];
+  const refusal = error && { code: error.code, message: error.message, reason: error.reason };
+  tell({ kind: "ended", bySignal, refusal, isFollowing: following.length > 0 });
+  void Promise.all([detached.promise, ...following]).then(() => tell({ kind: "idle" }));
   if (!bySignal) return;
   setTimeout(() => {
+    if (detached.isSet) return;
     try {
       writeSync(2, "corndogs: the worker has stopped, but the event loop is still blocked; killing the process\n");
     } finally {
@@ -86,6 +94,7 @@ function end(refusal?: CorndogsError): void {
 parentPort?.on("message", (message: ToLink) => {
   if (message.kind === "stop") stop(message.hurry);
   else if (message.kind === "signal") onSignal("there");
+  else if (message.kind === "detach") detached.set();
   else leases.onMessage(message);
 });
 if (setup.handlesSignals) listenForSignals();

@@ -13,6 +13,7 @@ export interface Setup {
   queueWeights: Record<string, number> | undefined;
   name: string;
   concurrency: number;
+  maxAbandoned: number;
   prefetch: number | "auto";
   leaseS: number;
   graceMs: number;
@@ -83,18 +84,34 @@ export interface Delivery {
   hasOrder: boolean;
 }
 
+export interface Abort {
+  kind: "abort";
+  id: number;
+  why: string;
+  name?: string;
+  /** Unset if the server may still consider the attempt running. */
+  hasEnded?: boolean;
+}
+
+export interface AbandonedCounts {
+  count: number;
+  occupiedSlots: number;
+}
+
 export type StepAnswer = wire.Answer & { refusal?: Refusal };
 
 export type ToProgram =
   | Delivery
-  | { kind: "abort"; id: number; why: string; name?: string }
+  | Abort
   | { kind: "canceling"; id: number }
   | { kind: "ping" }
   | { kind: "answer"; call: number; answer: StepAnswer }
   | { kind: "dead"; task: wire.Task }
   | { kind: "log"; level: "info" | "warn" | "error"; message: string }
   | { kind: "stopping" }
-  | { kind: "ended"; bySignal: boolean; refusal?: Refusal };
+  | { kind: "ended"; bySignal: boolean; isFollowing: boolean; refusal?: Refusal }
+  /** A detached thread has no more handlers to follow. */
+  | { kind: "idle" };
 
 export type ToLink =
   /** `demand` is the number of tasks that the slots want since the start. */
@@ -102,6 +119,9 @@ export type ToLink =
   | { kind: "limit"; ids: number[]; limitMs: number; fallback?: wire.Fallback }
   | { kind: "report"; id: number; report: { progress: wire.Progress } | { used: wire.Amounts } }
   | { kind: "start"; ids: number[]; call: number; maxAttempts: number }
+  /** `ids` are the newly abandoned tasks. */
+  | { kind: "abandoned"; ids: number[]; counts: AbandonedCounts }
+  | { kind: "detach" }
   | { kind: "pong" }
   | { kind: "step"; id: number; call: number; task: wire.Task; operation: StepOperation }
   | { kind: "stop"; hurry: boolean }
@@ -114,6 +134,9 @@ export const DUPLICATE_SIGNAL_MS = 1000;
 
 /** How long a handler may clean up after its signal was aborted. */
 export const CLEAN_UP_MS = 5000;
+
+/** For this long after a suspension or a silence, arriving tasks may have been sent before it. */
+export const AFTER_STALL_MS = 1000;
 
 /** Bounds both the tasks in all slots and the prefetched ones, and so the memory of a worker. */
 export const MAX_HELD = 10_000;

@@ -8,7 +8,7 @@ import { type Logger, warnOnce } from "../log.js";
 import { isFatalAtStart, type Nodes } from "../nodes.js";
 import * as wire from "../wire.js";
 import type { WorkResponse } from "./channel.js";
-import { now, type Setup } from "./messages.js";
+import { type AbandonedCounts, now, type Setup } from "./messages.js";
 import { type Holder, type Reply, Stream, type StreamOwner } from "./stream.js";
 
 const METHODS = {
@@ -35,6 +35,7 @@ export class Session implements StreamOwner {
   /** Those of the current stream, or of the latest claim. */
   capabilities: readonly string[] = [];
   isAccepted = false;
+  abandoned: AbandonedCounts = { count: 0, occupiedSlots: 0 };
   readonly #setup: Setup;
   readonly #log: Logger;
   readonly #warn: (message: string) => void;
@@ -45,16 +46,17 @@ export class Session implements StreamOwner {
   constructor(setup: Setup, nodes: Nodes, log: Logger, holder: Holder) {
     this.nodes = nodes;
     this.holder = holder;
-    this.stream = new Stream(this, setup.prefetch);
+    this.stream = new Stream(this, setup);
     this.#setup = setup;
     this.#log = log;
     this.#warn = warnOnce(log);
   }
 
-  /** Claims tasks indefinitely. Throws a rejection if the server has never accepted the worker. */
-  async run(): Promise<never> {
+  /** Claims tasks until the stream is closed. Throws a rejection if the server has never accepted the worker. */
+  async run(): Promise<void> {
     for (;;) {
       const why = await this.stream.run();
+      if (!why) return;
       this.#warn(`cannot open a stream to the server; falling back to polling, which is slower: ${why.message}`);
       await this.#poll();
     }
@@ -73,6 +75,17 @@ export class Session implements StreamOwner {
       this.#omitsWeights = false;
       this.stream.reconnect("the server now supports queue weights");
     }
+  }
+
+  get knowsAbandoned(): boolean {
+    return this.capabilities.includes("abandoned_handlers");
+  }
+
+  reportAbandoned(counts: AbandonedCounts): void {
+    this.abandoned = counts;
+    if (counts.count > 0) this.nodes.headers["corndogs-abandoned"] = `${counts.count},${counts.occupiedSlots}`;
+    else delete this.nodes.headers["corndogs-abandoned"];
+    this.stream.flushSoon();
   }
 
   simplifyClaim(rejection: CorndogsError): boolean {
@@ -145,6 +158,7 @@ export class Session implements StreamOwner {
 
   async #claimUpTo(maxTasks: number): Promise<void> {
     let retries = 0;
+    const lateAt = now() + this.#setup.leaseS * 1000;
     const request = { next: { ...this.claim(), waitMs: wire.MAX_WAIT_MS }, maxTasks };
     const policy = { waitMs: wire.MAX_WAIT_MS, onRetry: () => retries++, signal: this.#ending.signal };
     const { tasks, capabilities = [] } = await this.nodes.call<WorkResponse>("GetNextTasks", request, policy);
@@ -152,6 +166,6 @@ export class Session implements StreamOwner {
     if (!tasks?.length) return;
     this.announce(capabilities);
     // The response to a retry may date from the first try.
-    this.holder.accept(tasks, retries > 0);
+    this.holder.accept(tasks, retries > 0 || now() >= lateAt);
   }
 }

@@ -14,6 +14,7 @@ import { type Legacy, needsCapabilities } from "../legacy.js";
 import { isFatalAtStart, isRejection, type Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { Channel, type WorkResponse } from "./channel.js";
+import type { AbandonedCounts, Setup } from "./messages.js";
 
 /** An oversized message would end the stream and be resent indefinitely, so larger operations use unary calls. */
 const MAX_OPERATIONS_LENGTH = 1 << 19;
@@ -41,6 +42,9 @@ export interface StreamOwner {
   readonly holder: Holder;
   readonly legacy: Legacy;
   readonly capabilities: readonly string[];
+  /** Whether they include `abandoned_handlers`. */
+  readonly knowsAbandoned: boolean;
+  readonly abandoned: AbandonedCounts;
   /** Whether the server has ever accepted the worker. */
   isAccepted: boolean;
   claim(): object;
@@ -59,6 +63,7 @@ export class Stream {
   readonly #owner: StreamOwner;
   readonly #nodes: Nodes;
   readonly #prefetch: number | "auto";
+  readonly #leaseMs: number;
   readonly #drained = new Latch();
   readonly #session = randomUUID();
   readonly #unanswered = new Map<number, Pending>();
@@ -72,21 +77,25 @@ export class Stream {
   #credit = 0;
   /** Set until the capabilities of the current channel are known. */
   #announceBy: number | undefined;
+  /** What the current channel has reported, in its header or since. */
+  #sentCounts: AbandonedCounts | undefined;
+  #isClosed = false;
   #isDraining = false;
   #isFlushing = false;
   #isRunning = false;
 
-  constructor(owner: StreamOwner, prefetch: number | "auto") {
+  constructor(owner: StreamOwner, { prefetch, leaseS }: Setup) {
     this.#owner = owner;
     this.#nodes = owner.nodes;
     this.#prefetch = prefetch;
+    this.#leaseMs = leaseS * 1000;
   }
 
   /**
    * Runs until it is clear that streams are unavailable, and returns the reason. Throws a rejection if the server has
-   * never accepted the worker.
+   * never accepted the worker. Returns nothing once it is closed.
    */
-  async run(): Promise<CorndogsError> {
+  async run(): Promise<CorndogsError | undefined> {
     this.#isRunning = true;
     try {
       return await this.#reconnectLoop();
@@ -110,12 +119,13 @@ export class Stream {
     this.#unanswered.delete(id);
   }
 
-  async #reconnectLoop(): Promise<CorndogsError> {
+  async #reconnectLoop(): Promise<CorndogsError | undefined> {
     let [tries, callsOnly] = [0, 0];
-    for (;;) {
+    while (!this.#isClosed) {
       const [node, shown] = [this.#nodes.preferred, this.#nodes.token.header()];
       const channel = this.#open(node, shown);
       const why = await channel.ended;
+      if (this.#isClosed) break;
       if (why.code === "unimplemented") return why;
       if (this.#owner.simplifyClaim(why)) continue;
       // A gateway may consider only streams invalid.
@@ -130,6 +140,7 @@ export class Stream {
       tries = channel.hasSpoken ? 1 : tries + 1;
       await sleep(this.#nodes.failed(node, why, tries));
     }
+    return undefined;
   }
 
   /** Whether unary calls succeed although the stream failed, as behind an HTTP/1.1 proxy. */
@@ -140,13 +151,14 @@ export class Stream {
 
   #open(node: number, authorization: string | undefined): Channel {
     const headers = { authorization, "corndogs-prefetch": this.#prefetch || undefined };
-    this.#channel = new Channel(this.#nodes, node, headers, (response) => {
+    this.#channel = new Channel(this.#nodes, node, headers, this.#leaseMs, (response) => {
       this.#owner.isAccepted = true;
       this.#nodes.answered(node);
       this.#onMessage(response);
     });
     this.#announceBy = Infinity;
     this.#unsent = [...this.#unanswered.keys()];
+    this.#sentCounts = this.#owner.abandoned;
     this.#brought = 0;
     this.#credit = Math.max(this.#capacity(), 0);
     const held = [...this.#abandoned.values(), ...this.#owner.holder.held()];
@@ -172,7 +184,7 @@ export class Stream {
     }
     const credit = this.#prefetch === "auto" ? this.#credit - this.#brought : Infinity;
     this.#brought += tasks.length;
-    if (tasks.length > 0) this.#owner.holder.accept(tasks, false, credit);
+    if (tasks.length > 0) this.#owner.holder.accept(tasks, this.#channel?.isLate ?? false, credit);
     if (isDrained) this.#drained.set();
     if (isLeaving) this.reconnect("the node is shutting down");
   }
@@ -190,6 +202,12 @@ export class Stream {
 
   reconnect(why: string): void {
     this.#channel?.end(errorOf("unavailable", why));
+  }
+
+  /** Disconnects the worker. Further operations use unary calls. */
+  close(): void {
+    this.#isClosed = true;
+    this.#channel?.end(errorOf("canceled", "the worker has stopped"));
   }
 
   /** Sends an operation, and waits for its response until `until`. Returns `undefined` if it needs a unary call. */
@@ -227,8 +245,16 @@ export class Stream {
       const wanted = this.#brought + this.#capacity();
       const isMore = wanted > this.#credit;
       if (isMore) this.#credit = wanted;
-      if (isMore || this.#unsent.length) this.#send({ credit: this.#credit });
+      const abandoned = this.#takeChangedCounts();
+      if (isMore || abandoned || this.#unsent.length) this.#send({ credit: this.#credit, abandoned });
     });
+  }
+
+  /** A node without the capability would end the stream. */
+  #takeChangedCounts(): AbandonedCounts | undefined {
+    if (this.#sentCounts === this.#owner.abandoned || this.#announceBy || !this.#owner.knowsAbandoned) return undefined;
+    this.#sentCounts = this.#owner.abandoned;
+    return this.#sentCounts;
   }
 
   /** Sends these fields together with the queued operations, in as many messages as needed. */

@@ -61,6 +61,12 @@ export class HandlerCall {
     if (this.#tasks.every(({ attempt }) => attempt.isAborted)) this.#aborter.abort(new DOMException(why, name));
   }
 
+  /** Records the end of a task's attempt. Returns whether all attempts have ended. */
+  endAttempt(id: number): boolean {
+    for (const task of this.#tasks) task.hasEnded ||= task.outcome.id === id;
+    return this.#tasks.every(({ hasEnded }) => hasEnded);
+  }
+
   async run(): Promise<void> {
     await all(this.#tasks.map((task) => task.prepare()));
     // Nothing may be awaited between this and the handler call.
@@ -107,6 +113,7 @@ class TaskRunner implements Listener, Item {
   /** Set if the task has a handler and valid arguments. */
   registration: Registration | undefined;
   args: unknown;
+  hasEnded = false;
   readonly outcome: Outcome & { id: number };
   step: Listener["step"];
   readonly #context: WorkerContext;

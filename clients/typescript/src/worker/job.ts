@@ -3,7 +3,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client, ResultOptions } from "../client.js";
 import { CURRENT, type CurrentAttempt, currentAttempt } from "../current-task.js";
-import { milliseconds } from "../duration.js";
 import { Canceled, Dead, describe } from "../errors.js";
 import { stringify } from "../json.js";
 import type { StepOperation } from "../link/messages.js";
@@ -15,6 +14,7 @@ import { checkRestored } from "../values.js";
 import * as wire from "../wire.js";
 import { Cancellation } from "./cancellation.js";
 import { Journal } from "./journal.js";
+import type { Registration } from "./registry.js";
 import { Scheduler } from "./scheduler.js";
 import type { DurableSteps } from "./step-types.js";
 import { Steps } from "./steps.js";
@@ -145,6 +145,7 @@ export class Attempt implements CurrentAttempt {
   readonly #listener: Listener;
   readonly #outsideSteps = { hasReadSignal: false };
   #definition: AnyDefinition | undefined;
+  #timeLimitMs: number | undefined;
   #durable: Durable | undefined;
   #shown: Task | undefined;
   readonly unused = new Set<Submission>();
@@ -190,8 +191,9 @@ export class Attempt implements CurrentAttempt {
   }
 
   /** Calls the handler in the context of this attempt. A suspension or a misused step overrides its outcome. */
-  async run(definition: AnyDefinition, handler: () => unknown): Promise<unknown> {
+  async run({ definition, timeLimitMs }: Registration, handler: () => unknown): Promise<unknown> {
     this.#definition = definition;
+    this.#timeLimitMs = timeLimitMs;
     if (definition.options.handlesCancel && !this.#listener.hasRecovery)
       this.#warn("handlesCancel has no effect until all nodes are upgraded to cluster version 6");
     try {
@@ -246,14 +248,13 @@ export class Attempt implements CurrentAttempt {
 
   #openJournal(perform: NonNullable<Listener["step"]>): Durable {
     const { hasRecovery, hasOrder, isInline = false, now = Date.now } = this.#listener;
-    const timeLimit = this.#definition?.options.timeLimit;
     const journal = new Journal({
       task: this.task,
       perform,
       hasRecovery,
       hasOrder,
       isInline,
-      maxPauseMs: timeLimit === undefined ? Infinity : milliseconds("timeLimit", timeLimit) / 4,
+      maxPauseMs: (this.#timeLimitMs ?? Infinity) / 4,
       handlesCancel: hasRecovery && this.#definition?.options.handlesCancel === true,
       fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
       signal: this.#aborter.signal,

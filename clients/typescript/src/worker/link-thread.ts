@@ -3,6 +3,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread, Worker as Thread } from "node:worker_threads";
+import { Latch } from "../abort.js";
 import type { Client } from "../client.js";
 import { errorOf } from "../errors.js";
 import {
@@ -58,6 +59,7 @@ export class LinkThread implements WorkerContext {
   readonly ended: Promise<void>;
   readonly #thread: Thread;
   readonly #stopper = new AbortController();
+  readonly #stopped = new Latch();
   readonly #slots: Slots;
   readonly #stepCalls = new Map<number, (answer: StepAnswer) => void>();
   readonly #hooks = new Set<Promise<void>>();
@@ -74,8 +76,9 @@ export class LinkThread implements WorkerContext {
     const handlesSignals = setup.handlesSignals && isMainThread;
     this.#handlesSignals = handlesSignals;
     this.#thread = startThread({ ...setup, handlesSignals });
-    this.#slots = new Slots(this, setup.concurrency);
+    this.#slots = new Slots(this, setup);
     this.#thread.on("message", (message: ToProgram) => this.#onMessage(message));
+    this.#thread.on("exit", () => this.#stopped.set());
     this.#thread.on("error", (error) => {
       this.#outcome ??= { bySignal: false, error };
     });
@@ -94,7 +97,7 @@ export class LinkThread implements WorkerContext {
     const answer = await new Promise<StepAnswer>((resolve) => this.#stepCalls.set(call, resolve));
     this.#stepCalls.delete(call);
     if (answer.refusal) throw errorOf(answer.refusal.code, answer.refusal.message, answer.refusal);
-    if (answer.suspended) this.#slots.abandonSoon(id, "its suspension");
+    if (answer.suspended) this.#slots.endAttempt(id);
     return answer;
   }
 
@@ -112,25 +115,34 @@ export class LinkThread implements WorkerContext {
 
   #onMessage(message: ToProgram): void {
     if (message.kind === "tasks") this.#slots.add(message);
-    else if (message.kind === "abort") this.#slots.abort(message.id, message.why, message.name);
+    else if (message.kind === "abort") this.#slots.abort(message);
     else if (message.kind === "canceling") this.#slots.markCanceling(message.id);
     else if (message.kind === "ping") this.send({ kind: "pong" });
     else if (message.kind === "answer") this.#stepCalls.get(message.call)?.(message.answer);
     else if (message.kind === "dead") this.#notifyDead(message.task);
     else if (message.kind === "log") this.log[message.level](message.message);
     else if (message.kind === "stopping") this.#stopper.abort(new DOMException("the worker is shutting down", "AbortError"));
+    else if (message.kind === "idle") void this.#thread.terminate();
     else {
-      const { bySignal, refusal } = message;
+      const { bySignal, refusal, isFollowing } = message;
       this.#outcome = { bySignal, error: refusal && errorOf(refusal.code, refusal.message, refusal) };
-      void this.#thread.terminate();
+      if (isFollowing) this.#detach();
+      else void this.#thread.terminate();
     }
+  }
+
+  /** Lets the thread report on the remaining handlers, for as long as something else keeps the process alive. */
+  #detach(): void {
+    this.send({ kind: "detach" });
+    this.#thread.unref();
+    this.#stopped.set();
   }
 
   async #untilEnd(signals: readonly string[]): Promise<void> {
     const passOn = () => this.send({ kind: "signal" });
     for (const signal of signals) process.on(signal, passOn);
     if (this.#handlesSignals) active.workers++;
-    await new Promise((resolve) => this.#thread.once("exit", resolve));
+    await this.#stopped.promise;
     this.#slots.isClosed = true;
     const { bySignal, error } = this.#outcome ?? { error: new Error("the worker thread exited unexpectedly") };
     for (const signal of signals) {

@@ -1,7 +1,7 @@
 /** A worker's handlers, and the lookup of the handler for a task. */
 
 import { types } from "node:util";
-import { MAX_TIMER_MS, milliseconds } from "../duration.js";
+import { MAX_TIMER_MS, milliseconds, type Span } from "../duration.js";
 import { describe, InvalidValue } from "../errors.js";
 import { parse } from "../json.js";
 import type { Logger } from "../log.js";
@@ -51,12 +51,20 @@ export interface Item {
 /** What a handler returned for one task. */
 export type Returned = { value: unknown } | { error: unknown };
 
+function timeLimitOf(timeLimit: Span | "off" = "off"): number | undefined {
+  const ms = timeLimit === "off" ? undefined : Math.min(milliseconds("timeLimit", timeLimit), MAX_TIMER_MS);
+  if (ms === 0) throw new RangeError("timeLimit: must be greater than zero");
+  return ms;
+}
+
 export class Handlers {
   readonly #byName = new Map<string, Registration>();
   readonly #around: Around | undefined;
   readonly #onDead: DeadHook | undefined;
+  readonly #timeLimitMs: number | undefined;
 
-  constructor(around: Around | undefined, onDead: DeadHook | undefined) {
+  constructor(around: Around | undefined, onDead: DeadHook | undefined, timeLimit: Span | undefined) {
+    this.#timeLimitMs = timeLimitOf(timeLimit);
     this.#onDead = onDead;
     this.#around = around;
   }
@@ -65,8 +73,7 @@ export class Handlers {
     if (!definition?.options || typeof handler !== "function")
       throw new TypeError("handle: expected a definition returned by defineTask, and a function");
     const { aliases = [], timeLimit, backoff, maxAttempts = 0 } = definition.options;
-    const timeLimitMs = timeLimit === undefined ? undefined : Math.min(milliseconds("timeLimit", timeLimit), MAX_TIMER_MS);
-    if (timeLimitMs === 0) throw new RangeError("timeLimit: must be greater than zero");
+    const timeLimitMs = timeLimit === undefined ? this.#timeLimitMs : timeLimitOf(timeLimit);
     const fallbackMaxAttempts = Number.isSafeInteger(maxAttempts) && maxAttempts > 0 ? maxAttempts : undefined;
     const fallback = backoff || maxAttempts ? { fallbackBackoff: backoff && backoffOf(backoff), fallbackMaxAttempts } : undefined;
     const registration = { definition, handler, timeLimitMs, batch, fallback };
@@ -87,11 +94,12 @@ export class Handlers {
   }
 
   /** Calls a handler for one task, or a batch handler for one or more. Throws what the handler throws. */
-  async call({ definition, handler, batch }: Registration, items: Item[], context: Batch | undefined): Promise<Returned[]> {
+  async call(registration: Registration, items: Item[], context: Batch | undefined): Promise<Returned[]> {
+    const { handler, batch } = registration;
     const { args, attempt } = items[0] as Item;
     const { job } = attempt;
     if (!batch)
-      return [{ value: await attempt.run(definition, () => this.#wrap(job, () => handler(args as never, job as never))) }];
+      return [{ value: await attempt.run(registration, () => this.#wrap(job, () => handler(args as never, job as never))) }];
     const given = items.map(({ args, attempt }) => ({ args, job: attempt.job }));
     // Results are matched by position, so sorting the list in place would give them to the wrong tasks.
     const results =

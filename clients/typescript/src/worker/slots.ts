@@ -5,12 +5,14 @@
 
 import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import {
+  type Abort,
   CELL_LENGTH,
   CLEAN_UP_MS,
   type Delivery,
   type HeldTask,
   nameOf,
   now,
+  type Setup,
   SLOT_WAIT_MS,
   setSlotDeadline,
   slotDeadline,
@@ -38,6 +40,7 @@ export class Slots {
   isClosed = false;
   readonly #context: WorkerContext;
   readonly #concurrency: number;
+  readonly #maxAbandoned: number;
   readonly #rules: BatchRule[];
   readonly #hasOnlyBatches: boolean;
   readonly #byTask = new Map<number, Batch>();
@@ -45,6 +48,8 @@ export class Slots {
   readonly #filling = new Map<BatchRule | undefined, Batch>();
   readonly #due = new Set<Batch>();
   readonly #running = new Set<Batch>();
+  /** The handlers that have outlived their attempts, oldest first. Those beyond the maximum are also in `#running`. */
+  readonly #abandoned = new Set<Batch>();
   #cells: BigInt64Array = new BigInt64Array();
   #received = 0;
   #waiting = 0;
@@ -52,10 +57,11 @@ export class Slots {
   /** Prefetched tasks with deadlines up to this one are overdue, or would overtake an overdue task. */
   #missedUpTo = 0;
 
-  constructor(context: WorkerContext, concurrency: number) {
+  constructor(context: WorkerContext, { concurrency, maxAbandoned }: Setup) {
     const rules = context.handlers.batchRules();
     this.#context = context;
     this.#concurrency = concurrency;
+    this.#maxAbandoned = maxAbandoned;
     this.#rules = rules.filter((rule) => rule !== undefined);
     this.#hasOnlyBatches = !rules.includes(undefined);
     this.#schedule();
@@ -92,10 +98,10 @@ export class Slots {
   }
 
   /** Aborts the signal of a running task, or removes a waiting one. */
-  abort(id: number, why: string, name?: string): void {
+  abort({ id, why, name, hasEnded }: Abort): void {
     const batch = this.#byTask.get(id);
     batch?.call?.abort(why, id, name);
-    if (name === "TimeoutError") this.abandonSoon(id, "its time limit");
+    if (hasEnded) this.endAttempt(id);
     if (!batch || batch.call || this.#running.has(batch)) return;
 
     batch.tasks = batch.tasks.filter((held) => held.id !== id);
@@ -110,15 +116,26 @@ export class Slots {
   }
 
   /** A handler can't be killed, but it must not occupy its slot indefinitely. */
-  abandonSoon(id: number, event: string): void {
+  endAttempt(id: number): void {
     const batch = this.#byTask.get(id);
-    if (!batch || batch.timer) return;
-    batch.timer = setTimeout(() => {
-      const name = nameOf((batch.tasks[0] as HeldTask).task);
-      this.#context.log.warn(`${name}: the handler is still running ${CLEAN_UP_MS / 1000} s after ${event}; reusing its slot`);
-      this.#running.delete(batch);
-      this.#schedule();
-    }, CLEAN_UP_MS).unref();
+    if (batch?.call?.endAttempt(id)) batch.timer ??= setTimeout(() => this.#abandon(batch), CLEAN_UP_MS).unref();
+  }
+
+  #abandon(batch: Batch): void {
+    const [{ log }, name] = [this.#context, nameOf((batch.tasks[0] as HeldTask).task)];
+    const problem = `${name}: the handler is still running ${CLEAN_UP_MS / 1000} s after its attempt ended`;
+    const remedy = "restart the worker, and add timeouts to the calls that hang";
+    if (this.#abandoned.add(batch).size <= this.#maxAbandoned) log.warn(`${problem}; reusing its slot`);
+    else log.error(`${problem}, and keeps its slot because maxAbandoned is ${this.#maxAbandoned}; ${remedy}`);
+    this.#updateAbandoned(batch.tasks);
+    this.#schedule();
+  }
+
+  #updateAbandoned(added: HeldTask[]): void {
+    const [count, freed] = [this.#abandoned.size, [...this.#abandoned].slice(0, this.#maxAbandoned)];
+    for (const batch of freed) this.#running.delete(batch);
+    const counts = { count, occupiedSlots: count - freed.length };
+    this.#context.send({ kind: "abandoned", ids: added.map(({ id }) => id), counts });
   }
 
   #open(rule: BatchRule | undefined, isOrdered: boolean): Batch {
@@ -192,6 +209,7 @@ export class Slots {
     clearTimeout(batch.timer);
     for (const { id } of batch.tasks) this.#byTask.delete(id);
     this.#running.delete(batch);
+    if (this.#abandoned.delete(batch)) this.#updateAbandoned([]);
     this.#schedule(batch.call);
     // The discarded tables of V8's sets keep their entries until a full collection, so each attempt would be promoted.
     batch.call.dispose();

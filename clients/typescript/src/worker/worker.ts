@@ -42,11 +42,18 @@ export interface WorkerOptions {
   /** The number of tasks or batches that it processes concurrently, from 1 to 1,000. Default: 8. */
   concurrency?: number;
   /**
-   * A fixed number of tasks that it claims beyond its free slots, up to 10,000. They wait behind slow handlers; 0
-   * disables prefetch. By default, the server chooses the number from the run times, and a prefetched task that gets no
-   * slot within half a second is released. With a batch handler, the default is 0.
+   * The number of tasks that it claims beyond its free slots, up to 10,000. They wait behind slow handlers. With
+   * `"auto"`, the server chooses the number from the run times, and a prefetched task that gets no slot within half a
+   * second is released; a worker with a batch handler then doesn't prefetch. Default: 0.
    */
-  prefetch?: number;
+  prefetch?: number | "auto";
+  /** The time limit of the definitions that have no `timeLimit` of their own. Default: none. */
+  timeLimit?: Span;
+  /**
+   * A handler that is still running 5 seconds after its attempt has ended is abandoned, and its slot is reused. Beyond
+   * this number, such handlers keep their slots, so with 0 the worker never exceeds its concurrency. Default: 1,000.
+   */
+  maxAbandoned?: number;
   /** Default: the queues of the definitions that it handles. */
   queues?: readonly string[];
   /** Weights from 1 to 1,000, in proportion to which its queues are served. An omitted queue has the weight 1. */
@@ -65,6 +72,8 @@ export interface WorkerOptions {
   onDead?: DeadHook;
 }
 
+const OPTIONS = "concurrency prefetch timeLimit maxAbandoned queues queueWeights lease grace name around onDead".split(" ");
+
 /**
  * Runs handlers in the application's event loop. A separate thread maintains the connection and the leases, so a
  * handler may block that loop. The worker does not poll.
@@ -74,29 +83,32 @@ export class Worker {
   readonly client: Client;
   /** @internal */
   readonly handlers: Handlers;
-  readonly #setup: Pick<Setup, "name" | "concurrency" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
-  readonly #prefetch: number | undefined;
+  readonly #setup: Pick<Setup, "name" | "concurrency" | "maxAbandoned" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
+  readonly #prefetch: number | "auto";
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
 
   constructor(client: Client, options: WorkerOptions = {}) {
     if (!client?.connection) throw new TypeError("Worker: the first argument must be a Client");
-    checkNames(options, ["concurrency", "prefetch", "queues", "queueWeights", "lease", "grace", "name", "around", "onDead"]);
+    checkNames(options, OPTIONS);
     const { concurrency = 8, lease = { seconds: 30 }, grace = { seconds: 20 }, name = `${hostname()}-${process.pid}` } = options;
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1000) {
       throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${describe(concurrency)}`);
     }
-    const { prefetch = 0 } = options;
-    if (!Number.isInteger(prefetch) || prefetch < 0 || prefetch > MAX_HELD) {
-      throw new RangeError(`prefetch: must be an integer from 0 to 10,000, got ${describe(prefetch)}`);
+    const { prefetch = 0, maxAbandoned = 1000 } = options;
+    if (prefetch !== "auto" && (!Number.isInteger(prefetch) || prefetch < 0 || prefetch > MAX_HELD)) {
+      throw new RangeError(`prefetch: must be an integer from 0 to 10,000 or "auto", got ${describe(prefetch)}`);
+    }
+    if (!Number.isInteger(maxAbandoned) || maxAbandoned < 0) {
+      throw new RangeError(`maxAbandoned: must be a non-negative integer, got ${describe(maxAbandoned)}`);
     }
     const [leaseS, graceMs] = [seconds("lease", lease), Math.min(milliseconds("grace", grace), MAX_TIMER_MS)];
     if (leaseS === 0) throw new RangeError("lease: must be greater than zero");
     this.client = client;
-    this.handlers = new Handlers(options.around, options.onDead);
+    this.handlers = new Handlers(options.around, options.onDead, options.timeLimit);
     const queueWeights = Object.keys(options.queueWeights ?? {}).length > 0 ? { ...options.queueWeights } : undefined;
-    this.#setup = { name, queueWeights, concurrency, leaseS, graceMs, instance: crypto.randomUUID() };
-    this.#prefetch = options.prefetch;
+    this.#setup = { name, queueWeights, concurrency, maxAbandoned, leaseS, graceMs, instance: crypto.randomUUID() };
+    this.#prefetch = prefetch;
     this.#queues = options.queues && [options.queues].flat();
   }
 
@@ -143,7 +155,7 @@ export class Worker {
       ...this.#setup,
       settings: this.client.connection.settings,
       queues: [...(this.#queues ?? this.handlers.queues())],
-      prefetch: this.#prefetch ?? (this.handlers.batchRules().some(Boolean) ? 0 : "auto"),
+      prefetch: this.#prefetch === "auto" && this.handlers.batchRules().some(Boolean) ? 0 : this.#prefetch,
       handlesSignals: !signal,
       largestBatch: Math.max(...this.handlers.batchRules().map((rule) => rule?.size ?? 1)),
     });
