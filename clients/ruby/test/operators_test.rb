@@ -1,5 +1,6 @@
 # frozen_string_literal: true
 
+require "timeout"
 require_relative "support/helper"
 
 class OperatorsTest < SidekiqTest
@@ -11,12 +12,23 @@ class OperatorsTest < SidekiqTest
     end
   end
 
+  class Stubborn < Echo
+    GATES = Hash.new { |gates, jid| gates[jid] = Queue.new }
+
+    def perform = Thread.handle_interrupt(Sidekiq::Shutdown => :never) { super(:started) && GATES[jid].pop }
+  end
+
   class Identified < Echo
     def perform = super(jid, Corndogs::Sidekiq.current_task.queue)
   end
 
   class Keywords < ActiveJob::Base
     def perform(order:) = EVENTS << order
+  end
+
+  def await_abandoned(counts)
+    shown = -> { call("ListConnectedWorkers", queue:).dig("workers", 0)&.values_at("abandoned", "abandonedSlots") }
+    Timeout.timeout(PATIENCE) { sleep 0.1 until shown.call == counts }
   end
 
   def test_scheduled_job_can_be_moved_and_run_now
@@ -38,6 +50,30 @@ class OperatorsTest < SidekiqTest
     call("CancelTask", uuid: uuid(jid))
     assert_equal [:ended], event
     await(Echo.perform_async, :completed)
+  end
+
+  def test_retry_of_a_job_that_outlives_its_lease_occupies_no_thread
+    jid = Stubborn.perform_async
+    work(concurrency: 2)
+    assert_equal [:started], event
+    call("ExtendTask", uuid: uuid(jid), attempt: 1, timeout: 1)
+    await(jid, :running, attempt: 2)
+    Echo.perform_async(1)
+    assert_equal [1], event
+    Stubborn::GATES[jid].close
+    await(jid, :completed)
+    assert_empty EVENTS
+  end
+
+  def test_job_that_ignores_its_cancellation_is_shown_in_its_thread
+    install(lease: 3)
+    jid = Stubborn.perform_async
+    work(concurrency: 2)
+    assert_equal [:started], event
+    call("CancelTask", uuid: uuid(jid))
+    await_abandoned(%w[1 1])
+    Stubborn::GATES[jid].close
+    await_abandoned([nil, nil])
   end
 
   def test_rerun_has_its_own_jid

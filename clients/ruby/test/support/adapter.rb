@@ -43,7 +43,7 @@ class Act
     Thread.handle_interrupt(Sidekiq::Shutdown => :never) do
       event("start")
       Process.kill("KILL", Process.pid) if step["mode"] == "crash"
-      deadline = now + step["s"]
+      deadline = now + ((step["first_s"] if task.failed_attempts.zero?) || step["s"])
       sleep 0.01 until (finished = now >= deadline) || (step["mode"] == "cooperative" && Thread.pending_interrupt?)
       event("stop", finished:)
     end
@@ -64,6 +64,6 @@ end
 queues = { options["queue"] => 1, **options.fetch("queue_weights", {}) }.flat_map { |pair| ["-q", pair.join(",")] }
 cli = Sidekiq::CLI.instance
 cli.parse(["-r", __FILE__, "-c", options["concurrency"].to_s, "-t", options["grace_s"].to_s, *queues])
-Corndogs::Sidekiq.install(redis: false, lease: options["lease_s"])
+Corndogs::Sidekiq.install(redis: false, lease: options["lease_s"], prefetch: options["prefetch"] == "auto")
 cli.config.on(:startup) { warn "started" }
 cli.run(boot_app: false)

@@ -6,7 +6,7 @@ module Corndogs
     class Settings
       attr_reader :endpoint, :lease, :retry_for, :queue_prefix
 
-      def initialize(redis: true, prefetch: true, lease: 30, retry_for: ::Sidekiq.server? ? 20 : 5, queue_prefix: "", **endpoint)
+      def initialize(redis: true, prefetch: false, lease: 30, retry_for: ::Sidekiq.server? ? 20 : 5, queue_prefix: "", **endpoint)
         raise ArgumentError, "lease: must be at least 3 seconds" unless lease.is_a?(Numeric) && lease >= 3
         raise ArgumentError, "retry_for: must be 0 to 480 seconds" unless (0..480).cover?(retry_for)
 

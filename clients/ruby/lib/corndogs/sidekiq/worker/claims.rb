@@ -13,10 +13,7 @@ module Corndogs
         @handover = handover
         @prefetch = prefetch
         @request = request(capsule)
-        @headers = {
-          "corndogs-reports" => "handlers", "corndogs-slots" => capsule.concurrency,
-          "corndogs-instance" => SecureRandom.hex(8)
-        }
+        @headers = { "corndogs-reports" => "handlers", "corndogs-slots" => capsule.concurrency }
       end
 
       # Raises if the server rejects the worker's configuration. The block receives the leases that no thread will take.
@@ -71,12 +68,17 @@ module Corndogs
         sent_at = Clock.now
         request = { next: @request.merge(waitMs: wait * 1000), maxTasks: count }
         # The response to a retry may be old, so its leases need a confirmation.
-        response = Sidekiq.cluster.call("GetNextTasks", request, wait:, retry_for:, headers: @headers) do
+        response = Sidekiq.cluster.call("GetNextTasks", request, wait:, retry_for:, headers: @headers.merge(@leases.headers)) do
           sent_at = -Float::INFINITY
         end
         leases = response.fetch("tasks", []).map { |fields| Lease.new(Task.new(fields), sent_at) }
+        accept(leases, count, response.fetch("capabilities", []))
+      end
+
+      def accept(leases, requested, capabilities)
+        @leases.capabilities = capabilities if leases.any?
         leases.each { |lease| @leases.add(lease) }
-        @prefetch.claimed(leases.map(&:task), count)
+        @prefetch.claimed(leases.map(&:task), requested, capabilities)
         @handover.give(leases)
       end
     end

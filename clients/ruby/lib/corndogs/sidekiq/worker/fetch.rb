@@ -19,7 +19,8 @@ module Corndogs
       def retrieve_work
         lease = @handover.take or return
         work = prepare(lease) or return
-        return work if @leases.confirm(lease) { !@handover.closed? }
+        return work if @leases.confirm(lease)
+        return if lease.lost_at.nil? && @handover.defer(lease)
 
         lease.stop
         @outcomes.release(lease)
@@ -29,15 +30,19 @@ module Corndogs
       # Sidekiq interrupts these jobs next. Releasing them before they have ended would let them overlap their next attempts.
       def bulk_requeue(works) = works.each(&:abandon)
 
-      def quiet = @handover.close
+      def quiet
+        @handover.close
+        @leases.quiet
+      end
 
       def stop
         deadline = Clock.now + STOP_TIMEOUT
-        release_later(@leases.to_a.reject(&:stopped?))
+        release_later(unfinished = @leases.to_a.reject(&:stopped?))
         @claims.join(STOP_TIMEOUT)
         sleep 0.01 until (left = @leases.to_a).empty? || Clock.now > deadline
         ::Sidekiq.logger.warn("Corndogs has not confirmed the end of #{left.size} jobs, which may run again") if left.any?
         [@outcomes, @leases].each(&:close)
+        Holds.follow(unfinished.select(&:running?).reject(&:outlived_hold?))
       end
 
       private

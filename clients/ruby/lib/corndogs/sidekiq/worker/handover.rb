@@ -4,9 +4,14 @@ module Corndogs
   module Sidekiq
     # Passes leases from the thread that claims them to the threads that run jobs.
     class Handover
+      # A task that may not start yet is offered again after the pause, and released if it then gets no thread.
+      DEFERRED_PAUSE = 0.25
+      DEFERRED_MAX_WAIT = 5
+
       def initialize(prefetch)
         @prefetch = prefetch
         @ready = []
+        @deferred = {}.compare_by_identity
         @idle = 0
         @lock = Mutex.new
         @supply = ConditionVariable.new
@@ -18,14 +23,23 @@ module Corndogs
         @lock.synchronize do
           @idle += 1
           @demand.signal if wanted.positive?
-          @supply.wait(@lock) while @ready.empty? && !closed?
-          @ready.shift unless closed?
+          next_lease
         ensure
           @idle -= 1
         end
       end
 
       def give(leases) = @lock.synchronize { [@ready.concat(leases).size, @idle].min.times { @supply.signal } }
+
+      # Keeps a lease without occupying a thread. Returns false once closed.
+      def defer(lease)
+        @lock.synchronize do
+          # Otherwise, many deferred leases could keep the last idle thread busy.
+          @deferred[lease] = Clock.now + (DEFERRED_PAUSE * (@deferred.size + 1)) unless closed?
+          @supply.broadcast
+          !closed?
+        end
+      end
 
       # Waits briefly for demand. Returns the number of tasks to claim, and whether a thread is waiting for one.
       def await_demand
@@ -38,11 +52,8 @@ module Corndogs
       # Removes the leases that no thread will take soon.
       def remove_unwanted
         @lock.synchronize do
-          return @ready.slice!(0..) if closed?
-          return [] unless @ready.size > @idle && Clock.now - @ready[@idle].received_at > Prefetch::MAX_WAIT
-
-          @prefetch.stalled
-          @ready.slice!(@idle..)
+          overdue = @deferred.select { |_, due_at| closed? || Clock.now - due_at > DEFERRED_MAX_WAIT }.keys
+          overdue.each { |lease| @deferred.delete(lease) } + (closed? ? @ready.slice!(0..) : remove_stalled)
         end
       end
 
@@ -56,6 +67,24 @@ module Corndogs
       def closed? = @closed == true
 
       private
+
+      def next_lease
+        until closed?
+          return @ready.shift if @ready.any?
+
+          _, due_at = @deferred.first
+          return @deferred.shift.first if due_at && due_at <= Clock.now
+
+          @supply.wait(@lock, due_at && DEFERRED_PAUSE)
+        end
+      end
+
+      def remove_stalled
+        return [] unless @ready.size > @idle && Clock.now - @ready[@idle].received_at > Prefetch::MAX_WAIT
+
+        @prefetch.stalled
+        @ready.slice!(@idle..)
+      end
 
       # The prefetched tasks are replenished in batches.
       def wanted

@@ -4,6 +4,11 @@ module Corndogs
   module Sidekiq
     # A claimed task, and the state of its job in this process.
     class Lease
+      # How long a job may clean up after its attempt has ended.
+      CLEAN_UP = 5
+      # The server holds the keys of a job that outlives its lease for this long.
+      MAX_HOLD = 600
+
       attr_reader :task, :received_at
       # When the last successful claim or heartbeat was sent, and when the server first rejected a heartbeat.
       attr_accessor :extended_at, :lost_at
@@ -19,6 +24,9 @@ module Corndogs
       def stop = @stopped_at = Clock.now
       def started? = !@started_at.nil?
       def stopped? = !@stopped_at.nil?
+      def running? = started? && !stopped?
+      def abandoned? = running? && lost_for >= CLEAN_UP
+      def outlived_hold? = lost_for >= MAX_HOLD
       def revoked? = @revoked == true
       def run_time = started? ? (@stopped_at || Clock.now) - @started_at : 0.0
 
@@ -44,6 +52,8 @@ module Corndogs
       end
 
       private
+
+      def lost_for = lost_at ? Clock.now - lost_at : 0
 
       def state
         return "HANDLER_STATE_ENDED" if stopped?

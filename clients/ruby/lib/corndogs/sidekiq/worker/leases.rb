@@ -9,14 +9,15 @@ module Corndogs
       TICK = 0.25
       # Heartbeats are also how a job learns of its cancellation.
       MAX_INTERVAL = 5
-      # The server holds the keys of a job that outlives its lease for this long.
-      MAX_HOLD = 600
+
+      attr_writer :capabilities
 
       def initialize(prefetch)
         @prefetch = prefetch
         @duration = Sidekiq.settings.lease
         @interval = [@duration / 3.0, MAX_INTERVAL].min
         @held = {}.compare_by_identity
+        @instance = SecureRandom.hex(8)
         @lock = Mutex.new
         @thread = Background.repeat("heartbeats") { tick }
       end
@@ -30,24 +31,36 @@ module Corndogs
         @lock.synchronize { @held.delete(lease) }
       end
 
-      # Whether the job may start. Waits for the server's confirmation if it needs one, while the block returns true.
-      def confirm(lease)
-        confirmed = earlier_attempt(lease).zero? && (!lease.task.reserved? || lease.task.exhausted?)
-        until confirmed && Clock.now - lease.extended_at < @duration * 2 / 3.0
-          return false if lease.lost_at || !yield
+      # Heartbeats have them too, because a capsule without an idle thread doesn't claim.
+      def headers
+        count = to_a.count(&:abandoned?)
+        { "corndogs-instance" => @instance, "corndogs-abandoned" => ("#{count},#{count}" if count.positive?) }.compact
+      end
 
-          confirmed = request_start(lease)
-          sleep TICK unless confirmed
-        end
-        lease.lost_at.nil?
+      # Announces the shutdown, so that the running jobs are not suspected if the process is killed.
+      def quiet
+        return if @stopping || !@capabilities&.include?("abandoned_handlers")
+
+        @stopping = true
+        to_a.select(&:running?).each { |lease| Background.start("heartbeat") { extend_lease(lease) } }
+      end
+
+      # Whether the job may start now. Asks the server if it needs a confirmation.
+      def confirm(lease)
+        return false if lease.lost_at
+        return true if fresh?(lease) && earlier_attempt(lease).zero? && (!lease.task.reserved? || lease.task.exhausted?)
+
+        request_start(lease) && fresh?(lease) && lease.lost_at.nil?
       end
 
       private
 
+      def fresh?(lease) = Clock.now - lease.extended_at < @duration * 2 / 3.0
+
       def earlier_attempt(lease)
         return 0 if lease.task.attempt == 1
 
-        to_a.select { |other| other.started? && other.task.uuid == lease.task.uuid }.map { _1.task.attempt }.max || 0
+        to_a.select { _1.started? && !_1.outlived_hold? && _1.task.uuid == lease.task.uuid }.map { _1.task.attempt }.max || 0
       end
 
       def request_start(lease)
@@ -67,19 +80,26 @@ module Corndogs
         end
       end
 
-      def due?(lease) = Clock.now - lease.extended_at >= @interval && Clock.now - (lease.lost_at || Clock.now) < MAX_HOLD
+      def due?(lease) = Clock.now - lease.extended_at >= @interval && !lease.outlived_hold?
 
       def heartbeat(lease)
         return if extend_lease(lease)
 
         explain_loss(lease) unless lease.stopped? || lease.revoked?
+        warn_abandoned(lease) if lease.abandoned?
         sleep @interval
       end
 
+      def warn_abandoned(lease)
+        remedy = "if it hangs, restart the worker and add timeouts"
+        Background.warn("Job #{lease.task.jid} still occupies its thread after its attempt has ended; #{remedy}")
+      end
+
       def extend_lease(lease, **report)
+        report[:isStopping] = true if @stopping
         sent_at = Clock.now
         request = lease.target(fallbackMaxAttempts: Submits::MAX_ATTEMPTS, **report).update(timeout: @duration)
-        fields = Sidekiq.cluster.call("ExtendTask", request, retry_for: @interval)["task"] or return lose(lease)
+        fields = Sidekiq.cluster.call("ExtendTask", request, retry_for: @interval, headers:)["task"] or return lose(lease)
         lease.extended_at = sent_at
         Task.new(fields)
       rescue Rejected => e

@@ -57,7 +57,9 @@ module Corndogs
       def back_off(lease, error) = finish(lease) { fail_task(lease, error) }
 
       def release(lease, **cause)
-        finish(lease) { call("ReleaseTask", lease.target.update(hasBegun: lease.started?, **cause)) }
+        # If the task was canceled or requeued meanwhile, the server waits for this report.
+        target = lease.started? ? lease.target : lease.target(state: "HANDLER_STATE_ENDED")
+        finish(lease) { call("ReleaseTask", target.update(hasBegun: lease.started?, **cause)) }
       end
 
       private

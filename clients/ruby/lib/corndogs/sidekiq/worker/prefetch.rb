@@ -25,9 +25,9 @@ module Corndogs
       # The running jobs are longer than the earlier ones.
       def stalled = @run_time = Float(@slots)
 
-      def claimed(tasks, requested)
+      def claimed(tasks, requested, capabilities)
         @backlog = tasks.size == requested
-        limited = tasks.any? { |task| task.reserved? && task.attempt == 1 }
+        limited = capabilities.include?("ordered_queues") || tasks.any? { |task| task.reserved? && task.attempt == 1 }
         @resume_at = [@resume_at, Clock.now + PAUSE_AFTER_LIMIT].max if limited
       end
     end
