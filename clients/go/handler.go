@@ -129,7 +129,7 @@ func panicked(task *wire.Task, value any) outcome {
 
 // withTimeLimit applies the time limit to a handler's context.
 func (h *handler) withTimeLimit(ctx context.Context, job *Job) (context.Context, context.CancelFunc) {
-	if limit := h.settings.timeLimit; limit > 0 {
+	if limit := h.timeLimit; limit > 0 && limit != Forever {
 		began := time.Now()
 		return contexts.WithMovingDeadline(ctx, func() time.Time { return job.journal.SavedAt(began).Add(limit) }, ErrTimeLimit)
 	}
@@ -150,5 +150,5 @@ func (h *handler) overrule(job *Job, ended outcome) outcome {
 	case ended.cause != ErrTimeLimit || ended.isDirective || ended.stack != nil:
 		return ended
 	}
-	return failed(job.task, fmt.Errorf("%w of %v", ErrTimeLimit, h.settings.timeLimit))
+	return failed(job.task, fmt.Errorf("%w of %v", ErrTimeLimit, h.timeLimit))
 }

@@ -224,7 +224,8 @@ func CancelIfPartFails() Option {
 }
 
 // TimeLimit cancels the handler's context after the given duration, which fails the attempt. Each saved [Step]
-// restarts it. It is valid only in definitions, and as the timeout of a [Step].
+// restarts it. It is valid only in definitions, and as the timeout of a [Step]. [Forever] exempts a definition from
+// the worker's [DefaultTimeLimit].
 func TimeLimit(span time.Duration) Option {
 	return option(func(s *settings) { s.timeLimit = span })
 }

@@ -14,7 +14,7 @@ import (
 
 // reportOutcomes reports the outcomes of a batch. Its completions and the next claim share one message, and therefore
 // one log entry on the server.
-func (r *workerRun) reportOutcomes(known *handler, jobs []*Job, outcomes []outcome, vacate slots.Vacate) {
+func (r *workerRun) reportOutcomes(known *handler, jobs []*Job, outcomes []outcome, slot slots.Slot) {
 	var reports []func()
 	r.link.Together(func() {
 		completed, retained := 0, 0
@@ -34,7 +34,7 @@ func (r *workerRun) reportOutcomes(known *handler, jobs []*Job, outcomes []outco
 		}
 		// A failure keeps the slot for the OnDead hook.
 		if completed == len(jobs) {
-			vacate(retained)
+			slot.Vacate(retained)
 		}
 	})
 	concurrently(reports)

@@ -1,9 +1,11 @@
 package corndogs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
@@ -13,6 +15,8 @@ type handler struct {
 	*definition
 	// The zero value means that the handler receives single tasks.
 	batch Batch
+	// The definition's limit, or else the worker's.
+	timeLimit time.Duration
 	// decode sets a job's arguments, which call passes to the handler.
 	decode func(*Job) error
 	call   func(context.Context, []*Job) error
@@ -30,6 +34,7 @@ func register[A any](worker *Worker, defined *definition, batch Batch, call func
 		job.arguments = &arguments
 		return err
 	}}
+	added.timeLimit = cmp.Or(defined.settings.timeLimit, worker.timeLimit)
 	worker.mu.Lock()
 	defer worker.mu.Unlock()
 	if worker.hasRun {

@@ -13,7 +13,7 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// Forever is a duration without an end, for [Wait], [Receive] and [Client.PauseLimit].
+// Forever is a duration without an end, for [Wait], [Receive], [TimeLimit] and [Client.PauseLimit].
 const Forever time.Duration = math.MaxInt64
 
 // Wait returns the value that [Client.Signal] sends under this name. Until it arrives, Wait returns [ErrSuspended],

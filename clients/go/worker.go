@@ -26,19 +26,21 @@ const maxPrefetch = 10_000
 // holds. A task with an unknown function or invalid arguments is released for another worker, which doesn't count as an
 // attempt.
 type Worker struct {
-	client        *Client
-	concurrency   int
-	prefetch      int
-	isPrefetchSet bool
-	lease, grace  time.Duration
-	name          string
-	queues        []string
-	weights       map[string]int
-	around        []func(context.Context, func(context.Context) error) error
-	halted        context.Context
-	halt          context.CancelFunc
-	aroundStep    func(context.Context, string, func(context.Context) error) error
-	onDead        func(context.Context, TaskInfo, error)
+	client       *Client
+	concurrency  int
+	prefetch     int
+	autoPrefetch bool
+	maxAbandoned int
+	timeLimit    time.Duration
+	lease, grace time.Duration
+	name         string
+	queues       []string
+	weights      map[string]int
+	around       []func(context.Context, func(context.Context) error) error
+	halted       context.Context
+	halt         context.CancelFunc
+	aroundStep   func(context.Context, string, func(context.Context) error) error
+	onDead       func(context.Context, TaskInfo, error)
 	// Only for tasks that run in place.
 	signals []wire.Step
 	replays bool
@@ -57,14 +59,32 @@ func Concurrency(slots int) WorkerOption {
 	return func(w *Worker) { w.concurrency = slots }
 }
 
-// Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, even behind slow handlers;
-// 0 disables prefetch. By default, the server sizes the prefetch automatically, unless the worker has a batch handler,
-// and the worker releases a prefetched task that gets no slot within half a second.
+// Prefetch lets the worker hold up to this many tasks (at most 10,000) beyond its free slots, even behind slow handlers.
+// The default is 0.
 //
 // A shutdown releases prefetched tasks immediately, without using an attempt.
 // Prefetch requires a stream, and doesn't apply to rate-limited queues.
 func Prefetch(tasks int) WorkerOption {
-	return func(w *Worker) { w.prefetch, w.isPrefetchSet = tasks, true }
+	return func(w *Worker) { w.prefetch, w.autoPrefetch = tasks, false }
+}
+
+// AutoPrefetch is like [Prefetch], but the server chooses the number from the handlers' run times, and the worker
+// releases a prefetched task that gets no slot within half a second. A worker with a batch handler doesn't prefetch
+// automatically.
+func AutoPrefetch() WorkerOption {
+	return func(w *Worker) { w.prefetch, w.autoPrefetch = 0, true }
+}
+
+// MaxAbandoned sets how many abandoned handlers may run without a slot. A handler is abandoned if it is still running 5
+// seconds after its attempt has ended. Further ones keep their slots, so with 0, the worker never exceeds its
+// [Concurrency]. The default is 1,000.
+func MaxAbandoned(handlers int) WorkerOption {
+	return func(w *Worker) { w.maxAbandoned = handlers }
+}
+
+// DefaultTimeLimit sets the [TimeLimit] of the definitions that have none. By default, there is no limit.
+func DefaultTimeLimit(span time.Duration) WorkerOption {
+	return func(w *Worker) { w.timeLimit = span }
 }
 
 // Grace sets how long handlers may continue after a graceful shutdown begins. The default is 20 seconds.
@@ -122,7 +142,7 @@ func NewWorker(client *Client, options ...WorkerOption) *Worker {
 	// If the hostname is unavailable, the process id is enough.
 	host, _ := os.Hostname()
 	w := &Worker{
-		client: client, concurrency: 8, lease: 30 * time.Second, grace: 20 * time.Second,
+		client: client, concurrency: 8, maxAbandoned: 1000, lease: 30 * time.Second, grace: 20 * time.Second,
 		name: fmt.Sprintf("%s-%d", host, os.Getpid()), byName: map[string]*handler{},
 		aroundStep: func(ctx context.Context, _ string, next func(context.Context) error) error { return next(ctx) },
 	}
@@ -135,7 +155,8 @@ func NewWorker(client *Client, options ...WorkerOption) *Worker {
 
 // Run processes tasks until the context ends, and then shuts down gracefully: it stops claiming, lets handlers continue
 // for the [Grace] period, cancels their contexts, releases unfinished tasks, and returns nil. A handler that hasn't
-// returned 5 seconds after its context ended is abandoned.
+// returned 5 seconds after its context ended is abandoned. It keeps its task's keys and limits until it returns or the
+// client is closed, for at most 10 minutes.
 //
 // The handlers' contexts inherit the values of ctx, but not its cancellation. While no server responds, the worker logs
 // that and keeps retrying. Run returns an error if the server rejects the worker at startup. A worker can run only
@@ -206,6 +227,8 @@ func (w *Worker) begin() (wire.Claim, error) {
 		err = fmt.Errorf("the Concurrency must be at least 1, got %d", w.concurrency)
 	case w.prefetch < 0 || w.prefetch > maxPrefetch:
 		err = fmt.Errorf("the Prefetch must be from 0 to %d, got %d", maxPrefetch, w.prefetch)
+	case w.maxAbandoned < 0:
+		err = fmt.Errorf("the MaxAbandoned must not be negative, got %d", w.maxAbandoned)
 	case w.lease <= 0:
 		err = fmt.Errorf("the Lease must be greater than zero, got %v", w.lease)
 	}

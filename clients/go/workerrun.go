@@ -1,6 +1,7 @@
 package corndogs
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -44,8 +45,8 @@ func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim) *worker
 	}
 	hasBatches := slices.ContainsFunc(r.handlers, func(known *handler) bool { return known.batch.Size > 0 })
 	r.link = link.New(worker.client.nodes, link.Options{
-		Claim: claim, Concurrency: r.concurrency, Prefetch: r.prefetch, AutoPrefetch: !r.isPrefetchSet && !hasBatches,
-		Batching: r.batching, Work: r.work, GraceOver: r.graceOver.Done(),
+		Claim: claim, Concurrency: r.concurrency, Prefetch: r.prefetch, AutoPrefetch: r.autoPrefetch && !hasBatches,
+		MaxAbandoned: r.maxAbandoned, Batching: r.batching, Work: r.work, GraceOver: r.graceOver.Done(),
 	})
 	return r
 }
@@ -104,7 +105,7 @@ func (r *workerRun) batching(task *wire.Task) slots.Batching {
 }
 
 // work processes the tasks of a slot, and reports their outcomes to the server.
-func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
+func (r *workerRun) work(tasks []*link.HeldTask, slot slots.Slot) {
 	known, err := r.handlerOf(tasks[0].Task)
 	if err == nil {
 		_, maxAttempts := known.settings.fallbacks()
@@ -119,6 +120,7 @@ func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
 		switch state := held.Begin(); {
 		case state == link.Lost:
 			job.Logger().Warn("lease lost before the handler started")
+			held.Follow(false)
 		case state == link.Unstarted:
 			actions = append(actions, func() { r.releaseUnstarted(job) })
 		case err != nil:
@@ -130,13 +132,14 @@ func (r *workerRun) work(tasks []*link.HeldTask, vacate slots.Vacate) {
 		}
 	}
 	if len(jobs) > 0 {
-		actions = append(actions, func() { r.runHandler(known, jobs, vacate) })
+		actions = append(actions, func() { r.runHandler(known, jobs, slot) })
 	}
 	concurrently(actions)
 }
 
-// runHandler runs the handler until it returns or is abandoned. A handler whose lease is lost keeps its slot.
-func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate) {
+// runHandler runs the handler until it returns or the worker stops. Whatever ends the attempts, a handler that is still
+// running cleanUpFor later is abandoned.
+func (r *workerRun) runHandler(known *handler, jobs []*Job, slot slots.Slot) {
 	ctx, cancel := whileAnyIsHeld(jobs)
 	defer cancel(nil)
 	ctx, stop := known.withTimeLimit(ctx, jobs[0])
@@ -144,46 +147,70 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, vacate slots.Vacate)
 	done := make(chan []outcome, 1)
 	go r.attempt(ctx, known, jobs, done)
 	var late, overdue <-chan time.Time
-	for graceOver, interrupted := r.graceOver.Done(), ctx.Done(); ; {
+	leased, revoked, isAbandoned := jobs, jobs[0].held.Revoked(), false
+	for graceOver, interrupted, awaitsResult := r.graceOver.Done(), ctx.Done(), true; awaitsResult; {
 		select {
 		case ended := <-done:
 			cancel(nil)
 			jobs[0].journal.AwaitRunning(cleanUpFor)
 			recordEnd(jobs)
-			r.reportOutcomes(known, jobs, ended, vacate)
+			r.reportOutcomes(known, jobs, ended, slot)
 			return
 		case <-graceOver:
 			graceOver = nil
 			cancel(ErrStopped)
-			continue
 		case <-interrupted:
 			interrupted = nil
 			if deadline, ok := ctx.Deadline(); ok {
-				late, overdue = time.After(time.Until(deadline.Add(timeLimitSlack))), time.After(time.Until(deadline.Add(cleanUpFor)))
+				late = time.After(time.Until(deadline.Add(timeLimitSlack)))
 			}
-			continue
+		case <-revoked:
+			if leased = leased[1:]; len(leased) > 0 {
+				revoked = leased[0].held.Revoked()
+			} else {
+				revoked, overdue = nil, time.After(cleanUpFor)
+			}
+		case <-overdue:
+			// After a lost lease, the server may still accept the result.
+			r.abandon(jobs, slot)
+			isAbandoned = true
 		case <-r.abandoned.Done():
 			cancel(ErrStopped)
+			awaitsResult = false
 		case <-late:
+			overdue, awaitsResult = cmp.Or(overdue, time.After(cleanUpFor-timeLimitSlack)), false
 		}
-		break
+	}
+	if isAbandoned {
+		<-follow(jobs, done)
+		return
 	}
 	cause := context.Cause(ctx)
 	if r.abandoned.Err() == nil && jobs[0].held.MayBeKept() {
 		cause = ErrTimeLimit
 	}
-	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: cause}}, len(jobs)), vacate)
+	r.reportOutcomes(known, jobs, slices.Repeat([]outcome{{cause: cause}}, len(jobs)), slot)
+	ended := follow(jobs, done)
 	select {
-	case <-follow(jobs, done):
+	case <-ended:
 		return
 	case <-overdue:
 	case <-r.abandoned.Done():
 	}
+	r.abandon(jobs, slot)
+	<-ended
+}
+
+// abandon stops waiting for a handler, and reuses its slot if MaxAbandoned allows that.
+func (r *workerRun) abandon(jobs []*Job, slot slots.Slot) {
+	if log := jobs[0].Logger(); !slot.Abandon() && r.stopping.Err() == nil {
+		log.Error("handler is still running after its attempt ended, and keeps its slot because the limit of abandoned handlers "+
+			"is reached; restart the worker, and add timeouts to the calls that hang", "max_abandoned", r.maxAbandoned)
+	} else if r.halted.Err() == nil {
+		log.Warn("handler is still running after its context ended; abandoning it")
+	}
 	for _, job := range jobs {
 		job.held.Abandon()
-	}
-	if r.halted.Err() == nil {
-		jobs[0].Logger().Warn("handler is still running after its context ended; abandoning it")
 	}
 }
 

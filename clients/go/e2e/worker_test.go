@@ -76,6 +76,46 @@ func TestHaltLeavesAHandlerBehindThatIgnoresItsContext(t *testing.T) {
 	equal(t, must(client.Get(ctx, task.UUID))(t).State, corndogs.StateWaiting)
 }
 
+func TestAHandlerThatOutlivesItsWorkerKeepsItsKeyUntilTheClientIsClosed(t *testing.T) {
+	ctx, address := begin(t), corndogstest.Start(t)
+	client, begun := open(t, corndogs.Config{}, address), make(chan bool, 2)
+	worker := newWorker(client, func(context.Context, number) error {
+		begun <- true
+		<-ctx.Done()
+		return nil
+	}, corndogs.Lease(time.Hour))
+	stop := start(t, worker)
+	task := must(note.Submit(ctx, client, number{}, corndogs.Unique("key")))(t)
+	receive(t, begun)
+	worker.Halt()
+	is(t, stop(), nil)
+
+	other := open(t, corndogs.Config{}, address)
+	workOnNotes(t, other, nothing)
+	// Longer than one renewal of the hold.
+	time.Sleep(5 * time.Second)
+	equal(t, must(other.Get(ctx, task.UUID))(t).Attempt, 1)
+	client.Close()
+	is(t, other.Wait(ctx, task.UUID), nil)
+}
+
+func TestTheDefaultTimeLimitAppliesOnlyToDefinitionsWithoutOne(t *testing.T) {
+	ctx := begin(t)
+	for own, want := range map[time.Duration]time.Duration{0: time.Hour, 2 * time.Hour: 2 * time.Hour, corndogs.Forever: 0} {
+		task, got := corndogs.NewTask[number]("limited", corndogs.TimeLimit(own)), time.Duration(0)
+		client := corndogs.OpenInPlace(func(worker *corndogs.Worker) {
+			task.Handle(worker, func(ctx context.Context, _ number) error {
+				if deadline, ok := ctx.Deadline(); ok {
+					got = time.Until(deadline).Round(time.Hour)
+				}
+				return nil
+			})
+		}, corndogs.DefaultTimeLimit(time.Hour))
+		must(task.Submit(context.WithoutCancel(ctx), client, number{}))(t)
+		equal(t, got, want)
+	}
+}
+
 func TestWorkersThatStopUnderLoadLoseAndRepeatNothing(t *testing.T) {
 	for _, prefetch := range []int{0, 50} {
 		t.Run(fmt.Sprint("prefetch ", prefetch), func(t *testing.T) { stopUnderLoad(t, prefetch) })
@@ -145,12 +185,13 @@ func TestClosingAClientEndsItsCallsAndWorkers(t *testing.T) {
 func TestAWorkerThatCannotWorkSaysWhy(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	for says, worker := range map[string]*corndogs.Worker{
-		"no handlers": corndogs.NewWorker(client),
-		"Concurrency": newWorker(client, nothing, corndogs.Concurrency(0)),
-		"Prefetch":    newWorker(client, nothing, corndogs.Prefetch(-1)),
-		"Lease":       newWorker(client, nothing, corndogs.Lease(0)),
-		"255":         newWorker(client, nothing, corndogs.Queues(strings.Repeat("x", 256))),
-		"to a server": newWorker(corndogstest.InPlace(t, nil), nothing),
+		"no handlers":  corndogs.NewWorker(client),
+		"Concurrency":  newWorker(client, nothing, corndogs.Concurrency(0)),
+		"Prefetch":     newWorker(client, nothing, corndogs.Prefetch(-1)),
+		"MaxAbandoned": newWorker(client, nothing, corndogs.MaxAbandoned(-1)),
+		"Lease":        newWorker(client, nothing, corndogs.Lease(0)),
+		"255":          newWorker(client, nothing, corndogs.Queues(strings.Repeat("x", 256))),
+		"to a server":  newWorker(corndogstest.InPlace(t, nil), nothing),
 	} {
 		err := worker.Run(ctx)
 		is(t, err, corndogs.ErrInvalid)

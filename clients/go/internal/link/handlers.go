@@ -3,6 +3,7 @@ package link
 // This file tells the server when a handler starts, and when one ends that has outlived its attempt.
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -20,6 +21,8 @@ const (
 	maxStartPause   = 2 * time.Second
 	// The server holds a handler's keys for at most this long after its attempt.
 	maxHold = 10 * time.Minute
+	// After a shutdown, the process may exit at any time, so holds are renewed for only this long.
+	exitHold = 3 * time.Second
 )
 
 // handlerRun is the part of a held task that can outlive its attempt.
@@ -36,7 +39,7 @@ type handlerRun struct {
 	// Whether the worker has stopped waiting for the handler.
 	isOverdue atomic.Bool
 	// Guarded by the link's lock.
-	isFollowed, isForgotten bool
+	isFollowed, isForgotten, isAbandoned, hasOutlivedHold bool
 }
 
 func (h *HeldTask) handlerState() wire.HandlerState {
@@ -61,7 +64,32 @@ func (h *HeldTask) report(state wire.HandlerState) *wire.HandlerReport {
 	if began := h.beganAt.Load(); began != nil {
 		report.RunTimeUs = wire.Int(max(until.Sub(*began).Microseconds(), 1))
 	}
+	if h.link.draining.Err() != nil {
+		report.IsStopping = h.link.reportsStop()
+	}
 	return report
+}
+
+// reportsStop reports whether heartbeats must announce a shutdown. On a stream, the drain does.
+func (l *Link) reportsStop() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	capabilities := l.capabilities.Load()
+	return l.hasNoStream && capabilities != nil && capabilities.Has(wire.CanAbandoned)
+}
+
+// announceStop keeps the running tasks from becoming suspects if the process is killed during its grace period.
+func (l *Link) announceStop() {
+	if !l.reportsStop() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, h := range l.held {
+		if h.handlerState() == wire.HandlerRunning {
+			go func() { _, _ = h.sendReport(h.Context, retryFor, wire.Extend{Handler: h.report(wire.HandlerRunning)}) }()
+		}
+	}
 }
 
 // attachReport completes an operation that may end the attempt.
@@ -86,7 +114,7 @@ func (h *HeldTask) attachReport(operation wire.Operation) {
 func (h *HeldTask) sendReport(ctx context.Context, within time.Duration, request wire.Extend) (wire.OperationResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	request.Target, request.Timeout = h.Task.Target(), h.link.Claim.OverrideTimeout
+	request.Target, request.Timeout = h.Task.Target(), cmp.Or(request.Timeout, h.link.Claim.OverrideTimeout)
 	return h.link.send(&request)(ctx)
 }
 
@@ -140,7 +168,9 @@ func (h *HeldTask) runningAttempt() (attempt wire.Int) {
 	h.link.mu.Lock()
 	defer h.link.mu.Unlock()
 	for _, other := range h.link.attempts[h.Task.UUID] {
-		if other.beganAt.Load() != nil && !other.isSuspending.Load() {
+		// A result after the time limit is discarded, so it is not worth waiting for.
+		isHung := other.isAbandoned && other.isOverdue.Load() && h.link.capabilities.Load().Has(wire.CanAbandoned)
+		if other.beganAt.Load() != nil && !other.isSuspending.Load() && !isHung && !other.hasOutlivedHold {
 			attempt = other.Task.Attempt
 		}
 	}
@@ -185,25 +215,23 @@ func (h *HeldTask) Follow(isOverdue bool) {
 	h.isOverdue.CompareAndSwap(false, isOverdue)
 	h.link.mu.Lock()
 	defer h.link.mu.Unlock()
-	if h.Task.ReportsHandler && !h.isFollowed {
+	if h.Task.ReportsHandler && !h.isFollowed && !h.hasOutlivedHold {
 		h.isFollowed = true
 		done := make(chan struct{})
 		h.link.followers.Store(done, h)
-		go func(ctx context.Context) {
-			defer close(done)
-			defer h.link.followers.Delete(done)
-			h.follow(ctx)
-		}(h.link.running)
+		go h.follow(sync.OnceFunc(func() {
+			h.link.followers.Delete(done)
+			close(done)
+		}))
 	}
 }
 
-// FlushReports waits briefly until the ends of handlers are reported, which frees their keys.
+// FlushReports ends a shutdown. It waits briefly until the holds of finished handlers have ended, and those of running
+// ones are shortened to exitHold.
 func (l *Link) FlushReports() {
+	close(l.exiting)
 	timeout := time.After(flushFor)
-	for done, h := range l.followers.Range {
-		if h.(*HeldTask).handlerState() == wire.HandlerRunning {
-			continue
-		}
+	for done := range l.followers.Range {
 		select {
 		case <-done.(chan struct{}):
 		case <-timeout:
@@ -217,14 +245,27 @@ func (h *HeldTask) MayBeKept() bool {
 	return h.Task.ReportsHandler && h.hasExpired.Load()
 }
 
-func (h *HeldTask) follow(ctx context.Context) {
+// follow outlasts the worker, but not its client. It calls flushed once the process may exit.
+func (h *HeldTask) follow(flushed func()) {
+	defer flushed()
+	ctx, exiting, closed := context.WithoutCancel(h.Context), h.link.exiting, h.link.nodes.Closed()
 	length, heldAt := h.link.Claim.OverrideTimeout.Duration(), time.Now()
-	for h.handlerState() == wire.HandlerRunning && ctx.Err() == nil && time.Since(heldAt) < maxHold {
+	for h.handlerState() == wire.HandlerRunning && !isClosed(closed) && time.Since(heldAt) < maxHold {
+		if isClosed(exiting) {
+			exiting, length = nil, exitHold
+		}
 		next := time.After(length / extensions)
-		_, err := h.sendReport(ctx, length, wire.Extend{Handler: h.report(wire.HandlerRunning)})
-		isHeld := !IsLeaseLost(err) && !h.isOverdue.Load()
+		_, err := h.sendReport(ctx, length, wire.Extend{Handler: h.report(wire.HandlerRunning), Timeout: wire.Seconds(length)})
+		if IsLeaseLost(err) {
+			h.setRevoked()
+		}
+		if exiting == nil {
+			flushed()
+		}
+		isHeld := !isClosed(h.revoked) && !h.isOverdue.Load()
 		select {
-		case <-ctx.Done():
+		case <-closed:
+		case <-exiting:
 		case <-h.ended:
 		case <-next:
 		}
@@ -233,7 +274,7 @@ func (h *HeldTask) follow(ctx context.Context) {
 		}
 	}
 	h.link.mu.Lock()
-	h.isFollowed = false
+	h.isFollowed, h.hasOutlivedHold = false, h.handlerState() == wire.HandlerRunning
 	h.prune()
 	h.link.mu.Unlock()
 	// Without this report, the hold ends after a lease.

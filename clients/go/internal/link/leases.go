@@ -49,6 +49,8 @@ type HeldTask struct {
 	cancel    context.CancelCauseFunc
 	link      *Link
 	arrivedAt time.Time
+	revoked   chan struct{}
+	revoking  sync.Once
 	// Starts the extensions lazily, since most tasks finish before they need one.
 	keeper *time.Timer
 	// Done once a lease that may have started long ago has been extended or lost.
@@ -86,7 +88,7 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, a
 		}
 		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt, isPrefetched: l.AutoPrefetch && at >= unusedCredit}
 		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-		h.ended = make(chan struct{})
+		h.ended, h.revoked = make(chan struct{}), make(chan struct{})
 		l.held[task.Lease()], l.attempts[task.UUID] = h, append(l.attempts[task.UUID], h)
 		h.heartbeat(isLate)
 
@@ -107,7 +109,7 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, a
 // releaseIfWaiting passes an overdue task to Work without a slot, where it is Unstarted.
 func (h *HeldTask) releaseIfWaiting() {
 	if h.link.slots.Remove(h) {
-		h.link.work([]*HeldTask{h}, func(int) {})
+		h.link.work([]*HeldTask{h}, nil)
 	}
 }
 
@@ -125,27 +127,35 @@ func (l *Link) missesSlot(arrivedAt time.Time) bool {
 	return true
 }
 
-func (l *Link) work(tasks []*HeldTask, vacate slots.Vacate) {
+func (l *Link) work(tasks []*HeldTask, slot slots.Slot) {
 	defer l.forget(tasks...)
 	for _, h := range tasks {
 		h.hasMissedSlot.Store(h.isPrefetched && l.missesSlot(h.arrivedAt))
 	}
-	l.Work(tasks, vacate)
+	l.Work(tasks, slot)
 }
 
 func (l *Link) forget(tasks ...*HeldTask) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range tasks {
-		h.keeper.Stop()
-		if h.isPrefetched {
-			h.slotTimer.Stop()
-		}
 		h.cancel(nil)
-		delete(l.held, h.Task.Lease())
+		l.drop(h)
 		h.isForgotten = true
 		h.prune()
 	}
+}
+
+// drop stops holding a task. The caller must hold the lock.
+func (l *Link) drop(h *HeldTask) {
+	if l.held[h.Task.Lease()] != h {
+		return
+	}
+	h.keeper.Stop()
+	if h.isPrefetched {
+		h.slotTimer.Stop()
+	}
+	delete(l.held, h.Task.Lease())
 	if len(l.held) == 0 {
 		close(l.emptied)
 		l.emptied = make(chan struct{})
@@ -164,12 +174,41 @@ func (l *Link) Holds() (int, <-chan struct{}) {
 	return len(l.held), l.emptied
 }
 
-// Abandon keeps the server from delivering this attempt again after a reconnect.
+// Abandon stops holding a task whose handler is still running, so that a shutdown doesn't wait for it.
 func (h *HeldTask) Abandon() {
+	h.cancel(ErrLost)
 	h.link.mu.Lock()
 	defer h.link.mu.Unlock()
-	if !h.link.hasNoStream {
+	h.isAbandoned = true
+	h.link.drop(h)
+	// The server would otherwise deliver this attempt again after a reconnect.
+	if !h.link.hasNoStream && !isClosed(h.revoked) {
 		h.link.abandoned[h.Task.Lease()] = true
+	}
+}
+
+// Revoked returns a channel that is closed once the server has ended the lease. An expiry on this process's clock ends
+// only the Context.
+func (h *HeldTask) Revoked() <-chan struct{} {
+	return h.revoked
+}
+
+func (h *HeldTask) setRevoked() {
+	h.revoking.Do(func() { close(h.revoked) })
+}
+
+// revoke handles the server's report that the lease is lost.
+func (h *HeldTask) revoke() {
+	h.setRevoked()
+	h.lose()
+}
+
+func isClosed(channel <-chan struct{}) bool {
+	select {
+	case <-channel:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -256,6 +295,7 @@ func (h *HeldTask) extend(length time.Duration) {
 			return
 		}
 		if IsLeaseLost(err) {
+			h.setRevoked()
 			break
 		}
 		select {
@@ -307,7 +347,7 @@ func (h *HeldTask) reportProgress() {
 		}
 		err := h.sendExtend(h.Context, wire.Extend{Progress: progress, OnlyProgress: true})
 		if failed = nil; IsLeaseLost(err) {
-			h.lose()
+			h.revoke()
 		} else if wire.CodeOf(err).IsRetryable() {
 			failed = progress
 		}

@@ -65,7 +65,7 @@ func (l *Link) claimByCall(ctx context.Context, most int) error {
 	var answer wire.WorkResponse
 	call := nodes.Call{
 		Method: "GetNextTasks", Request: request, Answer: &answer, Key: nodes.NewKey(), Wait: nodes.LongestWait, RetryFor: retryFor,
-		Header: l.header,
+		Header: l.claimHeader(l.countAbandoned()),
 	}
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()

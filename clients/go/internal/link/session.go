@@ -5,6 +5,7 @@ package link
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"net/http"
 	"strconv"
 	"sync"
@@ -36,12 +37,13 @@ const (
 type Options struct {
 	Claim                 wire.Claim
 	Concurrency, Prefetch int
+	MaxAbandoned          int
 	// AutoPrefetch lets the server deliver tasks beyond the credit.
 	AutoPrefetch bool
 	// Batching must not block.
 	Batching func(*wire.Task) slots.Batching
-	// Work is called in a goroutine for each batch, whose tasks are held until it returns.
-	Work func([]*HeldTask, slots.Vacate)
+	// Work is called in a goroutine for each batch, whose tasks are held until it returns or abandons them.
+	Work func([]*HeldTask, slots.Slot)
 	// Once GraceOver is closed, operations no longer wait for capacity.
 	GraceOver <-chan struct{}
 }
@@ -78,10 +80,10 @@ type Link struct {
 	held map[wire.Lease]*HeldTask
 	// By uuid: the held attempts, and those whose handlers are still running.
 	attempts map[string][]*HeldTask
-	// The tasks whose handlers are followed, by a channel that is closed after the last report.
+	// The tasks whose handlers are followed, by a channel that is closed once the process may exit.
 	followers sync.Map
-	// The context of Run.
-	running context.Context
+	// Closed at the end of the shutdown.
+	exiting chan struct{}
 	// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
 	abandoned map[wire.Lease]bool
 	// Closed and replaced when the last task is freed.
@@ -100,13 +102,15 @@ func New(to *nodes.Nodes, options Options) *Link {
 		Options: options, nodes: to, claim: options.Claim, session: rand.Text(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(), abandoned: map[wire.Lease]bool{},
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
-		attempts: map[string][]*HeldTask{},
+		attempts: map[string][]*HeldTask{}, exiting: make(chan struct{}),
 	}
 	l.header = http.Header{
 		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(l.Concurrency)}, "Corndogs-Instance": {rand.Text()},
 		"Corndogs-Reports": {"handlers"},
 	}
-	l.slots = slots.Scheduler[*HeldTask]{Concurrency: l.Concurrency, Prefetch: l.Prefetch, Run: l.work, Changed: l.notify}
+	l.slots = slots.Scheduler[*HeldTask]{
+		Concurrency: l.Concurrency, Prefetch: l.Prefetch, MaxAbandoned: l.MaxAbandoned, Run: l.work, Changed: l.notify,
+	}
 	l.draining, l.drain = context.WithCancel(context.Background())
 	l.drained, l.setDrained = context.WithCancel(context.Background())
 	return l
@@ -115,7 +119,6 @@ func New(to *nodes.Nodes, options Options) *Link {
 // Run receives tasks until the context ends, and then returns nil. It returns an error if the server rejects the worker
 // at startup, or if the client is closed. The tasks' contexts inherit the values of ctx.
 func (l *Link) Run(ctx context.Context) error {
-	l.running = ctx
 	defer l.setDrained()
 	defer l.useStream(false)
 	monitoring, stop := context.WithCancel(ctx)
@@ -139,6 +142,7 @@ func (l *Link) Run(ctx context.Context) error {
 func (l *Link) Drain() <-chan struct{} {
 	l.drain()
 	l.slots.Stop()
+	l.announceStop()
 	if l.isConnected.Load() {
 		time.AfterFunc(drainStreamFor, l.setDrained)
 	} else {
@@ -150,6 +154,20 @@ func (l *Link) Drain() <-chan struct{} {
 // Drained returns the channel of [Link.Drain].
 func (l *Link) Drained() <-chan struct{} {
 	return l.drained.Done()
+}
+
+func (l *Link) countAbandoned() (abandoned wire.Abandoned) {
+	abandoned.Count, abandoned.OccupiedSlots = l.slots.Abandoned()
+	return abandoned
+}
+
+// claimHeader returns the header of a new stream or claim.
+func (l *Link) claimHeader(abandoned wire.Abandoned) http.Header {
+	header := l.header.Clone()
+	if abandoned.Count > 0 {
+		header.Set("Corndogs-Abandoned", fmt.Sprintf("%d,%d", abandoned.Count, abandoned.OccupiedSlots))
+	}
+	return header
 }
 
 // handleRejection handles the server's rejection of this worker. It returns the error if the worker should stop.

@@ -61,7 +61,7 @@ func (s StepStore) Load() (all wire.Steps, err error) {
 				return all, err
 			}
 			if !found.IsInFlight {
-				return all, ErrLost
+				return all, s.lost()
 			}
 		}
 		all.Steps, all.Waits = append(all.Steps, page.Steps...), append(all.Waits, page.Waits...)
@@ -78,21 +78,27 @@ func (s StepStore) query(method string, request, response any) error {
 // Begin implements steps.Store.
 func (s StepStore) Begin(request wire.BeginStep) (wire.Step, error) {
 	request.Lease = s.Held.Task.Lease()
-	return storedStep(s.apply(&request))
+	return s.storedStep(s.apply(&request))
 }
 
 // Save implements steps.Store.
 func (s StepStore) Save(request wire.SaveStep) (wire.Step, error) {
 	request.Lease = s.Held.Task.Lease()
-	return storedStep(s.apply(&request))
+	return s.storedStep(s.apply(&request))
 }
 
-func storedStep(result wire.OperationResult, err error) (wire.Step, error) {
+// lost cancels the handler, because the server has rejected its attempt.
+func (s StepStore) lost() error {
+	s.Held.revoke()
+	return ErrLost
+}
+
+func (s StepStore) storedStep(result wire.OperationResult, err error) (wire.Step, error) {
 	if err != nil {
 		return wire.Step{}, err
 	}
 	if len(result.Steps) == 0 {
-		return wire.Step{}, ErrLost
+		return wire.Step{}, s.lost()
 	}
 	return result.Steps[0], nil
 }
@@ -106,6 +112,7 @@ func (s StepStore) Suspend(request wire.Suspend) ([]wire.Step, error) {
 	result, err := s.apply(&request)
 	s.Held.isSuspending.Store(result.Suspended)
 	if result.Suspended {
+		s.Held.setRevoked()
 		return nil, steps.ErrSuspended
 	}
 	return result.Steps, err
@@ -121,7 +128,7 @@ func (s StepStore) apply(operation wire.Operation) (wire.OperationResult, error)
 	case wire.CodeOf(err) == wire.Unimplemented && wire.IsPermanent(err):
 		err = wire.Errorf(wire.Unimplemented, "the server is too old to support durable steps")
 	case IsLeaseLost(err) && !wire.IsPermanent(err):
-		err = ErrLost
+		err = s.lost()
 	}
 	return result, err
 }

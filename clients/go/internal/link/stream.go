@@ -25,6 +25,22 @@ type streamState struct {
 	hasSentDrain     bool
 	// The stream's first tasks may have been claimed for the previous stream.
 	followsAnother bool
+
+	heardAt, doubtUntil time.Time
+	// The counts that the server knows, and whether it accepts updates.
+	abandoned      wire.Abandoned
+	takesAbandoned bool
+}
+
+// mayBeStale records a message's arrival, and reports whether the leases of its tasks must be confirmed. After a silence
+// of a whole lease, the connection may have stalled, and a task that starts unconfirmed could share its key.
+func (s *streamState) mayBeStale(response *wire.WorkResponse, arrivedAt time.Time, lease time.Duration) bool {
+	if arrivedAt.Sub(s.heardAt) > lease {
+		s.doubtUntil = arrivedAt.Add(lateAfter)
+	}
+	s.heardAt = arrivedAt
+	isUnconfirmed := func(task *wire.Task) bool { return task != nil && task.ReportsHandler && !task.IsReserved }
+	return s.followsAnother && s.received == 0 || arrivedAt.Before(s.doubtUntil) && slices.ContainsFunc(response.Tasks, isUnconfirmed)
 }
 
 // runStreams keeps a stream open, and fails over to another node if necessary. It returns nil if the context ends or
@@ -33,14 +49,16 @@ type streamState struct {
 // The session stays the same, so the server knows which tasks this worker holds and resends those that never arrived.
 // Unacknowledged operations are resent too; each specifies its attempt, so it is applied only once.
 func (l *Link) runStreams(ctx context.Context) error {
-	header := l.header.Clone()
-	header.Set("Corndogs-Prefetch", strconv.Itoa(l.Prefetch))
+	prefetch := strconv.Itoa(l.Prefetch)
 	if l.AutoPrefetch {
-		header.Set("Corndogs-Prefetch", "auto")
+		prefetch = "auto"
 	}
 	for tries, isFirst := 0, true; ctx.Err() == nil; tries, isFirst = tries+1, false {
+		state := &streamState{followsAnother: !isFirst, heardAt: time.Now(), abandoned: l.countAbandoned()}
+		header := l.claimHeader(state.abandoned)
+		header.Set("Corndogs-Prefetch", prefetch)
 		stream := l.nodes.Open(ctx, header)
-		hasSpoken, err := l.serve(ctx, stream, &streamState{followsAnother: !isFirst})
+		hasSpoken, err := l.serve(ctx, stream, state)
 		if hasSpoken {
 			tries = 0
 		}
@@ -114,7 +132,7 @@ func (l *Link) hello(streamState *streamState) *wire.WorkRequest {
 func (l *Link) write(stream *nodes.Stream, streamState *streamState, request *wire.WorkRequest) {
 	defer l.isConnected.Store(false)
 	for {
-		saysSomething := request.Hello != nil || request.Credit > 0 || request.Drain || len(request.Acts) > 0
+		saysSomething := request.Hello != nil || request.Credit > 0 || request.Drain || len(request.Acts) > 0 || request.Abandoned != nil
 		if saysSomething && stream.Send(request) != nil {
 			return
 		}
@@ -144,6 +162,9 @@ func (l *Link) nextRequest(streamState *streamState) *wire.WorkRequest {
 	if len(l.unsent) > 0 {
 		l.notify()
 	}
+	if abandoned := l.countAbandoned(); streamState.takesAbandoned && abandoned != streamState.abandoned {
+		streamState.abandoned, request.Abandoned = abandoned, &abandoned
+	}
 	if l.draining.Err() != nil {
 		request.Drain, streamState.hasSentDrain = !streamState.hasSentDrain, true
 	} else if wanted := streamState.received + l.slots.Free(); wanted > streamState.credit {
@@ -156,6 +177,10 @@ func (l *Link) nextRequest(streamState *streamState) *wire.WorkRequest {
 func (l *Link) read(ctx context.Context, streamState *streamState, response *wire.WorkResponse, arrivedAt time.Time) (leave error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if len(response.Capabilities) > 0 {
+		streamState.takesAbandoned = response.Capabilities.Has(wire.CanAbandoned)
+		l.notify()
+	}
 	for _, answer := range response.Answers {
 		err := answer.Err()
 		if code := wire.CodeOf(err); code == wire.Unavailable && answer.Reason != wire.DiskFull || code == wire.Unknown {
@@ -165,12 +190,13 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 			operation.answer <- answer
 		}
 	}
-	l.take(ctx, response.Tasks, streamState.credit-streamState.received, arrivedAt, streamState.followsAnother && streamState.received == 0)
+	isLate := streamState.mayBeStale(response, arrivedAt, l.Claim.OverrideTimeout.Duration())
+	l.take(ctx, response.Tasks, streamState.credit-streamState.received, arrivedAt, isLate)
 	streamState.received += len(response.Tasks)
 	for _, lease := range response.Lost {
 		delete(l.abandoned, lease)
 		if held := l.held[lease]; held != nil {
-			held.lose()
+			held.revoke()
 		}
 	}
 	if response.IsDrained {

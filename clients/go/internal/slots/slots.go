@@ -14,16 +14,21 @@ type Batching struct {
 	Linger   time.Duration
 }
 
-// Vacate gives a batch's slot to the next one while its outcomes are reported, and may be called once. The worker
-// claims replacements for all but the retained number of its tasks.
-type Vacate func(retained int)
+// Slot lets a batch leave its slot before Run returns.
+type Slot interface {
+	// Vacate gives the slot to the next batch while this one's outcomes are reported. The worker claims replacements
+	// for all but the retained number of its tasks.
+	Vacate(retained int)
+	// Abandon counts the batch as abandoned, and reports whether that has freed the slot.
+	Abandon() bool
+}
 
 // Scheduler starts batches in the order of their first tasks.
 type Scheduler[T comparable] struct {
-	Concurrency, Prefetch int
+	Concurrency, Prefetch, MaxAbandoned int
 	// Run is called in a new goroutine for each batch.
-	Run func([]T, Vacate)
-	// Changed is called when Free may have grown. It must not block.
+	Run func([]T, Slot)
+	// Changed is called when Free or Abandoned may have changed. It must not block.
 	Changed func()
 
 	mu      sync.Mutex
@@ -31,6 +36,7 @@ type Scheduler[T comparable] struct {
 	// The waiting batches that accept more tasks.
 	open             []*batch[T]
 	running, vacated int
+	abandoned        int
 	// The number of tasks that are waiting or retained.
 	withoutSlot    int
 	extraAllowance int
@@ -47,7 +53,7 @@ type batch[T any] struct {
 func (s *Scheduler[T]) Free() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	idle := max(s.Concurrency-s.running, 0)
+	idle := max(s.Concurrency-s.running-s.occupied(), 0)
 	// Without this bound, a worker would keep claiming from a server that doesn't acknowledge its outcomes.
 	unacknowledged := max(s.vacated-s.Concurrency-s.Prefetch-s.extraAllowance, 0)
 	free := idle + s.Prefetch - s.withoutSlot - unacknowledged
@@ -55,6 +61,17 @@ func (s *Scheduler[T]) Free() int {
 		free += lingering.Size - 1
 	}
 	return free
+}
+
+// Abandoned returns the number of abandoned batches that are still running, and of the slots that they occupy.
+func (s *Scheduler[T]) Abandoned() (count, occupied int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.abandoned, s.occupied()
+}
+
+func (s *Scheduler[T]) occupied() int {
+	return max(s.abandoned-s.MaxAbandoned, 0)
 }
 
 // AllowUnacknowledged sets how many batches beyond Concurrency and Prefetch may await acknowledgment before Free shrinks.
@@ -106,7 +123,7 @@ func (s *Scheduler[T]) change(apply func()) {
 	defer s.Changed()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for apply(); s.running < s.Concurrency || s.isStopped; s.running++ {
+	for apply(); s.running+s.occupied() < s.Concurrency || s.isStopped; s.running++ {
 		at := slices.IndexFunc(s.waiting, func(b *batch[T]) bool { return b.isDue || s.isStopped })
 		if at < 0 {
 			return
@@ -122,12 +139,32 @@ func (s *Scheduler[T]) change(apply func()) {
 }
 
 func (s *Scheduler[T]) run(tasks []T) {
-	end := func() { s.running-- }
-	defer func() { s.change(end) }()
-	s.Run(tasks, func(retained int) {
-		s.change(func() { s.running, s.vacated, s.withoutSlot = s.running-1, s.vacated+1, s.withoutSlot+retained })
-		end = func() { s.vacated, s.withoutSlot = s.vacated-1, s.withoutSlot-retained }
+	taken := &slot[T]{Scheduler: s, leave: func() { s.running-- }}
+	defer func() { s.change(taken.leave) }()
+	s.Run(tasks, taken)
+}
+
+type slot[T comparable] struct {
+	*Scheduler[T]
+	// Removes the batch from the counts that currently include it.
+	leave func()
+}
+
+func (s *slot[T]) Vacate(retained int) {
+	s.change(func() {
+		s.leave()
+		s.vacated, s.withoutSlot = s.vacated+1, s.withoutSlot+retained
+		s.leave = func() { s.vacated, s.withoutSlot = s.vacated-1, s.withoutSlot-retained }
 	})
+}
+
+func (s *slot[T]) Abandon() (isFreed bool) {
+	s.change(func() {
+		s.leave()
+		s.abandoned++
+		s.leave, isFreed = func() { s.abandoned-- }, s.occupied() == 0
+	})
+	return isFreed
 }
 
 func without[T comparable](items []T, item T) []T {

@@ -17,4 +17,11 @@ type HandlerReport struct {
 	RunTimeUs           Int          `json:"runTimeUs,omitempty"`
 	FallbackMaxAttempts Int          `json:"fallbackMaxAttempts,omitempty"`
 	RunningAttempt      Int          `json:"runningAttempt,omitempty"`
+	IsStopping          bool         `json:"isStopping,omitempty"`
+}
+
+// Abandoned is AbandonedHandlers.
+type Abandoned struct {
+	Count         int `json:"count"`
+	OccupiedSlots int `json:"occupiedSlots"`
 }

@@ -291,6 +291,7 @@ const (
 	CanSteps         = "steps"
 	CanStepRecovery  = "step_recovery"
 	CanStepOrder     = "step_order"
+	CanAbandoned     = "abandoned_handlers"
 	CanRelease       = "release"
 	CanRetryFallback = "retry_fallback"
 	CanQueueWeights  = "queue_weights"
@@ -306,6 +307,8 @@ type WorkRequest struct {
 	Credit Int               `json:"credit,omitempty"`
 	Acts   []json.RawMessage `json:"acts,omitempty"`
 	Drain  bool              `json:"drain,omitempty"`
+	// Requires CanAbandoned.
+	Abandoned *Abandoned `json:"abandoned,omitempty"`
 }
 
 // Hello is WorkHello.

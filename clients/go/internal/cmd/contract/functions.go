@@ -56,6 +56,7 @@ type step struct {
 	Do     string          `json:"do"`
 	Mode   string          `json:"mode,omitempty"`
 	S      seconds         `json:"s,omitempty"`
+	FirstS *seconds        `json:"first_s,omitempty"`
 	Times  int             `json:"times,omitempty"`
 	Queue  string          `json:"queue,omitempty"`
 	Tokens int64           `json:"tokens,omitempty"`
@@ -116,6 +117,9 @@ func (s step) run(ctx context.Context) (err error) {
 	isEarly := job.Task.Attempt <= s.Times
 	switch s.Do {
 	case "work":
+		if s.FirstS != nil && job.Task.FailedAttempts == 0 {
+			s.S = *s.FirstS
+		}
 		return writeLedger(ctx, s.S.span(), s.Mode, job)
 	case "block":
 		<-gone

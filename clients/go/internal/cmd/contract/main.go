@@ -29,7 +29,7 @@ type request struct {
 	UUID        string
 	Priority    int64
 	Concurrency int
-	Prefetch    *int
+	Prefetch    any
 	Submits     []request
 	Functions   []string
 	ExpiresIn   seconds        `json:"expires_in_s"`
@@ -49,6 +49,9 @@ type request struct {
 	State       string
 	Order       corndogs.Order
 	NewestFirst bool `json:"newest_first"`
+
+	MaxAbandoned     *int    `json:"max_abandoned"`
+	DefaultTimeLimit seconds `json:"default_time_limit_s"`
 
 	Prompt                        int64
 	Error, Topic, Signal          string
@@ -277,9 +280,14 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 func work(client *corndogs.Client, asked request) {
 	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
 		corndogs.Queues(slices.Collect(maps.Keys(asked.Weights))...), corndogs.QueueWeights(asked.Weights),
-		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()))
-	if asked.Prefetch != nil {
-		corndogs.Prefetch(*asked.Prefetch)(worker)
+		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()), corndogs.DefaultTimeLimit(asked.DefaultTimeLimit.span()))
+	if tasks, ok := asked.Prefetch.(float64); ok {
+		corndogs.Prefetch(int(tasks))(worker)
+	} else if asked.Prefetch == "auto" {
+		corndogs.AutoPrefetch()(worker)
+	}
+	if asked.MaxAbandoned != nil {
+		corndogs.MaxAbandoned(*asked.MaxAbandoned)(worker)
 	}
 	if asked.BatchSize > 0 {
 		asked.Functions = []string{"bulk"}
