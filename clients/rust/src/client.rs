@@ -210,7 +210,11 @@ impl Client {
     /// # Errors
     /// The errors of any [`Client`] call.
     pub async fn claim_many(&self, claim: Claim, max: u32) -> Result<Vec<Task>, Error> {
-        let tasks = self.send_claim(claim, max).await?.message.tasks;
+        let tasks = self
+            .send_claim(claim, max, CallPolicy::write())
+            .await?
+            .message
+            .tasks;
         tasks.into_iter().map(Task::try_from).collect()
     }
 
@@ -218,8 +222,9 @@ impl Client {
         &self,
         claim: Claim,
         max: u32,
+        call: CallPolicy,
     ) -> Result<TriedResponse<GetNextTasksResponse>, Error> {
-        let call = CallPolicy::write().with_wait(claim.wait);
+        let call = call.with_wait(claim.wait);
         let request = GetNextTasksRequest {
             next: Some(claim.request),
             max_tasks: i32::try_from(max).unwrap_or(i32::MAX),

@@ -60,6 +60,8 @@ enum Step {
     Stay,
     Work {
         s: f64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        first_s: Option<f64>,
         mode: String,
     },
     Child {
@@ -192,7 +194,10 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                     std::hint::spin_loop();
                 }
             }
-            Step::Work { s, mode } => crate::ledger::work(&[job], s, &mode).await?,
+            Step::Work { s, first_s, mode } => {
+                let first_s = first_s.filter(|_| job.task().failed_attempts == 0);
+                crate::ledger::work(&[job], first_s.unwrap_or(s), &mode).await?;
+            }
             Step::Wait => wait(job, false).await?,
             Step::Stay => wait(job, true).await?,
             Step::Child { s } => {

@@ -109,7 +109,9 @@ struct Wanted {
 struct Work {
     queue: String,
     concurrency: u32,
-    prefetch: Option<u32>,
+    #[serde(default)]
+    prefetch: Value,
+    max_abandoned: Option<u32>,
     #[serde(default)]
     queue_weights: BTreeMap<String, u32>,
     #[serde(default)]
@@ -117,6 +119,7 @@ struct Work {
     lease_s: f64,
     grace_s: f64,
     time_limit_s: Option<f64>,
+    default_time_limit_s: Option<f64>,
     batch_size: Option<u32>,
     linger_s: Option<f64>,
     functions: Option<Vec<String>>,
@@ -367,10 +370,15 @@ async fn work(client: Client, wanted: Work) -> i32 {
         let name = name.filter(|name| functions.contains(name)).cloned();
         handle(client.clone(), job, name)
     };
-    if let Some(tasks) = wanted.prefetch {
+    if let Ok(tasks) = u32::deserialize(&wanted.prefetch) {
         worker = worker.prefetch(tasks);
+    } else if wanted.prefetch == "auto" {
+        worker = worker.auto_prefetch();
     }
-    if let Some(limit_s) = wanted.time_limit_s {
+    if let Some(handlers) = wanted.max_abandoned {
+        worker = worker.max_abandoned(handlers);
+    }
+    if let Some(limit_s) = wanted.time_limit_s.or(wanted.default_time_limit_s) {
         worker = worker.time_limit(Duration::from_secs_f64(limit_s));
     }
     let ended = match wanted

@@ -20,6 +20,12 @@ pub struct HandlerRun {
     pub is_suspending: AtomicBool,
     /// Whether an outcome was reported while the handler was running.
     pub has_outlived: AtomicBool,
+    /// Cancelled when the attempt has ended. A lease that has expired only on this process's clock doesn't end it.
+    pub attempt_ended: CancellationToken,
+    pub has_timed_out: AtomicBool,
+    pub is_abandoned: AtomicBool,
+    /// Whether the handler was still running at the end of the longest hold.
+    pub has_outlived_hold: AtomicBool,
     ended: OnceLock<Instant>,
     max_attempts: i64,
 }
@@ -40,6 +46,17 @@ impl HandlerRun {
             (_, None) => HandlerState::Running,
             _ => HandlerState::Ended,
         }
+    }
+
+    /// Whether a later attempt of the task has to wait for this one.
+    pub fn blocks_retry(&self, may_skip_hung: bool) -> bool {
+        let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
+        // A result after the time limit is discarded, so it is not worth waiting for.
+        let is_hung = may_skip_hung && is_set(&self.has_timed_out) && is_set(&self.is_abandoned);
+        self.began.get().is_some()
+            && !is_hung
+            && !is_set(&self.is_suspending)
+            && !is_set(&self.has_outlived_hold)
     }
 
     pub fn report(&self, state: HandlerState) -> Option<HandlerReport> {

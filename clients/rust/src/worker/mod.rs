@@ -42,6 +42,7 @@ struct Settings {
     concurrency: u32,
     /// `None` selects automatic prefetch.
     prefetch: Option<u32>,
+    max_abandoned: u32,
     batch_size: u32,
     linger: Duration,
     lease: Duration,
@@ -72,7 +73,7 @@ impl Settings {
 
 /// Claims tasks, runs a handler on each, and applies the handler's outcome.
 ///
-/// A worker claims tasks for its free slots, and [prefetches](Self::prefetch) short ones. It does not poll: a stream
+/// A worker claims tasks for its free slots, and may [prefetch](Self::prefetch) more. It does not poll: a stream
 /// from the server delivers each task as soon as it is available, and reports a lost lease immediately. If the server does
 /// not support streams, the worker uses long polling. While a handler runs, the worker extends the lease whenever a
 /// third of it has elapsed. If the lease is lost anyway, [`Job::cancelled`] signals this, and a handler that
@@ -95,6 +96,8 @@ impl Worker {
         let settings = Settings {
             claim: Claim::of(queue).worker(format!("rust-{}", std::process::id())),
             concurrency: 1,
+            prefetch: Some(0),
+            max_abandoned: 1000,
             batch_size: 1,
             lease: Duration::from_secs(30),
             grace: Duration::from_secs(10),
@@ -132,14 +135,28 @@ impl Worker {
         self
     }
 
-    /// Holds up to this many tasks (at most 10,000) beyond the free slots, even behind slow handlers; 0 disables
-    /// prefetch. By default, the server sizes the prefetch automatically, unless the worker uses [`Self::batches`], and
-    /// the worker releases a prefetched task that gets no slot within half a second.
+    /// Holds up to this many tasks (at most 10,000) beyond the free slots, even behind slow handlers. The default is 0.
     ///
     /// A shutdown releases prefetched tasks immediately, without using an attempt. A worker that uses long polling does
     /// not prefetch.
     pub fn prefetch(mut self, tasks: u32) -> Self {
         self.settings.prefetch = Some(tasks.min(MAX_HELD));
+        self
+    }
+
+    /// Like [`Self::prefetch`], but the server chooses the number from the handlers' run times, and the worker releases
+    /// a prefetched task that gets no slot within half a second. A worker with [`Self::batches`] does not prefetch
+    /// automatically.
+    pub fn auto_prefetch(mut self) -> Self {
+        self.settings.prefetch = None;
+        self
+    }
+
+    /// How many abandoned handlers may run without a slot. A handler is abandoned if it is still running 5 seconds after
+    /// its attempt has ended. Further ones keep their slots, so with 0, the worker never exceeds its concurrency. The
+    /// default is 1,000.
+    pub fn max_abandoned(mut self, handlers: u32) -> Self {
+        self.settings.max_abandoned = handlers;
         self
     }
 

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::handler::{AbortOnDrop, CLEAN_UP_TIMEOUT, Fault, Handler, sleep_if_set};
 use super::handler_run::EndOnDrop;
@@ -24,6 +25,8 @@ use super::summary::TaskEnd;
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 /// In an ordered queue, a lingering task blocks the next tasks with its key.
 const MAX_ORDERED_LINGER: Duration = Duration::from_millis(50);
+/// The time for an abort to take effect, so that an aborted handler doesn't count as abandoned.
+const ABORT_DELAY: Duration = Duration::from_millis(100);
 
 pub struct Slots {
     session: Arc<Session>,
@@ -33,6 +36,8 @@ pub struct Slots {
     /// By the number of their arrival.
     waiting: Mutex<BTreeMap<u64, Waiting>>,
     arrived: Notify,
+    /// An abandoned handler exchanges its slot for one of these permits.
+    abandoned: Semaphore,
 }
 
 struct Waiting {
@@ -58,12 +63,14 @@ fn withdraw_overdue(waiting: &mut BTreeMap<u64, Waiting>) {
 
 impl Slots {
     pub fn new(session: Arc<Session>, handler: Handler, runtime: Handle) -> Self {
+        let max_abandoned = session.settings.max_abandoned as usize;
         Self {
             session,
             handler,
             runtime,
             waiting: Mutex::default(),
             arrived: Notify::new(),
+            abandoned: Semaphore::new(max_abandoned.min(Semaphore::MAX_PERMITS)),
         }
     }
 
@@ -121,8 +128,11 @@ impl Slots {
         while let Ok(slot) = free.clone().acquire_owned().await {
             let (slots, batch) = (self.clone(), self.next_batch().await);
             tokio::spawn(async move {
-                slots.run(batch).await;
-                drop(slot);
+                tokio::select! {
+                    biased;
+                    () = slots.run(&batch) => {}
+                    never = slots.occupy(slot, &batch) => match never {},
+                }
             });
         }
     }
@@ -177,13 +187,41 @@ impl Slots {
         limit
     }
 
-    /// Runs the handler on those tasks that may still start. Returns when the slot is free again.
-    async fn run(&self, batch: Vec<Arc<HeldTask>>) {
+    /// Keeps the slot until the handler is abandoned, whatever has ended its attempts. It is dropped when the handler ends.
+    async fn occupy(&self, slot: OwnedSemaphorePermit, batch: &[Arc<HeldTask>]) -> Infallible {
+        for task in batch {
+            task.run.attempt_ended.cancelled().await;
+        }
+        sleep(CLEAN_UP_TIMEOUT + ABORT_DELAY).await;
+        let Some(begun) = batch.iter().find(|task| task.run.began.get().is_some()) else {
+            // Other handlers block all threads, so no further task could start either.
+            return pending().await;
+        };
+
+        let uuid = begun.job.task.uuid;
+        if self.abandoned.available_permits() == 0 {
+            tracing::error!(
+                %uuid,
+                max_abandoned = self.session.settings.max_abandoned,
+                "a handler is still running after its attempt ended, and keeps its slot because the limit of abandoned \
+                 handlers is reached; restart the worker, and add timeouts to the calls that hang"
+            );
+        } else {
+            tracing::warn!(%uuid, "a handler is still running after its attempt ended; abandoning it and reusing its slot");
+        }
+        let _counted = self.session.abandon_handler(batch);
+        let _permit = self.abandoned.acquire().await;
+        drop(slot);
+        pending().await
+    }
+
+    /// Runs the handler on those tasks that may still start. Returns when it has ended.
+    async fn run(&self, batch: &[Arc<HeldTask>]) {
         let reserved = batch.iter().filter(|task| task.needs_confirmation());
         let confirmations: JoinSet<()> = reserved.cloned().map(HeldTask::confirm_start).collect();
         confirmations.join_all().await;
 
-        let (handler, tasks) = (self.handler.clone(), batch.clone());
+        let (handler, tasks) = (self.handler.clone(), batch.to_vec());
         let (starting, mut started) = oneshot::channel::<()>();
         let mut running = AbortOnDrop(self.runtime.spawn(async move {
             let begun = tasks.into_iter().filter(|task| task.begin());
@@ -201,11 +239,11 @@ impl Slots {
                 }
                 let _ = started.await;
             }
-            self.time_limit(&batch).await
+            self.time_limit(batch).await
         };
         let handle = running.0.abort_handle();
         let abort_when_abandoned = async {
-            for task in &batch {
+            for task in batch {
                 task.abandoned.cancelled().await;
             }
             handle.abort();
@@ -215,7 +253,11 @@ impl Slots {
             biased;
             results = &mut running.0 => results.map_err(Fault::panic),
             limit = time_limit => {
-                batch.iter().for_each(|task| task.job.journal.cancelled.cancel());
+                for task in batch {
+                    task.run.has_timed_out.store(true, Ordering::Relaxed);
+                    task.run.attempt_ended.cancel();
+                    task.job.journal.cancelled.cancel();
+                }
                 Err(Fault::time_limit(limit))
             }
             never = abort_when_abandoned => never,
@@ -227,13 +269,22 @@ impl Slots {
         }
         // A runtime that is shutting down drops the handler without starting it.
         batch.iter().for_each(|task| _ = task.withdraw());
-        if !handle.is_finished() && timeout(CLEAN_UP_TIMEOUT, &mut running.0).await.is_err() {
-            tracing::warn!(
-                "a handler is still running after its time limit; aborting it and reusing its slot"
-            );
-            for task in &batch {
-                self.session.abandon(task.job.task());
-            }
+        if !handle.is_finished() {
+            self.abort_after_clean_up(batch, running).await;
         }
+    }
+
+    /// Returns when the handler has ended. One that blocks its thread outlasts the abort.
+    async fn abort_after_clean_up<T>(&self, batch: &[Arc<HeldTask>], mut running: AbortOnDrop<T>) {
+        let clean_up = timeout(CLEAN_UP_TIMEOUT, &mut running.0);
+        if let Some(Ok(_)) = self.session.closed.run_until_cancelled(clean_up).await {
+            return;
+        }
+        tracing::warn!("a handler is still running after its time limit; aborting it");
+        for task in batch {
+            self.session.abandon(task.job.task());
+        }
+        running.0.abort();
+        _ = (&mut running.0).await;
     }
 }

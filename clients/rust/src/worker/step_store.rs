@@ -31,11 +31,23 @@ pub struct ServerStore {
 impl ServerStore {
     async fn send(&self, act: Act) -> Result<WorkAnswer, Error> {
         let never = pending::<()>();
-        self.session.send_until(&self.task, act, never).await
+        let answer = self.session.send_until(&self.task, act, never).await;
+        answer.map_err(|error| self.rejected(error))
+    }
+
+    /// Cancels the handler if the error means that its attempt has ended.
+    fn rejected(&self, error: Error) -> Error {
+        if error.is_lost() && !error.is_permanent() {
+            self.session.lose(&self.task);
+        }
+        error
     }
 
     fn send_step(&self, act: Act) -> Pending<'_, Step> {
-        Box::pin(async move { self.send(act).await?.steps.pop().ok_or(Error::NotFound) })
+        Box::pin(async move {
+            let step = self.send(act).await?.steps.pop();
+            step.ok_or_else(|| self.rejected(Error::NotFound))
+        })
     }
 
     fn lease(&self) -> (String, i64) {
@@ -57,7 +69,7 @@ impl ServerStore {
                 .is_in_flight
         {
             true => Ok(all),
-            false => Err(Error::NotFound),
+            false => Err(self.rejected(Error::NotFound)),
         }
     }
 }
@@ -122,7 +134,10 @@ impl Store for ServerStore {
                 .is_suspending
                 .store(is_suspended, Ordering::Relaxed);
             match answer? {
-                answer if answer.suspended => Err(Error::Suspended),
+                answer if answer.suspended => {
+                    self.run.attempt_ended.cancel();
+                    Err(Error::Suspended)
+                }
                 answer => Ok(answer.steps),
             }
         })

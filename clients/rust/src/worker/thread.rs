@@ -28,9 +28,17 @@ pub async fn run(
     let runtime = runtime.map_err(no_thread)?;
     let (handlers, (mut reply, ended)) = (Handle::current(), oneshot::channel());
     let work = Box::pin(async move {
-        tokio::select! {
-            result = work(worker, handler, handlers, stop, hurry) => drop(reply.send(result)),
-            () = reply.closed() => {}
+        let result = tokio::select! {
+            result = work(worker, handler, handlers, stop, hurry) => result,
+            () = reply.closed() => return,
+        };
+        match result {
+            Ok((summary, followers)) => {
+                drop(reply.send(Ok(summary)));
+                // Handlers that block keep their holds. The thread is detached, so this doesn't delay an exit.
+                followers.join_all().await;
+            }
+            Err(error) => drop(reply.send(Err(error))),
         }
     });
 
@@ -51,7 +59,7 @@ async fn work(
     handlers: Handle,
     stop: impl Future<Output = ()>,
     hurry: impl Future<Output = ()>,
-) -> Result<Summary, Error> {
+) -> Result<(Summary, JoinSet<()>), Error> {
     let settings = worker.settings.resolve();
     // Connections are bound to the runtime that creates them.
     let client = worker.client.nodes.options().clone().build()?;
@@ -92,6 +100,5 @@ async fn work(
             () = session.drained.cancelled(), if held.is_empty() && arrivals.is_empty() => break,
         }
     }
-    session.flush_reports().await;
-    Ok(summary)
+    Ok((summary, session.close(rejected.abort_handle()).await))
 }

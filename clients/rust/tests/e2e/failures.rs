@@ -83,7 +83,6 @@ async fn the_death_of_a_leader_is_a_pause_and_each_effect_comes_once() {
     for worker in workers {
         let summary = worker.await.unwrap().unwrap();
         println!("{summary:?}");
-        // A prefetched task may be released unstarted while the slots wait for a leader.
         assert_eq!((summary.given_back, summary.dead), (0, 0));
     }
     let mut results = Vec::new();

@@ -249,6 +249,32 @@ async fn a_stop_lets_handlers_finish_and_gives_the_rest_back() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocking_handler_keeps_its_key_after_its_worker_has_stopped() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    client
+        .submit("work", &1)
+        .unique_key("key")
+        .send()
+        .await
+        .unwrap();
+    let (begun, mut begins) = mpsc::unbounded_channel();
+    let worker = Worker::new(client.clone(), "work").lease(Duration::from_secs(600));
+    let running = Running::start(worker.grace(Duration::ZERO), move |_| {
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        begun.send(finish).unwrap();
+        _ = tokio::task::block_in_place(|| finished.recv());
+        async { Ok(Outcome::Done) }
+    });
+    let finish = begins.recv().await.unwrap();
+    assert_eq!(running.stop().await.released, 1);
+    let claim = |wait| client.claim(Claim::of("work").wait(wait));
+    assert!(claim(Duration::from_secs(4)).await.unwrap().is_none());
+    drop(finish);
+    assert!(claim(PATIENCE).await.unwrap().is_some());
+}
+
 #[tokio::test]
 async fn an_idle_worker_stops_and_leaves_nothing_behind() {
     let cluster = Cluster::start(1).await;

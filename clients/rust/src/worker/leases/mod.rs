@@ -126,6 +126,8 @@ impl HeldTask {
             if was_waiting {
                 if matches!(next, State::Running) {
                     self.run.began.get_or_init(Instant::now);
+                } else {
+                    self.run.attempt_ended.cancel();
                 }
                 *state = next;
             }
@@ -172,6 +174,9 @@ impl HeldTask {
                 () = self.report_progress() => {}
                 () = self.lost.cancelled() => {}
             }
+            if !self.has_expired.load(Ordering::Relaxed) {
+                self.run.attempt_ended.cancel();
+            }
             self.lost.cancel();
             self.withdraw();
             self.follow_handler();
@@ -181,6 +186,7 @@ impl HeldTask {
             let expiry = sleep_if_set(self.time_to_start());
             self.job.stopping().run_until_cancelled(expiry).await;
             self.withdraw();
+            self.announce_stop().await;
             pending().await
         };
         let _abandon = self.abandoned.clone().drop_guard();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::HeldTask;
 use crate::Task;
@@ -19,6 +19,8 @@ const RECEIPT_DELAY: Duration = Duration::from_millis(500);
 const START_RETRY_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// The server holds a handler's keys for at most this long after its attempt.
 const MAX_HOLD: Duration = Duration::from_secs(600);
+/// After a shutdown, the process may exit at any time, so holds are renewed for only this long.
+const EXIT_HOLD: Duration = Duration::from_secs(3);
 
 pub fn heartbeat(
     session: &Session,
@@ -26,11 +28,24 @@ pub fn heartbeat(
     handler: Option<HandlerReport>,
     only_handler: bool,
 ) -> Act {
+    let is_stopping = session.reports_stop();
     Act::Extend(ExtendTaskRequest {
-        handler,
+        handler: handler.map(|report| HandlerReport {
+            is_stopping,
+            ..report
+        }),
         only_handler,
-        ..extend_request(task, session.settings.lease)
+        ..extend_request(task, renewal(session))
     })
+}
+
+/// How long a heartbeat keeps a lease or a hold.
+fn renewal(session: &Session) -> Duration {
+    if session.exiting.is_cancelled() {
+        EXIT_HOLD
+    } else {
+        session.settings.lease
+    }
 }
 
 impl HeldTask {
@@ -95,9 +110,21 @@ impl HeldTask {
         }
     }
 
+    /// Keeps a running task from becoming a suspect if the process is killed during its grace period.
+    pub(super) async fn announce_stop(&self) {
+        self.session.stopping.cancelled().await;
+        if self.is_running() && self.session.reports_stop() {
+            _ = Box::pin(self.extend_lease(self.session.settings.lease)).await;
+        }
+    }
+
     /// Keeps the lease, or the keys that the server holds instead, until the handler has ended.
     pub(super) fn follow_handler(&self) {
-        if self.run.is_reported && !self.is_followed.swap(true, Ordering::Relaxed) {
+        // An earlier report of the end may have overtaken the outcome that began the hold.
+        let must_repeat =
+            self.run.has_outlived.load(Ordering::Relaxed) && self.run.has_ended.is_cancelled();
+        if self.run.is_reported && (!self.is_followed.swap(true, Ordering::Relaxed) || must_repeat)
+        {
             self.session.follow(follow(
                 self.session.clone(),
                 self.task.clone(),
@@ -108,21 +135,28 @@ impl HeldTask {
 }
 
 async fn follow(session: Arc<Session>, task: Arc<Task>, run: Arc<HandlerRun>) {
-    let (lease, mut ended_at) = (session.settings.lease, None::<Instant>);
+    let mut ended_at = None::<Instant>;
     while run.state() == HandlerState::Running && ended_at.is_none_or(|at| at.elapsed() < MAX_HOLD)
     {
         let act = heartbeat(&session, &task, run.report(HandlerState::Running), false);
+        let (lease, is_exiting) = (renewal(&session), session.exiting.is_cancelled());
         let next = Instant::now() + lease / 3;
         let is_lost = session
             .send(&task, &act, lease)
             .await
             .is_err_and(|error| error.is_lost());
         if is_lost || run.has_outlived.load(Ordering::Relaxed) {
+            run.attempt_ended.cancel();
             ended_at.get_or_insert_with(Instant::now);
         }
-        _ = timeout(next - Instant::now(), run.has_ended.cancelled()).await;
+        tokio::select! {
+            () = sleep_until(next) => {}
+            () = run.has_ended.cancelled() => {}
+            () = session.exiting.cancelled(), if !is_exiting => {}
+        }
     }
+    let is_running = run.state() == HandlerState::Running;
+    run.has_outlived_hold.store(is_running, Ordering::Relaxed);
     let act = heartbeat(&session, &task, run.report(HandlerState::Ended), true);
     _ = session.send(&task, &act, Duration::MAX).await;
-    session.forget_run(&task);
 }

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -21,6 +20,7 @@ use crate::proto::work_act::Act;
 use crate::retry::jittered;
 use crate::{Client, Error, Task, legacy, proto};
 
+mod abandoned;
 mod polling;
 mod stream;
 
@@ -56,6 +56,10 @@ pub struct Session {
     pub drained: CancellationToken,
     /// Cancelled when the grace period ends.
     pub halted: CancellationToken,
+    /// Cancelled once the shutdown has reported all outcomes.
+    pub exiting: CancellationToken,
+    /// Cancelled when the worker returns to its caller.
+    pub closed: CancellationToken,
     name: String,
     arrivals: mpsc::UnboundedSender<Arrival>,
     state: Mutex<State>,
@@ -87,11 +91,24 @@ struct State {
     /// The handlers of those tasks, and the others that are still running.
     runs: BTreeMap<(Uuid, i64), Arc<HandlerRun>>,
     followers: JoinSet<()>,
+    abandoned_handlers: u32,
     /// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
     abandoned: HashSet<(Uuid, i64)>,
     /// The stream's operations, by id. One that is removed without a response continues as a unary call.
     pending: BTreeMap<i64, (Act, oneshot::Sender<WorkAnswer>)>,
     last_id: i64,
+}
+
+impl State {
+    fn lose(&mut self, key: (Uuid, i64)) {
+        self.abandoned.remove(&key);
+        if let Some(run) = self.runs.get(&key) {
+            run.attempt_ended.cancel();
+        }
+        if let Some(lost) = self.held.get(&key) {
+            lost.cancel();
+        }
+    }
 }
 
 impl Session {
@@ -107,6 +124,8 @@ impl Session {
             stopping: CancellationToken::new(),
             drained: CancellationToken::new(),
             halted: CancellationToken::new(),
+            exiting: CancellationToken::new(),
+            closed: CancellationToken::new(),
             name: Uuid::new_v4().to_string(),
             arrivals,
             state: Mutex::default(),
@@ -191,14 +210,7 @@ impl Session {
     pub fn forget(&self, task: &Task) {
         let (mut state, key) = (self.state(), (task.uuid, task.attempt));
         state.held.remove(&key);
-        let is_running = |run: &Arc<HandlerRun>| {
-            run.is_reported
-                && run.state() == proto::HandlerState::Running
-                && !run.is_suspending.load(Ordering::Relaxed)
-        };
-        if !state.runs.get(&key).is_some_and(is_running) {
-            state.runs.remove(&key);
-        }
+        state.runs.remove(&key);
         self.changed.notify_one();
     }
 
@@ -209,30 +221,44 @@ impl Session {
         followers.spawn(reports);
     }
 
-    /// Waits briefly until the ends of handlers are reported, which frees their keys.
-    pub async fn flush_reports(&self) {
-        let followers = std::mem::take(&mut self.state().followers);
-        _ = timeout(FLUSH_TIMEOUT, followers.join_all()).await;
+    /// Waits briefly until the holds of finished handlers have ended, and those of running ones are shortened. Returns the
+    /// remaining reports, which continue as unary calls.
+    pub async fn close(&self, connection: AbortHandle) -> JoinSet<()> {
+        self.exiting.cancel();
+        let mut followers = std::mem::take(&mut self.state().followers);
+        let flush = async { while followers.join_next().await.is_some() {} };
+        _ = timeout(FLUSH_TIMEOUT, flush).await;
+        connection.abort();
+        self.use_calls();
+        self.closed.cancel();
+        followers
     }
 
-    /// Forgets a handler that has outlived its task.
-    pub fn forget_run(&self, task: &Task) {
-        let (mut state, key) = (self.state(), (task.uuid, task.attempt));
-        if !state.held.contains_key(&key) {
-            state.runs.remove(&key);
-        }
+    fn use_calls(&self) {
+        let mut state = self.state();
+        state.transport = Transport::Polling;
+        state.pending.clear();
+    }
+
+    /// Handles the server's report that a lease is lost.
+    pub fn lose(&self, task: &Task) {
+        self.state().lose((task.uuid, task.attempt));
     }
 
     /// An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0.
     pub fn running_attempt(&self, task: &Task) -> i64 {
+        let may_skip_hung = self.has("abandoned_handlers");
         let state = self.state();
         let mut earlier = state
             .runs
             .range((task.uuid, i64::MIN)..(task.uuid, task.attempt));
-        let running = earlier.rfind(|(_, run)| {
-            run.began.get().is_some() && !run.is_suspending.load(Ordering::Relaxed)
-        });
+        let running = earlier.rfind(|(_, run)| run.blocks_retry(may_skip_hung));
         running.map_or(0, |((_, attempt), _)| *attempt)
+    }
+
+    /// Whether heartbeats must announce a shutdown. On a stream, the drain does.
+    pub fn reports_stop(&self) -> bool {
+        self.stopping.is_cancelled() && self.is_polling() && self.has("abandoned_handlers")
     }
 
     pub fn is_polling(&self) -> bool {

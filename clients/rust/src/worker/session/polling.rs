@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use super::{MAX_BACKOFF, Session, Transport};
+use super::{MAX_BACKOFF, Session, abandoned};
 use crate::Error;
 use crate::error::retry_after;
 use crate::proto::WorkAnswer;
@@ -23,8 +23,7 @@ impl Session {
     pub(super) async fn poll(&self) -> Result<(), Error> {
         let warning = "the worker stream is not available; using long polling";
         self.client.nodes.warn_once(&[warning.into()]);
-        self.state().transport = Transport::Polling;
-        self.state().pending.clear();
+        self.use_calls();
 
         let error = match self.drained.run_until_cancelled(self.claim_tasks()).await {
             None => return std::future::pending().await,
@@ -51,18 +50,22 @@ impl Session {
         let (end, mut wait) = (Instant::now() + POLLING_PERIOD, Duration::ZERO);
         while Instant::now() < end {
             let held = self.state().held.len() as u32;
-            let free = self.settings.capacity().saturating_sub(held);
+            let free = self.usable_capacity().saturating_sub(held);
             if free == 0 || self.stopping.is_cancelled() {
                 self.changed.notified().await;
                 continue;
             }
 
             let claim = self.settings.claim.clone().wait(wait);
-            let response = self.client.send_claim(claim, free.min(MAX_CLAIMED)).await?;
+            let call =
+                CallPolicy::write().with_header(abandoned::header(self.abandoned_handlers()));
+            let (max, asked) = (free.min(MAX_CLAIMED), Instant::now());
+            let response = self.client.send_claim(claim, max, call).await?;
             (self.state().was_accepted, wait) = (true, CLAIM_WAIT);
             if !response.message.tasks.is_empty() {
                 self.set_capabilities(response.message.capabilities);
-                self.receive(response.message.tasks, usize::MAX, response.tries > 1);
+                let is_late = response.tries > 1 || asked.elapsed() > self.settings.lease;
+                self.receive(response.message.tasks, usize::MAX, is_late);
             }
         }
         Ok(())

@@ -13,16 +13,21 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{Session, Transport};
+use super::{Session, Transport, abandoned};
 use crate::Error;
 use crate::error::{no_response, rejection};
 use crate::legacy::required_capability;
 use crate::proto::work_act::Act;
-use crate::proto::{WorkAct, WorkAnswer, WorkHello, WorkLease, WorkRequest, WorkResponse};
+use crate::proto::{
+    AbandonedHandlers, WorkAct, WorkAnswer, WorkHello, WorkLease, WorkRequest, WorkResponse,
+};
 
 /// A server that sends nothing for this long is considered down. A healthy server sends a message every ten seconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// After a silence of a whole lease, the process or the connection may have stalled. The leases of the tasks that arrive
+/// within this time are confirmed before they start.
+const DOUBT_PERIOD: Duration = Duration::from_secs(1);
 const MAX_OPERATIONS_PER_REQUEST: usize = 1000;
 /// The maximum number of tasks that the server delivers beyond the credit.
 const MAX_AUTO_PREFETCH: usize = 1000;
@@ -33,6 +38,7 @@ struct Position {
     last_id: i64,
     delivered: usize,
     credit: usize,
+    abandoned: AbandonedHandlers,
 }
 
 impl Session {
@@ -107,22 +113,30 @@ impl Session {
             None => AsciiMetadataValue::from_static("auto"),
         };
         request.metadata_mut().insert("corndogs-prefetch", prefetch);
+        position.abandoned = self.abandoned_handlers();
+        if let Some((name, value)) = abandoned::header(position.abandoned) {
+            request.metadata_mut().insert(name, value);
+        }
+        let (mut heard_at, mut doubt_until) = (Instant::now(), Instant::now());
         let mut service = nodes.client(node);
         let opened = nodes.try_once(node, OPEN_TIMEOUT, service.work(request));
         let mut responses = opened.await?.into_inner();
 
         let closed = || Status::unavailable("the node closed the worker stream");
-        let mut deadline = Instant::now() + IDLE_TIMEOUT;
         loop {
             tokio::select! {
                 biased;
-                response = timeout_at(deadline, responses.message()) => {
+                response = timeout_at(heard_at + IDLE_TIMEOUT, responses.message()) => {
                     let response = response.map_err(|_| no_response())??.ok_or_else(closed)?;
                     nodes.record_success(node);
-                    deadline = Instant::now() + IDLE_TIMEOUT;
+                    let now = Instant::now();
+                    if now - heard_at > self.settings.lease {
+                        doubt_until = now + DOUBT_PERIOD;
+                    }
+                    heard_at = now;
                     let unused_credit = position.credit.saturating_sub(position.delivered);
                     position.delivered += response.tasks.len();
-                    if !self.handle_response(response, unused_credit) {
+                    if !self.handle_response(response, unused_credit, now < doubt_until) {
                         return Err(closed());
                     }
                 }
@@ -151,7 +165,13 @@ impl Session {
     }
 
     fn next_request(&self, position: &mut Position) -> WorkRequest {
+        let (abandoned, capacity) = (self.abandoned_handlers(), self.usable_capacity());
+        let is_news = abandoned != position.abandoned && self.has("abandoned_handlers");
         let (state, mut request) = (self.state(), WorkRequest::default());
+        // Until a stream has responded, the capabilities are those of the previous one.
+        if is_news && state.transport == Transport::Streaming {
+            (position.abandoned, request.abandoned) = (abandoned, Some(abandoned));
+        }
         for (&id, (act, _)) in state.pending.range(position.last_id + 1..) {
             if request.acts.len() == MAX_OPERATIONS_PER_REQUEST {
                 self.changed.notify_one();
@@ -166,7 +186,7 @@ impl Session {
         // excludes completions with a next task, which may have to wait for queue capacity.
         let is_final = |act: &Act| matches!(act, Act::Complete(done) if done.next_task.is_none());
         let completing = state.pending.values().filter(|(act, _)| is_final(act));
-        let capacity = (self.settings.capacity() + self.settings.prefetch.unwrap_or(0)) as usize;
+        let capacity = (capacity + self.settings.prefetch.unwrap_or(0)) as usize;
         let allowance = match state.has_prefetched {
             true => capacity + MAX_AUTO_PREFETCH,
             false => capacity,
@@ -183,11 +203,20 @@ impl Session {
     }
 
     /// Returns false if the worker must reconnect.
-    fn handle_response(&self, response: WorkResponse, unused_credit: usize) -> bool {
+    fn handle_response(
+        &self,
+        response: WorkResponse,
+        unused_credit: usize,
+        follows_silence: bool,
+    ) -> bool {
         if self.state().transport != Transport::Streaming || !response.capabilities.is_empty() {
             self.set_capabilities(response.capabilities);
+            self.changed.notify_one();
         }
-        self.receive(response.tasks, unused_credit, false);
+        let mut tasks = response.tasks.iter();
+        let is_late =
+            follows_silence && tasks.any(|task| task.reports_handler && !task.is_reserved);
+        self.receive(response.tasks, unused_credit, is_late);
         if response.is_drained {
             self.drained.cancel();
         }
@@ -197,10 +226,7 @@ impl Session {
         state.takes_further_tasks |= response.takes_further_tasks;
         for lease in response.lost {
             let uuid = Uuid::try_parse(&lease.uuid).unwrap_or_default();
-            state.abandoned.remove(&(uuid, lease.attempt));
-            if let Some(lost) = state.held.get(&(uuid, lease.attempt)) {
-                lost.cancel();
-            }
+            state.lose((uuid, lease.attempt));
         }
 
         let mut failure = None;

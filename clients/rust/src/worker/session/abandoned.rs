@@ -1,0 +1,59 @@
+//! Counts the abandoned handlers, and the slots that they occupy.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tonic::metadata::AsciiMetadataValue;
+
+use super::Session;
+use crate::proto::AbandonedHandlers;
+use crate::worker::MAX_HELD;
+use crate::worker::leases::HeldTask;
+
+/// Counts a handler as abandoned until it is dropped.
+pub struct Counted<'a>(&'a Session);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.state().abandoned_handlers -= 1;
+        self.0.changed.notify_one();
+    }
+}
+
+impl Session {
+    /// Stops holding the tasks of a handler that is still running.
+    pub fn abandon_handler(&self, batch: &[Arc<HeldTask>]) -> Counted<'_> {
+        let mut state = self.state();
+        for held in batch {
+            held.run.is_abandoned.store(true, Ordering::Relaxed);
+            let task = held.job.task();
+            if let Some(lost) = state.held.remove(&(task.uuid, task.attempt)) {
+                lost.cancel();
+            }
+        }
+        state.abandoned_handlers += 1;
+        self.changed.notify_one();
+        Counted(self)
+    }
+
+    pub(super) fn abandoned_handlers(&self) -> AbandonedHandlers {
+        let count = self.state().abandoned_handlers;
+        AbandonedHandlers {
+            count,
+            occupied_slots: count.saturating_sub(self.settings.max_abandoned),
+        }
+    }
+
+    /// The number of tasks that fill the slots without abandoned handlers.
+    pub(super) fn usable_capacity(&self) -> u32 {
+        let occupied = self.abandoned_handlers().occupied_slots;
+        MAX_HELD.min(self.settings.concurrency.saturating_sub(occupied) * self.settings.batch_size)
+    }
+}
+
+/// The header of a new stream or claim.
+pub fn header(handlers: AbandonedHandlers) -> Option<(&'static str, AsciiMetadataValue)> {
+    let value =
+        (handlers.count > 0).then(|| format!("{},{}", handlers.count, handlers.occupied_slots))?;
+    Some(("corndogs-abandoned", value.parse().ok()?))
+}
