@@ -228,9 +228,9 @@ pub(crate) fn check_costs(
 /// Whether a task counts towards `max_waiting`. [`View::waiting`] returns the number of such tasks in a queue.
 pub(crate) fn counts_as_waiting(view: &impl View, task: &Task) -> bool {
     match task.condition() {
-        TaskCondition::InFlight | TaskCondition::HeldBack => false,
-        TaskCondition::Dead => !view.has(version::EXACT_WAITING_COUNTS),
-        TaskCondition::Claimable | TaskCondition::Delayed | TaskCondition::Behind => true,
+        TaskCondition::InFlight(_) | TaskCondition::HeldBack => false,
+        TaskCondition::Dead { .. } => !view.has(version::EXACT_WAITING_COUNTS),
+        TaskCondition::Claimable | TaskCondition::Delayed(_) | TaskCondition::Behind => true,
     }
 }
 

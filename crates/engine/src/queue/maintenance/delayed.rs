@@ -9,7 +9,7 @@ use crate::now::Now;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{lookup, step};
 use crate::queue::steps::timeouts;
-use crate::store::rows::{DEAD, Task, TaskCondition, Timer};
+use crate::store::rows::{DEAD, Task, Timer};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -63,9 +63,7 @@ pub(crate) fn promote_due(
 /// Returns whether a task is delayed, and until when, after a client has moved it to `state`. Moving a task to `dead`
 /// clears its delay; earlier cluster versions kept it.
 pub(crate) fn delay_after_move(view: &impl View, before: &Task, state: &str) -> (bool, i64) {
-    let dies = before.condition() == TaskCondition::Delayed
-        && *state == *DEAD
-        && *before.current_state != *DEAD;
+    let dies = before.delay_reason().is_some() && *state == *DEAD && *before.current_state != *DEAD;
     match dies && view.has(version::DEAD_TASKS_LOSE_DELAYS) {
         true => (false, 0),
         false => (before.is_delayed, before.not_before_ns),

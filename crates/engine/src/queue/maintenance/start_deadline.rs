@@ -9,7 +9,7 @@ use crate::now::Now;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{interned_names, lookup, step};
 use crate::queue::rules::archive::to_archived;
-use crate::store::rows::{Task, TaskCondition, Timer, TransitionKind};
+use crate::store::rows::{Task, Timer, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -51,7 +51,7 @@ pub(crate) fn expire(now: Now, before: Arc<Task>) -> Change {
 /// Postpones the start deadline of a task that is still delayed because the wall time reaches its `not_before` later
 /// than predicted. The task thus still gets its full time to be started.
 fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task> {
-    let awaits_not_before = before.condition() == TaskCondition::Delayed && before.attempt == 0;
+    let awaits_not_before = before.delay_reason().is_some() && before.attempt == 0;
     if !awaits_not_before || !view.has(version::DEADLINES_FOLLOW_DELAYS) {
         return None;
     }

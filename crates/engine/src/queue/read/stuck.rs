@@ -259,8 +259,8 @@ pub fn find_run_blocker(
         };
         match task.condition() {
             // A delayed task becomes claimable automatically, so the run isn't stuck.
-            TaskCondition::Delayed => return Ok(None),
-            TaskCondition::Dead
+            TaskCondition::Delayed(_) => return Ok(None),
+            TaskCondition::Dead { .. }
                 if dead_part.is_none()
                     && !joins_blocked_by(view, uuid, &mut budget)?.is_empty() =>
             {

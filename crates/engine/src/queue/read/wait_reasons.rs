@@ -69,7 +69,7 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
         ..WaitReasons::default()
     };
     match task.condition() {
-        TaskCondition::Delayed => {
+        TaskCondition::Delayed(_) => {
             let timer = task
                 .delay_timer()
                 .filter(|(_, due)| due.at_ns < i64::MAX || !task.is_suspended());
@@ -84,7 +84,7 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
             waits.parts_left = task.blocked_join().map_or(0, |join| join.left);
             waits.unfinished = joins::unfinished_parts(view, task, MAX_LISTED_PARTS)?;
         }
-        TaskCondition::Claimable | TaskCondition::InFlight | TaskCondition::Dead => {}
+        TaskCondition::Claimable | TaskCondition::InFlight(_) | TaskCondition::Dead { .. } => {}
     }
     count_ahead(view, task, now, &mut waits)?;
     Ok(waits)

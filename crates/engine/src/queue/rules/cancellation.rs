@@ -68,13 +68,14 @@ pub(crate) fn cancel(
 /// A dead task doesn't reclaim its unique key: it must compensate even if a newer task holds that.
 fn to_canceling(view: &impl View, before: &Task) -> Option<Task> {
     let now = view.header().now;
-    let mut after = match before.condition() {
+    let mut after = before.clone();
+    match before.condition() {
         TaskCondition::HeldBack | TaskCondition::Behind => return None,
-        _ if before.is_dead() => to_requeued(view, now, &Requeue::default(), before)?,
-        _ => before.clone(),
-    };
-    if after.is_delayed {
-        after.delay(now, now.wall_ns);
+        TaskCondition::Claimable | TaskCondition::InFlight(_) => {}
+        TaskCondition::Delayed(_) if !before.is_dead() => after.delay(now, now.wall_ns),
+        TaskCondition::Delayed(_) | TaskCondition::Dead { .. } => {
+            after = to_requeued(view, now, &Requeue::default(), before)?;
+        }
     }
 
     after.history = transition::append(before, TransitionKind::Canceling, now.wall_ns);

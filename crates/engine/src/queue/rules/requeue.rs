@@ -17,12 +17,14 @@ pub(crate) fn to_requeued(
     requeue: &durable::Requeue,
     before: &Task,
 ) -> Option<Task> {
-    if let TaskCondition::HeldBack | TaskCondition::Behind = before.condition() {
+    match before.condition() {
         // The task becomes claimable only when the tasks that it waits for have ended.
-        return None;
-    }
-    if before.extras.has_lost_payload {
-        return None;
+        TaskCondition::HeldBack | TaskCondition::Behind => return None,
+        TaskCondition::Dead { has_payload } if !has_payload => return None,
+        TaskCondition::Claimable
+        | TaskCondition::Delayed(_)
+        | TaskCondition::InFlight(_)
+        | TaskCondition::Dead { .. } => {}
     }
     let state = |name: &str| {
         let known = [&before.current_state, &before.auto_target_state];

@@ -14,7 +14,6 @@ use crate::store::{Change, StoreError, View};
 
 /// A claim skips at most this many tasks.
 pub(crate) const MAX_SKIPPED: usize = 100;
-const SUSPECT_DELAY_NS: i64 = 60 * NS_PER_S;
 /// Holds end in any order, and claims examine only the first few delayed tasks.
 const HELD_KEY_DELAY_NS: i64 = 5 * NS_PER_S;
 
@@ -36,7 +35,7 @@ pub(crate) fn admits(
 pub(crate) fn set_aside(view: &impl View, now: Now, before: Arc<Task>) -> Change {
     let delay_ns = match is_key_held(view, &before) {
         true => HELD_KEY_DELAY_NS,
-        false => SUSPECT_DELAY_NS,
+        false => Declined::SUSPECT_DELAY_NS,
     };
     let declined = Declined {
         attempt: before.attempt,

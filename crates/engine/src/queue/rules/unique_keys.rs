@@ -175,7 +175,10 @@ pub(crate) fn replace_payload(
                     }
                 });
             }
-            _ => after.delay(now, submit.not_before_ns),
+            TaskCondition::Claimable
+            | TaskCondition::Delayed(_)
+            | TaskCondition::InFlight(_)
+            | TaskCondition::Dead { .. } => after.delay(now, submit.not_before_ns),
         }
     }
     let costs = to_costs(view, submit.costs);

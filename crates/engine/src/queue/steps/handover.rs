@@ -11,7 +11,7 @@ use super::editor::StepEditor;
 use super::{inbox, rows};
 use crate::proto::durable::{ReadSignals, Submit, UniqueMode};
 use crate::queue::base::lookup;
-use crate::store::rows::{Inbox, StepRow, StepSource, StepValue, Task, TaskCondition};
+use crate::store::rows::{Inbox, StepRow, StepSource, StepValue, Task};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -215,7 +215,7 @@ fn inherit_cancellation(editor: &mut StepEditor, ended: &Task) {
     }
     editor.cancellation = ended.extras.cancellation;
     editor.cancellation.is_inherited = true;
-    if editor.cancellation.is_requested && editor.task.condition() == TaskCondition::Delayed {
+    if editor.cancellation.is_requested && editor.task.delay_reason().is_some() {
         editor.task.delay(editor.now, editor.now.wall_ns);
     }
 }

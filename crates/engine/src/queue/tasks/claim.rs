@@ -12,7 +12,7 @@ use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, oversized, queue_limits};
 use crate::queue::maintenance::start_deadline;
-use crate::queue::rules::{declined, skipped, transition};
+use crate::queue::rules::{declined, skipped, suspects, transition};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -25,17 +25,52 @@ pub(crate) fn step(view: &impl View, now: Now, claim: Claim) -> Result<Step, Sto
     if !skipped::admits(view, &claim, &before)? {
         return Ok((Outcome::Task(None), Vec::new()));
     }
-    let (before, undelayed) = declined::end_delay(before);
-    let after = Arc::new(to_claimed(view, now, &claim, &before));
-    let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
-    let spent = queue_limits::consume_token(view, &before.queue, now);
-    let by_limits = consumption::charge_claim(view, &before)?;
-    let mut changes = Vec::from_iter(undelayed);
-    changes.push(Change::Replace { before, after });
-    changes.extend(spent);
-    changes.extend(by_limits);
-    changes.extend(selection.changes);
-    Ok((outcome, changes))
+    let lease = Lease::new(view, now, &claim, before);
+    let outcome = Outcome::Task(Some(TaskRow::Live(lease.after.clone())));
+    let changes = lease.charge(view, now, &claim)?.chain(selection.changes);
+    Ok((outcome, changes.collect()))
+}
+
+/// The lease that a claim would get on a task.
+pub(super) struct Lease {
+    before: Arc<Task>,
+    pub after: Arc<Task>,
+    end_of_delay: Option<Change>,
+}
+
+impl Lease {
+    pub fn new(view: &impl View, now: Now, claim: &Claim, task: Arc<Task>) -> Self {
+        let (before, end_of_delay) = declined::end_delay(task);
+        let after = Arc::new(to_claimed(view, now, claim, &before));
+        Self {
+            before,
+            after,
+            end_of_delay,
+        }
+    }
+
+    /// Returns the changes that begin the lease, and charge it to its worker, its queue and its limits.
+    pub fn charge<V: View>(
+        self,
+        view: &V,
+        now: Now,
+        claim: &Claim,
+    ) -> Result<impl Iterator<Item = Change> + use<V>, StoreError> {
+        let Self {
+            before,
+            after,
+            end_of_delay,
+        } = self;
+        let by_worker = suspects::register(view, claim, &after)?;
+        let by_queue = queue_limits::consume_token(view, &before.queue, now);
+        let by_limits = consumption::charge_claim(view, &before)?;
+        Ok(by_worker
+            .into_iter()
+            .chain(end_of_delay)
+            .chain([Change::Replace { before, after }])
+            .chain(by_queue)
+            .chain(by_limits))
+    }
 }
 
 /// Returns the queues that a claim requests, possibly with duplicates.
@@ -121,7 +156,7 @@ pub(crate) fn next_claimable_in(
 }
 
 /// The row after the claim: states swapped first, then overridden.
-pub(crate) fn to_claimed(view: &impl View, now: Now, claim: &Claim, before: &Task) -> Task {
+fn to_claimed(view: &impl View, now: Now, claim: &Claim, before: &Task) -> Task {
     let overridden = |swapped: &Name, name: &str| match name.is_empty() {
         true => swapped.clone(),
         false => {

@@ -8,11 +8,11 @@ use crate::now::Now;
 use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::counted_bytes;
 use crate::queue::limits::queue_weights::QueueWeights;
-use crate::queue::limits::{consumption, fair_queues, oversized, queue_limits};
-use crate::queue::rules::{declined, prefetch, skipped, suspects};
+use crate::queue::limits::{fair_queues, oversized};
+use crate::queue::rules::{prefetch, skipped};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::Task;
-use crate::store::{Change, StoreError, ViewMut};
+use crate::store::{StoreError, ViewMut};
 
 pub(crate) fn apply(
     store: &mut impl ViewMut,
@@ -48,28 +48,17 @@ pub(crate) fn apply(
             next.advance(&before, store, now)?;
             continue;
         }
-        let (before, undelayed) = declined::end_delay(before);
-        let after = Arc::new(claim::to_claimed(store, now, claim, &before));
-        may_prefetch = may_prefetch && prefetch::admits(store, &batch, &after);
+        let lease = claim::Lease::new(store, now, claim, before.clone());
+        may_prefetch = may_prefetch && prefetch::admits(store, &batch, &lease.after);
         if rows.len() >= free_slots && !may_prefetch {
             break;
         }
-        bytes += counted_bytes(version, &after);
+        bytes += counted_bytes(version, &lease.after);
         if bytes > batch.max_bytes && !rows.is_empty() {
             break;
         }
-        rows.push(TaskRow::Live(after.clone()));
-        let spent = queue_limits::consume_token(store, &before.queue, now);
-        let by_limits = consumption::charge_claim(store, &before)?;
-        for change in suspects::register(store, claim, &after)? {
-            store.record(change)?;
-        }
-        undelayed.map_or(Ok(()), |change| store.record(change))?;
-        store.record(Change::Replace {
-            before: before.clone(),
-            after,
-        })?;
-        for change in spent.into_iter().chain(by_limits).chain(selection.changes) {
+        rows.push(TaskRow::Live(lease.after.clone()));
+        for change in lease.charge(store, now, claim)?.chain(selection.changes) {
             store.record(change)?;
         }
         next.advance(&before, store, now)?;

@@ -6,13 +6,14 @@ use crate::store::rows::{Task, TaskCondition};
 
 /// A blocked task stays blocked, and then waits for this time. A retrying task keeps its failures.
 pub(super) fn set_due_time(now: Now, task: &mut Task, due_ns: i64) -> Result<(), SkipReason> {
-    let condition = task.condition();
-    if task.is_dead() {
-        return Err(SkipReason::Dead);
-    }
-    if condition == TaskCondition::Claimable && due_ns <= now.wall_ns {
-        return Ok(());
-    }
+    let is_blocked = match task.condition() {
+        TaskCondition::InFlight(_) => return Err(SkipReason::Running),
+        TaskCondition::Dead { .. } => return Err(SkipReason::Dead),
+        _ if task.is_dead() => return Err(SkipReason::Dead),
+        TaskCondition::Claimable if due_ns <= now.wall_ns => return Ok(()),
+        TaskCondition::Claimable | TaskCondition::Delayed(_) => false,
+        TaskCondition::HeldBack | TaskCondition::Behind => true,
+    };
     // Its delay belongs to its waits. One that has resumed would appear to be suspended again.
     if task.last_attempt_suspended() {
         return Err(SkipReason::Suspended);
@@ -20,7 +21,7 @@ pub(super) fn set_due_time(now: Now, task: &mut Task, due_ns: i64) -> Result<(),
 
     let (due_ns, earlier) = (due_ns.max(now.wall_ns), task.timed_from);
     task.delay(now, due_ns);
-    if matches!(condition, TaskCondition::HeldBack | TaskCondition::Behind) {
+    if is_blocked {
         task.block();
     }
     let due = task.timed_from;

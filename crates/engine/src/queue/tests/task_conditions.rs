@@ -9,9 +9,12 @@ use crate::proto::durable::{
 use crate::store::rows::TaskCondition::{
     self, Behind, Claimable, Dead, Delayed, HeldBack, InFlight,
 };
+use crate::store::rows::{Delay, HandlerStage};
 use crate::store::{MemoryStore, View};
 use crate::version;
 
+const IN_FLIGHT: TaskCondition = InFlight(HandlerStage::Unknown);
+const DEAD: TaskCondition = Dead { has_payload: true };
 const NAMES: [&str; 4] = ["first", "newer", "join", "later"];
 
 fn conditions(store: &MemoryStore) -> Vec<TaskCondition> {
@@ -43,7 +46,7 @@ fn a_task_goes_through_all_conditions() {
         current_state: "submitted".into(),
         ..Claim::default()
     });
-    assert_eq!(does(2, vec![claim]), [InFlight]);
+    assert_eq!(does(2, vec![claim]), [IN_FLIGHT]);
     let others = [
         Submit {
             unique_key: "key".into(),
@@ -60,7 +63,10 @@ fn a_task_goes_through_all_conditions() {
         },
     ];
     let others = others.map(Kind::Submit).into();
-    assert_eq!(does(3, others), [InFlight, Behind, HeldBack, Delayed]);
+    assert_eq!(
+        does(3, others),
+        [IN_FLIGHT, Behind, HeldBack, Delayed(Delay::Scheduled)]
+    );
     // A failure would end the task, because a newer one is waiting.
     let bury = Kind::Update(Update {
         target: Some(Target {
@@ -71,7 +77,10 @@ fn a_task_goes_through_all_conditions() {
         ..Update::default()
     });
     let buried = does(4, vec![bury]);
-    assert_eq!(buried, [Dead, Claimable, Claimable, Delayed]);
+    assert_eq!(
+        buried,
+        [DEAD, Claimable, Claimable, Delayed(Delay::Scheduled)]
+    );
     let in_time = does(9, Vec::new());
-    assert_eq!(in_time, [Dead, Claimable, Claimable, Claimable]);
+    assert_eq!(in_time, [DEAD, Claimable, Claimable, Claimable]);
 }

@@ -32,7 +32,7 @@ pub struct KeyUsage {
 impl KeyUsage {
     fn of_task(task: &Task, limit: Option<&Limit>) -> Self {
         let condition = task.condition();
-        let is_held = condition == TaskCondition::InFlight;
+        let is_held = task.is_in_flight();
         Self {
             in_flight: is_held.into(),
             reserved: match limit {
@@ -44,7 +44,7 @@ impl KeyUsage {
             suspended: (task.is_suspended() && task.group().is_some()).into(),
             retries: task.waits_for_retry().into(),
             holders: (condition == TaskCondition::Claimable && task.is_in_holder_lane()).into(),
-            dead: (condition == TaskCondition::Dead).into(),
+            dead: matches!(condition, TaskCondition::Dead { .. }).into(),
         }
     }
 

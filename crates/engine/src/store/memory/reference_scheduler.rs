@@ -350,9 +350,9 @@ fn has_key_prefix(task: &Task, key: &str) -> bool {
 /// Whether ordering requires a task to wait for another one with the same key.
 fn waits_for(settings: &QueueSettings, task: &Task, other: &Task) -> bool {
     match other.condition() {
-        TaskCondition::InFlight => true,
-        TaskCondition::Delayed => other.attempt > 0 && *other.current_state != *DEAD,
-        TaskCondition::Dead => settings.dead_stops_order && *task.current_state != *DEAD,
+        TaskCondition::InFlight(_) => true,
+        TaskCondition::Delayed(_) => other.attempt > 0 && *other.current_state != *DEAD,
+        TaskCondition::Dead { .. } => settings.dead_stops_order && *task.current_state != *DEAD,
         TaskCondition::Claimable => other.is_in_holder_lane() && !task.is_in_holder_lane(),
         _ => false,
     }

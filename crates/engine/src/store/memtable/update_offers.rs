@@ -49,7 +49,7 @@ impl StoreState {
                 return Ok(());
             }
             let keeps_others = |task: &&&Arc<Task>| match task.condition() {
-                TaskCondition::InFlight | TaskCondition::Dead => true,
+                TaskCondition::InFlight(_) | TaskCondition::Dead { .. } => true,
                 _ => task.waits_for_retry() || task.is_in_holder_lane(),
             };
             for task in grouped.iter().filter(keeps_others) {

@@ -320,6 +320,8 @@ impl Declined {
     pub const CLASSES: u8 = 128;
     /// The class of tasks that a claim has skipped.
     pub const SKIPPED: u8 = Self::CLASSES / 2;
+    /// The delay of a skipped suspect, which also tells it from other skipped tasks.
+    pub const SUSPECT_DELAY_NS: i64 = 60_000_000_000;
 }
 
 /// The exception behind a failed attempt.

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::key::{RowKey, key_of_fields};
 use super::name::Name;
 use super::table::Table;
-use super::task::{DEAD, Task, TaskCondition};
+use super::task::{DEAD, Task};
 use crate::now::Now;
 
 /// The order in which the tasks of one queue and state are claimed.
@@ -254,11 +254,8 @@ impl Task {
 
     /// The task's place among the declined tasks; `None` unless a decline has caused its current delay.
     pub fn declined_place(&self) -> Option<Deadline> {
-        let declined = self.extras.declined.as_ref()?;
-        let is_current = declined.attempt == self.attempt
-            && self.condition() == TaskCondition::Delayed
-            && self.timed_from.steady_ns == declined.at_ns.saturating_add(declined.delay_ns);
-        is_current.then(|| Deadline {
+        let declined = self.current_decline()?;
+        self.delay_reason().map(|_| Deadline {
             at_ns: declined_position(&self.current_state, declined.class, self.priority),
             seq: self.seq,
         })

@@ -8,6 +8,7 @@
 //! [`Task::index_entries`] returns a task's index entries.
 
 mod archive;
+mod condition;
 mod count_key;
 pub mod digest;
 mod document;
@@ -40,6 +41,7 @@ mod task_encoding;
 mod tests;
 
 pub use archive::{Bucket, BucketKey};
+pub use condition::{Delay, TaskCondition};
 pub use count_key::{CountKey, lane_name, split_lane};
 pub use document::DocumentKey;
 pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
@@ -71,4 +73,4 @@ pub use steps::{
     StepSource, StepState, StepTotals, StepValue, ValueDetails, WaitDetails,
 };
 pub use table::Table;
-pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, Task, TaskCondition, answered};
+pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, Task, answered};

@@ -1,7 +1,8 @@
 //! The statuses that users see and filter by. A status is derived from the task's row, and is never stored in it.
 
+use super::condition::{Delay, TaskCondition};
 use super::history::TransitionKind;
-use super::task::{DEAD, EXPIRED, Task, TaskCondition};
+use super::task::{DEAD, EXPIRED, Task};
 
 /// What is happening to a task. The order is part of the log's format: add new statuses at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,20 +134,17 @@ impl Task {
                 _ => Status::Completed,
             };
         }
-        let has_failed = || {
-            self.extras.failures > 0
-                || self.declined_place().is_some()
-                || self.extras.lost_leases.is_some_and(|lost| lost.crashes > 0)
-        };
         match self.condition() {
-            TaskCondition::InFlight => Status::Running,
+            TaskCondition::InFlight(_) => Status::Running,
             TaskCondition::Claimable => Status::Waiting,
-            TaskCondition::Dead => Status::Dead,
+            TaskCondition::Dead { .. } => Status::Dead,
             _ if self.is_dead() => Status::Dead,
             TaskCondition::HeldBack | TaskCondition::Behind => Status::Blocked,
-            TaskCondition::Delayed if self.is_suspended() => Status::Suspended,
-            TaskCondition::Delayed if has_failed() => Status::Retrying,
-            TaskCondition::Delayed => Status::Scheduled,
+            TaskCondition::Delayed(Delay::Scheduled) => Status::Scheduled,
+            TaskCondition::Delayed(Delay::Suspended) => Status::Suspended,
+            TaskCondition::Delayed(
+                Delay::Backoff | Delay::Declined | Delay::Suspected | Delay::EarlierHandler,
+            ) => Status::Retrying,
         }
     }
 

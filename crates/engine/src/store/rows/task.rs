@@ -74,7 +74,7 @@ pub struct Task {
     pub not_before_ns: i64,
     /// The task moves to the state `dead` once this many attempts have failed or timed out; 0 means never.
     pub max_attempts: i64,
-    /// Whether the task is delayed, and so not in its ready lane. It can't be claimed yet, so no worker holds it.
+    /// Whether the task is kept out of its ready lane, although no worker holds it. [`Task::condition`] gives the reason.
     pub is_delayed: bool,
     /// When the current lease began, nanoseconds since 1970; 0 if no worker holds the task. A lease ends when the task
     /// times out, finishes, or is updated to another state.
@@ -87,24 +87,6 @@ pub struct Task {
     /// The cached hash. A row's hash is needed twice: when the row is added and when it is removed.
     #[serde(skip)]
     pub known_hash: CachedHash,
-}
-
-/// The scheduling status of a live task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TaskCondition {
-    /// It waits for a worker: a claim can take it.
-    Claimable,
-    /// It waits for the timestamp given at submit, for the end of its backoff after a failed attempt, or, if it is
-    /// suspended, for named values.
-    Delayed,
-    /// It is a join, blocked until its parts have finished.
-    HeldBack,
-    /// It waits until the task that holds its unique key has ended.
-    Behind,
-    /// A worker holds it.
-    InFlight,
-    /// It gets no further attempt unless it is requeued.
-    Dead,
 }
 
 /// The cached hash of a row that no longer changes; 0 until computed. A clone may be modified, so it starts without a
@@ -127,18 +109,6 @@ impl PartialEq for CachedHash {
 impl Eq for CachedHash {}
 
 impl Task {
-    /// The task's scheduling status while it is live.
-    pub fn condition(&self) -> TaskCondition {
-        match *self.current_state == *DEAD {
-            _ if self.is_in_flight() => TaskCondition::InFlight,
-            _ if self.blocked_join().is_some() => TaskCondition::HeldBack,
-            _ if self.extras.behind.is_some() => TaskCondition::Behind,
-            _ if self.has_delay() => TaskCondition::Delayed,
-            true => TaskCondition::Dead,
-            false => TaskCondition::Claimable,
-        }
-    }
-
     /// Whether the task has a delay that can end. A task without its payload is delayed only so that no claim takes it.
     pub fn has_delay(&self) -> bool {
         self.is_delayed && !self.extras.has_lost_payload
@@ -261,8 +231,8 @@ impl Task {
 
     /// Whether others with the same key must wait for its next attempt.
     pub fn waits_for_retry(&self) -> bool {
-        let waits = self.extras.is_in_order && self.attempt > 0 && self.is_delayed;
-        waits && self.condition() == TaskCondition::Delayed && *self.current_state != *DEAD
+        let waits = self.extras.is_in_order && self.attempt > 0;
+        waits && self.delay_reason().is_some() && *self.current_state != *DEAD
     }
 
     /// Whether the task has been claimed before, and so precedes all others of its ordering key.

@@ -272,9 +272,9 @@ impl Oracle {
 /// Whether a task blocks other tasks of the same key in an ordered queue.
 fn holds_back(other: &Task, state: &str, dead_stops_order: bool) -> bool {
     match other.condition() {
-        TaskCondition::InFlight => true,
-        TaskCondition::Delayed => other.attempt > 0,
-        TaskCondition::Dead => dead_stops_order && state != DEAD,
+        TaskCondition::InFlight(_) => true,
+        TaskCondition::Delayed(_) => other.attempt > 0,
+        TaskCondition::Dead { .. } => dead_stops_order && state != DEAD,
         _ => false,
     }
 }
