@@ -125,6 +125,12 @@ gates! {
     7 FUNCTION_PAUSES "A queue's settings can pause single functions."
     7 INCIDENTS "The state stores incidents, and the leader submits their notifications."
     7 OPERATOR_SIGNALS "The audit log retains an operator's signals and messages as operations."
+
+    8 KEYLESS_HOLDS "Every handler that outlives its attempt has a hold, and its worker's claims skip the retry."
+    8 HOLD_ENDS "A forced cancellation ends a task's holds, and a heartbeat's timeout applies to its hold."
+    8 CRASH_COUNTS "A lease that expires during a shutdown is no crash, and a saved step resets the count of crashes."
+    8 UNCONFIRMED_KEYS "A task with an ordering key or a concurrency limit starts without a confirmation."
+    8 UNREPORTED_EXPIRIES "A task whose lease expires before its reported start has no backoff, and obeys a missed cancellation."
 }
 
 /// Enables the test version in debug builds.

@@ -28,6 +28,7 @@ verbs! {
 /// List the connected workers, with their queues and running tasks
 ///
 /// Covers all nodes, and includes idle workers. A worker that has disconnected is listed until its leases expire.
+/// Abandoned handlers are still running after their attempts ended; they count as running only if they occupy a slot.
 #[derive(Debug, Args)]
 pub struct ListWorkers {
     /// Show only workers whose names contain this text.
@@ -113,10 +114,17 @@ fn format_workers(response: &ListConnectedWorkersResponse, with_tasks: bool) -> 
         return String::new();
     }
     let mut rows = vec![header_row(&[
-        "worker", "status", "queues", "running", "longest", "client", "address",
+        "worker",
+        "status",
+        "queues",
+        "running",
+        "abandoned",
+        "longest",
+        "client",
+        "address",
     ])];
     rows.extend(workers.iter().map(|worker| worker_row(worker, now_ns)));
-    remove_empty_columns(&mut rows, &["longest", "client", "address"]);
+    remove_empty_columns(&mut rows, &["abandoned", "longest", "client", "address"]);
     let mut tasks = vec![header_row(&[
         "uuid",
         "worker",
@@ -162,7 +170,11 @@ fn worker_row(worker: &ConnectedWorker, now_ns: i64) -> Vec<String> {
         queues.join(","),
         match worker.slots {
             0 => worker.running.to_string(),
-            slots => format!("{}/{slots}", worker.running),
+            slots => format!("{}/{slots}", worker.running + worker.abandoned_slots),
+        },
+        match worker.abandoned {
+            0 => String::new(),
+            count => count.to_string(),
         },
         worker
             .tasks

@@ -358,6 +358,10 @@ FailTaskRequest: handler 14 HandlerReport
 ReleaseTaskRequest: handler 7 HandlerReport
 SuspendTaskRequest: handler 9 HandlerReport
 WorkAnswer: is_reserved 11 bool
+HandlerReport: is_stopping 6 bool
+WorkRequest: abandoned 5 AbandonedHandlers
+AbandonedHandlers: count 1 uint32, occupied_slots 2 uint32
+ConnectedWorker: abandoned 15 int64, abandoned_slots 16 int64, has_automatic_prefetch 17 bool
 Task: requested_retries 32 int64, requeue_time 33 int64
 GetNextTaskRequest: strict_order 11 bool
 FailTaskRequest: payload 15 bytes, retry_at 16 int64

@@ -8,7 +8,7 @@ use tonic::{Request, Status};
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, http_call, wait_until};
 
-const CAPABILITIES: [&str; 12] = [
+const CAPABILITIES: [&str; 13] = [
     "reasons",
     "further_tasks",
     "steps",
@@ -20,6 +20,7 @@ const CAPABILITIES: [&str; 12] = [
     "finish_attempt",
     "strict_order",
     "step_order",
+    "abandoned_handlers",
     "ordered_queues",
 ];
 

@@ -868,16 +868,26 @@ class ListedTask(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., is_suspended: bool = ..., claim_time: _Optional[int] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., framework: _Optional[_Union[FrameworkDetails, _Mapping]] = ...) -> None: ...
 
 class WorkRequest(_message.Message):
-    __slots__ = ("hello", "credit", "acts", "drain")
+    __slots__ = ("hello", "credit", "acts", "drain", "abandoned")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
     ACTS_FIELD_NUMBER: _ClassVar[int]
     DRAIN_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
     hello: WorkHello
     credit: int
     acts: _containers.RepeatedCompositeFieldContainer[WorkAct]
     drain: bool
-    def __init__(self, hello: _Optional[_Union[WorkHello, _Mapping]] = ..., credit: _Optional[int] = ..., acts: _Optional[_Iterable[_Union[WorkAct, _Mapping]]] = ..., drain: bool = ...) -> None: ...
+    abandoned: AbandonedHandlers
+    def __init__(self, hello: _Optional[_Union[WorkHello, _Mapping]] = ..., credit: _Optional[int] = ..., acts: _Optional[_Iterable[_Union[WorkAct, _Mapping]]] = ..., drain: bool = ..., abandoned: _Optional[_Union[AbandonedHandlers, _Mapping]] = ...) -> None: ...
+
+class AbandonedHandlers(_message.Message):
+    __slots__ = ("count", "occupied_slots")
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    OCCUPIED_SLOTS_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    occupied_slots: int
+    def __init__(self, count: _Optional[int] = ..., occupied_slots: _Optional[int] = ...) -> None: ...
 
 class WorkHello(_message.Message):
     __slots__ = ("claim", "held", "session")
@@ -970,15 +980,17 @@ class WorkAnswer(_message.Message):
     def __init__(self, id: _Optional[int] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., uuid: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., steps: _Optional[_Iterable[_Union[_steps_pb2.Step, _Mapping]]] = ..., suspended: bool = ..., reason: _Optional[str] = ..., state: _Optional[str] = ..., is_canceling: bool = ..., is_reserved: bool = ...) -> None: ...
 
 class HandlerReport(_message.Message):
-    __slots__ = ("state", "run_time_us", "fallback_max_attempts", "at_most_once", "running_attempt")
+    __slots__ = ("state", "run_time_us", "fallback_max_attempts", "at_most_once", "running_attempt", "is_stopping")
     STATE_FIELD_NUMBER: _ClassVar[int]
     RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
     FALLBACK_MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     AT_MOST_ONCE_FIELD_NUMBER: _ClassVar[int]
     RUNNING_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    IS_STOPPING_FIELD_NUMBER: _ClassVar[int]
     state: HandlerState
     run_time_us: int
     fallback_max_attempts: int
     at_most_once: bool
     running_attempt: int
-    def __init__(self, state: _Optional[_Union[HandlerState, str]] = ..., run_time_us: _Optional[int] = ..., fallback_max_attempts: _Optional[int] = ..., at_most_once: bool = ..., running_attempt: _Optional[int] = ...) -> None: ...
+    is_stopping: bool
+    def __init__(self, state: _Optional[_Union[HandlerState, str]] = ..., run_time_us: _Optional[int] = ..., fallback_max_attempts: _Optional[int] = ..., at_most_once: bool = ..., running_attempt: _Optional[int] = ..., is_stopping: bool = ...) -> None: ...

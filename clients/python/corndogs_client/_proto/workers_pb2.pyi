@@ -40,7 +40,7 @@ class ListConnectedWorkersResponse(_message.Message):
     def __init__(self, workers: _Optional[_Iterable[_Union[ConnectedWorker, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., connected: _Optional[int] = ..., slots: _Optional[int] = ..., running: _Optional[int] = ..., missing_nodes: _Optional[_Iterable[int]] = ..., is_truncated: bool = ..., read_at: _Optional[int] = ...) -> None: ...
 
 class ConnectedWorker(_message.Message):
-    __slots__ = ("name", "instance", "client", "address", "queues", "states", "slots", "status", "is_polling", "node_id", "since", "last_seen", "running", "tasks")
+    __slots__ = ("name", "instance", "client", "address", "queues", "states", "slots", "status", "is_polling", "node_id", "since", "last_seen", "running", "tasks", "abandoned", "abandoned_slots", "has_automatic_prefetch")
     NAME_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,9 @@ class ConnectedWorker(_message.Message):
     LAST_SEEN_FIELD_NUMBER: _ClassVar[int]
     RUNNING_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
+    ABANDONED_SLOTS_FIELD_NUMBER: _ClassVar[int]
+    HAS_AUTOMATIC_PREFETCH_FIELD_NUMBER: _ClassVar[int]
     name: str
     instance: str
     client: str
@@ -69,7 +72,10 @@ class ConnectedWorker(_message.Message):
     last_seen: int
     running: int
     tasks: _containers.RepeatedCompositeFieldContainer[RunningTask]
-    def __init__(self, name: _Optional[str] = ..., instance: _Optional[str] = ..., client: _Optional[str] = ..., address: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., states: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ..., status: _Optional[str] = ..., is_polling: bool = ..., node_id: _Optional[int] = ..., since: _Optional[int] = ..., last_seen: _Optional[int] = ..., running: _Optional[int] = ..., tasks: _Optional[_Iterable[_Union[RunningTask, _Mapping]]] = ...) -> None: ...
+    abandoned: int
+    abandoned_slots: int
+    has_automatic_prefetch: bool
+    def __init__(self, name: _Optional[str] = ..., instance: _Optional[str] = ..., client: _Optional[str] = ..., address: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., states: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ..., status: _Optional[str] = ..., is_polling: bool = ..., node_id: _Optional[int] = ..., since: _Optional[int] = ..., last_seen: _Optional[int] = ..., running: _Optional[int] = ..., tasks: _Optional[_Iterable[_Union[RunningTask, _Mapping]]] = ..., abandoned: _Optional[int] = ..., abandoned_slots: _Optional[int] = ..., has_automatic_prefetch: bool = ...) -> None: ...
 
 class RunningTask(_message.Message):
     __slots__ = ("uuid", "queue", "function", "attempt", "claim_time", "usual_us", "is_overdue")

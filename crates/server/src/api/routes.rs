@@ -141,7 +141,7 @@ calls! {
         // Each task is authorized separately (`completions::authorize_each`).
         CompleteTasks: delegate(completions::complete_batch),
             CompleteTasksRequest: |_, needs| needs.require(WORK, RoleScope::AnyQueue);
-        ExtendTask: run_write(lifecycle::extend),
+        ExtendTask: delegate(lifecycle::extend),
             ExtendTaskRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, &r.queue, r.attempt);
         FailTask: run_audited(lifecycle::fail),
             FailTaskRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, &r.queue, r.attempt),

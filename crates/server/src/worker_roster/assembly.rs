@@ -32,6 +32,8 @@ pub struct QueueWorkers {
     pub connected: u64,
     /// How many of them have no free slot. A worker that doesn't report its slots is assumed to have one.
     pub busy: u64,
+    /// Their slots that abandoned handlers occupy.
+    pub abandoned_slots: u64,
     /// The states that they claim from.
     pub states: BTreeSet<String>,
     pub overdue: Option<OverdueTasks>,
@@ -121,12 +123,36 @@ impl Roster {
         self.missing_nodes.is_empty() && !self.is_truncated
     }
 
+    /// The most slots that tasks of these queues occupy; `None` unless one of their workers prefetches automatically.
+    /// Such a worker counts with all its slots, because its tasks change faster than they can be listed.
+    pub fn max_occupied_slots(&self, queues: &[String]) -> Option<u64> {
+        let workers = || {
+            self.workers
+                .iter()
+                .filter(|worker| worker.queues.iter().any(|queue| queues.contains(queue)))
+        };
+        let prefetches = |worker: &ConnectedWorker| {
+            worker.has_automatic_prefetch && (worker.status != DISCONNECTED || worker.running > 0)
+        };
+        let slots = workers().map(|worker| {
+            if prefetches(worker) {
+                worker.slots
+            } else {
+                worker.running
+            }
+        });
+        (!self.is_truncated && workers().any(prefetches)).then(|| slots.sum::<i64>().unsigned_abs())
+    }
+
     fn count(&mut self, worker: &ConnectedWorker) {
         for queue in &worker.queues {
             let sum = self.queues.entry(queue.clone()).or_default();
             sum.connected += 1;
-            sum.busy +=
-                u64::from(worker.running >= worker.slots.max(1) || worker.status == DRAINING);
+            sum.busy += u64::from(
+                worker.running + worker.abandoned_slots >= worker.slots.max(1)
+                    || worker.status == DRAINING,
+            );
+            sum.abandoned_slots += worker.abandoned_slots.unsigned_abs();
             sum.states.extend(worker.states.iter().cloned());
             let mut tasks = worker
                 .tasks
@@ -191,6 +217,9 @@ impl Workers {
             node_id,
             since: report.since_ns,
             last_seen: report.last_seen_ns,
+            abandoned: report.abandoned.into(),
+            abandoned_slots: report.abandoned_slots.into(),
+            has_automatic_prefetch: described.has_automatic_prefetch,
             ..ConnectedWorker::default()
         });
         let worker = &mut self.all[at];

@@ -1,7 +1,7 @@
 use super::Roster;
 use super::running_tasks::{Lease, RunningTasks};
 use crate::proto::peer::{PresenceResponse, WorkerDescription, WorkerPresence};
-use crate::proto::v1alpha1::RunningTask;
+use crate::proto::v1alpha1::{ConnectedWorker, RunningTask};
 
 const SECOND: i64 = 1_000_000_000;
 
@@ -128,4 +128,25 @@ fn polling_worker_is_connected_between_claims_and_while_it_holds_a_task() {
         assemble(&[("", "", "mail", 600)], &[""]),
         ["connected node=1 mail running=1"]
     );
+}
+
+#[test]
+fn automatically_prefetched_tasks_occupy_no_slots() {
+    let worker = |queue: &str, running, has_automatic_prefetch| ConnectedWorker {
+        queues: vec![queue.into()],
+        slots: 8,
+        running,
+        has_automatic_prefetch,
+        ..ConnectedWorker::default()
+    };
+    let roster = Roster {
+        workers: vec![
+            worker("mail", 120, true),
+            worker("mail", 3, false),
+            worker("batches", 100, false),
+        ],
+        ..Roster::default()
+    };
+    let occupied = ["mail", "batches"].map(|queue| roster.max_occupied_slots(&[queue.into()]));
+    assert_eq!(occupied, [Some(11), None]);
 }

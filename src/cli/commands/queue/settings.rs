@@ -81,6 +81,7 @@ pub struct SetQueue {
     #[arg(long, value_name = "BYTES", value_parser = parse_max_bytes)]
     max_bytes: Option<i64>,
     /// The timeout of tasks that are submitted without one: seconds, or a duration such as 10m.
+    /// It is a lease, which workers override and extend, so it does not limit run time.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     default_timeout: Option<i64>,
     /// The lease duration (visibility timeout) if neither the claim nor the task specifies one: seconds, or a duration.

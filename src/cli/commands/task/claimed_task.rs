@@ -128,7 +128,8 @@ pub struct CancelTask {
     target: TaskTarget,
     #[command(flatten)]
     key: KeyFlag,
-    /// Archive the task immediately, even if its handler handles cancellation.
+    /// Archive the task immediately, even if its handler handles cancellation. Also frees the keys and limits of a
+    /// hung handler, even if the task has finished.
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -22,6 +22,8 @@ use crate::proto::v1alpha1::{
 pub const TICK: Duration = Duration::from_millis(100);
 /// The delay before an operation is sent again, if the server lacked the capacity for it.
 const RESEND_DELAY: Duration = Duration::from_secs(1);
+/// The time in which a process reads the tasks that arrived while it was frozen.
+const AFTER_STALL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum State {
@@ -64,6 +66,10 @@ pub struct Leases {
     held: BTreeMap<(String, i64), Lease>,
     operations: BTreeMap<i64, Box<Operation>>,
     last_id: i64,
+    maintained_at: Option<Duration>,
+    /// Until then, arriving tasks may have been sent while the process was frozen.
+    doubts_until: Duration,
+    reports_stopping: bool,
     pub is_streaming: bool,
     pub completed: u64,
     pub failed: u64,
@@ -83,6 +89,8 @@ impl Leases {
     }
 
     pub fn hold(&mut self, task: Task, now: Duration, may_be_old: bool) {
+        self.detect_stall(now);
+        let may_be_old = may_be_old || now < self.doubts_until;
         let (state, heartbeat_at) =
             match may_be_old || task.is_reserved || self.running_attempt(&task) > 0 {
                 true => (State::Unconfirmed, Some(now)),
@@ -98,6 +106,25 @@ impl Leases {
             expires_at: now + self.duration,
             heartbeat_at,
         });
+    }
+
+    fn detect_stall(&mut self, now: Duration) {
+        if self
+            .maintained_at
+            .replace(now)
+            .is_some_and(|at| now > at + self.duration / 3)
+        {
+            self.doubts_until = now + AFTER_STALL;
+        }
+    }
+
+    /// Tells the server about a shutdown, in an immediate heartbeat for each task.
+    pub fn report_stopping(&mut self) {
+        if !std::mem::replace(&mut self.reports_stopping, true) {
+            self.held
+                .values_mut()
+                .for_each(|lease| lease.heartbeat_at = Some(Duration::ZERO));
+        }
     }
 
     /// An earlier attempt that has begun, and whose outcome is not acknowledged; otherwise 0.
@@ -196,6 +223,7 @@ impl Leases {
 
     /// Gives up the leases that would expire before the next tick, and queues the heartbeats that are due.
     pub fn maintain(&mut self, now: Duration) {
+        self.detect_stall(now);
         let (mut due, mut expired) = (Vec::new(), Vec::new());
         for (key, lease) in &mut self.held {
             let can_expire = match lease.state {
@@ -241,6 +269,7 @@ impl Leases {
         };
         Some(HandlerReport {
             running_attempt: self.running_attempt(&lease.task),
+            is_stopping: self.reports_stopping,
             ..report(&lease.task, state, lease.began_at)?
         })
     }

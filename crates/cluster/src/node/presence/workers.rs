@@ -43,6 +43,8 @@ struct Worker {
     last_seen: Duration,
     open_calls: usize,
     is_draining: bool,
+    abandoned: u32,
+    abandoned_slots: u32,
 }
 
 /// Keeps a worker listed as connected until it is dropped.
@@ -83,6 +85,8 @@ impl WorkerRegistry {
                     last_seen: now,
                     open_calls: 0,
                     is_draining: false,
+                    abandoned: 0,
+                    abandoned_slots: 0,
                 }))
             }
         };
@@ -95,6 +99,17 @@ impl WorkerRegistry {
         WorkerRegistration {
             registry: self.clone(),
             key,
+        }
+    }
+
+    /// Like [`WorkerRegistration::set_abandoned`], for a polling worker between its claims.
+    pub fn set_abandoned(&self, (instance, address): (&str, &str), count: u32, slots: u32) {
+        let now = self.now();
+        for worker in self.0.workers.lock().by_key.values_mut() {
+            let known = &worker.description;
+            if known.session.is_empty() && known.instance == instance && known.address == address {
+                (worker.abandoned, worker.abandoned_slots, worker.last_seen) = (count, slots, now);
+            }
         }
     }
 
@@ -135,6 +150,8 @@ impl WorkerRegistry {
             }),
             is_open: worker.open_calls > 0,
             is_draining: worker.is_draining,
+            abandoned: worker.abandoned,
+            abandoned_slots: worker.abandoned_slots,
             worker: Some(Arc::unwrap_or_clone(worker.description)),
         });
         PresenceResponse {
@@ -148,9 +165,18 @@ impl WorkerRegistry {
 impl WorkerRegistration {
     /// Records that the worker claims no more tasks.
     pub fn mark_draining(&self) {
+        self.edit(|worker| worker.is_draining = true);
+    }
+
+    /// Records how many handlers have outlived their attempts, and how many slots those occupy.
+    pub fn set_abandoned(&self, count: u32, slots: u32) {
+        self.edit(|worker| (worker.abandoned, worker.abandoned_slots) = (count, slots));
+    }
+
+    fn edit(&self, change: impl FnOnce(&mut Worker)) {
         let mut workers = self.registry.0.workers.lock();
         if let Some(worker) = self.key.and_then(|key| workers.by_key.get_mut(&key)) {
-            worker.is_draining = true;
+            change(worker);
         }
     }
 }

@@ -156,7 +156,7 @@ pub(crate) fn find_unsuspended(
     })
 }
 
-fn is_authorized(view: &(impl View + ?Sized), target: &Target, task: &Task) -> bool {
+pub(crate) fn is_authorized(view: &(impl View + ?Sized), target: &Target, task: &Task) -> bool {
     queue_scope::is_authorized(view, slice::from_ref(&target.checked_queue), &task.queue)
 }
 

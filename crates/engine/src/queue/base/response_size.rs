@@ -130,6 +130,7 @@ fn added_fields_len(task: &Task) -> usize {
         has_indexed_id: _,
         skipped_by_cancel: _,
         first_queue: _,
+        stopping_attempt: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])

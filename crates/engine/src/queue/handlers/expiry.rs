@@ -7,6 +7,7 @@ use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, to_unstar
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{DEAD, HandlerStage, LEASE_EXPIRED, Task, TransitionKind};
 use crate::store::{Change, View};
+use crate::version;
 
 /// After an outage, a worker has its lease duration to reconnect, within these bounds.
 const MIN_RECONNECT_S: i64 = 5;
@@ -52,6 +53,7 @@ pub(crate) fn expire(view: &impl View, now: Now, before: Arc<Task>) -> Change {
     }
 
     let retry = match before.extras.handler.stage {
+        HandlerStage::Unreported if view.has(version::UNREPORTED_EXPIRIES) => Retry::Immediately,
         HandlerStage::Unreported => Retry::Untried(0),
         _ => Retry::ByBackoff,
     };
@@ -60,7 +62,9 @@ pub(crate) fn expire(view: &impl View, now: Now, before: Arc<Task>) -> Change {
         ..RetryPolicy::of(&before)
     };
     let mut after = to_released_by(now, &before, TransitionKind::TimedOut, &retry, &policy);
-    (lost.attempt, lost.crashes) = (before.attempt, lost.crashes.saturating_add(1));
+    // A worker that was shutting down has been killed by its supervisor.
+    let is_crash = before.extras.stopping_attempt != before.attempt;
+    (lost.attempt, lost.crashes) = (before.attempt, lost.crashes.saturating_add(is_crash.into()));
     after.extras.edit(|extras| extras.lost_leases = Some(lost));
     // A task that was claimed from `dead` keeps its error.
     if *before.auto_target_state != *DEAD {

@@ -1,22 +1,29 @@
 //! Holds: a handler that outlives its attempt keeps its keys and its place in concurrency limits.
 //!
 //! A time limit, a cancellation or a requeue changes the task immediately, but cannot stop its code. The hold is a
-//! document, because the task may be archived or claimed again. It ends when the worker reports the handler's end, or
-//! stops renewing it. There is at most one for each attempt that was running.
+//! document, because the task may be archived or claimed again. It ends when the worker reports the handler's end or
+//! stops renewing it, or with a forced cancellation. There is at most one for each attempt that was running.
+//!
+//! A hold also keeps the retry away from that worker for a while. A task without keys has a hold only for this purpose.
 
 use uuid::Uuid;
 
-use crate::proto::durable::{HandlerState, Hold, Target, command::Kind};
+use crate::proto::durable::{Claim, HandlerState, Hold, Target, command::Kind};
 use crate::queue::base::filter::matches_name;
 use crate::queue::base::{document, lookup};
 use crate::queue::limits::queue_limits;
+use crate::queue::rules::release::worker_id;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::reserved::HOLDS;
-use crate::store::rows::HandlerStage;
+use crate::store::rows::{HandlerStage, Task};
 use crate::store::{Change, View};
+use crate::version;
 
 /// A handler that never ends blocks other tasks for this long.
 pub const MAX_HOLD_NS: i64 = 600 * NS_PER_S;
+/// How long a retry waits for a handler of the same task that its worker has failed to stop. Time limits and requeues
+/// exist to retry hung handlers, and there may be no other worker.
+pub(super) const MAX_WAIT_FOR_STOPPED_NS: i64 = 30 * NS_PER_S;
 
 fn name(uuid: Uuid, attempt: i64) -> String {
     format!("{uuid}/{attempt}")
@@ -29,22 +36,70 @@ pub fn task_of(name: &str) -> &str {
 
 /// The queue of a task that has a hold. The task itself may have been purged.
 pub fn queue_of(view: &dyn View, uuid: Uuid) -> Option<String> {
-    let hold = view.controls().holds().find(&format!("{uuid}/"))?;
+    let (_, hold) = view.controls().holds().of_task(uuid).next()?;
     Some(hold.queue.clone())
 }
 
+/// How long an attempt has had its hold.
+pub(super) fn age_ns(view: &impl View, uuid: Uuid, attempt: i64) -> Option<i64> {
+    let hold = view.controls().holds().get(&name(uuid, attempt))?;
+    Some(view.header().now.steady_ns.saturating_sub(hold.since_ns))
+}
+
+/// Whether a claim must leave this task alone, because of an earlier handler of the task or of its unique key.
+pub(crate) fn delays(view: &(impl View + ?Sized), claim: &Claim, task: &Task) -> bool {
+    let (holds, now_ns) = (view.controls().holds(), view.header().now.steady_ns);
+    let runs_in_claimer = |hold: &Hold| {
+        hold.worker_id != 0
+            && hold.worker_id == worker_id([&claim.session, &claim.worker])
+            && now_ns.saturating_sub(hold.since_ns) < MAX_WAIT_FOR_STOPPED_NS
+    };
+    // With a delay, a resumed task would appear to be suspended again.
+    holds.has_unique_key(&task.queue, &task.extras.unique_key)
+        || holds
+            .of_task(task.uuid)
+            .any(|(_, hold)| runs_in_claimer(hold))
+            && !task.last_attempt_suspended()
+}
+
+/// Begins or ends the holds that a change to a task affects.
+pub(crate) fn changed_by(view: &impl View, change: &Change) -> Vec<Change> {
+    match change {
+        Change::Cancel { after, .. }
+            if after.extras.cancellation.is_forced && view.has(version::HOLD_ENDS) =>
+        {
+            end_all(view, after.uuid, [""; 2])
+        }
+        _ => Vec::from_iter(begun_by(view, change)),
+    }
+}
+
+/// Ends a task's holds. An empty name matches any queue.
+pub(crate) fn end_all(view: &impl View, uuid: Uuid, queues: [&str; 2]) -> Vec<Change> {
+    let holds = view.controls().holds().of_task(uuid);
+    holds
+        .filter(|(_, hold)| queues.iter().all(|queue| matches_name(queue, &hold.queue)))
+        .map(|(name, _)| document::replace(view, HOLDS, name.clone(), None))
+        .collect()
+}
+
 /// The hold that a change makes necessary. After an expired lease, there is no worker to end one.
-pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
+fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
     let (before, after) = change.ended_lease()?;
     let may_run = matches!(
         after.extras.handler.stage,
         HandlerStage::Unreported | HandlerStage::Running
     );
-    let is_exclusive =
-        || before.unique_key().is_some() || queue_limits::has_concurrency_limit(view, before);
-    if !may_run || matches!(change, Change::TimeOut { .. }) || !is_exclusive() {
+    if !may_run || matches!(change, Change::TimeOut { .. }) {
         return None;
     }
+    let is_keyless =
+        before.unique_key().is_none() && !queue_limits::has_concurrency_limit(view, before);
+    let worker_id = match view.has(version::KEYLESS_HOLDS) {
+        true => worker_id([&before.extras.session, &before.worker]),
+        false if is_keyless => return None,
+        false => 0,
+    };
     let hold = Hold {
         queue: before.queue.to_string(),
         group: before.extras.group.to_string(),
@@ -60,6 +115,8 @@ pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
             0 => MAX_HOLD_NS,
             seconds => seconds.saturating_mul(NS_PER_S),
         },
+        worker_id,
+        is_keyless,
     };
     // A client may reuse the uuid of a task that was purged during its hold.
     let name = name(before.uuid, before.attempt);
@@ -67,11 +124,15 @@ pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
         .holds()
         .get(&name)
         .is_none()
-        .then(|| renew(view, name, hold))
+        .then(|| renew(view, name, hold, 0))
 }
 
-fn renew(view: &impl View, name: String, hold: Hold) -> Change {
-    let renewed_ns = view.header().now.steady_ns.saturating_add(hold.lease_ns);
+fn renew(view: &impl View, name: String, hold: Hold, timeout_s: i64) -> Change {
+    let duration_ns = match timeout_s {
+        1.. if view.has(version::HOLD_ENDS) => timeout_s.saturating_mul(NS_PER_S),
+        _ => hold.lease_ns,
+    };
+    let renewed_ns = view.header().now.steady_ns.saturating_add(duration_ns);
     let expires_ns = renewed_ns.min(hold.since_ns.saturating_add(MAX_HOLD_NS));
     document::write(view, HOLDS, name, &Hold { expires_ns, ..hold })
 }
@@ -79,18 +140,22 @@ fn renew(view: &impl View, name: String, hold: Hold) -> Change {
 /// Renews or ends the hold that a worker's command reports on. This applies although the command finds no lease.
 pub(crate) fn reported_by(view: &impl View, kind: Option<&Kind>) -> Option<Change> {
     let target = match kind? {
-        Kind::Extend(extend) => &extend.target,
+        Kind::Extend(extend) => return reported_in(view, extend.target.as_ref(), extend.timeout_s),
         Kind::Complete(complete) => &complete.target,
         Kind::Fail(fail) => &fail.target,
         Kind::Release(release) => &release.target,
         Kind::Suspend(suspend) => &suspend.target,
         _ => return None,
     };
-    reported_in(view, target.as_ref())
+    reported_in(view, target.as_ref(), 0)
 }
 
-/// Like [`reported_by`], for one item of a batch.
-pub(crate) fn reported_in(view: &impl View, target: Option<&Target>) -> Option<Change> {
+/// Like [`reported_by`], for one target. A timeout of 0 means the duration of the lease.
+pub(crate) fn reported_in(
+    view: &impl View,
+    target: Option<&Target>,
+    timeout_s: i64,
+) -> Option<Change> {
     let holds = Some(view.controls().holds()).filter(|holds| !holds.is_empty())?;
     let (target, uuid) = lookup::parse_target(target).ok()?;
     let name = name(uuid, target.attempt);
@@ -98,7 +163,7 @@ pub(crate) fn reported_in(view: &impl View, target: Option<&Target>) -> Option<C
         .get(&name)
         .filter(|hold| matches_name(&target.checked_queue, &hold.queue))?;
     match target.handler?.state() {
-        HandlerState::Running => Some(renew(view, name, hold.clone())),
+        HandlerState::Running => Some(renew(view, name, hold.clone(), timeout_s)),
         HandlerState::Ended => Some(document::replace(view, HOLDS, name, None)),
         HandlerState::Waiting | HandlerState::Starting => None,
     }

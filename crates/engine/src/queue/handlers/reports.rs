@@ -1,17 +1,13 @@
 //! Records a handler's progress in its task, from the claim to the outcome.
 
+use super::holds::{self, MAX_WAIT_FOR_STOPPED_NS};
 use crate::now::Now;
 use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
 use crate::queue::limits::{consumption, queue_limits};
 use crate::queue::rules::release::RetryPolicy;
 use crate::store::View;
-use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{Extras, Handler, HandlerStage, LostLeases, Task, TransitionKind};
 use crate::version;
-
-/// How long an attempt waits for a handler of the same task that its worker has failed to stop. Time limits and requeues
-/// exist to retry hung handlers, and there may be no other worker.
-const MAX_WAIT_FOR_STOPPED_NS: i64 = 30 * NS_PER_S;
 
 /// Sets the fields of a new attempt. `before` is the claimable row.
 pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extras: &mut Extras) {
@@ -31,10 +27,12 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
         return;
     }
 
-    let is_reserved = is_limited
-        || before.is_on_last_attempt()
-        || extras.lost_leases.is_some()
-        || queue_limits::has_concurrency_limit(view, before);
+    // Concurrency returns with the lease, but a rate limit or a quota is refunded only if the task certainly didn't start.
+    let spends_limit = match view.has(version::UNCONFIRMED_KEYS) {
+        true => consumption::applicable_limits(view, before).any(|(limit, _)| limit.kept.per_s > 0),
+        false => is_limited || queue_limits::has_concurrency_limit(view, before),
+    };
+    let is_reserved = spends_limit || before.is_on_last_attempt() || extras.lost_leases.is_some();
     extras.handler = Handler {
         stage: match is_reserved {
             true => HandlerStage::Unstarted,
@@ -53,13 +51,17 @@ pub(crate) fn of(view: &impl View, target: Option<&Target>) -> Option<HandlerRep
 }
 
 /// Applies the report in a heartbeat.
-pub(crate) fn record(now: Now, task: &mut Task, report: HandlerReport) {
+pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: HandlerReport) {
+    if report.is_stopping && view.has(version::CRASH_COUNTS) {
+        task.extras
+            .edit(|extras| extras.stopping_attempt = task.attempt);
+    }
     if !task.reports_handler() || task.extras.handler.stage == HandlerStage::Running {
         return;
     }
     let stage = match report.state() {
         HandlerState::Waiting | HandlerState::Ended => return,
-        HandlerState::Starting if must_wait(now, task, report.running_attempt) => {
+        HandlerState::Starting if must_wait(view, now, task, report.running_attempt) => {
             HandlerStage::Unstarted
         }
         HandlerState::Starting | HandlerState::Running => HandlerStage::Running,
@@ -81,9 +83,15 @@ pub(crate) fn record(now: Now, task: &mut Task, report: HandlerReport) {
     });
 }
 
-fn must_wait(now: Now, task: &Task, running_attempt: i64) -> bool {
-    let is_recent = now.wall_ns.saturating_sub(task.claimed_ns) < MAX_WAIT_FOR_STOPPED_NS;
-    running_attempt > 0 && (is_recent || may_complete(task, running_attempt))
+/// If the earlier attempt has a hold, claims have normally done the waiting.
+fn must_wait(view: &impl View, now: Now, task: &Task, running_attempt: i64) -> bool {
+    if running_attempt <= 0 {
+        return false;
+    }
+    let waited_ns = holds::age_ns(view, task.uuid, running_attempt)
+        .filter(|_| view.has(version::KEYLESS_HOLDS))
+        .unwrap_or(now.wall_ns.saturating_sub(task.claimed_ns));
+    waited_ns < MAX_WAIT_FOR_STOPPED_NS || may_complete(task, running_attempt)
 }
 
 /// Whether an attempt has lost only its lease: no later one has started, and no operator has changed the task since.

@@ -10,6 +10,7 @@ use crate::queue::base::lookup;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, due_timers, limit_or_default};
 use crate::queue::handlers::expiry;
+use crate::queue::rules::late_cancellation;
 use crate::queue::rules::release::{Retry, to_released, with_error};
 use crate::store::rows::{Deadline, LEASE_EXPIRED, Task, Timer, TransitionKind};
 use crate::store::{Change, StoreError, TimerRange, View};
@@ -110,12 +111,15 @@ fn timeout_changes(
 ) -> Vec<Change> {
     if before.reports_handler() {
         let change = expiry::expire(view, now, before);
-        let overdue = change
-            .live_rows()
-            .1
-            .filter(|after| start_deadline::is_expired(after, now));
-        let expired = overdue.map(|after| start_deadline::expire(now, after.clone()));
-        return [change].into_iter().chain(expired).collect();
+        let end =
+            change
+                .live_rows()
+                .1
+                .and_then(|after| match start_deadline::is_expired(after, now) {
+                    true => Some(start_deadline::expire(now, after.clone())),
+                    false => late_cancellation::cancel_after_expiry(view, after),
+                });
+        return [change].into_iter().chain(end).collect();
     }
     // The wall time may reach `not_before` later than the steady time predicted: a task that is still delayed times
     // out only if its deadline has passed by the wall time, too.

@@ -30,6 +30,8 @@ pub struct WorkerPool {
     /// If the oldest waiting task is older than this, proportionally fewer tasks justify one more worker. 0 means that
     /// age is ignored.
     pub max_age_ns: u64,
+    /// The most slots that the tasks in flight occupy, if workers prefetch. The other tasks count as waiting.
+    pub max_occupied: Option<u64>,
 }
 
 impl WorkerPool {
@@ -55,7 +57,10 @@ impl WorkerPool {
             (0, _) | (_, 0) => 0,
             _ => self.oldest_age_ns(view, now)?,
         };
-        Ok(self.workers_for(in_flight, waiting, age_ns))
+        let running = self
+            .max_occupied
+            .map_or(in_flight, |slots| slots.min(in_flight));
+        Ok(self.workers_for(running, waiting + (in_flight - running), age_ns))
     }
 
     /// Caps a queue's number of waiting tasks at the capacity of its limits without a key, and subtracts the result

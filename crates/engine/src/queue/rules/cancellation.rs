@@ -55,7 +55,9 @@ pub(crate) fn cancel(
     if !options.reason.is_empty() {
         after = with_error(after, options.reason);
     }
-    if options.force && after.extras.steps.is_some() && view.has(version::STEP_RECOVERY) {
+    let records_force = view.has(version::HOLD_ENDS)
+        || after.extras.steps.is_some() && view.has(version::STEP_RECOVERY);
+    if options.force && records_force {
         after.extras = after
             .extras
             .with(|extras| extras.cancellation.is_forced = true);

@@ -1,7 +1,7 @@
 //! Applies a bulk cancellation of waiting tasks to those that a worker had only prefetched.
 //!
 //! The server cannot tell such a task from one that has just started, which the operation must spare. It marks both, and
-//! cancels the task if its worker releases it unstarted.
+//! cancels the task if its worker releases it unstarted, or is lost before it has reported a start.
 
 use std::sync::Arc;
 
@@ -95,4 +95,10 @@ pub(crate) fn cancel(view: &impl View, task: &Arc<Task>) -> Option<Change> {
         ..CancelOptions::default()
     };
     cancellation::cancel(view, task.clone(), options)
+}
+
+/// Like [`cancel`], for a task whose lease has expired.
+pub(crate) fn cancel_after_expiry(view: &impl View, task: &Arc<Task>) -> Option<Change> {
+    let may_be_unstarted = task.extras.handler.stage != HandlerStage::Running;
+    (may_be_unstarted && view.has(version::UNREPORTED_EXPIRIES)).then(|| cancel(view, task))?
 }

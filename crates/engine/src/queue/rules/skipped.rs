@@ -1,4 +1,4 @@
-//! Tasks that a claim skips: suspects, and those whose unique key an earlier handler still holds.
+//! Tasks that a claim skips: suspects, and those that wait for an earlier handler.
 //!
 //! A skipped task is delayed like a declined one, so it blocks no other task, and the first claim that admits it takes
 //! it early.
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::suspects;
 use crate::now::Now;
 use crate::proto::durable::Claim;
+use crate::queue::handlers::holds;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{Declined, Task};
 use crate::store::{Change, StoreError, View};
@@ -17,23 +18,18 @@ pub(crate) const MAX_SKIPPED: usize = 100;
 /// Holds end in any order, and claims examine only the first few delayed tasks.
 const HELD_KEY_DELAY_NS: i64 = 5 * NS_PER_S;
 
-fn is_key_held(view: &(impl View + ?Sized), task: &Task) -> bool {
-    let holds = view.controls().holds();
-    holds.has_unique_key(&task.queue, &task.extras.unique_key)
-}
-
 /// Whether a claim may take this task.
 pub(crate) fn admits(
     view: &(impl View + ?Sized),
     claim: &Claim,
     task: &Task,
 ) -> Result<bool, StoreError> {
-    Ok(!is_key_held(view, task) && suspects::admits(view, claim, task)?)
+    Ok(!holds::delays(view, claim, task) && suspects::admits(view, claim, task)?)
 }
 
 /// Moves a task out of a claim's way.
-pub(crate) fn set_aside(view: &impl View, now: Now, before: Arc<Task>) -> Change {
-    let delay_ns = match is_key_held(view, &before) {
+pub(crate) fn set_aside(view: &impl View, now: Now, claim: &Claim, before: Arc<Task>) -> Change {
+    let delay_ns = match holds::delays(view, claim, &before) {
         true => HELD_KEY_DELAY_NS,
         false => Declined::SUSPECT_DELAY_NS,
     };

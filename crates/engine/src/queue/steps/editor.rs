@@ -358,6 +358,14 @@ impl<'a> StepEditor<'a> {
 
     /// Gives the task all its attempts again, unless its handler is only cleaning up after a failure.
     pub fn record_progress(&mut self) {
+        if self.task.extras.lost_leases.is_some() && self.view.has(crate::version::CRASH_COUNTS) {
+            self.task.extras.edit(|extras| {
+                extras
+                    .lost_leases
+                    .iter_mut()
+                    .for_each(|lost| lost.crashes = 0)
+            });
+        }
         if self.task.extras.failures > 0
             && !self.task.is_dead()
             && self.state.caught_attempt != self.task.attempt

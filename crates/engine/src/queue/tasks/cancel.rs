@@ -2,20 +2,20 @@
 
 use crate::proto::durable::Cancel;
 use crate::queue::base::interned_names;
-use crate::queue::base::lookup::{Lookup, find_already_ended, find_target};
+use crate::queue::base::lookup::{
+    Lookup, find_already_ended, find_target, is_authorized, parse_target,
+};
 use crate::queue::base::step::{Step, reject};
+use crate::queue::handlers::holds;
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 pub(crate) fn step(view: &impl View, cancel: Cancel) -> Result<Step, StoreError> {
     let before = match find_target(view, cancel.target.as_ref())? {
         Lookup::Live(task) => task,
-        Lookup::Nothing => {
-            let before =
-                find_already_ended(view, cancel.target.as_ref(), &interned_names::canceled())?;
-            return Ok((Outcome::Task(before.map(TaskRow::Archived)), Vec::new()));
-        }
+        Lookup::Nothing => return cancel_finished(view, &cancel),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
     let options = CancelOptions {
@@ -30,4 +30,23 @@ pub(crate) fn step(view: &impl View, cancel: Cancel) -> Result<Step, StoreError>
         _ => TaskRow::Live(before),
     };
     Ok((Outcome::Task(Some(task)), Vec::from_iter(change)))
+}
+
+/// A finished task doesn't change, but its handler may still have a hold.
+fn cancel_finished(view: &impl View, cancel: &Cancel) -> Result<Step, StoreError> {
+    let mut task = find_already_ended(view, cancel.target.as_ref(), &interned_names::canceled())?;
+    let mut changes = Vec::new();
+    if cancel.force
+        && view.has(version::HOLD_ENDS)
+        && let Ok((target, uuid)) = parse_target(cancel.target.as_ref())
+        && view.live(uuid)?.is_none()
+    {
+        changes = holds::end_all(view, uuid, [&target.queue, &target.checked_queue]);
+        if !changes.is_empty() {
+            task = view
+                .archived(uuid)?
+                .filter(|task| is_authorized(view, target, task));
+        }
+    }
+    Ok((Outcome::Task(task.map(TaskRow::Archived)), changes))
 }

@@ -100,7 +100,7 @@ pub(crate) fn set_aside(
             && !skipped::admits(store, claim, &task)?
         {
             skips -= 1;
-            store.record(skipped::set_aside(store, now, task))?;
+            store.record(skipped::set_aside(store, now, claim, task))?;
         }
     }
     Ok(())

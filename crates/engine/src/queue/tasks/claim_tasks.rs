@@ -44,7 +44,7 @@ pub(crate) fn apply(
         };
         if !skipped::admits(store, claim, &before)? {
             skipped += 1;
-            store.record(skipped::set_aside(store, now, before.clone()))?;
+            store.record(skipped::set_aside(store, now, claim, before.clone()))?;
             next.advance(&before, store, now)?;
             continue;
         }

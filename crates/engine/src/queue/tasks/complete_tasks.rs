@@ -30,7 +30,7 @@ pub(crate) fn apply(
     let mut made = BTreeSet::new();
     let mut budget = PayloadBudget::for_step(store);
     for mut complete in batch.tasks {
-        if let Some(change) = holds::reported_in(store, complete.target.as_ref()) {
+        if let Some(change) = holds::reported_in(store, complete.target.as_ref(), 0) {
             store.record(change)?;
         }
         // The API doesn't accept further tasks in a batch.

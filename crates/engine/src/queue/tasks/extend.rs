@@ -29,7 +29,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         false => Task::clone(&before),
     };
     if let Some(report) = report {
-        reports::record(now, &mut after, report);
+        reports::record(view, now, &mut after, report);
     }
     let after = Arc::new(after);
     let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));

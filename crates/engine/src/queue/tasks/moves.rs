@@ -128,7 +128,7 @@ fn reason_to_stay(
     target: &str,
 ) -> Result<Option<SkipReason>, StoreError> {
     let holds = view.controls().holds();
-    if holds.find(&format!("{}/", task.uuid)).is_some()
+    if holds.of_task(task.uuid).any(|(_, hold)| !hold.is_keyless)
         || holds.has_unique_key(&task.queue, &task.extras.unique_key)
     {
         return Ok(Some(SkipReason::HandlerRunning));

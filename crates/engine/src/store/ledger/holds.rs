@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use uuid::Uuid;
+
 use crate::proto::durable::Hold;
 use crate::store::rows::Name;
 
@@ -10,7 +12,7 @@ use crate::store::rows::Name;
 pub struct Holds {
     all: BTreeMap<Name, Hold>,
     by_expiry: BTreeSet<(i64, Name)>,
-    /// Each queue's holds, by unique key.
+    /// Each queue's holds, by unique key, without the keyless ones.
     by_queue: BTreeMap<Name, BTreeSet<(Name, Name)>>,
 }
 
@@ -25,10 +27,14 @@ impl Holds {
         self.all.get(name)
     }
 
-    /// A hold whose name has this prefix.
-    pub fn find(&self, prefix: &str) -> Option<&Hold> {
-        let (name, hold) = self.all.range(Name::from(prefix)..).next()?;
-        name.starts_with(prefix).then_some(hold)
+    /// The holds of a task's attempts.
+    pub fn of_task(&self, uuid: Uuid) -> impl Iterator<Item = (&Name, &Hold)> {
+        // In ASCII, `0` follows `/`.
+        let names = || Name::from(format!("{uuid}/"))..Name::from(format!("{uuid}0"));
+        (!self.is_empty())
+            .then(|| self.all.range(names()))
+            .into_iter()
+            .flatten()
     }
 
     /// All holds.
@@ -45,7 +51,7 @@ impl Holds {
         due.map(|(_, name)| name)
     }
 
-    /// The number of a queue's holds.
+    /// The number of holds that count towards a queue's concurrency.
     pub fn count(&self, queue: &str) -> u64 {
         self.by_queue
             .get(queue)
@@ -72,8 +78,10 @@ impl Holds {
         }
         if let Some(hold) = after {
             self.by_expiry.insert((hold.expires_ns, name.clone()));
-            let holds = self.by_queue.entry(hold.queue.as_str().into()).or_default();
-            holds.insert((hold.unique_key.as_str().into(), name.clone()));
+            if !hold.is_keyless {
+                let holds = self.by_queue.entry(hold.queue.as_str().into()).or_default();
+                holds.insert((hold.unique_key.as_str().into(), name.clone()));
+            }
             self.all.insert(name.clone(), hold);
         }
         before

@@ -301,6 +301,9 @@ impl Usage {
 }
 
 fn usage_of_hold<'a>(controls: &Controls, hold: &'a Hold) -> Vec<(UsageScope, &'a str, KeyUsage)> {
+    if hold.is_keyless {
+        return Vec::new();
+    }
     let queue = Name::from(hold.queue.as_str());
     let counted = controls
         .measures(&queue)

@@ -274,7 +274,9 @@ impl Rules<'_> {
         key: &str,
     ) -> impl Iterator<Item = &crate::proto::durable::Hold> {
         let holds = self.store.controls().holds().iter().map(|(_, hold)| hold);
-        holds.filter(move |hold| group_key::prefix(&hold.group, depth).unwrap_or_default() == key)
+        holds.filter(move |hold| {
+            !hold.is_keyless && group_key::prefix(&hold.group, depth).unwrap_or_default() == key
+        })
     }
 
     fn live_matching(&self, is_meant: impl Fn(&Task) -> bool) -> impl Iterator<Item = &Arc<Task>> {

@@ -69,14 +69,19 @@ impl FailedTask {
             .last()
     }
 
-    /// The ends of its most recent attempts, newest first, for as long as those were expired leases.
+    /// The ends of its most recent attempts, newest first, for as long as those were expired leases. A shutdown
+    /// that was cut short doesn't count.
     pub fn expired_leases(&self) -> impl Iterator<Item = &Transition> {
         let ends = self
             .history
             .newest_first()
             .filter(|one| one.kind != TransitionKind::Claimed);
+        let crashes = self
+            .extras
+            .lost_leases
+            .map_or(self.extras.failures, |lost| lost.crashes.into());
         ends.take_while(|one| one.kind == TransitionKind::TimedOut)
-            .take(usize::try_from(self.failures()).unwrap_or(0))
+            .take(usize::try_from(crashes).unwrap_or(0))
     }
 
     /// Includes a crash that used no attempt, because the handler's start was not reported.

@@ -156,6 +156,8 @@ rare_fields! {
     Waits waits: Option<Box<WaitTotals>>;
     /// The queue that it was submitted to, if it has been moved.
     FirstQueue first_queue: Option<Name>;
+    /// The attempt during which its worker began to shut down.
+    StoppingAttempt stopping_attempt: i64;
 }
 
 impl Extras {

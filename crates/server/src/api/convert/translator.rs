@@ -281,6 +281,7 @@ pub(super) fn with_report(
         fallback_max_attempts: report.fallback_max_attempts,
         at_most_once: report.at_most_once,
         running_attempt: report.running_attempt,
+        is_stopping: report.is_stopping,
     });
     Ok(target)
 }

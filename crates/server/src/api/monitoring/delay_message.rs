@@ -190,12 +190,19 @@ impl DelayContext<'_> {
 }
 
 fn describe_load(workers: &QueueWorkers) -> String {
-    match (workers.connected, workers.busy) {
+    let load = match (workers.connected, workers.busy) {
         (1, 1) => "its only worker is busy".to_owned(),
         (1, _) => "its only worker has free slots".to_owned(),
         (2, 2) => "both workers are busy".to_owned(),
         (all, busy) if all == busy => format!("all {all} workers are busy"),
         (all, busy) => format!("{} of its {all} workers could take more tasks", all - busy),
+    };
+    match workers.abandoned_slots {
+        0 => load,
+        slots => format!(
+            "{load}; abandoned handlers occupy {} until they return or their worker restarts",
+            format_count(slots, "slot")
+        ),
     }
 }
 

@@ -202,6 +202,21 @@ pub async fn update(
 
 pub async fn extend(
     backend: &Backend,
+    request: Request<ExtendTaskRequest>,
+    call: &CallRunner,
+) -> Result<Response<ExtendTaskResponse>, Status> {
+    let abandoned = worker_identity::origin_with_abandoned(&request);
+    let work = |request, context| {
+        if let Some(origin) = &abandoned {
+            worker_identity::record_abandoned(&backend.node, origin);
+        }
+        extend_lease(backend, request, context)
+    };
+    call.run_write(request, work).await
+}
+
+async fn extend_lease(
+    backend: &Backend,
     request: ExtendTaskRequest,
     terms: CommandContext,
 ) -> Result<ExtendTaskResponse, Status> {

@@ -12,7 +12,7 @@ use crate::proto::v1alpha1::{LimitUse, PausedFunction, QueueSettings, WaitReason
 use crate::queue::read::wait_reasons::{self, MAX_COUNTED_AHEAD, WaitReasons};
 use crate::queue::steps::rows::awaited;
 use crate::store::keyed_limits::Limit;
-use crate::store::rows::{OpenWait, Status, Task, group_key};
+use crate::store::rows::{Delay, OpenWait, Status, Task, TaskCondition, group_key};
 use crate::store::{StoreError, View};
 
 const MAX_AWAITED_NAMES: usize = 10;
@@ -164,27 +164,44 @@ fn claim_reasons(
 
 /// Why the task is not claimable, whatever its queue's settings are.
 fn own_reason(task: &Task, facts: &WaitReasons) -> Option<WaitReason> {
-    if let Some(uuid) = facts.behind {
-        let text = format!("task {uuid} with the same unique key must finish first");
-        return Some(with_tasks(reason("unique_key", text), [uuid]));
+    match task.condition() {
+        TaskCondition::Claimable | TaskCondition::InFlight(_) | TaskCondition::Dead { .. } => None,
+        TaskCondition::Behind => facts.behind.map(|uuid| {
+            let text = format!("task {uuid} with the same unique key must finish first");
+            with_tasks(reason("unique_key", text), [uuid])
+        }),
+        TaskCondition::HeldBack => (facts.parts_left > 0).then(|| {
+            let mut parts: Vec<_> = facts.unfinished.iter().map(ToString::to_string).collect();
+            parts.extend((facts.parts_left > parts.len() as u64).then(|| "…".to_owned()));
+            let (left, parts) = (format_number(facts.parts_left), parts.join(", "));
+            let text = format!("it is blocked by unfinished dependencies: {left} ({parts})");
+            with_tasks(reason("dependencies", text), &facts.unfinished)
+        }),
+        TaskCondition::Delayed(delay) => {
+            (facts.delayed_until_ns != 0).then(|| delay_reason(delay, facts.delayed_until_ns))
+        }
     }
-    if facts.parts_left > 0 {
-        let mut parts: Vec<_> = facts.unfinished.iter().map(ToString::to_string).collect();
-        parts.extend((facts.parts_left > parts.len() as u64).then(|| "…".to_owned()));
-        let (left, parts) = (format_number(facts.parts_left), parts.join(", "));
-        let text = format!("it is blocked by unfinished dependencies: {left} ({parts})");
-        return Some(with_tasks(reason("dependencies", text), &facts.unfinished));
-    }
-    let text = match task.status(false) {
-        _ if facts.delayed_until_ns == 0 => return None,
-        Status::Retrying => "its next attempt is delayed",
-        _ => "it is delayed",
+}
+
+fn delay_reason(delay: Delay, until_ns: i64) -> WaitReason {
+    // A skipped task's timer only makes claims look at it again.
+    let (text, until_ns) = match delay {
+        Delay::Scheduled | Delay::Suspended => ("it is delayed", until_ns),
+        Delay::Backoff => ("its next attempt is delayed", until_ns),
+        Delay::Declined => (
+            "a worker could not run it; unless another one can, its next attempt is delayed",
+            until_ns,
+        ),
+        Delay::Suspected => (
+            "its next attempt is delayed because its worker crashed, and tasks that may have caused a crash run apart",
+            0,
+        ),
+        Delay::EarlierHandler => (
+            "its next attempt is delayed because an earlier handler of this task or its unique key is still running",
+            0,
+        ),
     };
-    Some(with_time(
-        reason("delayed", text),
-        "until",
-        facts.delayed_until_ns,
-    ))
+    with_time(reason("delayed", text), "until", until_ns)
 }
 
 fn function_pause(task: &Task, facts: &WaitReasons, paused: &PausedFunction) -> Option<WaitReason> {

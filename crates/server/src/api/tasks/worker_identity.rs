@@ -13,6 +13,7 @@ use crate::queue::rules::release::worker_id;
 const MAX_HEADER_BYTES: usize = 64;
 
 const INSTANCE_HEADER: &str = "corndogs-instance";
+const ABANDONED_HEADER: &str = "corndogs-abandoned";
 
 fn header<'a>(origin: &'a CallOrigin, name: &'static str) -> &'a str {
     let value = origin.metadata.get(name);
@@ -52,6 +53,31 @@ pub fn reporting_slots(origin: &CallOrigin) -> u32 {
     }
 }
 
+/// The number of abandoned handlers, and of the slots that they occupy.
+fn abandoned(origin: &CallOrigin) -> [u32; 2] {
+    let (count, occupied) = header(origin, ABANDONED_HEADER)
+        .split_once(',')
+        .unwrap_or_default();
+    [count, occupied].map(|number| number.trim().parse().unwrap_or(0))
+}
+
+/// The origin of a call, if it reports abandoned handlers.
+pub fn origin_with_abandoned<T>(request: &tonic::Request<T>) -> Option<CallOrigin> {
+    let metadata = request.metadata();
+    metadata
+        .contains_key(ABANDONED_HEADER)
+        .then(|| CallOrigin::new(metadata.clone(), request.extensions()))
+}
+
+/// Applies the report in a heartbeat, because a polling worker without a free slot makes no claim.
+pub fn record_abandoned(node: &Node, origin: &CallOrigin) {
+    let ([count, occupied], instance) = (abandoned(origin), header(origin, INSTANCE_HEADER));
+    if !instance.is_empty() {
+        node.workers()
+            .set_abandoned((instance, &client_address(origin)), count, occupied);
+    }
+}
+
 /// Registers a worker until the result is dropped. This allocates only for a new worker.
 pub fn register(node: &Node, origin: &CallOrigin, claim: &Claim) -> WorkerRegistration {
     let header = |name| header(origin, name);
@@ -66,7 +92,7 @@ pub fn register(node: &Node, origin: &CallOrigin, claim: &Claim) -> WorkerRegist
         lanes,
     );
     let key = BuildHasherDefault::<DefaultHasher>::new().hash_one(identity);
-    node.workers().register(key, || {
+    let registration = node.workers().register(key, || {
         let queues = claim.queues.iter().chain([&claim.queue]);
         WorkerDescription {
             name: claim.worker.clone(),
@@ -77,6 +103,10 @@ pub fn register(node: &Node, origin: &CallOrigin, claim: &Claim) -> WorkerRegist
             state: claim.current_state.clone(),
             slots: slots.parse().unwrap_or(0),
             session: claim.session.clone(),
+            has_automatic_prefetch: has_automatic_prefetch(origin) && !claim.session.is_empty(),
         }
-    })
+    });
+    let [count, occupied] = abandoned(origin);
+    registration.set_abandoned(count, occupied);
+    registration
 }

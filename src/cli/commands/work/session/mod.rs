@@ -144,6 +144,13 @@ impl Session {
             }
         }
         leases.is_streaming = self.link.stream.is_some();
+        let takes_report = |name: &String| name == "abandoned_handlers";
+        if wanted.is_none()
+            && !leases.is_streaming
+            && self.history.capabilities.iter().any(takes_report)
+        {
+            leases.report_stopping();
+        }
         self.add_operations(&mut request, leases, now);
         self.adjust_credit(&mut request, wanted, now);
         if let Some(stream) = &self.link.stream

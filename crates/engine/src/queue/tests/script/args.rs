@@ -253,5 +253,6 @@ pub fn read_report(args: &mut ArgumentConsumer) -> Result<Option<durable::Handle
         fallback_max_attempts: read_number(args, "declared")?,
         at_most_once: args.take_key("once") == Some("yes"),
         running_attempt: read_number(args, "beside")?,
+        is_stopping: args.take_key("stopping") == Some("yes"),
     }))
 }

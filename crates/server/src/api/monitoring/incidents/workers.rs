@@ -19,23 +19,34 @@ use crate::worker_roster::Roster;
 /// Handlers may take this long to clean up.
 const CLEAN_UP_NS: i64 = 10_000_000_000;
 
-/// One incident for each queue with handlers that block other tasks after their attempts have ended.
+/// One incident for each queue with handlers that keep running after their attempts have ended.
 pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) -> Vec<Incident> {
     let mut queues: BTreeMap<&str, Vec<(&str, &Hold)>> = BTreeMap::new();
     for (name, hold) in view.controls().holds().iter() {
-        if sees(&hold.queue) && now.steady_ns - hold.since_ns > CLEAN_UP_NS {
+        // Without a renewal, the worker may have died before the attempt ended.
+        let is_renewed = hold.expires_ns != hold.since_ns.saturating_add(hold.lease_ns);
+        if sees(&hold.queue)
+            && (is_renewed || !hold.is_keyless)
+            && now.steady_ns - hold.since_ns > CLEAN_UP_NS
+        {
             queues.entry(&hold.queue).or_default().push((name, hold));
         }
     }
     let incidents = queues.into_iter().filter_map(|(queue, all)| {
-        let (name, oldest) = all.iter().min_by_key(|(_, hold)| hold.since_ns)?;
+        let (name, oldest) = all.iter().min_by_key(|(_, hold)| (hold.is_keyless, hold.since_ns))?;
         let age_ns = now.steady_ns - oldest.since_ns;
+        let uuid = holds::task_of(name);
+        let effect = match oldest.is_keyless {
+            true => "restart the worker to stop it".to_owned(),
+            false => format!(
+                "it keeps its keys and limits for up to {} more; to free them, restart the worker, or run `corndogs task cancel --force {uuid}`",
+                durations::approximate((holds::MAX_HOLD_NS - age_ns).max(0)),
+            ),
+        };
         let text = format!(
-            "{queue}: the handler of task {} is still running on worker {}, {} after its attempt ended; it keeps its keys and limits for up to {} more",
-            holds::task_of(name),
+            "{queue}: the handler of task {uuid} is still running on worker {}, {} after its attempt ended; {effect}",
             oldest.worker,
             durations::approximate(age_ns),
-            durations::approximate((holds::MAX_HOLD_NS - age_ns).max(0)),
         );
         Some(Incident {
             kind: "hung".to_owned(),

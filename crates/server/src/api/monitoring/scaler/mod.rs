@@ -23,6 +23,7 @@ use crate::api::request::call_runner::CallRunner;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::status::to_status;
 use crate::proto::scaler::*;
+use crate::worker_roster::Roster;
 
 /// The only metric: how many workers are needed.
 const METRIC: &str = "corndogs-workers";
@@ -37,8 +38,14 @@ impl AccessControlled for ScaledObjectRef {
 }
 
 /// How many workers a trigger's queues need. They claim the default state unless the trigger names another one.
-async fn required_workers(backend: &Backend, object: &ScaledObjectRef) -> Result<u64, Status> {
-    let crew = trigger::parse_worker_pool(object, &backend.translator.defaults.current_state)?;
+/// The roster doesn't affect whether the result is zero.
+async fn required_workers(
+    backend: &Backend,
+    object: &ScaledObjectRef,
+    roster: Option<&Roster>,
+) -> Result<u64, Status> {
+    let mut crew = trigger::parse_worker_pool(object, &backend.translator.defaults.current_state)?;
+    crew.max_occupied = roster.and_then(|roster| roster.max_occupied_slots(&crew.queues));
     let now = backend.node.clock().now();
     let needed = backend.node.read(|view| crew.desired_workers(view, now));
     needed.await.map_err(to_status)
@@ -64,7 +71,7 @@ pub async fn is_active(
     call: &CallRunner,
 ) -> Result<Response<IsActiveResponse>, Status> {
     call.run_read(with_trigger_token(request)?, |object, _| async move {
-        let result = required_workers(backend, &object).await? > 0;
+        let result = required_workers(backend, &object, None).await? > 0;
         Ok(IsActiveResponse { result })
     })
     .await
@@ -128,7 +135,8 @@ pub async fn get_metrics(
         if request.metric_name != METRIC {
             invalid("metricName", format!("must be {METRIC}"))?;
         }
-        let needed = required_workers(backend, &object).await?;
+        let roster = backend.roster.get(&backend.node).await.map_err(to_status)?;
+        let needed = required_workers(backend, &object, Some(&roster)).await?;
         let workers = MetricValue {
             metric_name: METRIC.to_owned(),
             metric_value: saturating_i64(needed),
@@ -162,7 +170,7 @@ impl ScalerWatch {
             let permits = &self.backend.permits;
             let checked = permits.authorize(self.method, &self.origin, &self.object);
             let _pass = checked.await?;
-            let is_active = required_workers(&self.backend, &self.object).await? > 0;
+            let is_active = required_workers(&self.backend, &self.object, None).await? > 0;
             if self.last != Some(is_active) {
                 self.last = Some(is_active);
                 return Ok(is_active);

@@ -134,6 +134,7 @@ mod tests {
             jobs: 4,
             tasks_per_worker: 100,
             max_age_ns: 60 * NS_PER_S,
+            max_occupied: None,
         };
         assert_eq!(read, expected);
         assert_eq!(token(&full), Some("secret"));

@@ -17,7 +17,9 @@ use crate::api::request::idempotency::{self, IdempotentRequest};
 use crate::api::wire::reason::{Reason, reason_of};
 use crate::api::wire::status::{InvalidField, to_status, unexpected_outcome};
 use crate::node::NodeError;
-use crate::proto::durable::{Command, Extend, Release, RequestKey, Target, Update, command::Kind};
+use crate::proto::durable::{
+    Command, Extend, HandlerReport, Release, RequestKey, Target, Update, command::Kind,
+};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer, work_act::Act};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::Task;
@@ -193,6 +195,22 @@ fn lease_target(task: &Task) -> Target {
 pub fn extend_command(task: &Task) -> Command {
     let extend = Extend {
         target: Some(lease_target(task)),
+        ..Default::default()
+    };
+    Command {
+        kind: Some(Kind::Extend(extend)),
+        ..Default::default()
+    }
+}
+
+/// Builds the command that reports on a handler in its worker's place.
+pub fn report_command(task: &Task, report: HandlerReport) -> Command {
+    let extend = Extend {
+        target: Some(Target {
+            handler: Some(report),
+            ..lease_target(task)
+        }),
+        only_handler: true,
         ..Default::default()
     };
     Command {

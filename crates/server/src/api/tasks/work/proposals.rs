@@ -11,11 +11,14 @@ use super::operations::{self, OperationTranslator, PendingOperation};
 use super::receipts::Receipts;
 use super::session;
 use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, MAX_OPERATIONS_PER_BATCH, WorkerStream};
+use crate::access::RoleScope;
 use crate::api::convert::limit_warnings::limit_warnings;
+use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
 use crate::clock;
-use crate::proto::durable::{Command, Extend, HandlerState, command::Kind};
+use crate::proto::durable::{Command, Extend, HandlerReport, HandlerState, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
+use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, Task};
 use crate::version;
@@ -116,16 +119,59 @@ impl WorkerStream {
             return;
         }
         self.stop = None;
-        let held = self.leases.held().filter_map(|(uuid, attempt)| {
-            session::leased_task(&self.backend, uuid, attempt).ok()?
-        });
-        let reserved = held
+        let reserved = self
+            .delivered_tasks()
             .filter(|task| task.is_reserved())
             .take(MAX_OPERATIONS_PER_BATCH);
         let commands: Vec<_> = reserved
             .map(|task| operations::revoke_command(&task))
             .collect();
         self.propose(Vec::new(), &commands);
+    }
+
+    /// Checks the role, because a `hello` can list any task as held.
+    fn delivered_tasks(&self) -> impl Iterator<Item = Arc<Task>> {
+        self.leases
+            .held()
+            .filter_map(|(uuid, attempt)| {
+                session::leased_task(&self.backend, uuid, attempt).ok()?
+            })
+            .filter(|task| {
+                self.known
+                    .caller
+                    .has_role(WORK, RoleScope::Queue(&task.queue))
+            })
+    }
+
+    /// Keeps a draining worker's tasks from becoming suspects if its supervisor kills it.
+    pub(super) fn report_stopping(&mut self) {
+        if !self.backend.node.has(version::CRASH_COUNTS) {
+            return;
+        }
+        let report = HandlerReport {
+            is_stopping: true,
+            ..HandlerReport::default()
+        };
+        let tasks = self.delivered_tasks().filter(|task| task.reports_handler());
+        let commands: Vec<_> = tasks
+            .map(|task| operations::report_command(&task, report))
+            .collect();
+        for commands in commands.chunks(MAX_OPERATIONS_PER_BATCH) {
+            self.propose(Vec::new(), commands);
+        }
+    }
+
+    /// The worker cannot end the hold of a task that was canceled between its claim and its delivery.
+    pub(super) fn end_hold_of_undelivered(&mut self, task: &Task) {
+        let has_hold =
+            |view: &dyn View| Ok(view.controls().holds().of_task(task.uuid).next().is_some());
+        if self.backend.node.read_local(has_hold).unwrap_or(false) {
+            let report = HandlerReport {
+                state: HandlerState::Ended.into(),
+                ..HandlerReport::default()
+            };
+            self.propose(Vec::new(), &[operations::report_command(task, report)]);
+        }
     }
 
     /// Writes the deferred starts that are due to the log, unless a heartbeat or an outcome has made that unnecessary.

@@ -348,6 +348,10 @@ impl WorkerStream {
                 registration.mark_draining();
             }
             self.stop = None;
+            self.report_stopping();
+        }
+        if let Some((registration, abandoned)) = self.registration.as_ref().zip(request.abandoned) {
+            registration.set_abandoned(abandoned.count, abandoned.occupied_slots);
         }
         let mut acts = request.acts.into_iter();
         while acts.len() > 0 {
@@ -378,7 +382,10 @@ impl WorkerStream {
                 self.withheld.push(task);
             }
             LeaseEvent::Ended { uuid, .. } => {
-                self.withheld.retain(|task| task.uuid != uuid);
+                if let Some(at) = self.withheld.iter().position(|task| task.uuid == uuid) {
+                    let task = self.withheld.remove(at);
+                    self.end_hold_of_undelivered(&task);
+                }
                 self.prefetch.record_lease_end(uuid);
                 self.leases.apply_event(news);
                 if !self.leases.has_next_task() {

@@ -16,19 +16,20 @@ function RunningTask({ task, readAt }) {
     <span class=${task.isOverdue ? "hot" : ""}>for ${length}</span>${number(task.usualUs) > 0 && html`<span class="soft">; usually ${micros(task.usualUs)}</span>`}</li>`;
 }
 
-function workerStatus({ status, running, tasks = [] }) {
+function workerStatus({ status, running, abandonedSlots, tasks = [] }) {
   if (status !== "connected") return status;
   if (tasks.some(task => task.isOverdue)) return "overdue";
-  return number(running) ? "busy" : "idle";
+  return number(running) + number(abandonedSlots) ? "busy" : "idle";
 }
 
 function Worker({ worker, readAt }) {
-  const { name, client, address, nodeId, queues = [], slots, running, tasks = [], status, since, lastSeen } = worker;
+  const { name, client, address, nodeId, queues = [], slots, running, abandoned, abandonedSlots, tasks = [], status, since, lastSeen } = worker;
   const more = number(running) - Math.min(tasks.length, MAX_TASKS);
   return html`<tr><td class="name">${name ? html`<a href=${link("tasks", "", { worker: name })}>${name}</a>` : "Unnamed"}
       <div class="soft">${[client, address, number(nodeId) && `node ${nodeId}`].filter(Boolean).join(" · ")}</div></td>
     <td><${Badge} status=${workerStatus(worker)} /></td><td class="name"><${QueueLinks} queues=${queues} most=${MAX_QUEUES} /></td>
-    <td class="n">${count(running)}${number(slots) > 0 && ` of ${count(slots)}`}</td>
+    <td class="n">${count(number(running) + number(abandonedSlots))}${number(slots) > 0 && ` of ${count(slots)}`}${number(abandoned) > 0 &&
+      html`<div class="hot" title="Handlers that are still running after their attempts ended">${count(abandoned)} abandoned</div>`}</td>
     <td class="text">${tasks.length ? html`<ul class="plain">${tasks.slice(0, MAX_TASKS).map(task => html`<${RunningTask} key=${task.uuid} ...${{ task, readAt }} />`)}
       ${more > 0 && html`<li><a href=${link("tasks", "", { worker: name, stands: "running" })}>${count(more)} more</a></li>`}</ul>` : "–"}</td>
     <td>${status === "disconnected" ? `until ${ago(lastSeen)}` : ago(since)}</td></tr>`;

@@ -31,7 +31,7 @@ const LIMITS = [
   ["deadRetention", "Dead task retention (seconds)", "indefinite"],
   ["retention", "Archive retention (seconds)", "server default"],
   ["payloadRetention", "Payload retention (seconds; -1 for off)", "server default"],
-  ["defaultTimeout", "Task timeout (seconds)", "server default"],
+  ["defaultTimeout", "Task timeout: a lease, not a time limit (seconds)", "server default"],
   ["defaultClaimTimeout", "Lease duration (seconds)", "server default"],
   ["defaultMaxAttempts", "Maximum attempts", "set per task"],
   ["defaultRetryBackoff.initial", "Initial retry delay (seconds)", "no delay"],
