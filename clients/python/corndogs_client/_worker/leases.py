@@ -38,7 +38,7 @@ _EXTENSIONS = 3
 _TICK_S = 0.25
 _TICKS_PER_LEASE = 12
 _PROGRESS_INTERVAL_S = 1.0
-# For this long after the process or its stream has stalled, arriving tasks may have been sent before or during the stall.
+# For this long after the process has stalled, arriving tasks may have been sent before or during the stall.
 _AFTER_STALL_S = 1.0
 # On an ordered queue, a lingering batch blocks the next tasks of its keys.
 _ORDERED_LINGER_S = 0.05
@@ -111,9 +111,6 @@ class Leases:
 
     def abandoned(self) -> tuple[int, int]:
         return len(self._abandoned.tasks), self.slots.occupied
-
-    def doubt_leases(self) -> None:
-        self._doubt_leases_until = event_loops.now() + _AFTER_STALL_S
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         # The task may have arrived at any time since the last check.
@@ -335,7 +332,7 @@ class Leases:
         """Enforces all deadlines, and sends heartbeats. Must be called every `tick_s`."""
         self.checked_at = now
         if stalled_s > self._lease_s / _EXTENSIONS:
-            self.doubt_leases()
+            self._doubt_leases_until = now + _AFTER_STALL_S
         for held in self.held():
             if now > held.slot_by:
                 self._return_prefetched()

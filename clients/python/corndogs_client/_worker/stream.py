@@ -26,6 +26,8 @@ log = logs.logger()
 
 # A server that sends nothing for this long is considered down; a healthy one sends a message every ten seconds.
 _SILENCE_S = 30.0
+# For this long after a whole lease of silence, arriving tasks may have been delayed by the network.
+_AFTER_SILENCE_S = 1.0
 # Operations that fail with these codes may succeed on another node.
 _MOVED = {Code.UNAVAILABLE, Code.UNKNOWN}
 _AUTH_ERRORS = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED}
@@ -71,9 +73,6 @@ class Holder(Protocol):
 
     def abandoned(self) -> tuple[int, int]:
         """Returns how many abandoned functions are running, and how many slots they occupy."""
-
-    def doubt_leases(self) -> None:
-        """Treats the tasks that are about to arrive as late."""
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         """Accepts a task. A late one's lease may have started long ago, and a prefetched one exceeds the credit."""
@@ -136,7 +135,7 @@ class Stream:
         self._draining = False
         self._revoking = False
         self._connection: Connection | None = None
-        self._last_received_at = 0.0
+        self._last_received_at = self._late_until = 0.0
         self._notice = LogThrottle(_REMIND_S)
 
     async def run(self) -> None:
@@ -210,8 +209,7 @@ class Stream:
             while (data := await connection.read()) is not None:
                 has_spoken = self._server.has_accepted = True
                 if event_loops.now() - self._last_received_at > self._server.claim.override_timeout:
-                    # The network may have delayed messages for all that time.
-                    self._holder.doubt_leases()
+                    self._late_until = event_loops.now() + _AFTER_SILENCE_S
                 self._last_received_at = event_loops.now()
                 self._nodes.answered(connection)
                 if not self._take(pb.WorkResponse.FromString(data)):
@@ -302,7 +300,8 @@ class Stream:
             self._holder.lose(lease.uuid, lease.attempt)
         for task in response.tasks:
             self._received += 1
-            self._holder.take(task, is_prefetched=self._received > self._credit)
+            is_late = task.reports_handler and self._last_received_at < self._late_until
+            self._holder.take(task, is_late, is_prefetched=self._received > self._credit)
         if response.is_drained:
             self.drained.set()
         return stays
