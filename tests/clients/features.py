@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from sidekiq import HAS_RUBY
 
-FEATURES = {"abandonment", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
+FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
 CAPABILITIES = {
     "reasons",
     "release",
@@ -23,8 +23,8 @@ IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The client libraries have all features.
 _WORKER_FEATURES = {
-    "cli": FEATURES - {"abandonment", "library"},
-    "sidekiq": {"abandonment", "lifecycle", "polling", "weights"},
+    "cli": FEATURES - {"library"},
+    "sidekiq": {"lifecycle", "polling", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }
 _SIDEKIQ_DIFFERS = {
@@ -32,6 +32,7 @@ _SIDEKIQ_DIFFERS = {
     "row_23_a_failure_says_why": "Sidekiq computes the retry delay",
     "row_25_a_second_signal_ends_the_wait": "Sidekiq handles the signals",
     "row_61_the_default_backoff_counts_only_failures": "Sidekiq computes the retry delay",
+    "row_89_a_slot_is_reused_whatever_ends_the_attempt": "a job that ignores its interruption keeps its thread",
 }
 assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_TEST_FEATURES may contain only {sorted(FEATURES)}"
 

@@ -182,6 +182,7 @@ class Trial(ExitStack):
         self.queue = home.name
         self.home = home
         self._polls = polls
+        self._polling_addresses = set()
         self._count = itertools.count()
 
     @property
@@ -190,7 +191,11 @@ class Trial(ExitStack):
 
     def gate(self):
         """A proxy for calls in front of the server."""
-        return self.enter_context(Gate(self.server.port, self.client in BY_CONNECT))
+        gate = self.enter_context(Gate(self.server.port, self.client in BY_CONNECT))
+        if self._polls:
+            gate.reject_streams()
+            self._polling_addresses.add(gate.address)
+        return gate
 
     def proxy(self, port=None):
         """A proxy for bytes in front of the server, or of another port."""
@@ -207,10 +212,8 @@ class Trial(ExitStack):
     def worker(self, address=None, client=None, **options):
         """A process that works on the row's queue."""
         if self._polls:
-            assert address is None, "a row with its own proxy cannot be one of the polling rows"
-            gate = self.gate()
-            gate.reject_streams()
-            address = gate.address
+            address = address or self.gate().address
+            assert address in self._polling_addresses, "only a gate makes a worker poll"
         started = self.adapter(address, client)
         started.do("work", **{"queue": self.queue, "concurrency": 1, "lease_s": 30, "grace_s": 1, **options})
         # That may take long on a busy machine, and is nobody's fault.

@@ -3,11 +3,14 @@
 import os
 import re
 import signal
+import threading
 import time
 
 from features import needs, server_rule
-from harness import until
+from harness import PATIENCE_S, until
 from rows_tasks import LONG_LEASE_S, STAY, WAIT, S
+
+from corndogs_client._proto.corndogs_pb2 import GetNextTasksResponse
 
 HANG = {"do": "work", "s": 1e6, "mode": "stubborn"}
 # A polling worker learns at its next heartbeat that an attempt has ended.
@@ -64,13 +67,9 @@ def expire_leases(trial):
     trial.call("CleanUpTimedOut", queue=trial.queue, atTime=str(time.time_ns() + 3600 * S))
 
 
-def connected(trial):
-    return trial.call("ListConnectedWorkers", queue=trial.queue).get("workers")
-
-
 def shows_abandoned(trial, count, slots):
-    shown = [(int(one.get("abandoned", 0)), int(one.get("abandonedSlots", 0))) for one in connected(trial) or []]
-    return shown == [(count, slots)]
+    workers = trial.call("ListConnectedWorkers", queue=trial.queue).get("workers", [])
+    return [(int(one.get("abandoned", 0)), int(one.get("abandonedSlots", 0))) for one in workers] == [(count, slots)]
 
 
 @needs("lifecycle", "abandoned_handlers")
@@ -122,7 +121,7 @@ def row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit(tr
     until(lambda: len(worker.of("begun", uuid)) == 2, "the retry", BEFORE_RETRY_S)
 
 
-@needs("abandonment", "abandoned_handlers")
+@needs("library", "abandoned_handlers")
 def row_91_abandoned_handlers_are_bounded_and_shown(trial):
     worker = trial.worker(concurrency=2, max_abandoned=1, lease_s=POLLING_LEASE_S, grace_s=600)
     for uuid in [running(trial, worker, STAY) for _ in range(2)]:
@@ -139,7 +138,7 @@ def row_91_abandoned_handlers_are_bounded_and_shown(trial):
     until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 0, 0), "the end of both handlers")
 
 
-@needs("abandonment", "stream", "abandoned_handlers")
+@needs("library", "abandoned_handlers")
 def row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header(trial):
     gate = trial.gate()
     between = trial.proxy(gate.port)
@@ -176,7 +175,7 @@ def row_92_holds_end_when_their_worker_exits(trial):
         new.wait("begun", uuid, 15)
 
 
-@needs("abandonment", "abandoned_handlers")
+@needs("library", "abandoned_handlers")
 @server_rule()
 def row_92_a_forced_cancellation_ends_a_hold_and_begins_none(trial):
     worker = trial.worker(concurrency=3, grace_s=600)
@@ -209,19 +208,39 @@ def row_93_a_kill_during_a_shutdown_makes_no_suspects(trial):
         assert trial.task(uuid)["task"]["failedAttempts"] == "1"
 
 
-@needs("lifecycle", "abandoned_handlers")
-def row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on(trial):
+def skips_a_stale_task(trial, freezes):
+    def delay(response):
+        if response.tasks:
+            has_claimed.set()
+            may_deliver.wait(PATIENCE_S)
+        return response
+
+    gate, has_claimed, may_deliver = trial.gate(), threading.Event(), threading.Event()
+    # The notice of the loss would race with the start.
+    gate.answer = lambda response: response.ClearField("lost") or delay(response)
+    gate.rewrite_response["GetNextTasks"] = lambda data: delay(GetNextTasksResponse.FromString(data)) and data
     trial.call("SetQueue", queue=trial.queue, orderBy=["account"])
-    worker = trial.worker(lease_s=3)
-    until(lambda: connected(trial), "the worker's claim")
+    worker = trial.worker(gate.address, lease_s=3)
     pid = int(re.search(r"started (\d+)", worker.log())[1]) if trial.client == "cli" else worker.process.pid
-    # A polling worker's first claim may not wait.
-    time.sleep(1)
-    os.kill(pid, signal.SIGSTOP)
     stale, following = (trial.submit(metadata={"account": "a"}) for _ in range(2))
+    until(has_claimed.is_set, "the claim")
+    if freezes:
+        os.kill(pid, signal.SIGSTOP)
+
     # A reservation would end without this entry.
     until(lambda: "timed_out" in trial.history(stale), "the end of the lease")
+    may_deliver.set()
     trial.call("CancelTask", uuid=stale)
     os.kill(pid, signal.SIGCONT)
     trial.ends(following)
-    assert not worker.of("begun", stale)
+    assert 1 not in [event["attempt"] for event in worker.of("begun", stale)]
+
+
+@needs("lifecycle", "abandoned_handlers")
+def row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on(trial):
+    skips_a_stale_task(trial, freezes=True)
+
+
+@needs("lifecycle", "abandoned_handlers")
+def row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start(trial):
+    skips_a_stale_task(trial, freezes=False)

@@ -61,6 +61,7 @@ SLOW_ROWS = {
     rows_handlers.row_92_holds_end_when_their_worker_exits,
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
     rows_handlers.row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on,
+    rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
     rows_limits.row_28_no_time_of_that_length_has_more,
     rows_rejections.row_68_a_running_worker_survives_any_status,
     rows_streams.row_03_a_silent_link_is_left,
@@ -95,7 +96,7 @@ POLLING_ROWS = [
     rows_handlers.row_91_abandoned_handlers_are_bounded_and_shown,
     rows_handlers.row_92_holds_end_when_their_worker_exits,
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
-    rows_handlers.row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on,
+    rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
 ]
 
 
