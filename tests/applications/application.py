@@ -51,6 +51,7 @@ class Application(ExitStack):
         self.ledger = Ledger(plan.settings(), self.workers)
         self.submitted: list[str] = []
         self.scheduled: set[str] = set()
+        self.slow_calls = 0
         self.poison = ""
         self.away = math.inf, math.inf
         """When the victim of the fault could not know what had happened to its tasks."""
@@ -62,6 +63,7 @@ class Application(ExitStack):
         response = call(self.cluster, method, **request)
         # The workers' calls were probably as slow.
         if time.time() - began > SLOW_CALL_S:
+            self.slow_calls += 1
             self.ledger.disturbances.append((began, time.time()))
         return response
 
@@ -149,8 +151,15 @@ class Application(ExitStack):
         }
 
     def tasks(self, suffix: str = "") -> dict[str, Json]:
-        listed = self.call("ListTasks", filter={"queue": self.queue + suffix, "orArchived": True}, pageSize=1000)
-        return {each["task"]["uuid"]: each | each["task"] for each in listed.get("tasks", [])}
+        return self.list_tasks(queue=self.queue + suffix)
+
+    def list_tasks(self, **conditions: Any) -> dict[str, Json]:
+        tasks, token = {}, ""
+        while True:
+            page = self.call("ListTasks", filter={**conditions, "orArchived": True}, pageSize=1000, pageToken=token)
+            tasks |= {each["task"]["uuid"]: each | each["task"] for each in page.get("tasks", [])}
+            if not (token := page.get("nextPageToken")):
+                return tasks
 
     def runs(self) -> list[Run]:
         return sorted((run for worker in self.workers for run in worker.runs()), key=lambda run: run.start)

@@ -41,6 +41,7 @@ class Task:
     key: str = ""
     """Tasks with the same key share a limit."""
     canceled_at: float = math.inf
+    cancel_latency_s: float = 0
     forced_at: float = math.inf
 
 

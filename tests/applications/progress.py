@@ -47,8 +47,8 @@ class Progress:
         return ended if ended < worker.stopped_at else worker.exited_at + self.settings.lease_s * worker.is_killed
 
     def abandoned_by(self, run: Run) -> float:
-        noticed_at = min(self.attempt_end(run) + self.settings.notice_s, run.start + self.settings.time_limit_s)
-        return noticed_at + ABANDON_S
+        noticed_at = self.attempt_end(run) + self.ledger.tasks[run.task].cancel_latency_s + self.settings.notice_s
+        return min(noticed_at, run.start + self.settings.time_limit_s) + ABANDON_S
 
     def alive_until(self, run: Run) -> float:
         return self.attempt_end(run) if self.settings.kills_handlers else run.stop

@@ -77,6 +77,8 @@ def run_together(title: str, apps: list[Application], fault: str | None = None) 
     lines = [f"  {app.plan}: {text}" for app, found in zip(apps, results, strict=True) for text in found.result()]
     handlers = sum(len(app.runs()) for app in apps)
     verdict = f"FAILED, see {home}" if lines else "ok"
+    if not fault and (slow_calls := sum(app.slow_calls for app in apps)):
+        verdict += f" (progress was not checked during {slow_calls} slow calls)"
     print(f"{title}: {handlers} handlers in {time.monotonic() - began:.0f} s: {verdict}", *lines, sep="\n", flush=True)
     if not lines:
         shutil.rmtree(home)

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import grpc
 from application import Application, Json
@@ -65,9 +66,8 @@ class Situation(Application):
 
     def read_display(self) -> None:
         began = time.time()
-        statuses = {uuid: task["status"] for uuid, task in self.tasks().items()}
-        if statuses.keys() < set(self.submitted):
-            statuses |= {uuid: "moved" for uuid, task in self.tasks("-moved").items() if task["status"] == "waiting"}
+        tasks = self.list_tasks(uuids=list(self.ledger.tasks)) if self.ledger.tasks else {}
+        statuses = {uuid: task["status"] if task["queue"] == self.queue else "moved" for uuid, task in tasks.items()}
         fields = "slots", "running", "abandoned", "abandonedSlots"
         listed = {each["name"]: Slots(*(int(each.get(name, 0)) for name in fields)) for each in self.connected()}
         workers = {worker.name: listed[worker.listed_as] for worker in self.workers if worker.listed_as in listed}
@@ -85,21 +85,24 @@ class Situation(Application):
         self.ledger.replicas.append(round(struct.unpack("<d", response[-8:])[0]) if response[-9:-8] == b"\x19" else 0)
 
     def wait(self, condition: Callable[[], object], what: str, every_s: float = 0.3) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        """Continues for as long as new tasks start, however slow the machine is."""
+        deadline, started = time.monotonic() + PATIENCE_S, self.started()
         while not condition():
+            if (latest := self.started()) != started:
+                deadline, started = time.monotonic() + PATIENCE_S, latest
             if time.monotonic() > deadline:
                 raise Stalled(f"waited {PATIENCE_S} s for {what}")
             time.sleep(every_s)
 
-    def await_starts(self, tasks: list[str], *workers: Worker) -> None:
-        def have_started() -> bool:
-            events = (event for worker in workers or self.workers for event in list(worker.adapter.events))
-            return {event["task"] for event in events if event["event"] == "start"}.issuperset(tasks)
+    def started(self, *workers: Worker) -> set[str]:
+        return {event["task"] for each in workers or self.workers for event in list(each.adapter.events) if event["event"] == "start"}
 
-        self.wait(have_started, f"the start of {len(tasks)} tasks", every_s=0.05)
+    def await_starts(self, tasks: list[str], *workers: Worker) -> None:
+        self.wait(lambda: self.started(*workers).issuperset(tasks), f"the start of {len(tasks)} tasks", every_s=0.1)
 
     def await_empty_queue(self) -> None:
-        self.wait(lambda: not self.call("ListTasks", filter={"queue": self.queue}, pageSize=1).get("tasks"), "an empty queue")
+        first_page = partial(self.call, "ListTasks", filter={"queue": self.queue}, pageSize=1)
+        self.wait(lambda: not {"tasks", "nextPageToken"} & set(first_page()), "an empty queue")
 
     def add(self, durations: list[float], keys: list[str] | None = None, **step: float) -> list[str]:
         """Submits stubborn tasks, by default each with its own key."""
@@ -112,9 +115,10 @@ class Situation(Application):
 
     def cancel(self, tasks: list[str], force: bool = False) -> None:
         for uuid in tasks:
-            task = self.ledger.tasks[uuid]
-            task.canceled_at, task.forced_at = min(task.canceled_at, time.time()), time.time() if force else math.inf
+            task, began = self.ledger.tasks[uuid], time.time()
+            task.canceled_at, task.forced_at = min(task.canceled_at, began), began if force else math.inf
             self.call("CancelTask", uuid=uuid, force=force)
+            task.cancel_latency_s += time.time() - began
 
     def change(self, kind: str, tasks: list[str]) -> None:
         whole_queue: Json = {"filter": {"queue": self.queue}}
@@ -225,7 +229,8 @@ def kill_and_purge(app: Situation) -> None:
 
 def operations(app: Situation) -> None:
     with grpc.insecure_channel(app.cluster.addresses[0]) as channel:
-        for kind in app.plan.chance.sample(["purge", "cancel", "move", "replace"], 4):
+        # The cancellation would also match moved tasks.
+        for kind in ("purge", "cancel", "replace", "move"):
             tasks, waiting = app.congest()
             app.read_scaler(channel)
             app.change(kind, waiting[: 5 * SLOTS] if kind == "replace" else tasks)
