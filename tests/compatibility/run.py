@@ -14,6 +14,7 @@ from runners import capture, run_go, run_libtest, run_node, run_pytest
 from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, link, output
 
 PREVIOUS_RELEASE = "cd232b91"
+SIDEKIQ_TESTS = "tests/python/languages/test_sidekiq.py"
 
 
 def upgrade(release: Release, results: Results) -> None:
@@ -64,6 +65,14 @@ def rust(release: Release, results: Results) -> None:
             run_libtest(results, executable, release.mixed.root / "clients/rust")
 
 
+def ruby(release: Release, results: Results) -> None:
+    # One test runs all of these files.
+    for file in release.mixed.root.glob("clients/ruby/test/*_test.rb"):
+        if not results.select(file.name):
+            file.unlink()
+    run_pytest(results, release.mixed, SIDEKIQ_TESTS, current_binary(), current_binary())
+
+
 def cli(release: Release, results: Results) -> None:
     run_pytest(results, release.mixed, "tests/python/cli", current_binary(), current_binary())
 
@@ -94,7 +103,7 @@ def old_server(release: Release, results: Results) -> None:
 
 PARTS: dict[str, Callable[[Release, Results], None]] = {
     part.__name__.replace("_", "-"): part
-    for part in (upgrade, python, go, typescript, rust, cli, cli_e2e, adapters, old_clients, old_server)
+    for part in (upgrade, python, go, typescript, rust, ruby, cli, cli_e2e, adapters, old_clients, old_server)
 }
 
 
@@ -132,6 +141,8 @@ def main() -> int:
 
     summary, failures = [row("part", *OUTCOMES, "seconds")], []
     for part in arguments.parts:
+        if part == "ruby" and not output("git", "ls-tree", release.commit, SIDEKIQ_TESTS):
+            continue
         start = time.monotonic()
         results = Results(release.home / f"{part}.txt", exclusions)
         results.start(arguments.resume)

@@ -17,7 +17,7 @@ TYPESCRIPT = "clients/typescript"
 # The mixed tree takes these from the release. Tests run the code in the examples and documents.
 PROGRAMS = re.compile(
     r"pytest\.ini|README\.md|docs/|examples/|tests/(python|clients)/|clients/(python|rust)/(tests/|examples/|README)"
-    r"|clients/go/(e2e/|example_test\.go|internal/cmd/contract/)"
+    r"|clients/go/(e2e/|example_test\.go|internal/cmd/contract/)|clients/ruby/test/"
 )
 # It omits today's Go tests, and the server's test target that has the same name as the Rust client's.
 OMITTED = re.compile(r".*_test\.go|tests/e2e/")
@@ -86,6 +86,19 @@ def write_tree(root: Path, files: Files) -> None:
             path.write_bytes(file[0])
             path.chmod(file[1])
     link(root / TYPESCRIPT / "node_modules", ROOT / TYPESCRIPT / "node_modules")
+
+
+def link_ruby(root: Path) -> None:
+    """Gives a tree today's Ruby with its own gem. Without one, its contract would silently omit Sidekiq."""
+    installed, own = ROOT / "target/ruby", root / "target/ruby"
+    for marker in installed.glob("installed?.txt"):
+        link(own / marker.name, marker)
+        # The name in 0.4.0.
+        link(own / "installed.txt", marker)
+        command = own / f"ruby{marker.stem[-1]}"
+        script = (installed / command.name).read_text(encoding="utf-8")
+        command.write_text(script.replace('RUBYLIB="', f'RUBYLIB="{root}/clients/ruby/lib:'), encoding="utf-8")
+        command.chmod(0o755)
 
 
 def copy_dependencies(target: Path) -> None:
@@ -170,4 +183,5 @@ class Release:
 
     def _write(self, name: str, files: Files) -> Tree:
         write_tree(self.home / name, files)
+        link_ruby(self.home / name)
         return Tree(self.home / name, self.home / f"{name}-target")
