@@ -6,17 +6,16 @@ class PrefetchTest < SidekiqTest
   def setup = install(prefetch: true)
   def claimed(**fields) = Corndogs::Sidekiq::Task.new({ attempt: "1", **fields }.transform_keys(&:to_s))
 
-  def prefetch(run_time, tasks = [claimed], capabilities = [])
+  def prefetch(run_time, tasks = [claimed])
     Corndogs::Sidekiq::Prefetch.new(10).tap do |prefetch|
       100.times { prefetch.ran(run_time) }
-      prefetch.claimed(tasks, 1, capabilities)
+      prefetch.claimed(tasks, 1)
     end
   end
 
   def test_only_a_backlog_of_short_jobs_without_limits_is_prefetched
     assert_equal [100, 7, 0], [prefetch(0.0), prefetch(0.04), prefetch(1.0)].map(&:size)
     assert_equal [0, 0], [prefetch(0.0, []), prefetch(0.0, [claimed(isReserved: true)])].map(&:size)
-    assert_equal 0, prefetch(0.0, [claimed], ["ordered_queues"]).size
     install
     assert_equal 0, prefetch(0.0).size
   end

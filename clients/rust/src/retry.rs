@@ -172,6 +172,7 @@ impl Nodes {
             let mut headers = MetadataMap::new();
             headers.insert("corndogs-client", MetadataValue::from_static(client));
             headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
+            headers.insert("corndogs-confirms", MetadataValue::from_static("late"));
             headers.insert("corndogs-slots", slots.into());
             headers.insert("corndogs-instance", random_below(u64::MAX).into());
             headers

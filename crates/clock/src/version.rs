@@ -129,7 +129,7 @@ gates! {
     8 KEYLESS_HOLDS "Every handler that outlives its attempt has a hold, and its worker's claims skip the retry."
     8 HOLD_ENDS "A forced cancellation ends a task's holds, and a heartbeat's timeout applies to its hold."
     8 CRASH_COUNTS "A lease that expires during a shutdown is no crash, and a saved step resets the count of crashes."
-    8 UNCONFIRMED_KEYS "A task with an ordering key or a concurrency limit starts without a confirmation."
+    8 UNCONFIRMED_KEYS "A task with an ordering key or a concurrency limit starts without a confirmation, if its worker detects late deliveries."
     8 UNREPORTED_EXPIRIES "A task whose lease expires before its reported start has no backoff, and obeys a missed cancellation."
 }
 

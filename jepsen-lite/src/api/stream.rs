@@ -39,6 +39,7 @@ impl NodeClient {
         if let Some(slots) = reporting_slots {
             let headers = request.metadata_mut();
             headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
+            headers.insert("corndogs-confirms", MetadataValue::from_static("late"));
             headers.insert("corndogs-prefetch", MetadataValue::from_static("auto"));
             headers.insert("corndogs-slots", slots.into());
             if let Ok(instance) = hello.session.parse() {

@@ -137,7 +137,8 @@ func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.Operati
 		Task *wire.Task
 	}
 	_, method := operation.Names()
-	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: operation, Answer: &response, Key: nodes.NewKey(), RetryFor: retryFor, Header: l.header})
+	header := l.claimHeader(l.countAbandoned())
+	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: operation, Answer: &response, Key: nodes.NewKey(), RetryFor: retryFor, Header: header})
 	if response.Step != nil {
 		response.Steps = []wire.Step{*response.Step}
 	} else if response.Task != nil {

@@ -106,7 +106,7 @@ func New(to *nodes.Nodes, options Options) *Link {
 	}
 	l.header = http.Header{
 		"Corndogs-Client": {"go/" + wire.Version}, "Corndogs-Slots": {strconv.Itoa(l.Concurrency)}, "Corndogs-Instance": {rand.Text()},
-		"Corndogs-Reports": {"handlers"},
+		"Corndogs-Reports": {"handlers"}, "Corndogs-Confirms": {"late"},
 	}
 	l.slots = slots.Scheduler[*HeldTask]{
 		Concurrency: l.Concurrency, Prefetch: l.Prefetch, MaxAbandoned: l.MaxAbandoned, Run: l.work, Changed: l.notify,
@@ -161,7 +161,7 @@ func (l *Link) countAbandoned() (abandoned wire.Abandoned) {
 	return abandoned
 }
 
-// claimHeader returns the header of a new stream or claim.
+// claimHeader returns the header of a new stream, a claim or an operation.
 func (l *Link) claimHeader(abandoned wire.Abandoned) http.Header {
 	header := l.header.Clone()
 	if abandoned.Count > 0 {

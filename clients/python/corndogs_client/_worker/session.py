@@ -33,6 +33,7 @@ class Session:
             ("corndogs-slots", str(slots)),
             ("corndogs-instance", uuid4().hex),
             ("corndogs-reports", "handlers"),
+            ("corndogs-confirms", "late"),
         )
         self.server = Server(nodes, claim)
         prefetch_header = ("corndogs-prefetch", str(prefetch))

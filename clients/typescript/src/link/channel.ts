@@ -18,7 +18,7 @@ export interface WorkResponse {
 }
 
 const LOOK_MS = 1000;
-/** A connection that is idle for this long, or for a third of the lease, is pinged. */
+/** A connection that is idle for this long is pinged. */
 const PING_AFTER_MS = 4000;
 /** A connection that receives no bytes for this long is considered dead. */
 const DEAD_AFTER_MS = 12_000;
@@ -43,7 +43,7 @@ export class Channel {
   #spokeAt = now();
   #heardAt = now();
   #lateUntil = 0;
-  #pingedAt: number | undefined;
+  #isPinging = false;
 
   constructor(nodes: Nodes, node: number, extraHeaders: object, leaseMs: number, hear: (response: WorkResponse) => void) {
     this.#leaseMs = leaseMs;
@@ -68,15 +68,9 @@ export class Channel {
     return this.#resolve !== undefined;
   }
 
-  /** Whether a message that arrives now may have been in transit for much of a lease, as a slow ping shows. */
+  /** Whether a message that arrives now may have been in transit for a whole lease. */
   get isLate(): boolean {
     return now() < this.#lateUntil;
-  }
-
-  #onHeard(): void {
-    const time = now();
-    if (time - (this.#pingedAt ?? time) > this.#leaseMs / 3) this.#lateUntil = time + AFTER_STALL_MS;
-    this.#heardAt = time;
   }
 
   send(json: string): void {
@@ -96,7 +90,8 @@ export class Channel {
     const reader = new FrameReader();
     this.#stream.on("end", () => this.end(errorOf("unavailable", "the node closed the worker stream")));
     this.#stream.on("data", (chunk: Buffer) => {
-      this.#onHeard();
+      this.#heardAt = now();
+      if (this.#heardAt - this.#spokeAt > this.#leaseMs) this.#lateUntil = this.#heardAt + AFTER_STALL_MS;
       this.#spokeAt = this.#heardAt;
       try {
         for (const { isLast, json } of reader.read(chunk)) {
@@ -127,11 +122,11 @@ export class Channel {
       if (quietMs >= openingMs) late("the node did not respond in time");
     } else if (quietMs > DEAD_AFTER_MS) late("the connection stopped responding");
     else if (now() - this.#spokeAt > SILENCE_MS) late("the node stopped responding");
-    else if (quietMs > Math.min(PING_AFTER_MS, this.#leaseMs / 3) && !this.#pingedAt && !this.#session.destroyed) {
-      this.#pingedAt = now();
+    else if (quietMs > PING_AFTER_MS && !this.#isPinging && !this.#session.destroyed) {
+      this.#isPinging = true;
       this.#session.ping((error) => {
-        if (!error) this.#onHeard();
-        this.#pingedAt = undefined;
+        this.#isPinging = false;
+        if (!error) this.#heardAt = now();
       });
     }
   }

@@ -30,6 +30,7 @@ const headers = {
   "corndogs-client": `typescript/${VERSION}`,
   "corndogs-slots": String(setup.concurrency),
   "corndogs-reports": "handlers",
+  "corndogs-confirms": "late",
   "corndogs-instance": setup.instance,
 };
 const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });

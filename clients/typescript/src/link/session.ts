@@ -158,7 +158,7 @@ export class Session implements StreamOwner {
 
   async #claimUpTo(maxTasks: number): Promise<void> {
     let retries = 0;
-    const lateAt = now() + this.#setup.leaseS * 1000;
+    const lateAt = now() + (this.#setup.leaseS * 1000) / 2;
     const request = { next: { ...this.claim(), waitMs: wire.MAX_WAIT_MS }, maxTasks };
     const policy = { waitMs: wire.MAX_WAIT_MS, onRetry: () => retries++, signal: this.#ending.signal };
     const { tasks, capabilities = [] } = await this.nodes.call<WorkResponse>("GetNextTasks", request, policy);

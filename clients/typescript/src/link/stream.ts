@@ -184,7 +184,8 @@ export class Stream {
     }
     const credit = this.#prefetch === "auto" ? this.#credit - this.#brought : Infinity;
     this.#brought += tasks.length;
-    if (tasks.length > 0) this.#owner.holder.accept(tasks, this.#channel?.isLate ?? false, credit);
+    const isLate = Boolean(this.#channel?.isLate && tasks.some((task) => task.reportsHandler));
+    if (tasks.length > 0) this.#owner.holder.accept(tasks, isLate, credit);
     if (isDrained) this.#drained.set();
     if (isLeaving) this.reconnect("the node is shutting down");
   }

@@ -22,8 +22,6 @@ use crate::proto::v1alpha1::{
 pub const TICK: Duration = Duration::from_millis(100);
 /// The delay before an operation is sent again, if the server lacked the capacity for it.
 const RESEND_DELAY: Duration = Duration::from_secs(1);
-/// The time in which a process reads the tasks that arrived while it was frozen.
-const AFTER_STALL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum State {
@@ -66,9 +64,6 @@ pub struct Leases {
     held: BTreeMap<(String, i64), Lease>,
     operations: BTreeMap<i64, Box<Operation>>,
     last_id: i64,
-    maintained_at: Option<Duration>,
-    /// Until then, arriving tasks may have been sent while the process was frozen.
-    doubts_until: Duration,
     reports_stopping: bool,
     pub is_streaming: bool,
     pub completed: u64,
@@ -89,8 +84,6 @@ impl Leases {
     }
 
     pub fn hold(&mut self, task: Task, now: Duration, may_be_old: bool) {
-        self.detect_stall(now);
-        let may_be_old = may_be_old || now < self.doubts_until;
         let (state, heartbeat_at) =
             match may_be_old || task.is_reserved || self.running_attempt(&task) > 0 {
                 true => (State::Unconfirmed, Some(now)),
@@ -106,16 +99,6 @@ impl Leases {
             expires_at: now + self.duration,
             heartbeat_at,
         });
-    }
-
-    fn detect_stall(&mut self, now: Duration) {
-        if self
-            .maintained_at
-            .replace(now)
-            .is_some_and(|at| now > at + self.duration / 3)
-        {
-            self.doubts_until = now + AFTER_STALL;
-        }
     }
 
     /// Tells the server about a shutdown, in an immediate heartbeat for each task.
@@ -223,7 +206,6 @@ impl Leases {
 
     /// Gives up the leases that would expire before the next tick, and queues the heartbeats that are due.
     pub fn maintain(&mut self, now: Duration) {
-        self.detect_stall(now);
         let (mut due, mut expired) = (Vec::new(), Vec::new());
         for (key, lease) in &mut self.held {
             let can_expire = match lease.state {

@@ -51,7 +51,7 @@ impl Session {
     }
 }
 
-/// The header of a new stream or claim.
+/// The header of a new stream, a claim or a heartbeat.
 pub fn header(handlers: AbandonedHandlers) -> Option<(&'static str, AsciiMetadataValue)> {
     let value =
         (handlers.count > 0).then(|| format!("{},{}", handlers.count, handlers.occupied_slots))?;

@@ -64,7 +64,7 @@ impl Session {
             (self.state().was_accepted, wait) = (true, CLAIM_WAIT);
             if !response.message.tasks.is_empty() {
                 self.set_capabilities(response.message.capabilities);
-                let is_late = response.tries > 1 || asked.elapsed() > self.settings.lease;
+                let is_late = response.tries > 1 || asked.elapsed() > self.settings.lease / 2;
                 self.receive(response.message.tasks, usize::MAX, is_late);
             }
         }
@@ -80,8 +80,9 @@ impl Session {
         match act {
             Act::Complete(request) => _ = client.send_completion(request).await?,
             Act::Extend(request) => {
-                let call =
-                    CallPolicy::write().with_timeout(within.min(client.nodes.options().retry_for));
+                let call = CallPolicy::write()
+                    .with_timeout(within.min(client.nodes.options().retry_for))
+                    .with_header(abandoned::header(self.abandoned_handlers()));
                 let response = client
                     .nodes
                     .call(&call, request, NodeClient::extend_task)

@@ -65,8 +65,11 @@ pub(crate) fn delays(view: &(impl View + ?Sized), claim: &Claim, task: &Task) ->
 /// Begins or ends the holds that a change to a task affects.
 pub(crate) fn changed_by(view: &impl View, change: &Change) -> Vec<Change> {
     match change {
-        Change::Cancel { after, .. }
-            if after.extras.cancellation.is_forced && view.has(version::HOLD_ENDS) =>
+        // Purges of dead tasks are forced too, but are no decision about a handler.
+        Change::Cancel { before, after }
+            if after.extras.cancellation.is_forced
+                && !before.is_dead()
+                && view.has(version::HOLD_ENDS) =>
         {
             end_all(view, after.uuid, [""; 2])
         }

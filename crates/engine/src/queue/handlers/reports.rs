@@ -28,7 +28,7 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
     }
 
     // Concurrency returns with the lease, but a rate limit or a quota is refunded only if the task certainly didn't start.
-    let spends_limit = match view.has(version::UNCONFIRMED_KEYS) {
+    let spends_limit = match claim.confirms_late_tasks && view.has(version::UNCONFIRMED_KEYS) {
         true => consumption::applicable_limits(view, before).any(|(limit, _)| limit.kept.per_s > 0),
         false => is_limited || queue_limits::has_concurrency_limit(view, before),
     };

@@ -24,12 +24,19 @@ pub(crate) fn step(view: &impl View, cancel: Cancel) -> Result<Step, StoreError>
         reason: "",
     };
     let change = cancellation::cancel(view, before.clone(), options);
+    let ended_holds = match cancel.force && before.is_dead() && view.has(version::HOLD_ENDS) {
+        true => holds::end_all(view, before.uuid, [""; 2]),
+        false => Vec::new(),
+    };
     let task = match &change {
         Some(Change::Cancel { after, .. }) => TaskRow::Archived(after.clone()),
         Some(Change::Amend { after, .. }) => TaskRow::Live(after.clone()),
         _ => TaskRow::Live(before),
     };
-    Ok((Outcome::Task(Some(task)), Vec::from_iter(change)))
+    Ok((
+        Outcome::Task(Some(task)),
+        change.into_iter().chain(ended_holds).collect(),
+    ))
 }
 
 /// A finished task doesn't change, but its handler may still have a hold.

@@ -113,6 +113,7 @@ impl Translator {
             session: String::new(),
             worker_id: 0,
             reporting_slots: 0,
+            confirms_late_tasks: false,
             reports_lost_attempts,
             strict_order,
         })

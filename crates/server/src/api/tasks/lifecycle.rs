@@ -111,7 +111,7 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         let is_batch = matches!(command, Kind::ClaimTasks(_));
         let claim = claim_in(&mut command).ok_or_else(unexpected_outcome)?;
         if is_batch {
-            claim.reporting_slots = worker_identity::reporting_slots(&origin);
+            worker_identity::declare_reports(&origin, claim);
         }
         claim.worker_id = worker_identity::claimer_id(&origin, claim);
         let _connected = worker_identity::register(&backend.node, &origin, claim);

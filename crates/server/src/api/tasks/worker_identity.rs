@@ -45,8 +45,14 @@ pub fn has_automatic_prefetch(origin: &CallOrigin) -> bool {
     header(origin, "corndogs-prefetch") == "auto" && reporting_slots(origin) > 0
 }
 
-/// The slots of a worker that reports its handlers; otherwise 0. Earlier servers would reject a field instead of this header.
-pub fn reporting_slots(origin: &CallOrigin) -> u32 {
+/// Copies what a worker reports into its claim. Earlier servers would reject fields instead of these headers.
+pub fn declare_reports(origin: &CallOrigin, claim: &mut Claim) {
+    claim.reporting_slots = reporting_slots(origin);
+    claim.confirms_late_tasks = header(origin, "corndogs-confirms") == "late";
+}
+
+/// The slots of a worker that reports its handlers; otherwise 0.
+fn reporting_slots(origin: &CallOrigin) -> u32 {
     match header(origin, "corndogs-reports") {
         "handlers" => header(origin, "corndogs-slots").parse().unwrap_or(1).max(1),
         _ => 0,
@@ -103,7 +109,7 @@ pub fn register(node: &Node, origin: &CallOrigin, claim: &Claim) -> WorkerRegist
             state: claim.current_state.clone(),
             slots: slots.parse().unwrap_or(0),
             session: claim.session.clone(),
-            has_automatic_prefetch: has_automatic_prefetch(origin) && !claim.session.is_empty(),
+            has_automatic_prefetch: has_automatic_prefetch(origin),
         }
     });
     let [count, occupied] = abandoned(origin);

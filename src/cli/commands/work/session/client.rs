@@ -40,6 +40,7 @@ impl Client {
         let version = concat!("cli/", env!("CARGO_PKG_VERSION"));
         headers.insert("corndogs-client", MetadataValue::from_static(version));
         headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
+        headers.insert("corndogs-confirms", MetadataValue::from_static("late"));
         headers.insert("corndogs-slots", slots.into());
         headers.insert("corndogs-instance", clock::random_u64().into());
         Ok(Self {

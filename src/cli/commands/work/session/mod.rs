@@ -38,6 +38,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const POLLING_PERIOD: Duration = Duration::from_secs(300);
 /// How long an unwanted claim stays open, so that tasks in transit are released instead of expiring.
 const FINAL_CLAIM_TIMEOUT: Duration = Duration::from_millis(250);
+/// The time in which a worker reads the messages that have accumulated during a silence.
+const AFTER_SILENCE: Duration = Duration::from_secs(1);
 /// The number of distinct warnings that are logged.
 const MAX_WARNINGS: usize = 1000;
 
@@ -81,6 +83,8 @@ struct Link {
     deliveries: SelectAll<Responses>,
     calls: FuturesUnordered<LocalBoxFuture<'static, Result<WorkResponse, Status>>>,
     heard_at: Option<Duration>,
+    /// Until then, arriving tasks may have lost their leases while the process was frozen or cut off.
+    doubts_until: Duration,
     /// The numbers of tasks that have arrived, and that may still arrive.
     delivered: usize,
     expected: usize,
@@ -269,6 +273,10 @@ impl Session {
     fn accept_tasks(&mut self, mut response: WorkResponse, leases: &mut Leases) -> WorkResponse {
         let (link, history, now) = (&mut self.link, &mut self.history, clock::monotonic());
         let (is_polling, count) = (link.stream.is_none(), response.tasks.len());
+        let lease = Duration::from_secs(self.claim.override_timeout.unsigned_abs());
+        if now > link.heard_at.unwrap_or(link.opens_at) + lease / 2 {
+            link.doubts_until = now + AFTER_SILENCE;
+        }
         let is_first = link.heard_at.replace(now).is_none();
         let announces = if is_polling { count > 0 } else { is_first };
         if announces || !response.capabilities.is_empty() {
@@ -281,7 +289,11 @@ impl Session {
         ) = (true, None, None);
 
         for task in response.tasks.drain(..) {
-            leases.hold(task, now, link.delivered < link.inherited);
+            leases.hold(
+                task,
+                now,
+                link.delivered < link.inherited || now < link.doubts_until,
+            );
         }
         link.delivered += count;
         link.expected = match is_polling || response.is_drained {

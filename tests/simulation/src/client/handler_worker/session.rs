@@ -43,6 +43,7 @@ async fn run_stream<H: Handlers>(caller: &mut Caller, handlers: &mut H) -> Optio
     let mut request = Request::new(UnboundedReceiverStream::new(outgoing));
     let headers = request.metadata_mut();
     headers.insert("corndogs-reports", "handlers".parse().ok()?);
+    headers.insert("corndogs-confirms", "late".parse().ok()?);
     headers.insert("corndogs-instance", caller.name.parse().ok()?);
     if let Some(slots) = H::AUTOMATIC_PREFETCH_SLOTS {
         headers.insert("corndogs-prefetch", "auto".parse().ok()?);

@@ -14,6 +14,8 @@ module Corndogs
         @prefetch = prefetch
         @request = request(capsule)
         @headers = { "corndogs-reports" => "handlers", "corndogs-slots" => capsule.concurrency }
+        # Prefetch recognizes the tasks under a limit by their reservations.
+        @headers.merge!(Sidekiq.settings.prefetch? ? { "corndogs-prefetch" => "auto" } : { "corndogs-confirms" => "late" })
       end
 
       # Raises if the server rejects the worker's configuration. The block receives the leases that no thread will take.
@@ -78,7 +80,7 @@ module Corndogs
       def accept(leases, requested, capabilities)
         @leases.capabilities = capabilities if leases.any?
         leases.each { |lease| @leases.add(lease) }
-        @prefetch.claimed(leases.map(&:task), requested, capabilities)
+        @prefetch.claimed(leases.map(&:task), requested)
         @handover.give(leases)
       end
     end

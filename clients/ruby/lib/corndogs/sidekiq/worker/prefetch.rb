@@ -25,9 +25,9 @@ module Corndogs
       # The running jobs are longer than the earlier ones.
       def stalled = @run_time = Float(@slots)
 
-      def claimed(tasks, requested, capabilities)
+      def claimed(tasks, requested)
         @backlog = tasks.size == requested
-        limited = capabilities.include?("ordered_queues") || tasks.any? { |task| task.reserved? && task.attempt == 1 }
+        limited = tasks.any? { |task| task.reserved? && task.attempt == 1 }
         @resume_at = [@resume_at, Clock.now + PAUSE_AFTER_LIMIT].max if limited
       end
     end

@@ -59,6 +59,7 @@ fn run(seed: u64) -> usize {
         }) = &mut kind
         {
             (claim.reporting_slots, claim.worker_id) = (8, 1);
+            claim.confirms_late_tasks = step % 2 == 0;
         }
         if let Outcome::Tasks(tasks) = stores.apply(kind) {
             for task in tasks.iter().filter(|_| !chance.one_in(4)) {

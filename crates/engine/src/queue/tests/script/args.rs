@@ -31,6 +31,7 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         queues,
         queue_weights: take_pairs(args, "weights")?,
         reports_lost_attempts: false,
+        confirms_late_tasks: args.take_key("confirms") == Some("late"),
         reporting_slots: read_number(args, "slots")?.try_into()?,
         worker_id: read_number(args, "worker_id")?.try_into()?,
         ..Default::default()

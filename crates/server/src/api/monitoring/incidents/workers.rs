@@ -24,7 +24,7 @@ pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) ->
     let mut queues: BTreeMap<&str, Vec<(&str, &Hold)>> = BTreeMap::new();
     for (name, hold) in view.controls().holds().iter() {
         // Without a renewal, the worker may have died before the attempt ended.
-        let is_renewed = hold.expires_ns != hold.since_ns.saturating_add(hold.lease_ns);
+        let is_renewed = hold.expires_ns != hold.since_ns + hold.lease_ns.min(holds::MAX_HOLD_NS);
         if sees(&hold.queue)
             && (is_renewed || !hold.is_keyless)
             && now.steady_ns - hold.since_ns > CLEAN_UP_NS

@@ -29,6 +29,8 @@ use crate::worker_roster::Roster;
 const METRIC: &str = "corndogs-workers";
 /// How often a stream checks whether workers are needed. Starting a worker takes longer than this.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// An unresponsive node must not delay the metric. Without the roster, prefetched tasks count as running.
+const ROSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl AccessControlled for ScaledObjectRef {
     fn check(&self, needs: &mut RoleCheck) -> Result<(), AccessDenied> {
@@ -135,8 +137,9 @@ pub async fn get_metrics(
         if request.metric_name != METRIC {
             invalid("metricName", format!("must be {METRIC}"))?;
         }
-        let roster = backend.roster.get(&backend.node).await.map_err(to_status)?;
-        let needed = required_workers(backend, &object, Some(&roster)).await?;
+        let roster = tokio::time::timeout(ROSTER_TIMEOUT, backend.roster.get(&backend.node)).await;
+        let roster = roster.ok().and_then(Result::ok);
+        let needed = required_workers(backend, &object, roster.as_deref()).await?;
         let workers = MetricValue {
             metric_name: METRIC.to_owned(),
             metric_value: saturating_i64(needed),

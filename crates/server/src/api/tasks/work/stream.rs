@@ -591,7 +591,7 @@ fn translate_claim(
         .map_err(|why| why.nested_in("hello.claim"))?;
     session.clone_into(&mut claim.session);
     claim.worker_id = worker_identity::claimer_id(origin, &claim);
-    claim.reporting_slots = worker_identity::reporting_slots(origin);
+    worker_identity::declare_reports(origin, &mut claim);
     Ok(claim)
 }
 
