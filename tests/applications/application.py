@@ -95,7 +95,11 @@ class Application(ExitStack):
         return worker
 
     def connected(self) -> list[Json]:
-        return self.call("ListConnectedWorkers", queue=self.queue).get("workers", [])
+        """These calls wait for each other, so a slow one excuses no worker."""
+        listed = call(self.cluster, "ListConnectedWorkers", queue=self.queue)
+        if "missingNodes" in listed:
+            self.ledger.disturbances.append((time.time(), time.time()))
+        return listed.get("workers", [])
 
     def submit(self, seconds: float, mode: str, function: str = "", **fields: Any) -> str:
         task = self.task({"s": seconds, "mode": mode}, f"k{len(self.submitted) % 3}", function, **fields)
