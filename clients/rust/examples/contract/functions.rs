@@ -188,12 +188,7 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                     std::thread::sleep(Duration::from_millis(20));
                 }
             }
-            Step::Spin { s } => {
-                let end = Instant::now() + Duration::from_secs_f64(s);
-                while Instant::now() < end {
-                    std::hint::spin_loop();
-                }
-            }
+            Step::Spin { s } => spin(Duration::from_secs_f64(s)),
             Step::Work { s, first_s, mode } => {
                 let first_s = first_s.filter(|_| job.task().failed_attempts == 0);
                 crate::ledger::work(&[job], first_s.unwrap_or(s), &mode).await?;
@@ -246,6 +241,13 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
     }
     say(&json!({ "event": "ended", "task": uuid }));
     Ok(outcome)
+}
+
+fn spin(duration: Duration) {
+    let end = Instant::now() + duration;
+    while Instant::now() < end {
+        std::hint::spin_loop();
+    }
 }
 
 /// Says that a handler was cancelled: when it is told so, or at the latest when it is dropped.

@@ -184,11 +184,11 @@ impl Cascade {
         if let Some(outcomes) = schedule_outcomes::updated_by(&*store, &change)? {
             store.record(outcomes)?;
         }
-        let holds = holds::changed_by(&*store, &change);
+        let hold = holds::begun_by(&*store, &change);
         store.record(change)?;
         spent
             .into_iter()
-            .chain(holds)
+            .chain(hold)
             .chain(forgotten)
             .try_for_each(|change| store.record(change))
     }

@@ -236,8 +236,8 @@ pub struct CancelRun {
     /// Stop canceling tasks that are submitted to the run from now on. Canceled tasks remain canceled.
     #[arg(long)]
     undo: bool,
-    /// Archive the tasks and free their keys and limits immediately, even if their handlers handle cancellation or keep
-    /// running. Implies --yes.
+    /// Archive the tasks immediately, even if their handlers handle cancellation. Running tasks that are included free
+    /// their keys and limits. Implies --yes.
     #[arg(long, overrides_with = "force")]
     force: bool,
     #[command(flatten)]

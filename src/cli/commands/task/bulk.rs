@@ -98,8 +98,8 @@ pub fn queue_or_all(queue: Option<String>) -> Result<String, CommandError> {
 /// cancellation stays live until it has cleaned up.
 #[derive(Debug, Args)]
 pub struct CancelTasks {
-    /// Archive the tasks and free their keys and limits immediately, even if their handlers handle cancellation or keep
-    /// running. Implies --yes.
+    /// Archive the tasks immediately, even if their handlers handle cancellation. Running tasks that are included free
+    /// their keys and limits. Implies --yes.
     #[arg(long, overrides_with = "force")]
     force: bool,
     #[command(flatten)]

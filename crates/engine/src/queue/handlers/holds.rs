@@ -62,23 +62,11 @@ pub(crate) fn delays(view: &(impl View + ?Sized), claim: &Claim, task: &Task) ->
             && !task.last_attempt_suspended()
 }
 
-/// Begins or ends the holds that a change to a task affects.
-pub(crate) fn changed_by(view: &impl View, change: &Change) -> Vec<Change> {
-    match change {
-        // Purges of dead tasks are forced too, but are no decision about a handler.
-        Change::Cancel { before, after }
-            if after.extras.cancellation.is_forced
-                && !before.is_dead()
-                && view.has(version::HOLD_ENDS) =>
-        {
-            end_all(view, after.uuid, [""; 2])
-        }
-        _ => Vec::from_iter(begun_by(view, change)),
-    }
-}
-
-/// Ends a task's holds. An empty name matches any queue.
+/// Ends a task's holds, for a forced cancellation. An empty name matches any queue.
 pub(crate) fn end_all(view: &impl View, uuid: Uuid, queues: [&str; 2]) -> Vec<Change> {
+    if !view.has(version::HOLD_ENDS) {
+        return Vec::new();
+    }
     let holds = view.controls().holds().of_task(uuid);
     holds
         .filter(|(_, hold)| queues.iter().all(|queue| matches_name(queue, &hold.queue)))
@@ -87,13 +75,19 @@ pub(crate) fn end_all(view: &impl View, uuid: Uuid, queues: [&str; 2]) -> Vec<Ch
 }
 
 /// The hold that a change makes necessary. After an expired lease, there is no worker to end one.
-fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
+pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
     let (before, after) = change.ended_lease()?;
     let may_run = matches!(
         after.extras.handler.stage,
         HandlerStage::Unreported | HandlerStage::Running
     );
     if !may_run || matches!(change, Change::TimeOut { .. }) {
+        return None;
+    }
+    if matches!(change, Change::Cancel { .. })
+        && after.extras.cancellation.is_forced
+        && view.has(version::HOLD_ENDS)
+    {
         return None;
     }
     let is_keyless =

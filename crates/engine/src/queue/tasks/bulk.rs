@@ -13,6 +13,7 @@ use crate::queue::base::outcome::BulkProgress;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
 use crate::queue::base::{filter, interned_names, queue_scope};
+use crate::queue::handlers::holds;
 use crate::queue::limits::byte_limit;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
@@ -243,6 +244,12 @@ fn plan_change(
     }
     let after = match act {
         Act::Cancel(cancel) => {
+            // Purges are forced too, but by default they leave running handlers alone.
+            if cancel.force && bulk.include_in_flight {
+                found
+                    .notes
+                    .extend(holds::end_all(view, before.uuid, [""; 2]));
+            }
             let options = CancelOptions {
                 force: cancel.force,
                 operator: &bulk.operator,

@@ -10,7 +10,6 @@ use crate::queue::handlers::holds;
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::{Change, StoreError, View};
-use crate::version;
 
 pub(crate) fn step(view: &impl View, cancel: Cancel) -> Result<Step, StoreError> {
     let before = match find_target(view, cancel.target.as_ref())? {
@@ -24,7 +23,7 @@ pub(crate) fn step(view: &impl View, cancel: Cancel) -> Result<Step, StoreError>
         reason: "",
     };
     let change = cancellation::cancel(view, before.clone(), options);
-    let ended_holds = match cancel.force && before.is_dead() && view.has(version::HOLD_ENDS) {
+    let ended_holds = match cancel.force {
         true => holds::end_all(view, before.uuid, [""; 2]),
         false => Vec::new(),
     };
@@ -44,7 +43,6 @@ fn cancel_finished(view: &impl View, cancel: &Cancel) -> Result<Step, StoreError
     let mut task = find_already_ended(view, cancel.target.as_ref(), &interned_names::canceled())?;
     let mut changes = Vec::new();
     if cancel.force
-        && view.has(version::HOLD_ENDS)
         && let Ok((target, uuid)) = parse_target(cancel.target.as_ref())
         && view.live(uuid)?.is_none()
     {

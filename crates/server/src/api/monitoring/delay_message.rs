@@ -33,6 +33,7 @@ pub struct Delay {
 pub struct Blockers {
     limits: Vec<BlockingLimit>,
     is_throttled: bool,
+    holds: u64,
     paused_limit_tasks: u64,
     /// Each paused function that has waiting tasks, with their number.
     functions: Vec<(String, u64)>,
@@ -49,6 +50,7 @@ impl Blockers {
         let functions = paused_functions::waiting(view, name)?.into_iter();
         let functions = functions.filter(|(_, tasks)| *tasks > 0);
         Ok(Self {
+            holds: view.controls().holds().count(name),
             is_throttled: !limits.is_empty() && blocking_limits::blocks_all_tasks(view, name, now)?,
             paused_limit_tasks: paused
                 .map_or(0, |it| blocking_limits::count_blocked(view, name, it)),
@@ -115,9 +117,15 @@ impl DelayContext<'_> {
             facts.push("the queue is paused".to_owned());
         } else if !is_function_paused {
             facts.push(describe_blocking_limits(&blockers.limits));
-            if (1..=queue.tasks.in_flight).contains(&max_in_flight) {
+            if (1..=queue.tasks.in_flight + blockers.holds).contains(&max_in_flight) {
                 facts.push(format!(
                     "its concurrency limit of {max_in_flight} is reached"
+                ));
+            }
+            if blockers.holds > 0 {
+                facts.push(format!(
+                    "keys or limits are held by {}",
+                    format_count(blockers.holds, "hung handler")
                 ));
             }
             facts.extend([self.describe_workers(queue), describe_limits(queue)]);

@@ -94,7 +94,7 @@ pub struct Cancellation {
     pub is_requested: bool,
     /// Whether a value reports the cancellation to the handler.
     pub is_delivered: bool,
-    /// For an archived task: whether it was canceled with `force`, which ends its holds and applies to its children.
+    /// For an archived task: whether it was canceled with `force`, which begins no hold and applies to its children.
     pub is_forced: bool,
 }
 

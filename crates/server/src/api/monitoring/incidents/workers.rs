@@ -39,15 +39,18 @@ pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) ->
         let effect = match oldest.is_keyless {
             true => "restart the worker to stop it".to_owned(),
             false => format!(
-                "it keeps its keys and limits for up to {} more; to free them, restart the worker, or run `corndogs task cancel --force {uuid}`",
+                "it keeps its keys and limits for up to {} more; to free them, restart the worker, or discard the task with `corndogs task cancel --force {uuid}`",
                 durations::approximate((holds::MAX_HOLD_NS - age_ns).max(0)),
             ),
         };
-        let text = format!(
+        let mut text = format!(
             "{queue}: the handler of task {uuid} is still running on worker {}, {} after its attempt ended; {effect}",
             oldest.worker,
             durations::approximate(age_ns),
         );
+        if all.len() > 1 {
+            text += &format!("; the queue has {} such handlers", all.len());
+        }
         Some(Incident {
             kind: "hung".to_owned(),
             text,
