@@ -209,7 +209,13 @@ impl Slots {
         } else {
             tracing::warn!(%uuid, "a handler is still running after its attempt ended; abandoning it and reusing its slot");
         }
-        let _counted = self.session.abandon_handler(batch);
+        for task in batch {
+            task.run.is_abandoned.store(true, Ordering::Relaxed);
+        }
+        let attempts = batch
+            .iter()
+            .map(|held| (held.job.task.uuid, held.job.task.attempt));
+        let _counted = self.session.abandon_handler(attempts);
         let _permit = self.abandoned.acquire().await;
         drop(slot);
         pending().await

@@ -1,14 +1,11 @@
 //! Counts the abandoned handlers, and the slots that they occupy.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-
 use tonic::metadata::AsciiMetadataValue;
+use uuid::Uuid;
 
 use super::Session;
 use crate::proto::AbandonedHandlers;
 use crate::worker::MAX_HELD;
-use crate::worker::leases::HeldTask;
 
 /// Counts a handler as abandoned until it is dropped.
 pub struct Counted<'a>(&'a Session);
@@ -22,12 +19,10 @@ impl Drop for Counted<'_> {
 
 impl Session {
     /// Stops holding the tasks of a handler that is still running.
-    pub fn abandon_handler(&self, batch: &[Arc<HeldTask>]) -> Counted<'_> {
+    pub fn abandon_handler(&self, attempts: impl Iterator<Item = (Uuid, i64)>) -> Counted<'_> {
         let mut state = self.state();
-        for held in batch {
-            held.run.is_abandoned.store(true, Ordering::Relaxed);
-            let task = held.job.task();
-            if let Some(lost) = state.held.remove(&(task.uuid, task.attempt)) {
+        for attempt in attempts {
+            if let Some(lost) = state.held.remove(&attempt) {
                 lost.cancel();
             }
         }

@@ -8,22 +8,19 @@
 
 use uuid::Uuid;
 
-use crate::proto::durable::{Claim, HandlerState, Hold, Target, command::Kind};
+use crate::proto::durable::{HandlerState, Hold, Target, command::Kind};
 use crate::queue::base::filter::matches_name;
 use crate::queue::base::{document, lookup};
 use crate::queue::limits::queue_limits;
 use crate::queue::rules::release::worker_id;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::reserved::HOLDS;
-use crate::store::rows::{HandlerStage, Task};
+use crate::store::rows::HandlerStage;
 use crate::store::{Change, View};
 use crate::version;
 
 /// A handler that never ends blocks other tasks for this long.
 pub const MAX_HOLD_NS: i64 = 600 * NS_PER_S;
-/// How long a retry waits for a handler of the same task that its worker has failed to stop. Time limits and requeues
-/// exist to retry hung handlers, and there may be no other worker.
-pub(super) const MAX_WAIT_FOR_STOPPED_NS: i64 = 30 * NS_PER_S;
 
 fn name(uuid: Uuid, attempt: i64) -> String {
     format!("{uuid}/{attempt}")
@@ -44,22 +41,6 @@ pub fn queue_of(view: &dyn View, uuid: Uuid) -> Option<String> {
 pub(super) fn age_ns(view: &impl View, uuid: Uuid, attempt: i64) -> Option<i64> {
     let hold = view.controls().holds().get(&name(uuid, attempt))?;
     Some(view.header().now.steady_ns.saturating_sub(hold.since_ns))
-}
-
-/// Whether a claim must leave this task alone, because of an earlier handler of the task or of its unique key.
-pub(crate) fn delays(view: &(impl View + ?Sized), claim: &Claim, task: &Task) -> bool {
-    let (holds, now_ns) = (view.controls().holds(), view.header().now.steady_ns);
-    let runs_in_claimer = |hold: &Hold| {
-        hold.worker_id != 0
-            && hold.worker_id == worker_id([&claim.session, &claim.worker])
-            && now_ns.saturating_sub(hold.since_ns) < MAX_WAIT_FOR_STOPPED_NS
-    };
-    // With a delay, a resumed task would appear to be suspended again.
-    holds.has_unique_key(&task.queue, &task.extras.unique_key)
-        || holds
-            .of_task(task.uuid)
-            .any(|(_, hold)| runs_in_claimer(hold))
-            && !task.last_attempt_suspended()
 }
 
 /// Ends a task's holds, for a forced cancellation. An empty name matches any queue.

@@ -1,10 +1,11 @@
 //! Records a handler's progress in its task, from the claim to the outcome.
 
-use super::holds::{self, MAX_WAIT_FOR_STOPPED_NS};
+use super::holds;
 use crate::now::Now;
 use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
 use crate::queue::limits::{consumption, queue_limits};
 use crate::queue::rules::release::RetryPolicy;
+use crate::queue::rules::skipped::MAX_WAIT_FOR_STOPPED_NS;
 use crate::store::View;
 use crate::store::rows::{Extras, Handler, HandlerStage, LostLeases, Task, TransitionKind};
 use crate::version;
