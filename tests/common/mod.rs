@@ -275,6 +275,14 @@ impl Server {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
+    /// Returns stderr once it contains this text. Another thread writes the log, so a line can follow its call's response.
+    pub async fn wait_for_log(&self, text: &str) -> String {
+        wait_until(text, async || {
+            Some(self.stderr()).filter(|log| log.contains(text))
+        })
+        .await
+    }
+
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }

@@ -163,7 +163,7 @@ async fn an_act_that_does_nothing_says_where_the_task_is() {
 #[tokio::test]
 async fn a_start_says_where_everything_is() {
     let server = Server::start().await;
-    let said = server.stderr();
+    let said = server.wait_for_log("Submit tasks to").await;
     let lines = [
         format!("Submit tasks to {}: corndogs task submit", server.grpc),
         format!("Dashboard: http://{}", server.http),

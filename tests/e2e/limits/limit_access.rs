@@ -103,7 +103,7 @@ async fn a_team_sees_and_pauses_the_limits_of_its_own_queues() {
         ..Default::default()
     };
     client.pause_limit(by("mailer", pause)).await.unwrap();
-    let audit = guarded.server.stderr();
+    let audit = guarded.server.wait_for_log("pause_for").await;
     assert!(
         audit.contains("the provider is down") && audit.contains("pause_for"),
         "{audit}"

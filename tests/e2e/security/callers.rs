@@ -301,7 +301,7 @@ async fn it_is_known_who_did_what() {
     );
     assert_eq!(seen, ("ops", "127.0.0.1", 1, "OK"));
     assert!(update.subject.contains("\"mail\""), "{update:?}");
-    let said = format!("{}{records:?}", server.stderr());
+    let said = format!("{}{records:?}", server.wait_for_log("audit").await);
     assert!(
         said.contains("audit") && !said.contains("a secret payload"),
         "{said}"

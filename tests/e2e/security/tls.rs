@@ -119,7 +119,11 @@ async fn who_speaks_no_tls_gets_an_error_and_hurts_nobody() {
         (metric(server.http, failures).await >= 6.0).then_some(())
     })
     .await;
-    let warned = server.stderr().matches("TLS handshake failed").count();
+    let warned = server
+        .wait_for_log("TLS handshake failed")
+        .await
+        .matches("TLS handshake failed")
+        .count();
     assert_eq!(warned, 1, "{}", server.stderr());
 }
 

@@ -91,7 +91,7 @@ async fn capabilities_come_with_tasks_and_after_changes() {
         .await;
     assert_eq!(
         worker.capabilities,
-        [&CAPABILITIES[..11], &CAPABILITIES[..]]
+        [&CAPABILITIES[..12], &CAPABILITIES[..]]
     );
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});
