@@ -53,10 +53,13 @@ def _node(file: str) -> Callable[[int], str]:
     return lambda slots: f"node worker.mjs {file} {slots}"
 
 
-def _with_prefetch(contestant: Contestant, argument: str) -> list[Contestant]:
-    """Corndogs with its defaults, and with this argument appended to the worker's command."""
-    name = f"{contestant.name}-prefetch"
-    return [contestant, replace(contestant, name=name, worker=lambda slots: f"{contestant.worker(slots)} {argument}")]
+def _with_prefetch(contestant: Contestant, option: str = "--prefetch") -> list[Contestant]:
+    """Corndogs with its defaults, with automatic prefetch, and with a fixed buffer."""
+
+    def variant(name: str, value: int | str) -> Contestant:
+        return replace(contestant, name=f"{contestant.name}-{name}", worker=lambda slots: f"{contestant.worker(slots)} {option} {value}")
+
+    return [contestant, variant("auto", "auto"), variant("prefetch", PREFETCH)]
 
 
 def _on_redis(contestant: Contestant) -> list[Contestant]:
@@ -70,20 +73,18 @@ def _on_redis(contestant: Contestant) -> list[Contestant]:
 ALL = [
     *_with_prefetch(
         Contestant("corndogs-sync", BLOCKING, "corndogs", "with_corndogs", _corndogs("with_corndogs"), (10_000, FULL, FULL)),
-        f"--prefetch {PREFETCH}",
     ),
     Contestant("celery-corndogs", BLOCKING, "corndogs", "with_celery", _celery, (2000, 2000, 3000)),
     *_on_redis(Contestant("celery", BLOCKING, "always", "with_celery", _celery, (2000, 2000, 3000))),
     *_on_redis(Contestant("dramatiq", BLOCKING, "always", "with_dramatiq", _dramatiq, (3000, 5000, 5000))),
     *_with_prefetch(
         Contestant("corndogs-async", ASYNCIO, "corndogs", "with_corndogs_async", _corndogs("with_corndogs_async"), (10_000, FULL, FULL)),
-        f"--prefetch {PREFETCH}",
     ),
     *_on_redis(Contestant("taskiq", ASYNCIO, "always", "with_taskiq", _taskiq, (3000, 5000, 5000))),
     Contestant("pgqueuer", ASYNCIO, "postgres", "with_pgqueuer", _pgqueuer, (2000, 5000, 10_000), "python with_pgqueuer.py"),
     *_with_prefetch(
         Contestant("corndogs-node", NODE, "corndogs", "with-corndogs", _node("with-corndogs"), (FULL, FULL, FULL)),
-        str(PREFETCH),
+        option="",
     ),
     *_on_redis(Contestant("bullmq", NODE, "always", "with-bullmq", _node("with-bullmq"), (3000, FULL, FULL))),
     Contestant("graphile", NODE, "postgres", "with-graphile", _node("with-graphile"), (FULL, FULL, FULL), "node migrate.mjs"),
