@@ -8,7 +8,7 @@ import time
 
 from features import needs, server_rule
 from harness import PATIENCE_S, until
-from rows_tasks import LONG_LEASE_S, STAY, WAIT, S
+from rows_tasks import BLOCK, LONG_LEASE_S, STAY, WAIT, S
 
 from corndogs_client._proto.corndogs_pb2 import GetNextTasksResponse
 
@@ -136,6 +136,22 @@ def row_91_abandoned_handlers_are_bounded_and_shown(trial):
     assert not worker.of("begun", waiting)
     worker.do("go")
     until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 0, 0), "the end of both handlers")
+
+
+@needs("library", "abandoned_handlers")
+def row_91_a_worker_that_an_abandoned_handler_blocks_shows_no_free_slots(trial):
+    blocked = trial.worker(concurrency=3, time_limit_s=1, grace_s=600)
+    trial.ends(trial.submit(BLOCK, maxAttempts=1), "dead")
+    tasks = [trial.submit(maxAttempts=1) for _ in range(8)]
+    # Goroutines block only themselves.
+    until(lambda: shows_abandoned(trial, 1, 0 if trial.client == "go" else 3), "the occupied slots")
+    other = trial.worker()
+    for uuid in tasks:
+        trial.ends(uuid)
+
+    other.kill()
+    blocked.do("go")
+    until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 0, 0), "the end of the handler")
 
 
 @needs("library", "abandoned_handlers")

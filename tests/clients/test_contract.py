@@ -57,6 +57,7 @@ SLOW_ROWS = {
     rows_handlers.row_90_a_retry_after_the_default_time_limit_occupies_no_slot,
     rows_handlers.row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit,
     rows_handlers.row_91_abandoned_handlers_are_bounded_and_shown,
+    rows_handlers.row_91_a_worker_that_an_abandoned_handler_blocks_shows_no_free_slots,
     rows_handlers.row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header,
     rows_handlers.row_92_holds_end_when_their_worker_exits,
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,

@@ -110,7 +110,10 @@ class Leases:
         return self.slots.has_backlog()
 
     def abandoned(self) -> tuple[int, int]:
-        return len(self._abandoned.tasks), self.slots.occupied
+        count = len(self._abandoned.tasks)
+        # While the event loop is blocked, no idle slot can be used.
+        idle = self.slots.concurrency - len(self.slots.running()) if count and self.is_blocked else 0
+        return count, max(self.slots.occupied, idle)
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         # The task may have arrived at any time since the last check.

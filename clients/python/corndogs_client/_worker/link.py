@@ -113,6 +113,7 @@ class Link:
                 if held.is_coroutine:
                     held.withdraw()
             self._stream.revoke_credit()
+            self._stream.write_soon()
 
     def _on_loop_response(self) -> None:
         asked, self._pinged_at = self._pinged_at, None

@@ -240,6 +240,7 @@ impl Slots {
 
         let time_limit = async {
             if timeout(START_TIMEOUT, &mut started).await.is_err() {
+                let _blocked = self.session.block_slot();
                 for task in batch.iter().filter(|task| task.withdraw()) {
                     tracing::warn!(uuid = %task.job.task.uuid, "task released: other handlers block all threads");
                 }

@@ -10,6 +10,7 @@ import * as wire from "../wire.js";
 import { ENDED, HandlerRun, isLeaseLost, RUNNING } from "./handler-run.js";
 import {
   type Cell,
+  CLEAN_UP_MS,
   nameOf,
   now,
   type Outcome,
@@ -66,6 +67,8 @@ export class Lease {
   /** The progress that the handler has reported, but that has not been sent to the server yet. */
   progress: wire.Progress | undefined;
   used: wire.Amounts | undefined;
+  /** When a handler that has outlived this attempt counts as abandoned. */
+  abandonAt = Infinity;
   /** Set if the server takes reports about the handler. */
   readonly run: HandlerRun | undefined;
   readonly #owner: LeaseOwner;
@@ -174,7 +177,9 @@ export class Lease {
   }
 
   #abort(why: string, name?: string): void {
-    this.#owner.send({ kind: "abort", id: this.id, why, name, hasEnded: this.#hasEnded || this.#isOverdue });
+    const hasEnded = this.#hasEnded || this.#isOverdue;
+    if (hasEnded) this.abandonAt = Math.min(this.abandonAt, now() + CLEAN_UP_MS);
+    this.#owner.send({ kind: "abort", id: this.id, why, name, hasEnded });
   }
 
   /** Enforces the time limit in this thread, since the handler may block its own. */

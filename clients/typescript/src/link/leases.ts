@@ -4,9 +4,10 @@ import { Latch, sleep } from "../abort.js";
 import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
-import { ENDED } from "./handler-run.js";
+import { ENDED, RUNNING } from "./handler-run.js";
 import { Lease, type LeaseOwner } from "./lease.js";
 import {
+  type AbandonedCounts,
   AFTER_STALL_MS,
   CELL_LENGTH,
   type Cell,
@@ -56,6 +57,8 @@ export class Leases implements Holder, LeaseOwner {
   #sentCells: BigInt64Array | undefined;
   #idle = new Latch();
   #pingedAt: number | undefined;
+  /** The last counts from the application's thread. */
+  #slotCounts: AbandonedCounts;
   #awakeAt = now();
   #stalledAt = -Infinity;
 
@@ -64,6 +67,7 @@ export class Leases implements Holder, LeaseOwner {
     this.log = log;
     this.send = send;
     this.session = new Session(setup, nodes, log, this);
+    this.#slotCounts = this.session.abandoned;
     const tickMs = Math.min(250, (setup.leaseS * 1000) / 12);
     setInterval(() => this.#tick(tickMs), tickMs);
   }
@@ -194,6 +198,7 @@ export class Leases implements Holder, LeaseOwner {
       if (lease.run) lease.run.isAbandoned = true;
       if (lease.isActive) this.#abandoned.add(lease.id);
     }
+    this.#slotCounts = counts;
     this.session.reportAbandoned(counts);
     this.#onFreed();
   }
@@ -223,7 +228,7 @@ export class Leases implements Holder, LeaseOwner {
       for (const id of message.ids) this.#byId.get(id)?.limit(message.limitMs, message.fallback);
     } else if (message.kind === "report") Object.assign(this.#byId.get(message.id) ?? {}, message.report);
     else if (message.kind === "abandoned") this.#abandon(message);
-    else if (message.kind === "pong") this.#pingedAt = undefined;
+    else if (message.kind === "pong") this.#onPong();
     else if (message.kind === "step") void this.#step(message);
     else if (message.kind === "start") void this.#confirmStarts(message);
   }
@@ -257,15 +262,39 @@ export class Leases implements Holder, LeaseOwner {
     // The later tasks would overtake an overdue one.
     if (prefetched.some((lease) => time >= lease.slotBy)) for (const lease of prefetched.reverse()) lease.withdraw();
     for (const lease of this.#byId.values()) lease.tick(time, time + tickMs);
+    this.#checkEventLoop(time);
+  }
 
-    if ((this.setup.prefetch !== "auto" && this.setup.prefetch > 0) || this.#heldCount === 0) return;
+  #checkEventLoop(time: number): void {
+    const hasBuffer = this.setup.prefetch !== "auto" && this.setup.prefetch > 0;
+    if ((hasBuffer || this.#heldCount === 0) && this.#followed.size === 0) return;
     if (this.#pingedAt === undefined) this.send({ kind: "ping" });
     this.#pingedAt ??= time;
     if (time - this.#pingedAt < BLOCKED_MS) return;
+    this.#reportBlockedSlots(time);
+    if (hasBuffer) return;
     // A blocked thread doesn't raise its demand, so these tasks are not replaced.
     const [first] = [...this.#byId.values()].filter((lease) => lease.slotBy === Infinity && lease.withdraw());
     const hint = this.setup.concurrency > 1 ? "; use `concurrency: 1` for CPU-bound handlers" : "";
     if (first) this.remind("blocked", `${first}: released because the event loop was blocked${hint}`);
+  }
+
+  /** A blocked thread can neither abandon its handlers nor use its idle slots. */
+  #reportBlockedSlots(time: number): void {
+    const isHung = ({ run, abandonAt }: Lease) => time > abandonAt && run?.state === RUNNING && !run.isAbandoned;
+    const hung = [...this.#followed.values()].filter(({ lease }) => isHung(lease)).length;
+    if (hung === 0) return;
+    const leased = this.#held().filter(({ abandonAt }) => abandonAt === Infinity).length;
+    const count = this.#slotCounts.count + Math.min(hung, this.setup.concurrency);
+    const occupiedSlots = Math.max(this.setup.concurrency - leased, 0);
+    const { abandoned } = this.session;
+    if (count !== abandoned.count || occupiedSlots !== abandoned.occupiedSlots)
+      this.session.reportAbandoned({ count, occupiedSlots });
+  }
+
+  #onPong(): void {
+    this.#pingedAt = undefined;
+    if (this.session.abandoned !== this.#slotCounts) this.session.reportAbandoned(this.#slotCounts);
   }
 
   /** Waits for running tasks, releases the rest, and abandons handlers that don't stop. `hurried` ends the grace period. */

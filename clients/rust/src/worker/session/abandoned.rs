@@ -17,7 +17,24 @@ impl Drop for Counted<'_> {
     }
 }
 
+/// Counts a slot as blocked until it is dropped.
+pub struct BlockedSlot<'a>(&'a Session);
+
+impl Drop for BlockedSlot<'_> {
+    fn drop(&mut self) {
+        self.0.state().blocked_slots -= 1;
+        self.0.changed.notify_one();
+    }
+}
+
 impl Session {
+    /// Records that a slot's handler finds no thread.
+    pub fn block_slot(&self) -> BlockedSlot<'_> {
+        self.state().blocked_slots += 1;
+        self.changed.notify_one();
+        BlockedSlot(self)
+    }
+
     /// Stops holding the tasks of a handler that is still running.
     pub fn abandon_handler(&self, attempts: impl Iterator<Item = (Uuid, i64)>) -> Counted<'_> {
         let mut state = self.state();
@@ -32,16 +49,19 @@ impl Session {
     }
 
     pub(super) fn abandoned_handlers(&self) -> AbandonedHandlers {
-        let count = self.state().abandoned_handlers;
+        let state = self.state();
+        let count = state.abandoned_handlers;
+        let blocked = if count > 0 { state.blocked_slots } else { 0 };
         AbandonedHandlers {
             count,
-            occupied_slots: count.saturating_sub(self.settings.max_abandoned),
+            occupied_slots: count.saturating_sub(self.settings.max_abandoned) + blocked,
         }
     }
 
     /// The number of tasks that fill the slots without abandoned handlers.
     pub(super) fn usable_capacity(&self) -> u32 {
-        let occupied = self.abandoned_handlers().occupied_slots;
+        let count = self.state().abandoned_handlers;
+        let occupied = count.saturating_sub(self.settings.max_abandoned);
         MAX_HELD.min(self.settings.concurrency.saturating_sub(occupied) * self.settings.batch_size)
     }
 }

@@ -92,6 +92,7 @@ struct State {
     runs: BTreeMap<(Uuid, i64), Arc<HandlerRun>>,
     followers: JoinSet<()>,
     abandoned_handlers: u32,
+    blocked_slots: u32,
     /// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
     abandoned: HashSet<(Uuid, i64)>,
     /// The stream's operations, by id. One that is removed without a response continues as a unary call.
