@@ -12,7 +12,7 @@ use crate::proto::durable::{HandlerState, Hold, Target, command::Kind};
 use crate::queue::base::filter::matches_name;
 use crate::queue::base::{document, lookup};
 use crate::queue::limits::queue_limits;
-use crate::queue::rules::release::worker_id;
+use crate::queue::rules::skipped::holder_id;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::reserved::HOLDS;
 use crate::store::rows::HandlerStage;
@@ -74,7 +74,7 @@ pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
     let is_keyless =
         before.unique_key().is_none() && !queue_limits::has_concurrency_limit(view, before);
     let worker_id = match view.has(version::KEYLESS_HOLDS) {
-        true => worker_id([&before.extras.session, &before.worker]),
+        true => holder_id(&before.extras.session, &before.worker),
         false if is_keyless => return None,
         false => 0,
     };

@@ -10,6 +10,7 @@ use super::suspects;
 use crate::now::Now;
 use crate::proto::durable::{Claim, Hold};
 use crate::store::keyed_limits::NS_PER_S;
+use crate::store::lease_events::canonical_name;
 use crate::store::rows::{Declined, Task};
 use crate::store::{Change, StoreError, View};
 
@@ -21,12 +22,17 @@ const HELD_KEY_DELAY_NS: i64 = 5 * NS_PER_S;
 /// exist to retry hung handlers, and there may be no other worker.
 pub(crate) const MAX_WAIT_FOR_STOPPED_NS: i64 = 30 * NS_PER_S;
 
+/// Identifies the worker of a hold. A reconnecting worker may get another alias of its session.
+pub(crate) fn holder_id(session: &str, worker: &str) -> u64 {
+    worker_id([canonical_name(session), worker])
+}
+
 /// Whether a claim must leave this task alone, because of an earlier handler of the task or of its unique key.
 fn awaits_handler(view: &(impl View + ?Sized), claim: &Claim, task: &Task) -> bool {
     let (holds, now_ns) = (view.controls().holds(), view.header().now.steady_ns);
     let runs_in_claimer = |hold: &Hold| {
         hold.worker_id != 0
-            && hold.worker_id == worker_id([&claim.session, &claim.worker])
+            && hold.worker_id == holder_id(&claim.session, &claim.worker)
             && now_ns.saturating_sub(hold.since_ns) < MAX_WAIT_FOR_STOPPED_NS
     };
     // With a delay, a resumed task would appear to be suspended again.
