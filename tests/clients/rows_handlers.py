@@ -200,6 +200,8 @@ def row_92_a_forced_cancellation_ends_a_hold_and_begins_none(trial):
     second = trial.submit(STAY, uniqueKey="a")
     trial.ends(trial.submit())
     assert not worker.of("begun", second)
+    reasons = trial.call("GetTask", uuid=second, explain=True)["waiting"]["reasons"]
+    assert [one["uuids"] for one in reasons if one["kind"] == "hung_handler"] == [[first]]
     trial.call("CancelTask", uuid=first, force=True)
     worker.wait("begun", second)
     trial.call("CancelTask", uuid=second, force=True)

@@ -8,13 +8,14 @@ use super::limit_usage::LimitUsage;
 use super::list::{self, Order, Scope, Search};
 use super::{joins, limit_usage as limits_by_key};
 use crate::now::Now;
-use crate::proto::durable::Filter;
+use crate::proto::durable::{Filter, Hold};
 use crate::queue::TaskRow;
+use crate::queue::handlers::holds;
 use crate::queue::limits::queue_limits;
 use crate::store::controls::UsageScope;
 use crate::store::rows::{Direction, Status, Statuses, Task, TaskCondition, group_key};
 use crate::store::stats::{Event, SubjectKind};
-use crate::store::{StoreError, View, limit_capacity};
+use crate::store::{StoreError, View, limit_capacity, usage};
 
 /// The maximum number of tasks that are counted ahead of a task.
 pub const MAX_COUNTED_AHEAD: u64 = 1000;
@@ -51,6 +52,17 @@ pub struct WaitReasons {
     pub blocked_by: Vec<LimitUsage>,
     /// Another function, which is paused and has an earlier task with the same ordering key.
     pub earlier_paused_function: Option<String>,
+    /// A handler that has outlived its attempt, and holds a key or limit that blocks this task.
+    pub hung_handler: Option<HungHandler>,
+}
+
+/// The task of a handler that has a hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HungHandler {
+    /// The task may have finished, or been purged.
+    pub uuid: String,
+    /// Its queue, which may share a limit with the waiting task's.
+    pub queue: String,
 }
 
 /// Determines why a live task that is not in flight has not been claimed.
@@ -87,7 +99,40 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
         TaskCondition::Claimable | TaskCondition::InFlight(_) | TaskCondition::Dead { .. } => {}
     }
     count_ahead(view, task, now, &mut waits)?;
+    waits.hung_handler = find_hung_handler(view, task, &waits);
     Ok(waits)
+}
+
+fn find_hung_handler(view: &dyn View, task: &Task, waits: &WaitReasons) -> Option<HungHandler> {
+    let group = group_key::prefix(&task.extras.group, 1).unwrap_or_default();
+    let of_settings = waits.limits.iter().filter_map(|name| match *name {
+        "order_by" => Some((
+            UsageScope::Order(task.queue.clone()),
+            ordering_key(view, task),
+        )),
+        "max_in_flight_per_group" => Some((UsageScope::Groups(task.queue.clone()), group)),
+        _ => None,
+    });
+    let of_limits = waits
+        .blocked_by
+        .iter()
+        .filter(|it| it.limit.kept.per_s == 0 && it.pause.is_none())
+        .map(|it| (UsageScope::Limit(it.limit.kept.number), &*it.key));
+    let exhausted: Vec<_> = of_settings.chain(of_limits).collect();
+
+    let blocks_task = |hold: &Hold| {
+        let shares_key = task.unique_key().is_some() && *hold.unique_key == *task.extras.unique_key;
+        *hold.queue == *task.queue && (shares_key || waits.limits.contains(&"max_in_flight"))
+            || exhausted
+                .iter()
+                .any(|(scope, key)| usage::is_used_by_hold(view.controls(), hold, scope, key))
+    };
+    let mut all = view.controls().holds().iter();
+    let (name, hold) = all.find(|(_, hold)| !hold.is_keyless && blocks_task(hold))?;
+    Some(HungHandler {
+        uuid: holds::task_of(name).to_owned(),
+        queue: hold.queue.clone(),
+    })
 }
 
 /// A task's values for its queue's `order_by`; empty if it is not ordered.

@@ -300,6 +300,12 @@ impl Usage {
     }
 }
 
+/// Whether a hold counts towards this key.
+pub fn is_used_by_hold(controls: &Controls, hold: &Hold, scope: &UsageScope, key: &str) -> bool {
+    let used = usage_of_hold(controls, hold);
+    used.iter().any(|used| used.0 == *scope && used.1 == key)
+}
+
 fn usage_of_hold<'a>(controls: &Controls, hold: &'a Hold) -> Vec<(UsageScope, &'a str, KeyUsage)> {
     if hold.is_keyless {
         return Vec::new();

@@ -9,7 +9,7 @@ use crate::api::queues::{limit_usage, settings};
 use crate::api::request::authorization::READ;
 use crate::now::Now;
 use crate::proto::v1alpha1::{LimitUse, PausedFunction, QueueSettings, WaitReason, Waiting};
-use crate::queue::read::wait_reasons::{self, MAX_COUNTED_AHEAD, WaitReasons};
+use crate::queue::read::wait_reasons::{self, HungHandler, MAX_COUNTED_AHEAD, WaitReasons};
 use crate::queue::steps::rows::awaited;
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{Delay, OpenWait, Status, Task, TaskCondition, group_key};
@@ -142,6 +142,12 @@ fn claim_reasons(
             [&visible.first_uuid],
         )
     }));
+    reasons.extend(
+        facts
+            .hung_handler
+            .as_ref()
+            .map(|it| hold_reason(it, caller)),
+    );
     if facts.ahead > 0 {
         reasons.push(position(
             facts,
@@ -251,8 +257,7 @@ fn order_reason(
     caller: Option<&Caller>,
 ) -> Result<WaitReason, StoreError> {
     let key = wait_reasons::ordering_key(view, task);
-    // A uuid gives any role access to the task, so only a caller who may list tasks learns it.
-    let holder = match caller.is_some_and(|it| it.has_role(READ, RoleScope::Queue(&task.queue))) {
+    let holder = match may_learn_uuids(caller, &task.queue) {
         true => wait_reasons::find_order_holder(view, task)?,
         false => None,
     };
@@ -271,6 +276,22 @@ fn order_reason(
         reason("order", text),
         holder.map(|row| row.uuid),
     ))
+}
+
+fn hold_reason(handler: &HungHandler, caller: Option<&Caller>) -> WaitReason {
+    let task = match may_learn_uuids(caller, &handler.queue) {
+        true => format!("task {}", handler.uuid),
+        false => "a task".to_owned(),
+    };
+    let text = format!(
+        "the hung handler of {task} holds the key or limit for up to ten minutes, unless its worker is restarted or its task is canceled with --force"
+    );
+    with_tasks(reason("hung_handler", text), [&handler.uuid])
+}
+
+/// A uuid gives any role access to the task, so only a caller who may list tasks learns it.
+fn may_learn_uuids(caller: Option<&Caller>, queue: &str) -> bool {
+    caller.is_some_and(|it| it.has_role(READ, RoleScope::Queue(queue)))
 }
 
 /// `usage` contains only what the caller may see.

@@ -163,5 +163,8 @@ fn print_blocked(store: &MemoryStore, now: Now, task: &Task) -> Result<String> {
         let shown = print_use(taken)?;
         writeln!(output, "{} {key} amount={amount}{shown}", taken.limit.name)?;
     }
+    if let Some(handler) = waits.hung_handler {
+        writeln!(output, " hung={}", name_of(handler.uuid.parse()?))?;
+    }
     Ok(output)
 }
