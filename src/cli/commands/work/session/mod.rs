@@ -274,7 +274,9 @@ impl Session {
         let (link, history, now) = (&mut self.link, &mut self.history, clock::monotonic());
         let (is_polling, count) = (link.stream.is_none(), response.tasks.len());
         let lease = Duration::from_secs(self.claim.override_timeout.unsigned_abs());
-        if now > link.heard_at.unwrap_or(link.opens_at) + lease / 2 {
+        // On a stream, the receipt extends a lease that is merely old.
+        let max_silence = if is_polling { lease / 2 } else { lease };
+        if now > link.heard_at.unwrap_or(link.opens_at) + max_silence {
             link.doubts_until = now + AFTER_SILENCE;
         }
         let is_first = link.heard_at.replace(now).is_none();
