@@ -42,6 +42,8 @@ func (s step) together(ctx context.Context) (any, error) {
 		return results, errors.Join(errs...)
 	case slices.Contains(errs, corndogs.ErrSuspended):
 		return nil, corndogs.ErrSuspended
+	case slices.Contains(errs, corndogs.ErrStopped):
+		return nil, corndogs.ErrStopped
 	}
 	return results, cmp.Or(errs...)
 }
