@@ -39,7 +39,7 @@ class GetQueueFiguresResponse(_message.Message):
     def __init__(self, lines: _Optional[_Iterable[_Union[LineFigures, _Mapping]]] = ..., has_more: bool = ..., window_start: _Optional[int] = ..., window_end: _Optional[int] = ..., is_complete: bool = ...) -> None: ...
 
 class LineFigures(_message.Message):
-    __slots__ = ("queue", "state", "live", "waiting", "in_flight", "delayed", "oldest_submit_time", "oldest_age_ms", "is_oldest_exact", "events", "waited", "worked", "flows", "suspended", "is_custom_state")
+    __slots__ = ("queue", "state", "live", "waiting", "in_flight", "delayed", "oldest_submit_time", "oldest_age_ms", "is_oldest_exact", "events", "waited", "worked", "flows", "suspended", "is_custom_state", "longest_wait_ms")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     LIVE_FIELD_NUMBER: _ClassVar[int]
@@ -55,6 +55,7 @@ class LineFigures(_message.Message):
     FLOWS_FIELD_NUMBER: _ClassVar[int]
     SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     IS_CUSTOM_STATE_FIELD_NUMBER: _ClassVar[int]
+    LONGEST_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     state: str
     live: int
@@ -70,7 +71,8 @@ class LineFigures(_message.Message):
     flows: _containers.RepeatedCompositeFieldContainer[Flow]
     suspended: int
     is_custom_state: bool
-    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., oldest_submit_time: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., is_oldest_exact: bool = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., suspended: _Optional[int] = ..., is_custom_state: bool = ...) -> None: ...
+    longest_wait_ms: int
+    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., live: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., oldest_submit_time: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., is_oldest_exact: bool = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., flows: _Optional[_Iterable[_Union[Flow, _Mapping]]] = ..., suspended: _Optional[int] = ..., is_custom_state: bool = ..., longest_wait_ms: _Optional[int] = ...) -> None: ...
 
 class Flow(_message.Message):
     __slots__ = ("queue", "state", "count")
@@ -320,7 +322,7 @@ class ArchiveStatus(_message.Message):
     def __init__(self, tasks: _Optional[int] = ..., bytes: _Optional[int] = ..., max_bytes: _Optional[int] = ..., reach_s: _Optional[int] = ..., is_trimmed: bool = ...) -> None: ...
 
 class QueueOverview(_message.Message):
-    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states", "stored_bytes", "throttled_by")
+    __slots__ = ("queue", "waiting", "in_flight", "delayed", "dead", "oldest_age_ms", "events", "waited", "worked", "submitted", "ended", "settings", "needs", "late", "suspended", "blocked", "trend", "workers", "may_be_older", "statuses", "has_custom_states", "stored_bytes", "throttled_by", "longest_wait_ms")
     class StatusesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -358,6 +360,7 @@ class QueueOverview(_message.Message):
     HAS_CUSTOM_STATES_FIELD_NUMBER: _ClassVar[int]
     STORED_BYTES_FIELD_NUMBER: _ClassVar[int]
     THROTTLED_BY_FIELD_NUMBER: _ClassVar[int]
+    LONGEST_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     waiting: int
     in_flight: int
@@ -381,7 +384,8 @@ class QueueOverview(_message.Message):
     has_custom_states: bool
     stored_bytes: _containers.ScalarMap[str, int]
     throttled_by: _limits_pb2.LimitUse
-    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ..., stored_bytes: _Optional[_Mapping[str, int]] = ..., throttled_by: _Optional[_Union[_limits_pb2.LimitUse, _Mapping]] = ...) -> None: ...
+    longest_wait_ms: int
+    def __init__(self, queue: _Optional[str] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., delayed: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., submitted: _Optional[_Iterable[int]] = ..., ended: _Optional[_Iterable[int]] = ..., settings: _Optional[_Union[_queues_pb2.QueueSettings, _Mapping]] = ..., needs: _Optional[_Iterable[str]] = ..., late: _Optional[str] = ..., suspended: _Optional[int] = ..., blocked: _Optional[int] = ..., trend: _Optional[_Union[BacklogTrend, _Mapping]] = ..., workers: _Optional[int] = ..., may_be_older: bool = ..., statuses: _Optional[_Mapping[str, int]] = ..., has_custom_states: bool = ..., stored_bytes: _Optional[_Mapping[str, int]] = ..., throttled_by: _Optional[_Union[_limits_pb2.LimitUse, _Mapping]] = ..., longest_wait_ms: _Optional[int] = ...) -> None: ...
 
 class BacklogTrend(_message.Message):
     __slots__ = ("direction", "added_per_minute", "finished_per_minute", "since", "done_at", "text")

@@ -380,22 +380,26 @@ class Act(_message.Message):
     def __init__(self, id: _Optional[str] = ..., about: _Optional[str] = ..., continues: bool = ...) -> None: ...
 
 class CancelTasksRequest(_message.Message):
-    __slots__ = ("target", "force")
+    __slots__ = ("target", "force", "skip_notices")
     TARGET_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    SKIP_NOTICES_FIELD_NUMBER: _ClassVar[int]
     target: BulkTarget
     force: bool
-    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., force: bool = ...) -> None: ...
+    skip_notices: bool
+    def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., force: bool = ..., skip_notices: bool = ...) -> None: ...
 
 class CancelTasksResponse(_message.Message):
-    __slots__ = ("matched", "changed", "next_page_token")
+    __slots__ = ("matched", "changed", "next_page_token", "dropped_notices")
     MATCHED_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_NOTICES_FIELD_NUMBER: _ClassVar[int]
     matched: int
     changed: int
     next_page_token: str
-    def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    dropped_notices: int
+    def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ..., dropped_notices: _Optional[int] = ...) -> None: ...
 
 class RequeueTasksRequest(_message.Message):
     __slots__ = ("target", "new_state", "auto_target_state", "from_step")
