@@ -1,10 +1,10 @@
 """Makes the outcome of a task atomic, in the process that runs it.
 
-Once the function has returned, Celery's writes and messages are collected. They are committed under the lease at the point
-where Celery has stored the result, so hooks such as `on_success` can rely on it. An attempt without any is left to the
-worker's stream, which is cheaper.
+Once the function has ended, Celery's writes and messages are collected. They are committed under the lease before any hook
+runs, with or without a result backend, so a hook can neither repeat the function nor change its outcome.
 """
 
+import asyncio
 import functools
 import inspect
 import math
@@ -13,12 +13,14 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, NamedTuple
 
-from billiard import pool
-from billiard.einfo import ExceptionWithTraceback
-from celery import Task, states
+from billiard import common, pool
+from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
+from celery import Task, signals, states
 from celery.app.trace import task_has_custom
 from celery.backends import base
-from celery.exceptions import Ignore, Retry
+from celery.exceptions import Ignore, Retry, WorkerLostError
+from celery.loaders.base import BaseLoader
+from celery.worker import state as worker_state
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
@@ -26,14 +28,13 @@ from .._proto.frameworks_pb2 import FinishAttemptRequest
 from .._runtime.event_loops import now
 from . import _effects, _envelopes, _other_backends, _patience, _submits
 from ._commits import Commit, is_superseded
-from ._deliveries import Verdict, failure_of
+from ._deliveries import PAST_NS, Verdict, failure_of
 from ._effects import Effects, Ticket
 from ._endpoint import log
 from ._patches import patch
 
 # No lease is shorter, so an attempt rarely loses its task earlier.
 _SAFE_S = 1.0
-_PAST_NS = 1
 # It polls by retrying, which is not a failure.
 _CHORD_UNLOCK = "celery.chord_unlock"
 Original = Callable[..., Any]
@@ -114,7 +115,8 @@ class Attempt:
 
     def _commit(self, state: str, error: Any, traceback: str | None) -> None:
         effects = self.effects
-        if effects.is_empty() and not self.ticket.body_location:
+        if state == states.SUCCESS and effects.is_empty() and not (self.ticket.body_location or _has_hooks(self.task)):
+            # The worker's acknowledgment is the same commit, and shares its stream.
             return
         outcome = self._outcome(state, error, traceback)
         commit = Commit(self.ticket, effects, outcome, self._deadline)
@@ -138,7 +140,7 @@ class Attempt:
         if retry is not None and is_retry and effects.retries_in_place:
             target = outcome.fail
             target.CopyFrom(failure_of(error or Retry("the task requested a retry"), traceback))
-            target.payload, target.retry_at = retry.payload, retry.not_before or _PAST_NS
+            target.payload, target.retry_at = retry.payload, retry.not_before or PAST_NS
         elif retry is not None:
             effects.tasks.append(retry)
         if is_dead:
@@ -155,6 +157,18 @@ class Attempt:
                 math.ceil((now() - self.began) * 1e6),
             )
         return outcome
+
+    def conclude_raised(self, error: BaseException) -> None:
+        """Handles the exceptions of a function after which Celery runs hooks without having stored anything."""
+        task, request = self.task, self.task.request
+        stores_errors = task.store_errors_even_if_ignored or not (task.ignore_result or request.ignore_result)
+        if isinstance(error, Ignore):
+            self.conclude(states.SUCCESS, None, None)
+        elif isinstance(error, Retry) and not (stores_errors and self.effects.retry):
+            self.conclude(states.RETRY, error.exc, ExceptionInfo().traceback)
+        elif _is_final_exit(task, error):
+            failure, traceback = WorkerLostError(f"the task raised {error!r}"), ExceptionInfo().traceback
+            task.backend.mark_as_failure(request.id, failure, traceback, request=request, store_result=stores_errors)
 
     def conclude_rest(self, error: Any, traceback: str | None) -> None:
         """Handles an outcome for which Celery stores nothing."""
@@ -179,6 +193,31 @@ def unwrapped(error: Any) -> Any:
 def is_expected(task: Any, error: Any) -> bool:
     """Whether the task declares an error. `throws` may also be a list or a class."""
     return isinstance(error, task.throws if isinstance(task.throws, type) else tuple(task.throws or ()))
+
+
+def _has_hooks(task: Any) -> bool:
+    """Whether the application's code runs after a success."""
+    return bool(signals.task_success.receivers or signals.task_postrun.receivers) or _overrides_hooks(task)
+
+
+@functools.cache
+def _overrides_hooks(task: Any) -> bool:
+    return (
+        task is None
+        or any(task_has_custom(task, name) for name in ("on_success", "after_return"))
+        or type(task.app.loader).on_process_cleanup is not BaseLoader.on_process_cleanup
+    )
+
+
+def _is_final_exit(task: Any, error: BaseException) -> bool:
+    """Whether the function itself has exited, not a signal's handler, and the application hasn't asked for a redelivery."""
+    return (
+        isinstance(error, SystemExit | KeyboardInterrupt | asyncio.CancelledError)
+        and not common._should_have_exited[0]
+        and worker_state.should_terminate is None
+        # The class has the application's setting, and the instance the worker's.
+        and not (type(task).reject_on_worker_lost or getattr(task, "retry_on_worker_lost", False))
+    )
 
 
 class Concluded(NamedTuple):
@@ -240,9 +279,13 @@ def _call(task: Any, function: Original, /, *args: Any, **kwargs: Any) -> Any:
         return function(*args, **kwargs)
     attempt.task = task
     try:
-        return function(*args, **kwargs)
-    finally:
+        result = function(*args, **kwargs)
+    except BaseException as error:
         attempt.effects.is_open = attempt.has_run = True
+        attempt.conclude_raised(error)
+        raise
+    attempt.effects.is_open = attempt.has_run = True
+    return result
 
 
 def _mark(state: str, mark: Original, backend: Any, /, task_id: str, *args: Any, **kwargs: Any) -> Any:

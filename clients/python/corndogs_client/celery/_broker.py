@@ -63,9 +63,10 @@ class Channel(virtual.Channel):
         self._sessions: list[Deliveries] = []
         self._is_outdated = False
         self._unsettled: dict[str, Delivery] = {}
-        # A Celery worker replaces these two.
+        # A Celery worker replaces these three.
         self.capacity: Callable[[], Capacity] = lambda: Capacity(self._prefetch_count or _deliveries.MAX_PREFETCH)
         self.occupies_slot: Callable[[TaskMessage], bool] = lambda _: True
+        self.on_settle: Callable[[Delivery], None] = lambda _: None
 
     def encode_body(self, body: str | bytes, encoding: str | None = None) -> Any:
         """Keeps text readable in the dashboard."""
@@ -270,7 +271,9 @@ class Channel(virtual.Channel):
         claim = _deliveries.claim({self._endpoint.full_name(queue): queue}, self.capacity(), self._options)
         claim.wait_ms = 0
         answer = self._endpoint.call("GetNextTask", claim, pb.GetNextTaskResponse)
-        return self._to_message(Delivery(answer.task, self._send), queue, no_ack) if answer.HasField("task") else None
+        delivery = Delivery(answer.task, self._send)
+        delivery.can_commit = "finish_attempt" in answer.capabilities
+        return self._to_message(delivery, queue, no_ack) if answer.HasField("task") else None
 
     def _send(self, act: pb.WorkAct | Verdict | None) -> None:
         if isinstance(act, pb.WorkAct) and (kind := act.WhichOneof("act")):
@@ -280,11 +283,16 @@ class Channel(virtual.Channel):
 
     def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
         if delivery := self._unsettled.pop(delivery_tag, None):
+            self.on_settle(delivery)
             delivery.acknowledge()
 
     def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
         if delivery := self._unsettled.pop(delivery_tag, None):
-            delivery.reject(requeue)
+            self.on_settle(delivery)
+            if requeue:
+                delivery.requeue()
+            else:
+                delivery.reject(requeue=False)
 
     def close(self) -> None:
         super().close()

@@ -4,15 +4,18 @@ import hashlib
 import time
 from collections import defaultdict
 from collections.abc import Collection
+from contextlib import suppress
 from itertools import islice
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.frameworks_pb2 import FinishAttemptRequest, FinishAttemptResponse
+from .._proto.looking_pb2 import GetTaskHistoryRequest, GetTaskHistoryResponse
 from .._proto.records_pb2 import RecordWrite
 from .._runtime.event_loops import now
 from .._runtime.log_throttle import LogThrottle
 from .._status import Code
+from ._deliveries import OWN_ENDINGS
 from ._effects import Effects, Ticket
 from ._endpoint import log
 from ._records import Records
@@ -35,6 +38,15 @@ def is_superseded(ticket: Ticket) -> bool:
     if task.reports_handler:
         return task.attempt != ticket.attempt and not task.is_reserved
     return task.current_state not in ("submitted", "dead") or not task.last_error.startswith("lease expired")
+
+
+def has_committed(ticket: Ticket) -> bool:
+    """Whether the attempt has reported its outcome. False during an outage, which must not block the worker."""
+    with suppress(errors.CorndogsError):
+        request = GetTaskHistoryRequest(uuid=ticket.uuid)
+        history = ticket.endpoint.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False, retry_for_s=2)
+        return any(each.attempt == ticket.attempt and each.kind in OWN_ENDINGS for each in history.transitions)
+    return False
 
 
 class Commit:

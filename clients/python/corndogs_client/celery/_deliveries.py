@@ -23,12 +23,17 @@ from .._worker.held_task import HeldTask, Lease, State
 from .._worker.leases import Leases
 from .._worker.link import Link
 from .._worker.policy import Policy
+from .._worker.session import Prefetch
 from ..codec import RAW
 from ._background import Background, Inbox, wait_until
 
 log = logs.logger()
 
 MAX_PREFETCH = 1000
+# A `retry_at` for "now" that doesn't depend on this clock.
+PAST_NS = 1
+# The transitions with which a worker ends its attempt.
+OWN_ENDINGS = ("completed", "failed")
 # Celery decides how long a shutdown waits for running tasks.
 _GRACE = timedelta(days=365)
 _CLOSE_S = 12.0
@@ -47,6 +52,8 @@ class Capacity:
     """Whether it fails a delivery that `is_exhausted`."""
     acknowledges_early: Callable[[str], bool] = field(default=lambda _: False)
     """Whether it acknowledges the tasks of a function as they start, so that they never repeat."""
+    is_prefetch_automatic: bool = False
+    """Whether the server decides what to prefetch. `prefetch` then limits only the tasks that wait inside Celery."""
 
 
 def claim(queues: Mapping[str, str], worker: Capacity, options: Mapping[str, Any]) -> pb.GetNextTaskRequest:
@@ -134,6 +141,14 @@ class Delivery:
             return self.reject(requeue=False)
         self._settle(pb.WorkAct(complete=pb.CompleteTaskRequest(uuid=self.task.uuid, attempt=self.task.attempt)))
 
+    def requeue(self) -> None:
+        """Puts the task behind the waiting ones, at its consumer's request. A release would keep its position."""
+        if self.failure is not None or self.awaits_pool or not self.can_commit:
+            return self.reject(requeue=True)
+        failure = pb.FailTaskRequest(uuid=self.task.uuid, attempt=self.task.attempt, retry_at=PAST_NS)
+        failure.message = "the consumer requeued the message"
+        self._settle(pb.WorkAct(fail=failure))
+
     def reject(self, requeue: bool) -> None:
         """A requeue uses an attempt only after a recorded error."""
         if requeue and self.failure is None:
@@ -182,7 +197,7 @@ class _Leases(Leases):
         with suppress(errors.CorndogsError):
             history = await self._client._nodes.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False)
             kinds = {each.kind for each in history.transitions if each.attempt == held.task.attempt}
-            if kinds and kinds.isdisjoint(("completed", "failed")):
+            if kinds and kinds.isdisjoint(OWN_ENDINGS):
                 log.warning("task %s: lease lost; abandoning the attempt", held.task.uuid)
                 if delivery.celery_id and not delivery.awaits_pool and held not in self.runner._parked:
                     # If it keeps running, its slot is shown as occupied.
@@ -217,7 +232,9 @@ class Deliveries:
         policies = Policy(), Policy(at_most_once=True)
         handler.policy = lambda task: policies[capacity.acknowledges_early(task.metadata.get(wire.FUNCTION, ""))]
         self._occupied = 0
-        self._leases = _Leases(background, request, capacity.slots, capacity.prefetch, handler, max_abandoned=0)
+        self._has_buffer = not capacity.is_prefetch_automatic
+        prefetch: Prefetch = capacity.prefetch if self._has_buffer else "auto"
+        self._leases = _Leases(background, request, capacity.slots, prefetch, handler, max_abandoned=0)
         self._leases.runner = self
         self._link = Link(self._leases, handler, _GRACE)
         self.has_ended = self._link.ended.is_set
@@ -312,7 +329,7 @@ class Deliveries:
 
     def _resize(self, slots: int) -> None:
         self._slots, parked = slots, min(len(self._parked), self._prefetch)
-        if not self._leases.session.stream.closed:
+        if self._has_buffer and not self._leases.session.stream.closed:
             self._leases.slots.prefetch = self._prefetch - parked
         self._link.resize(max(slots + parked - self._occupied, 0))
 

@@ -23,6 +23,8 @@ _BODY_KEY = "corndogs_body"
 _QUEUE = "corndogs_queue"
 # The uuid and the attempt that have requested a retry.
 RETRY_OF = "retry_of"
+# The operator's last requeue before a retry. A later one resets the number of retries.
+REQUEUE_TIME = "corndogs_requeue_time"
 # A record with the Celery id of each stored body.
 _OWNERS = "corndogs.bodies"
 # A body is stored before its task, which may wait for an outage to end.
@@ -97,6 +99,8 @@ def decode(endpoint: Endpoint, task: pb.Task, queue: str) -> Envelope:
     message["properties"]["delivery_tag"] = f"{task.uuid}/{task.attempt}"
     uuid, attempt = message.get(RETRY_OF, ("", 0))
     route["redelivered"] = task.attempt > 1 + (attempt if uuid == task.uuid else 0)
+    if REQUEUE_TIME in message:
+        route[REQUEUE_TIME] = message[REQUEUE_TIME]
     return message
 
 
@@ -115,7 +119,7 @@ def _wrap(task: pb.Task, value: Any, queue: str) -> Envelope:
         "body": dumps([args, kwargs, {}]),
         "content-type": "application/json",
         "content-encoding": "utf-8",
-        "headers": {"task": function, "id": celery_id, "root_id": celery_id, "retries": task.requested_retries},
+        "headers": {"task": function, "id": celery_id, "root_id": celery_id, "retries": 0},
         "properties": {"correlation_id": celery_id, "delivery_info": {"exchange": "", "routing_key": queue}},
         APPLICATION: None,
     }

@@ -27,7 +27,6 @@ class PublishFailed(errors.Unavailable, OperationalError):
 def install() -> None:
     patch(group, "apply_async", _apply_in_batches)
     patch(Task, "add_to_chord", _submit_to_chord)
-    patch(Producer, "maybe_declare", _declare_once)
     patch(Producer, "publish", _publish)
     patch(Control, "broadcast", _broadcast)
     signals.beat_init.connect(_on_beat_init)
@@ -53,17 +52,8 @@ def _submit_to_chord(add_to_chord: Original, self: Any, sig: Any, lazy: bool = F
     return self.backend.submit_to_chord(self.request, sig)
 
 
-def _declare_once(maybe_declare: Original, self: Any, entity: Any, *args: Any, **kwargs: Any) -> Any:
-    # kombu copies the queue before it consults this cache, which takes a seventh of a submit's CPU time.
-    connection = self.connection
-    if (
-        entity
-        and _is_ours(connection)
-        and entity.can_cache_declaration
-        and hash(entity) in connection.declared_entities
-    ):
-        return False
-    return maybe_declare(self, entity, *args, **kwargs)
+def _is_declared(connection: Any, entity: Any) -> bool:
+    return bool(entity and entity.can_cache_declaration and hash(entity) in connection.declared_entities)
 
 
 def _publish(publish: Original, self: Any, /, *args: Any, **options: Any) -> Any:
@@ -73,6 +63,8 @@ def _publish(publish: Original, self: Any, /, *args: Any, **options: Any) -> Any
         return publish(self, *args, **options)
     retry, transport = options.get("retry", False), connection.transport
     options["retry"] = retry and bool(policy.get("retry_errors"))
+    # kombu copies a queue before it consults this cache, which takes a seventh of a submit's CPU time.
+    options["declare"] = [each for each in options.get("declare") or () if not _is_declared(connection, each)]
     token = _patience.current.set(_patience.of_caller(connection.transport_options, retry, policy))
     transport.is_publishing = True
     try:
@@ -101,8 +93,8 @@ def _broadcast(
         return None
     replies = broadcast(self, command, arguments, destination, *args, **options)
     if command == "revoke" and not destination and not options.get("pattern"):
-        with self.app.connection_or_acquire(options.get("connection")) as connection:
-            if _is_ours(connection):
-                ids = maybe_list({**(arguments or {}), **options}.get("task_id")) or ()
-                _revocations.cancel_waiting(self.app, connection.transport.endpoint, list(map(str, ids)))
+        connection = options.get("connection") or self.app.pool.connection
+        if _is_ours(connection):
+            ids = maybe_list({**(arguments or {}), **options}.get("task_id")) or ()
+            _revocations.cancel_waiting(self.app, connection.transport.endpoint, list(map(str, ids)))
     return replies

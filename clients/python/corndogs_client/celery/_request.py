@@ -22,9 +22,11 @@ from .._proto import corndogs_pb2 as pb
 from .._runtime.event_loops import now
 from . import _patience
 from ._attempts import Attempt, is_expected, unwrapped
+from ._commits import has_committed
 from ._deliveries import Delivery, Verdict
 from ._effects import Ticket
 from ._endpoint import log
+from ._envelopes import REQUEUE_TIME
 from ._submits import parse_time
 
 # How long an outage may block the worker's own thread.
@@ -50,8 +52,8 @@ def _follow_server(message: Any, task: pb.Task, options: dict[str, Any]) -> None
         headers.update(id=task.uuid, root_id=task.uuid, retries=0, eta=None, expires=None, group=None)
         args, kwargs, _ = options["body"] if options.get("decoded") else message.payload
         options.update(body=(args, kwargs, dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))), decoded=True)
-    if task.requeue_time:
-        headers["retries"] = task.requested_retries
+    if task.requeue_time not in (0, message.delivery_info.get(REQUEUE_TIME)):
+        headers["retries"] = 0
     # Celery reports an invalid time.
     with suppress(ValueError, TypeError, OverflowError):
         if (
@@ -181,6 +183,8 @@ class Request(request.Request):
     def acknowledge(self) -> None:
         # The gevent pool reports a task that a cold shutdown has killed as successful.
         if self._is_interrupted:
+            if self._delivery is not None:
+                self._delivery.reject(requeue=True)
             return self.reject(requeue=True)
         self._settle(super().acknowledge)
 
@@ -195,9 +199,9 @@ class Request(request.Request):
 
     @contextmanager
     def _failing(self, error: BaseException, traceback: str | None) -> Iterator[None]:
-        if self._delivery is not None:
-            self._delivery.record(error, traceback)
-        token = _is_last_attempt.set(self._delivery is not None and self._delivery.is_last_attempt)
+        if delivery := self._delivery:
+            delivery.record(error, traceback)
+        token = _is_last_attempt.set(delivery is not None and (delivery.is_last_attempt or delivery.is_committed))
         is_final = getattr(self.task, "acks_on_timeout", self.task.acks_on_failure_or_timeout) or not isinstance(
             error, TimeLimitExceeded
         )
@@ -245,6 +249,10 @@ class Request(request.Request):
         if isinstance(error, Terminated) and self._already_cancelled and self._delivery is not None:
             # Celery never settles such a task, so it would count as running.
             self._delivery.reject(requeue=True)
+        if isinstance(error, MemoryError) and self._delivery is not None:
+            # Celery stops the worker without settling the task, which would then stop the next worker.
+            self._delivery.record(error, exc_info.traceback)
+            self._delivery.reject(requeue=False)
         if isinstance(error, Reject) and isinstance(error.reason, errors.Unavailable):
             # Celery gives up on a task whose retry it could not send.
             error.requeue = True
@@ -253,21 +261,32 @@ class Request(request.Request):
         is_declared = kwargs.get("return_ok") and is_expected(self.task, error)
         if is_requeue or is_declared or isinstance(error, Retry | Ignore | Terminated):
             return super().on_failure(exc_info, *args, **kwargs)
+        if not kwargs.get("return_ok"):
+            self._adopt_commit()
         with self._failing(error, exc_info.traceback):
             return super().on_failure(exc_info, *args, **kwargs)
+
+    def _adopt_commit(self) -> None:
+        """A process may be lost after its commit. Celery then reports the loss, but neither stores nor repeats anything."""
+        if self._ticket and self._delivery and not self._delivery.is_settled and has_committed(self._ticket):
+            self._delivery.conclude(Verdict.COMMITTED)
 
     def on_timeout(self, soft: bool, timeout: float) -> Any:
         if soft:
             return super().on_timeout(soft, timeout)
         self._free_slot()
+        self._adopt_commit()
         with self._failing(TimeLimitExceeded(timeout), None):
             return super().on_timeout(soft, timeout)
 
     def _success_was_stored(self) -> Any:
-        return not self._is_linked() and self._clear_failure_if(super()._success_was_stored())
+        return (self._is_committed() or not self._is_linked()) and self._clear_failure_if(super()._success_was_stored())
 
     def _retry_worker_lost(self, *args: Any) -> Any:
-        return self._clear_failure_if(super()._retry_worker_lost(*args))
+        return not self._is_committed() and self._clear_failure_if(super()._retry_worker_lost(*args))
+
+    def _is_committed(self) -> bool:
+        return self._delivery is not None and self._delivery.is_committed
 
     def _clear_failure_if(self, is_recovered: Any) -> Any:
         if is_recovered and self._delivery is not None:

@@ -51,6 +51,8 @@ def publish(endpoint: Endpoint, queue: str, message: dict[str, Any], priority_si
         == (ticket.queue, ticket.options)
     ):
         in_place, message = True, {**message, _envelopes.RETRY_OF: [ticket.uuid, ticket.attempt]}
+        if ticket.requeue_time:
+            message[_envelopes.REQUEUE_TIME] = ticket.requeue_time
 
     request.payload = _envelopes.encode(endpoint, queue, message, request.metadata.get("celery_id"))
     if effects and is_retry:

@@ -1,13 +1,14 @@
 """Adapts a Celery worker: late acknowledgment by default, the pool's size, and atomic outcomes."""
 
 import functools
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
 from celery import bootsteps, signals
-from celery.concurrency import prefork
+from celery.concurrency import prefork, solo
 from celery.exceptions import NotRegistered
 from celery.utils.imports import symbol_by_name
 from celery.worker import consumer, control, state
@@ -16,7 +17,7 @@ from .. import errors
 from . import _attempts, _revocations
 from ._broadcasts import EventSender
 from ._cancellations import Cancellations
-from ._deliveries import MAX_PREFETCH, Capacity
+from ._deliveries import MAX_PREFETCH, Capacity, Delivery
 from ._endpoint import Endpoint
 from ._patches import patch
 from ._request import Request, UnlessLastAttempt
@@ -47,14 +48,8 @@ class Corndogs(bootsteps.StartStopStep):
             update_strategies()
 
         c.update_strategies = update
-        c.on_decode_error = _recording(c.on_decode_error, lambda error: error)
-        c.on_invalid_task = _recording(c.on_invalid_task, lambda error: error)
-        c.on_unknown_task = _recording(c.on_unknown_task, lambda error: NotRegistered(*error.args))
         self._cancellations: Cancellations | None = None
         c.pool.apply_async = functools.partial(_apply, c, c.pool.apply_async)
-        if not isinstance(c.pool, prefork.TaskPool):
-            apply = c.pool.on_apply
-            c.pool.on_apply = lambda trace, *args, **options: apply(functools.partial(_catch, trace), *args, **options)
         # Celery cancels its consumer only after a soft shutdown's wait, or after the solo pool's task.
         self._consumer = c
         signals.worker_shutting_down.connect(self._stop_claiming)
@@ -74,6 +69,7 @@ class Corndogs(bootsteps.StartStopStep):
     def start(self, c: Any) -> None:
         channel = c.task_consumer.channel
         channel.capacity, channel.occupies_slot = functools.partial(_capacity, c), _is_in_pool
+        channel.on_settle = _record_invalid
         if c.event_dispatcher and (transport := c.event_dispatcher.connection.transport).driver_type == "corndogs":
             transport.events = EventSender(transport.background, transport.endpoint.namespace("events"))
         self._cancellations = Cancellations(c)
@@ -97,7 +93,7 @@ def _apply(
             options.setdefault(
                 "error_callback", lambda info: channel.retry_batch(ids, _attempts.unwrapped(info.exception))
             )
-        return apply(target, args, *more, **options)
+        return apply(_guarded(c.pool, target), args, *more, **options)
 
     def on_return(result: Any, callback: Callable[[Any], Any] = options["callback"]) -> Any:
         if isinstance(result, _attempts.Concluded):
@@ -110,7 +106,8 @@ def _apply(
     has_limits = request._has_own_process or c.pool.is_green
     time_limit = (options.get("timeout") or c.controller.time_limit) if has_limits else None
     context = target, request._ticket, time_limit, tuple(request.message.channel.queues)
-    return apply(functools.partial(_attempts.run, *context), args, *more, **{**options, "callback": on_return})
+    run = _guarded(c.pool, functools.partial(_attempts.run, *context))
+    return apply(run, args, *more, **{**options, "callback": on_return})
 
 
 def _cancel_revoked(app: Any, endpoint: Endpoint, celery_ids: list[str]) -> None:
@@ -137,6 +134,10 @@ def _revoke(
     return reply if terminate else task_ids
 
 
+def _guarded(pool: Any, trace: Callable[..., Any]) -> Callable[..., Any]:
+    return trace if isinstance(pool, prefork.TaskPool) else functools.partial(_catch, trace)
+
+
 def _catch(trace: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
     """Threads and greenlets drop the errors of a result backend, so the task would keep its lease and its slot."""
     try:
@@ -158,7 +159,10 @@ def _capacity(c: Any) -> Capacity:
         task = c.app.tasks.get(name)
         return task is not None and not task.acks_late and not task.rate_limit and task.Strategy == _DEFAULT_STRATEGY
 
-    return Capacity(slots, prefetch, c.hostname, reports_lost_attempts=True, acknowledges_early=acknowledges_early)
+    capacity = Capacity(slots, prefetch, c.hostname, reports_lost_attempts=True, acknowledges_early=acknowledges_early)
+    # With other brokers, the solo pool's task blocks the consumer, so the next tasks go to idle workers.
+    capacity.is_prefetch_automatic = prefetch > 0 and isinstance(c.pool, solo.TaskPool)
+    return capacity
 
 
 def _is_in_pool(message: Any) -> bool:
@@ -166,15 +170,11 @@ def _is_in_pool(message: Any) -> bool:
     return found is not None and found in state.reserved_requests
 
 
-def _recording(handle: Callable[..., Any], convert: Callable[[Exception], Exception]) -> Callable[..., Any]:
-    """Wraps a handler of invalid messages, whose last arguments are the message and the error."""
-
-    def record_and_handle(*args: Any) -> Any:
-        if delivery := getattr(args[-2], "delivery", None):
-            delivery.record(convert(args[-1]))
-        return handle(*args)
-
-    return record_and_handle
+def _record_invalid(delivery: Delivery) -> None:
+    """Celery settles a message that it cannot turn into a request while it handles that error."""
+    if not delivery.celery_id and isinstance(error := sys.exc_info()[1], Exception):
+        is_unknown = isinstance(error, KeyError) and error.args == (delivery.task.metadata.get("function"),)
+        delivery.record(NotRegistered(*error.args) if is_unknown else error)
 
 
 def _adapt_tasks(app: Any) -> None:

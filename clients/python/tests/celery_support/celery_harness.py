@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -9,9 +10,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from uuid import uuid4
 
+import pytest
 from celery import Celery
 from polling import until
-from servers import PATIENCE, environment
+from servers import PATIENCE, environment, free_ports
 
 import corndogs_client.celery  # noqa: F401
 from corndogs_client import SyncClient, TaskFilter
@@ -21,6 +23,20 @@ HERE = Path(__file__).parent
 
 def lines(path):
     return path.read_text().split() if path.exists() else []
+
+
+@pytest.fixture
+def redis_url(tmp_path):
+    if not shutil.which("redis-server"):
+        pytest.skip("needs redis-server")
+    [port], log = free_ports(1), tmp_path / "redis.log"
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--logfile", log]
+    with subprocess.Popen(command, cwd=tmp_path) as process:
+        try:
+            until(lambda: "Ready" in lines(log))
+            yield f"redis://127.0.0.1:{port}"
+        finally:
+            process.kill()
 
 
 class Shop:
@@ -52,7 +68,9 @@ class Shop:
         )
 
     @contextmanager
-    def worker(self, pool, *flags, proxy=None):
+    def worker(self, pool, *flags, proxy=None, name=None):
+        """A worker with a name needs neither a result backend nor the queue `eu`."""
+        flags += ("-n", name) if name else ()
         command = [sys.executable, "-m", "celery", "-A", "celery_shop", "worker", "-P", pool, "-c2", "--without-mingle"]
         url = f"corndogs://{proxy.address}/{self.prefix}" if proxy else self.url
         variables = environment(
@@ -63,7 +81,10 @@ class Shop:
         )
         with subprocess.Popen([*command, "-E", *flags], cwd=HERE, env=variables, start_new_session=True) as process:
             try:
-                assert self.send("echo", 1, queue="eu").get(PATIENCE) == 1
+                if name:
+                    until(lambda: self.app.control.ping([name], timeout=0.2))
+                else:
+                    assert self.send("echo", 1, queue="eu").get(PATIENCE) == 1
                 yield process
             finally:
                 with suppress(ProcessLookupError):

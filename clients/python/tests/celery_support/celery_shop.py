@@ -2,12 +2,13 @@
 
 import json
 import os
+import sys
 import time
 from contextlib import suppress
 from pathlib import Path
 
 from celery import Celery, Task, chord, signals
-from celery.exceptions import Reject, SoftTimeLimitExceeded
+from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
@@ -55,6 +56,13 @@ def again(self):
     return "third run"
 
 
+@app.task(name="requeued", bind=True, max_retries=1)
+def requeued(self, log):
+    """Logs its number of retries. It requeues itself before and after its only retry, and then fails."""
+    note(log, self.request.retries)
+    raise Reject(requeue=True) if len(Path(log).read_text().split()) % 2 else self.retry(countdown=0)
+
+
 def block(self, path):
     self.update_state(state="BLOCKED", meta={"pid": os.getpid()})
     while not Path(path).exists():
@@ -85,7 +93,7 @@ def crash():
     os._exit(1)
 
 
-@app.task(name="exit")
+@app.task(name="exit", reject_on_worker_lost=True)
 def call_exit(gate=None):
     raise SystemExit(3)
 
@@ -209,6 +217,55 @@ class Hooked(Task):
 @app.task(name="hooked", base=Hooked)
 def hooked(path):
     return 1
+
+
+def trace(hook, log, ending, crash_at=None):
+    """Logs a hook. The process ends in the first run of the hook `crash_at`, or raises SystemExit in `task_postrun`."""
+    note(log, hook)
+    if hook == crash_at and Path(log).read_text().split().count(hook) == 1:
+        while not Path(log).with_name("crash").exists():
+            time.sleep(0.02)
+        (sys.exit if hook == "task_postrun" else os._exit)(1)
+
+
+class Traced(Task):
+    def on_success(self, retval, task_id, args, kwargs):
+        trace("on_success", *args)
+
+    def on_failure(self, exc, task_id, args, kwargs, einfo):
+        trace("on_failure", *args)
+
+    def on_retry(self, exc, task_id, args, kwargs, einfo):
+        trace("on_retry", *args)
+
+    def after_return(self, status, retval, task_id, args, kwargs, einfo):
+        trace("after_return", *args)
+
+
+@app.task(name="traced", base=Traced, bind=True)
+def traced(self, log, ending, crash_at=None):
+    note(log, "run")
+    if ending == "retry" and not self.request.retries:
+        raise self.retry(countdown=0)
+    if error := {"raise": KeyError, "ignore": Ignore, "exit": SystemExit, "memory": MemoryError}.get(ending):
+        raise error
+
+
+def trace_signal(signal, sender, args, **_):
+    if sender.name == "traced":
+        trace(signal.name, *args)
+
+
+signals.task_failure.connect(trace_signal)
+signals.task_postrun.connect(trace_signal)
+
+
+@app.task(name="poll", bind=True, acks_late=True, max_retries=3)
+def poll(self, log, method):
+    """Returns to its queue until the task `note` has logged "mail", or the log is long."""
+    note(log, "poll")
+    if "mail" not in (earlier := Path(log).read_text().split()) and len(earlier) < 20:
+        raise self.retry(countdown=0) if method == "retry" else Reject(requeue=True)
 
 
 # Only test_lowest.sh installs it.

@@ -1,6 +1,7 @@
 """Real Celery workers, with Corndogs as their broker and result backend."""
 
 import hashlib
+import os
 import signal
 import socket
 from uuid import uuid4
@@ -81,17 +82,29 @@ def test_failure_is_dead_with_its_traceback_and_can_be_requeued(shop):
 def test_other_failures_are_stored_and_dead(shop, call, options, error):
     result = shop.send(*call, **options)
     assert isinstance(result.get(PATIENCE, propagate=False), error)
-    assert shop.task(result, "dead").attempt == (2 if error is WorkerLostError else 1)
+    task = shop.task(result, "dead")
+    assert task.attempt == (2 if error is WorkerLostError else 1)
+    assert error is not NotRegistered or "NotRegistered" in task.last_error
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
-def test_system_exit_in_a_task_counts_as_a_crash(shared_server, pool):
+def test_system_exit_is_final_unless_the_task_asks_for_redelivery(shared_server, tmp_path, pool):
     shop = Shop(shared_server)
     with shop.worker(pool):
-        result = shop.send("exit", headers={"corndogs": {"max_attempts": 2}})
-        assert shop.task(result, "dead").attempt == 2
-        assert isinstance(result.result, WorkerLostError)
+        final = shop.send("traced", str(tmp_path / "log"), "exit")
+        repeated = shop.send("exit", headers={"corndogs": {"max_attempts": 2}})
+        for result, attempts in ((final, 1), (repeated, 2)):
+            assert shop.task(result, "dead").attempt == attempts
+            assert isinstance(result.result, WorkerLostError)
+
+
+@pytest.mark.slow
+def test_sigterm_to_a_pool_process_is_not_the_exit_of_its_function(shop, tmp_path):
+    result = shop.send("block", str(tmp_path / "go"))
+    os.kill(until(lambda: result.info)["pid"], signal.SIGTERM)
+    (tmp_path / "go").touch()
+    assert result.get(PATIENCE) is True
 
 
 @pytest.mark.slow
@@ -106,6 +119,17 @@ def test_exception_in_throws_is_stored_and_completes_the_task(shop):
     result = shop.send("expected")
     shop.task(result, "completed")
     assert result.state == "FAILURE"
+
+
+@pytest.mark.parametrize(
+    ("change", "error"),
+    [({"body": "{"}, "DecodeError"), ({"headers": {"task": "echo", "id": "a", "eta": "soon"}}, "InvalidTaskError")],
+)
+def test_message_that_celery_discards_is_dead_with_its_error(shop, change, error):
+    properties = {"delivery_info": {"exchange": "", "routing_key": "celery"}}
+    message = {"body": "[[], {}, {}]", "content-type": "application/json", "headers": {}, "properties": properties}
+    with pytest.raises(TaskFailed, match=error):
+        shop.client.result(shop.client.submit(Submit(shop.queue, message | change)))
 
 
 def test_foreign_payload_is_dead(shop):

@@ -44,6 +44,16 @@ def test_requeue_restores_the_retries(shop):
     assert shop.task(result, "dead").attempt == 6
 
 
+def test_rejection_with_requeue_uses_neither_retries_nor_attempts(shop, tmp_path):
+    log = tmp_path / "log"
+    task = shop.client.submit(Submit(shop.queue, [str(log)], metadata={"function": "requeued"}, max_attempts=1))
+    for rounds in (1, 2):
+        until(lambda: shop.client.get(task.uuid).status == "dead")
+        assert lines(log) == ["0", "0", "1", "1"] * rounds
+        if rounds == 1:
+            requeue(shop, task, "dead")
+
+
 def test_requeue_overrides_an_expiry_that_has_passed(shop):
     result = shop.send("echo", 1, countdown=3600, expires=datetime.now(timezone.utc) - timedelta(minutes=1))
     requeue(shop, shop.task(result, "submitted"), "scheduled")

@@ -1,13 +1,10 @@
 """A task's result, successors and part of a chord are committed with its outcome."""
 
-import shutil
-import subprocess
-
 import pytest
 from celery import chord, group
-from celery_harness import Shop, lines, until
+from celery_harness import Shop, lines, redis_url, until  # noqa: F401
 from proxy import Proxy
-from servers import PATIENCE, free_ports
+from servers import PATIENCE
 
 from corndogs_client import Submit, TaskFilter
 
@@ -98,22 +95,8 @@ def test_superseded_copies_publish_nothing(shared_server, tmp_path, backend):
             assert [len(shop.tasks(each)) for each in (chained, replaced, joined)] == [1, 2, 1]
 
 
-@pytest.fixture
-def redis_url(tmp_path):
-    if not shutil.which("redis-server"):
-        pytest.skip("needs redis-server")
-    [port], log = free_ports(1), tmp_path / "redis.log"
-    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--logfile", log]
-    with subprocess.Popen(command, cwd=tmp_path) as process:
-        try:
-            until(lambda: "Ready" in lines(log))
-            yield f"redis://127.0.0.1:{port}"
-        finally:
-            process.kill()
-
-
 @pytest.mark.slow
-def test_redis_backend_counts_a_redelivered_part_once(shared_server, redis_url):
+def test_redis_backend_counts_a_redelivered_part_once(shared_server, redis_url):  # noqa: F811
     shop = Shop(shared_server, result_backend=redis_url)
     with shop.worker("prefork"):
         parts = [shop.signature("crash_after_count"), shop.signature("echo", "last").set(queue="later")]
