@@ -77,6 +77,12 @@ func DeadStopsOrder(does bool) QueueSetting {
 	return QueueSetting{fields{"deadStopsOrder": does}}
 }
 
+// DueOrder makes retries and scheduled tasks join the queue when they become due, instead of keeping the position of
+// their submit. It requires cluster version 8.
+func DueOrder(enabled bool) QueueSetting {
+	return QueueSetting{fields{"dueOrder": enabled}}
+}
+
 // Retention sets how long finished tasks stay in the archive.
 func Retention(span time.Duration) QueueSetting {
 	return QueueSetting{fields{"retention": wire.Seconds(span)}}
@@ -157,6 +163,7 @@ type QueueInfo struct {
 	PayloadRetention   time.Duration
 	MaxBytes           int64
 	DeadRetention      time.Duration
+	DueOrder           bool
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
@@ -167,7 +174,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 			Statuses                   map[string]wire.Int
 		}
 		Settings struct {
-			Paused, Fair, DeadStopsOrder                                   bool
+			Paused, Fair, DeadStopsOrder, DueOrder                         bool
 			PauseReason, GroupBy                                           string
 			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup    wire.Int
 			PausedUntil, Retention, DefaultMaxAttempts, MaxWaitingPerGroup wire.Int
@@ -191,7 +198,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		DefaultMaxAttempts: int(set.DefaultMaxAttempts), DefaultBackoff: backoffOf(set.DefaultRetryBackoff),
 		RateLimit: int(set.RateLimit.Amount), RateLimitPer: set.RateLimit.Per.Duration(),
 		PayloadRetention: set.PayloadRetention.Duration(), Statuses: wire.Convert[int64](now.Statuses),
-		MaxBytes: int64(set.MaxBytes), DeadRetention: set.DeadRetention.Duration(),
+		MaxBytes: int64(set.MaxBytes), DeadRetention: set.DeadRetention.Duration(), DueOrder: set.DueOrder,
 	}, err
 }
 

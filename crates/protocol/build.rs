@@ -148,6 +148,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .field_attribute("Task.is_reserved", "#[serde(skip)]")
         .field_attribute("Task.requested_retries", "#[serde(skip)]")
         .field_attribute("Task.requeue_time", "#[serde(skip)]")
+        .field_attribute("Task.is_lease_expired", "#[serde(skip)]")
         .field_attribute("FailTaskRequest.payload", "#[serde(skip)]")
         .field_attribute("GetQueueResponse.max_payload", "#[serde(skip)]")
         .field_attribute("CompleteTaskResponse.reason", "#[serde(skip)]")

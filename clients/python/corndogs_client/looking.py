@@ -49,6 +49,8 @@ class QueueSettings:
     """The maximum of QueueFigures.live_bytes; further submits and messages raise ResourceExhausted."""
     dead_retention: timedelta | None = None
     """How long dead tasks are kept before they are purged."""
+    due_order: bool = False
+    """Whether retries and scheduled tasks join the queue when they become due."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

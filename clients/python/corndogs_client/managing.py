@@ -75,6 +75,7 @@ class Queues:
         weights: Mapping[str, int] | None = None,
         order_by: str | Sequence[str] | None = None,
         dead_stops_order: bool | None = None,
+        due_order: bool | None = None,
         pause_for: timedelta | None = None,
         pause_reason: str | None = None,
     ) -> QueueSettings:
@@ -85,7 +86,8 @@ class Queues:
         With `fair`, claims are scheduled fairly between the groups of `group_by`. `weights` gives some groups a larger
         share, as in {"acme": 3}; unlisted groups keep their weights. `order_by` lists metadata keys: tasks with the
         same values are processed one at a time, in submission order. With `dead_stops_order`, a dead task blocks those
-        behind it. `pause_for` pauses the queue for that duration.
+        behind it. With `due_order`, retries and scheduled tasks join the queue when they become due, instead of keeping
+        the position of their submit. `pause_for` pauses the queue for that duration.
 
         Finished tasks keep their payloads for `payload_retention`. A negative one overrides the server's default with none.
         Dead tasks are purged after `dead_retention`. Submits and messages beyond `max_bytes` raise ResourceExhausted.
@@ -112,6 +114,7 @@ class Queues:
             weights=weights,
             order_by=order_by,
             dead_stops_order=dead_stops_order,
+            due_order=due_order,
             pause_for=pause_for,
             pause_reason=pause_reason,
         )

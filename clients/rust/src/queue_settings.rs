@@ -147,6 +147,13 @@ impl QueueChange {
         self.request.dead_stops_order = Some(stops);
         self
     }
+
+    /// Whether retries and scheduled tasks join the queue when they become due, instead of keeping the position of their
+    /// submit. Requires cluster version 8.
+    pub fn due_order(mut self, is_enabled: bool) -> Self {
+        self.request.due_order = Some(is_enabled);
+        self
+    }
 }
 
 /// Returns a setting that an older server ignored. If that went unnoticed, tasks would run unordered, or a pause would
@@ -173,6 +180,7 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
             "dead_retention",
             asked.dead_retention() > settings.dead_retention,
         ),
+        ("due_order", asked.due_order() && !settings.due_order),
         ("order_by", has_order && settings.order_by.is_empty()),
         (
             "pause_for",

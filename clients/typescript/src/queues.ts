@@ -31,6 +31,8 @@ export interface QueueSettings {
   orderBy: readonly string[];
   /** Whether a dead task blocks the tasks behind it in that order. */
   deadStopsOrder: boolean;
+  /** Whether retries and scheduled tasks join the queue when they become due, instead of keeping the position of their submit. */
+  dueOrder?: boolean;
   /** How long finished tasks are kept. */
   retention: Span;
   /** How long finished tasks keep their inputs and step values. */
@@ -78,6 +80,7 @@ const OTHERS = [
   "weights",
   "orderBy",
   "deadStopsOrder",
+  "dueOrder",
   "retention",
   "payloadRetention",
   "maxBytes",
@@ -86,7 +89,7 @@ const OTHERS = [
 ];
 
 type WireSettings = Partial<Record<(typeof COUNTS)[number] | "maxClaimsPerS" | "retention" | "pausedUntil", wire.Int64>> &
-  Partial<Pick<QueueSettings, "groupBy" | "fair" | "orderBy" | "deadStopsOrder">> & {
+  Partial<Pick<QueueSettings, "groupBy" | "fair" | "orderBy" | "deadStopsOrder" | "dueOrder">> & {
     payloadRetention?: wire.Int64;
     maxBytes?: wire.Int64;
     deadRetention?: wire.Int64;
@@ -125,6 +128,7 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     weights: wire.numbers(said.weights),
     orderBy: said.orderBy ?? [],
     deadStopsOrder: said.deadStopsOrder ?? false,
+    ...(said.dueOrder && { dueOrder: true }),
     retention: { seconds: Number(said.retention ?? 0) },
     ...(keptS !== 0 && { payloadRetention: keptS < 0 ? "off" : { seconds: keptS } }),
     ...(said.maxBytes && { maxBytes: Number(said.maxBytes) }),

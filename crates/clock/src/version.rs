@@ -131,6 +131,10 @@ gates! {
     8 CRASH_COUNTS "A lease that expires during a shutdown is no crash, and a saved step resets the count of crashes."
     8 UNCONFIRMED_KEYS "A task with an ordering key or a concurrency limit starts without a confirmation, if its worker detects late deliveries."
     8 UNREPORTED_EXPIRIES "A task whose lease expires before its reported start has no backoff, and obeys a missed cancellation."
+    8 DUE_ORDER "A framework's task joins its queue when it becomes due, and so does any task if its queue has that setting."
+    8 BULK_NOTICES "A bulk cancellation leaves notices for Celery tasks."
+    8 EXPIRY_FIELD_SIZE "The size of a claim includes the field `is_lease_expired`."
+    8 IMPORTED_ERRORS "A task that is submitted as dead takes its last error from a label."
 }
 
 /// Enables the test version in debug builds.

@@ -15,6 +15,8 @@ use crate::store::rows::is_custom_state;
 
 /// The metadata key of a task's id in Celery.
 pub const CELERY_ID: &str = "celery_id";
+/// The same for Sidekiq.
+pub const SIDEKIQ_JID: &str = "sidekiq_jid";
 /// Indents the lines under a heading, and separates columns.
 pub const INDENT: &str = "  ";
 

@@ -363,6 +363,13 @@ WorkRequest: abandoned 5 AbandonedHandlers
 AbandonedHandlers: count 1 uint32, occupied_slots 2 uint32
 ConnectedWorker: abandoned 15 int64, abandoned_slots 16 int64, has_automatic_prefetch 17 bool
 Task: requested_retries 32 int64, requeue_time 33 int64
+Task: is_lease_expired 34 optional bool
+QueueSettings: due_order 25 bool
+SetQueueRequest: due_order 25 optional bool
+LineFigures: longest_wait_ms 16 optional int64
+QueueOverview: longest_wait_ms 24 optional int64
+CancelTasksRequest: skip_notices 3 bool
+CancelTasksResponse: dropped_notices 4 int64
 GetNextTaskRequest: strict_order 11 bool
 FailTaskRequest: payload 15 bytes, retry_at 16 int64
 GetQueueResponse: max_payload 9 int64

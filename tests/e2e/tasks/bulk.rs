@@ -39,6 +39,7 @@ async fn many_tasks_are_canceled_in_steps() {
         matched: 3000,
         changed: 2999,
         next_page_token: String::new(),
+        dropped_notices: 0,
     };
     assert_eq!(done.into_inner(), expected);
     server.kill();

@@ -117,25 +117,23 @@ def test_update_replaces_only_the_arguments(shop):
     assert stored(shop, uuid) == json.loads(envelope(**PICKLE))
 
 
-def test_named_tasks_are_revoked_and_bulk_cancellations_warn(shop, open_page):
+def test_every_cancellation_leaves_notices(shop, open_page):
     (running, celery_id), (named, _), (selected, _) = (submit(shop) for _ in range(3))
     claim(shop, QUEUE)
     assert "prefork" in run(shop, "task", "cancel", celery_id)
     assert "1 canceled" in run(shop, "task", "cancel-many", "--uuid", named)
-    for _ in range(2):
-        submit(shop, celery_id="twice")
+    purged = {submit(shop, celery_id="twice")[0] for _ in range(2)}
     assert "several live tasks" in run(shop, "task", "cancel", "twice", code=1)
 
     page = open_page(shop, "tasks")
-    page.get_by_role("button", name="Cancel tasks").click()
-    expect(page.get_by_role("dialog")).to_contain_text("stay PENDING")
-    confirm(page, "Keep them")
     page.get_by_label(f"Select {selected}").check()
     page.get_by_role("button", name="Cancel tasks").click()
     confirm(page, "Cancel 1 task")
     expect(page.locator(".receipts")).to_contain_text("1 canceled")
-    assert "stay PENDING" in run(shop, "queue", "purge", QUEUE, "--yes")
-    assert notices(shop) == {running, named, selected}
+    run(shop, "queue", "purge", QUEUE, "--yes")
+    submit(shop)
+    run(shop, "queue", "delete", QUEUE, "--yes")
+    assert notices(shop) == {running, named, selected, *purged}
 
 
 def test_pages_mask_and_edit_arguments(shop, open_page):

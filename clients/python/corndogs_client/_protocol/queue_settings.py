@@ -36,6 +36,7 @@ class QueueOptions(TypedDict, total=False):
     weights: Mapping[str, int]
     order_by: str | Sequence[str]
     dead_stops_order: bool
+    due_order: bool
     pause_for: timedelta
     pause_reason: str
 
@@ -87,6 +88,7 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
     """
     dropped = {
         "dead_retention": request.dead_retention and not settings.dead_retention,
+        "due_order": request.due_order and not settings.due_order,
         "fair": request.fair and not settings.fair,
         "max_bytes": request.max_bytes and not settings.max_bytes,
         "max_waiting_per_group": request.max_waiting_per_group and not settings.max_waiting_per_group,

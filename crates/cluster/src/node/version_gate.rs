@@ -13,7 +13,12 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 19] = [
+const REQUIREMENTS: [Requirement; 20] = [
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.has_due_order()),
+        version::DUE_ORDER,
+        "due_order requires cluster version 8; finish the upgrade of all nodes and retry",
+    ),
     (
         moves_or_reschedules,
         version::TASK_MOVES,

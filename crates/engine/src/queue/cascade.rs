@@ -10,7 +10,7 @@ use super::base::document;
 use super::base::payloads::PayloadBudget;
 use super::handlers::holds;
 use super::limits::{consumption, group_review, ordering, paid_costs};
-use super::rules::{cancellation, kept_payloads, unique_keys};
+use super::rules::{cancellation, due_order, kept_payloads, unique_keys};
 use super::schedule_outcomes;
 use super::steps::{children, discard, handover, recovery};
 use super::workflows::{cancel_run, joins, links, retained_parts, runs};
@@ -141,6 +141,8 @@ struct Cascade {
     /// Dead tasks whose messages follow their unique key.
     displaced: VecDeque<Uuid>,
     lane_moves: VecDeque<ordering::LaneMove>,
+    /// Tasks that have become due, and move to the end of their queues.
+    due: VecDeque<Uuid>,
     /// Resumed tasks whose estimated costs must be refunded.
     refunds: VecDeque<Uuid>,
     changes: usize,
@@ -172,6 +174,7 @@ impl Cascade {
             .extend(handover::displaced_by(&*store, &change));
         self.lane_moves
             .extend(ordering::move_after(&*store, &change));
+        self.due.extend(due_order::due_after(&*store, &change));
         self.refunds.extend(paid_costs::resumed_by(&change));
         self.runs.add(&change);
         let forgotten = links::unlink_parts(&*store, &change)?;
@@ -225,6 +228,9 @@ impl Cascade {
         loop {
             while let Some(lane_move) = self.lane_moves.pop_front() {
                 lane_move.record(store)?;
+            }
+            while let Some(task) = self.due.pop_front() {
+                due_order::record(store, task)?;
             }
             let changes = if let Some(ended) = self.ended.pop_front() {
                 unique_keys::release_key(&*store, ended)?

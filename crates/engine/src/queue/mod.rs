@@ -167,7 +167,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         tasks::claim::set_aside(store, now, claim)?;
     }
     let view = &*store;
-    let mut operations = Vec::new();
+    let (mut operations, mut notices) = (Vec::new(), Vec::new());
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
     let submitted = count_submitted(kind.as_ref());
@@ -197,7 +197,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::PlanTick(plan)) => schedule::plan_tick(view, now, plan),
         Some(Kind::RunSchedule(run)) => schedule::run(view, now, run),
         Some(Kind::Forget(forget)) => maintenance::purge_expired::step(view, now, forget),
-        Some(Kind::Bulk(bulk)) => tasks::bulk::step(view, now, bulk, &mut operations),
+        Some(Kind::Bulk(bulk)) => tasks::bulk::step(view, now, bulk, &mut operations, &mut notices),
         Some(Kind::SetQueue(set)) => limits::set_queue::step(view, now, set),
         Some(Kind::Regroup(regroup)) => limits::regroup::step(view, regroup),
         Some(Kind::RaiseVersion(raise)) => admin::raise_version::step(view, raise),
@@ -227,6 +227,9 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     ));
     cascade::record_all(store, changes)?;
     cascade::change_children(store, operations)?;
+    for notice in notices {
+        records::write_all(store, now, notice)?;
+    }
     match may_end_more {
         true => workflows::cancel_run::refresh_outcome(store, outcome),
         false => Ok(outcome),

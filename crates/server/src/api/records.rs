@@ -9,7 +9,6 @@ use crate::api::convert::validate;
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::{LongPoll, LongPollRequest};
 use crate::api::request::command_context::CommandContext;
-use crate::api::tasks::cancel_notices;
 use crate::api::wire::entry_counts::MAX_BATCH_TASKS;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::durable::command::Kind;
@@ -17,6 +16,7 @@ use crate::proto::v1alpha1::{
     ReadRecordsRequest, ReadRecordsResponse, Record, RecordQuery, RecordWriteResult,
     WriteRecordsRequest, WriteRecordsResponse,
 };
+use crate::queue::rules::notices;
 use crate::queue::{Outcome, records};
 use crate::store::rows::Name;
 use crate::store::{StoreError, StoreState, View};
@@ -50,7 +50,7 @@ pub async fn write(
 }
 
 /// These records list other producers' payloads.
-const LISTING_KEYS: [&str; 2] = [cancel_notices::KEY, "corndogs.bodies"];
+const LISTING_KEYS: [&str; 2] = [notices::KEY, "corndogs.bodies"];
 
 pub fn reader_roles(request: &ReadRecordsRequest) -> &'static [Role] {
     match request

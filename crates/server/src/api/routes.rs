@@ -21,14 +21,15 @@ use super::request::authorization::{
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{
-    bulk, cancel_notices, celery, completions, finish_attempt, id_lookup, inspect, lifecycle, list,
-    rerun, steps, submit, submit_each,
+    bulk, celery, completions, finish_attempt, id_lookup, inspect, lifecycle, list, rerun, steps,
+    submit, submit_each,
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use super::{notifications, records};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
 use crate::proto::v1alpha1::*;
+use crate::queue::rules::notices;
 
 /// How far a client's clock may be ahead. A timeout sweep for a later time would expire other workers' leases early.
 const MAX_CLOCK_SKEW_NS: i64 = 10_000_000_000;
@@ -306,7 +307,7 @@ calls! {
     "corndogs.v1alpha1.RecordService" {
         WriteRecords: run_audited(records::write),
             WriteRecordsRequest: |r, needs| {
-                let has_notice = r.writes.iter().any(|write| write.key.starts_with(cancel_notices::KEY));
+                let has_notice = r.writes.iter().any(|write| write.key.starts_with(notices::KEY));
                 needs.require(if has_notice { WORK } else { CANCEL }, RoleScope::Queue(&r.namespace))
             },
             audit: |r, _| celery::control::audit_subject(r);

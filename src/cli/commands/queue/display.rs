@@ -71,6 +71,7 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
         ("weights", weights.collect::<Vec<_>>().join(", ")),
         ("order_by", order_by.collect::<Vec<_>>().join("/")),
         ("dead_stops_order", true_or_empty(settings.dead_stops_order)),
+        ("due_order", true_or_empty(settings.due_order)),
     ];
     pairs.extend(texts.into_iter().filter(|(_, text)| !text.is_empty()));
     pairs.extend(queue_limits(settings).map(|(name, amount)| (name, amount.to_string())));

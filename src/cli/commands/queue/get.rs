@@ -214,8 +214,9 @@ fn format_stats(details: &QueueDetails) -> String {
         ],
     );
     if let Some(overview) = &details.overview {
-        let age = durations::latency(overview.oldest_age_ms.saturating_mul(1000));
-        pairs.push(("latency", format!("{age} (age of the oldest waiting task)")));
+        let wait_ms = overview.longest_wait_ms.unwrap_or(overview.oldest_age_ms);
+        let wait = durations::latency(wait_ms.saturating_mul(1000));
+        pairs.push(("latency", format!("{wait} (longest current wait)")));
     }
     // This counts only toward a rate limit per second.
     if figures.claims_used != 0 {

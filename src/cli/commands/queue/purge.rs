@@ -110,7 +110,11 @@ impl PurgeQueue {
         } else {
             bulk::confirm_cancel(&self.client, &tasks, &self.confirmation).await?;
         }
-        let output = bulk::cancel(&self.client, tasks, bulk::Cancellation::Forced).await?;
+        let cancellation = match resets {
+            true => bulk::Cancellation::Unannounced,
+            false => bulk::Cancellation::Forced,
+        };
+        let output = bulk::cancel(&self.client, tasks, cancellation).await?;
         if !is_delete || !output.matched {
             return Ok(output);
         }

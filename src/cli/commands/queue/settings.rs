@@ -67,6 +67,10 @@ pub struct SetQueue {
     /// Make a dead task block later tasks with its ordering key until it is requeued or purged; =false lets them proceed.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     dead_stops_order: Option<bool>,
+    /// Queue scheduled tasks and retries by the time at which they become due, behind the waiting tasks; =false restores the
+    /// order by submit time.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    due_order: Option<bool>,
     /// The average number of claims per second. Prefer --rate-limit; use this only to allow bursts, or in addition to a rate limit with a longer period.
     #[arg(long, value_name = "CLAIMS")]
     max_claims_per_s: Option<i64>,
@@ -138,6 +142,7 @@ impl SetQueue {
             weights: collect_units("--weight", self.weights)?,
             order_by: self.order_by,
             dead_stops_order: self.dead_stops_order,
+            due_order: self.due_order,
             ..SetQueueRequest::default()
         };
         match self.rate_limit {
@@ -218,6 +223,7 @@ pub async fn reset_settings(
         weights: old.weights.keys().map(|group| (group.clone(), 0)).collect(),
         order_by: vec![String::new(); old.order_by.len().min(1)],
         dead_stops_order: old.dead_stops_order.then_some(false),
+        due_order: old.due_order.then_some(false),
         rate_limit: current.accepts_rate_limit.then(RateLimit::default),
         pause_function: None,
     };
@@ -376,11 +382,15 @@ async fn update_settings(
     let (per_group, payload_retention) = (request.max_waiting_per_group, request.payload_retention);
     let (max_bytes, dead_retention) = (request.max_bytes, request.dead_retention);
     let pause = request.pause_function.clone();
+    let due_order = request.due_order();
     let changed = client.mutate(request, TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
     if pause.is_some_and(|pause| pause.paused && !is_paused(settings, &pause.function)) {
         return Err(unsupported_flag("--function"));
+    }
+    if due_order && !settings.is_some_and(|saved| saved.due_order) {
+        return Err(unsupported_flag("--due-order"));
     }
     for (flag, given, saved) in [
         (

@@ -1,5 +1,7 @@
 //! Bulk commands: they change all tasks that match the flags.
 
+use std::cell::Cell;
+
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
@@ -127,6 +129,8 @@ impl CancelTasks {
 pub enum Cancellation {
     Graceful,
     Forced,
+    /// Forced, and without notices for Celery, which no worker would read.
+    Unannounced,
 }
 
 /// Asks whether to cancel the selected tasks, if a person can answer.
@@ -150,22 +154,21 @@ pub async fn cancel(
     tasks: BulkSelection,
     cancellation: Cancellation,
 ) -> Result<CommandOutput, CommandError> {
-    let force = cancellation == Cancellation::Forced;
+    let force = cancellation != Cancellation::Graceful;
     let statuses = &tasks.filter.statuses;
     if !force && (statuses.is_empty() || statuses.iter().any(|status| status == DEAD)) {
         // A second cancellation would archive a task whose clean-up has failed since the first.
         client.forbid_repeats();
     }
-    let are_few = celery::can_cancel_singly(client, &tasks);
+    let dropped_notices = Cell::new(0);
     let call = async |target| {
-        let request = CancelTasksRequest { target, force };
-        let revoked = match &request.target {
-            Some(target) if are_few => celery::cancel_singly(client, target, force).await?,
-            _ => 0,
+        let request = CancelTasksRequest {
+            target,
+            force,
+            skip_notices: cancellation == Cancellation::Unannounced,
         };
-        let mut done = client.mutate(request, TaskService::cancel_tasks).await?;
-        done.matched += revoked;
-        done.changed += revoked;
+        let done = client.mutate(request, TaskService::cancel_tasks).await?;
+        dropped_notices.set(dropped_notices.get() + done.dropped_notices);
         Ok(BulkReport::from(done))
     };
     let deed = OperationKind {
@@ -173,7 +176,9 @@ pub async fn cancel(
         done: "canceled",
         spares_waiting: false,
     };
-    tasks.execute(client, deed, call).await
+    let output = tasks.execute(client, deed, call).await;
+    celery::warn_of_dropped_notices(dropped_notices.get());
+    output
 }
 
 /// Requeue all tasks that match a filter

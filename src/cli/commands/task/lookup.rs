@@ -16,6 +16,8 @@ use crate::proto::v1alpha1::{
 
 /// The server scans for about a second per page.
 const MAX_SCANNED_PAGES: usize = 3;
+/// The label with the id that Rails logs. A task's indexed id is its `sidekiq_jid`.
+const ACTIVE_JOB_ID: &str = "active_job_id";
 
 /// The alternative to a [`TaskId`].
 #[derive(Debug, Args)]
@@ -239,10 +241,12 @@ async fn find_by_celery_id(
         .collect();
     // For a uuid that the server has generated, a scan would only delay "not found".
     let is_servers = uuid::Uuid::try_parse(id).is_ok_and(|uuid| uuid.get_version_num() == 7);
-    if found.is_empty() && !is_servers {
-        found = scan_for_celery_id(client, queue, id)
-            .await
-            .unwrap_or_default();
+    for label in [CELERY_ID, ACTIVE_JOB_ID] {
+        if found.is_empty() && !is_servers {
+            found = scan_for_id(client, queue, label, id)
+                .await
+                .unwrap_or_default();
+        }
     }
     found.sort_by_key(|(_, is_finished)| *is_finished);
     match &found[..] {
@@ -254,15 +258,16 @@ async fn find_by_celery_id(
 }
 
 /// Searches the newest tasks. Returns each match's uuid, and whether it has finished.
-async fn scan_for_celery_id(
+async fn scan_for_id(
     client: &ClientFlags,
     queue: &str,
+    label: &str,
     id: &str,
 ) -> Result<Vec<(String, bool)>, CommandError> {
     let mut request = ListTasksRequest {
         filter: Some(TaskFilter {
             queue: queue.to_owned(),
-            metadata: [(CELERY_ID.to_owned(), id.to_owned())].into(),
+            metadata: [(label.to_owned(), id.to_owned())].into(),
             or_archived: true,
             ..TaskFilter::default()
         }),
@@ -283,7 +288,7 @@ async fn scan_for_celery_id(
         request.page_token = page.next_page_token;
     }
     print_note(&format!(
-        "if this is the Celery id of an old task, find it with `corndogs task list --status all --metadata {CELERY_ID}={}`",
+        "if this is the {label} of an old task, find it with `corndogs task list --status all --metadata {label}={}`",
         shell_quote(id)
     ));
     Ok(Vec::new())

@@ -19,7 +19,7 @@ use crate::cli::flags::{stdin, trace_context};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
 use crate::cli::output::terminal::{add_script_fields, is_terminal};
-use crate::cli::output::text_format;
+use crate::cli::output::text_format::{self, SIDEKIQ_JID};
 use crate::clock;
 use crate::proto::v1alpha1::{
     ErrorDetails, GetTaskRequest, GetTaskResponse, SubmitTaskRequest, Task, UniqueMode,
@@ -181,8 +181,14 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
             fields.retain(|(name, _)| !name.ends_with("_state"));
         }
     }
+    // A framework's own options limit and delay its retries.
+    let is_frameworks = response.framework.is_some() || task.metadata.contains_key(SIDEKIQ_JID);
+    let has_own_retries = is_frameworks && is_terminal();
+    if has_own_retries {
+        fields.retain(|(name, _)| !["max_attempts", "retry_backoff"].contains(name));
+    }
     let failures = match task.max_attempts {
-        _ if response.framework.is_some() && is_terminal() => task.failed_attempts.to_string(),
+        _ if has_own_retries => task.failed_attempts.to_string(),
         ..=0 => format!("{} (no maximum)", task.failed_attempts),
         most => format!("{} of {most}", task.failed_attempts),
     };

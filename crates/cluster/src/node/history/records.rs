@@ -34,6 +34,15 @@ impl Node {
         }
         Ok(is_admitted)
     }
+
+    /// Whether a rejected command would stay rejected, because eviction cannot make enough space.
+    ///
+    /// # Errors
+    /// If the state can't be read.
+    pub fn is_full_of_entries(&self, command: &WriteRecords) -> Result<bool, NodeError> {
+        let max_bytes = self.max_result_bytes();
+        self.read_local(|view| shares::is_full_of_entries(view, command, max_bytes))
+    }
 }
 
 fn count_rejected(calls: u64) {

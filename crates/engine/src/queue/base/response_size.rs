@@ -15,10 +15,13 @@ const UUID_LEN: usize = 36;
 const MAX_UNCOUNTED_BYTES: u64 = 600;
 /// The most bytes that the number of failed attempts adds, which is counted from [`version::STEP_FIELD_SIZES`] on.
 const MAX_FAILURES_BYTES: u64 = 12;
+/// The size of `is_lease_expired`, which every task with an error has.
+const EXPIRY_FIELD_BYTES: usize = 3;
 
 /// The encoded size of a live task in a public response that lists several tasks.
 pub fn response_bytes(task: &Task) -> u64 {
-    item_len(base_fields_len(task) + added_fields_len(task) + step_fields_len(task))
+    let expiry_len = EXPIRY_FIELD_BYTES * usize::from(!task.extras.last_error.is_empty());
+    item_len(base_fields_len(task) + added_fields_len(task) + step_fields_len(task) + expiry_len)
 }
 
 /// A task's size as the given cluster version counts it when deciding how many tasks one call claims.
@@ -32,17 +35,23 @@ pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
         _ if !version::STEP_FIELD_SIZES.is_in(version) => {
             item_len(base_fields_len(task) + added_fields_len(task))
         }
+        _ if !version::EXPIRY_FIELD_SIZE.is_in(version) => {
+            item_len(base_fields_len(task) + added_fields_len(task) + step_fields_len(task))
+        }
         _ => response_bytes(task),
     }
 }
 
 /// The most bytes by which a task can exceed the size that the given cluster version counts.
 pub fn uncounted_bytes(version: u32) -> u64 {
-    match version {
-        _ if !version::ADDED_FIELD_SIZES.is_in(version) => MAX_UNCOUNTED_BYTES + MAX_FAILURES_BYTES,
-        _ if !version::STEP_FIELD_SIZES.is_in(version) => MAX_FAILURES_BYTES,
-        _ => 0,
-    }
+    let added = [
+        (version::ADDED_FIELD_SIZES, MAX_UNCOUNTED_BYTES),
+        (version::STEP_FIELD_SIZES, MAX_FAILURES_BYTES),
+        // The field can also lengthen the task's length prefix.
+        (version::EXPIRY_FIELD_SIZE, EXPIRY_FIELD_BYTES as u64 + 1),
+    ];
+    let uncounted = added.into_iter().filter(|(gate, _)| !gate.is_in(version));
+    uncounted.map(|(_, bytes)| bytes).sum()
 }
 
 /// The encoded size of fields 1 to 19.
@@ -131,6 +140,7 @@ fn added_fields_len(task: &Task) -> usize {
         skipped_by_cancel: _,
         first_queue: _,
         stopping_attempt: _,
+        queued_ns: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])
@@ -268,6 +278,9 @@ mod tests {
         task.extras = task.extras.with(|extras| extras.failures = i64::MAX);
         assert_eq!(counted_bytes(4, &task), counted);
         assert!(response_bytes(&task) <= counted + uncounted_bytes(4));
-        assert_eq!(uncounted_bytes(5), 0);
+        task.extras.edit(|extras| extras.last_error = "e".into());
+        assert!(counted_bytes(7, &task) < response_bytes(&task));
+        assert!(response_bytes(&task) <= counted_bytes(7, &task) + uncounted_bytes(7));
+        assert_eq!(uncounted_bytes(8), 0);
     }
 }

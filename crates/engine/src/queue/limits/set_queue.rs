@@ -184,6 +184,9 @@ fn document_change(
 
 /// Removes the fields that other nodes may not support yet.
 fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
+    if !view.has(version::DUE_ORDER) {
+        set.has_due_order = None;
+    }
     if !view.has(version::QUEUE_STORAGE_LIMITS) {
         (set.max_bytes, set.dead_retention_s) = (None, None);
     }
@@ -243,6 +246,7 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
         settings.order_by = order_by.keys;
     }
     settings.dead_stops_order = set.dead_stops_order.unwrap_or(settings.dead_stops_order);
+    settings.has_due_order = set.has_due_order.unwrap_or(settings.has_due_order);
     let numbers = [
         (&mut settings.max_in_flight, set.max_in_flight),
         (

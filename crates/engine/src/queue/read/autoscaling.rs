@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use super::lane_heads::for_each_waiting_head;
+use super::longest_wait;
 use crate::now::Now;
 use crate::queue::limits::queue_limits::worker_capacity;
+use crate::store::rows::Task;
 use crate::store::{StoreError, View, limit_capacity};
 
 /// The maximum number of priorities that are scanned in a lane, in addition to the highest.
@@ -117,12 +118,10 @@ impl WorkerPool {
         let mut since_ns = now_ns;
         for queue in &self.queues {
             let mut looks = MAX_PRIORITIES;
-            for_each_waiting_head(view, (queue, &self.state), &mut looks, |task| {
-                if view.controls().function_pause(task).is_none() {
-                    since_ns = since_ns.min(task.waiting_since_ns());
-                }
-            })?;
-            // A paused task hides the others of its priority.
+            let is_unpaused = |task: &Task| view.controls().function_pause(task).is_none();
+            let found = longest_wait::of_lane(view, (queue, &self.state), &mut looks, is_unpaused)?;
+            since_ns = since_ns.min(found.unwrap_or(now_ns));
+            // Many paused tasks can hide the others of their priority.
             if view.controls().pauses_functions(queue)
                 && let Some(next) = view.first_ready(queue, &self.state)?
             {

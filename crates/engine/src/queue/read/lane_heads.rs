@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::queue::base::interned_names;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{ClaimOrder, Task};
 use crate::store::{StoreError, View};
@@ -11,8 +10,7 @@ use crate::store::{StoreError, View};
 /// each state.
 pub(super) const MAX_PRIORITIES: usize = 10;
 
-/// Visits the first task of each priority in a lane, highest priority first. Tasks of equal priority are in submission
-/// order.
+/// Visits the first task of each priority in a lane, highest priority first.
 ///
 /// `next` returns the lane's first task, or the next task after a position. Each task after the first decrements
 /// `looks`. Returns false if the search stopped because `looks` reached 0, or the payloads are too large.
@@ -31,7 +29,7 @@ pub(super) fn for_each_priority_head(
         }
         *looks -= 1;
         let last = ClaimOrder {
-            submit_time_ns: i64::MAX,
+            queued_ns: i64::MAX,
             seq: u64::MAX,
             ..task.claim_order()
         };
@@ -48,37 +46,19 @@ pub(super) fn for_each_waiting_head(
     looks: &mut usize,
     see: impl FnMut(&Task),
 ) -> Result<bool, StoreError> {
-    if view.has_many_groups(queue, state) {
-        for_each_priority_head(
-            |after| view.next_group_head(queue, state, after),
-            looks,
-            see,
-        )?;
-        return Ok(false);
-    }
-    for_each_priority_head(|after| view.next_waiting(queue, state, after), looks, see)
+    let is_complete = for_each_priority_head(waiting_tasks(view, queue, state), looks, see)?;
+    Ok(is_complete && !view.has_many_groups(queue, state))
 }
 
-/// Returns when a queue's oldest task started waiting, in nanoseconds since 1970, or `None` if no task is claimable.
-/// Dead tasks are ignored. Only the first task of each priority is considered, from the time when it became claimable,
-/// so a task whose delay has just ended is not late.
-///
-/// # Errors
-/// If the view can't be read.
-pub fn waiting_since_ns(
-    view: &(impl View + ?Sized),
-    queue: &str,
-) -> Result<Option<i64>, StoreError> {
-    let Some(counts) = view.counts().queue(queue) else {
-        return Ok(None);
-    };
-    let (mut since_ns, mut looks) = (None, MAX_PRIORITIES);
-    let states = counts.states.iter().map(|(state, _)| state);
-    for state in states.filter(|state| **state != interned_names::dead()) {
-        for_each_waiting_head(view, (queue, state), &mut looks, |task| {
-            let waits_ns = task.waiting_since_ns();
-            since_ns = Some(since_ns.map_or(waits_ns, |earliest: i64| earliest.min(waits_ns)));
-        })?;
+/// Finds a lane's next waiting task. In a lane with many groups, it finds only the first task of each.
+pub(super) fn waiting_tasks<'a, V: View + ?Sized>(
+    view: &'a V,
+    queue: &'a str,
+    state: &'a str,
+) -> impl Fn(Option<ClaimOrder>) -> Result<Option<Arc<Task>>, StoreError> + 'a {
+    let has_many_groups = view.has_many_groups(queue, state);
+    move |after| match has_many_groups {
+        true => view.next_group_head(queue, state, after),
+        false => view.next_waiting(queue, state, after),
     }
-    Ok(since_ns)
 }

@@ -15,6 +15,7 @@ pub mod lane_heads;
 pub mod largest_group;
 pub mod limit_usage;
 pub mod list;
+pub mod longest_wait;
 pub mod overview;
 pub mod queue_stats;
 pub mod stuck;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::attention::{self, Activity, AttentionFlags, TaskCounts};
 use super::delay_analysis::{self, DelayAnalysis, LATE_AFTER_NS};
 use super::lane_heads;
+use super::longest_wait;
 use super::queue_stats::{EventTotals, oldest_submit_time};
 use crate::proto::durable::{QueueSettings, RateLimit};
 use crate::queue::base::interned_names;
@@ -90,6 +91,8 @@ pub struct QueueSummary {
     pub needs: Vec<&'static str>,
     /// When its oldest waiting task was submitted, nanoseconds since 1970.
     pub oldest_submit_ns: Option<i64>,
+    /// When its longest current wait began, in nanoseconds since 1970.
+    pub waiting_since_ns: Option<i64>,
     /// Whether the search for that task reached its limit.
     pub may_be_older: bool,
     /// The states in which its tasks wait.
@@ -233,6 +236,7 @@ impl OverviewSnapshot {
             tasks,
             needs: attention::reason_names(needs),
             oldest_submit_ns: None,
+            waiting_since_ns: None,
             may_be_older: false,
             waiting_states: Vec::new(),
             settings: None,
@@ -321,11 +325,9 @@ impl Overview {
                     queue.waiting_states.push(state.clone());
                 }
             }
-            if queue.oldest_submit_ns.is_some_and(&is_long_ago) {
-                let since_ns = lane_heads::waiting_since_ns(view, &queue.name)?;
-                let since_ns = since_ns.filter(|since_ns| is_long_ago(*since_ns));
-                queue.late = since_ns.map(|since_ns| (since_ns, DelayAnalysis::default()));
-            }
+            queue.waiting_since_ns = longest_wait::of_queue(view, &queue.name)?;
+            let late_ns = queue.waiting_since_ns.filter(|at_ns| is_long_ago(*at_ns));
+            queue.late = late_ns.map(|since_ns| (since_ns, DelayAnalysis::default()));
             if queue.late.is_none() {
                 queue
                     .needs

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::backlog;
 use super::lane_heads::for_each_waiting_head;
+use super::{backlog, longest_wait};
 use crate::queue::base::payloads::PayloadBudget;
-use crate::store::rows::{Direction, LaneCount, Name, TaskList};
+use crate::store::rows::{DEAD, Direction, LaneCount, Name, TaskList};
 use crate::store::stats::{Event, Histogram, SlotKey, StatsCell, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
@@ -31,6 +31,8 @@ pub struct LaneStats {
     pub oldest_submit_ns: Option<i64>,
     /// False if the search reached its limit: an older task may exist.
     pub is_oldest_exact: bool,
+    /// When the longest current wait began, in nanoseconds since 1970.
+    pub waiting_since_ns: Option<i64>,
     /// The events in the window.
     pub cell: StatsCell,
 }
@@ -85,10 +87,15 @@ pub fn lanes(
     let has_more = keys.len() > limit;
     let mut looks = MAX_SCANNED_TASKS;
     let mut suspended_looks = MAX_SCANNED_TASKS;
+    let mut wait_looks = MAX_SCANNED_TASKS;
     let mut lines = Vec::new();
     for key in keys.into_iter().take(limit) {
         let (queue, state) = key;
         let oldest = oldest_submit_time(view, queue, state, &mut looks)?;
+        let waiting_since_ns = match oldest.is_some() && **state != *DEAD {
+            true => longest_wait::of_lane(view, (queue, state), &mut wait_looks, |_| true)?,
+            false => None,
+        };
         let counts = view.counts().lane(queue, state).reported(state);
         lines.push(LaneStats {
             queue: queue.clone(),
@@ -103,6 +110,7 @@ pub fn lanes(
             )?,
             oldest_submit_ns: oldest.map(|(at_ns, _)| at_ns),
             is_oldest_exact: oldest.is_none_or(|(_, is_exact)| is_exact),
+            waiting_since_ns,
             cell: totals.remove(&key).unwrap_or_default(),
         });
     }
@@ -152,7 +160,7 @@ pub fn count_suspended(
 }
 
 /// Returns the submit time of a lane's oldest task, and whether that time is exact. Only the first task of each
-/// priority is checked, because the oldest task is one of them.
+/// priority is checked.
 pub(crate) fn oldest_submit_time(
     view: &(impl View + ?Sized),
     queue: &str,

@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 
+use super::celery;
 use crate::proto::durable::WriteRecords;
 use crate::queue::records;
 use crate::store::history_size::HistorySize;
@@ -11,6 +12,8 @@ use crate::store::{StoreError, View};
 
 /// How far a namespace may exceed its share, so that writes continue while the leader looks for its oldest records.
 const HEADROOM_PERCENT: u64 = 25;
+/// A bulk cancellation fills at most this part of the limit with notices, which would otherwise evict many results.
+const NOTICE_DIVISOR: u64 = 4;
 
 /// A namespace that exceeds its share.
 #[derive(Debug)]
@@ -85,8 +88,45 @@ pub fn admits(view: &dyn View, command: &WriteRecords, max_bytes: u64) -> Result
     let written = command.writes.iter().map(|write| write.value.len() as u64);
     // Not their sum, because eviction makes space only after the write.
     let needed = without_headroom(own.max(written.sum()));
-    let fits = |others: u64| others + needed <= max_bytes;
-    Ok(fits(sizes.bytes_of(ExpiringKind::Record) - own)
-        || fits(capped_total(sizes, needed) - own.min(needed))
-        || !records::adds_data(view, command)?)
+    Ok(fits(sizes, &command.namespace, needed, max_bytes) || !records::adds_data(view, command)?)
+}
+
+/// Whether a namespace's share is at least `needed`.
+fn fits(sizes: &HistorySize, namespace: &str, needed: u64, max_bytes: u64) -> bool {
+    let own = sizes.namespace_bytes(namespace);
+    let leaves_space = |others: u64| others + needed <= max_bytes;
+    leaves_space(sizes.bytes_of(ExpiringKind::Record) - own)
+        || leaves_space(capped_total(sizes, needed) - own.min(needed))
+}
+
+/// Whether a bulk cancellation may add notices of this size to a queue's namespace.
+pub fn admits_notices(view: &dyn View, queue: &str, bytes: u64, max_bytes: u64) -> bool {
+    let sizes = view.ledger().history();
+    let needed = sizes.namespace_bytes(queue) + bytes;
+    needed <= max_bytes / NOTICE_DIVISOR && fits(sizes, queue, needed, max_bytes)
+}
+
+/// Whether a command adds an entry to a namespace whose entries alone exceed its share. They are never evicted, and a
+/// chord releases them only once it is complete, so waiting would not help.
+///
+/// # Errors
+/// If the store can't read a record.
+pub fn is_full_of_entries(
+    view: &dyn View,
+    command: &WriteRecords,
+    max_bytes: u64,
+) -> Result<bool, StoreError> {
+    let (sizes, namespace) = (view.ledger().history(), &command.namespace);
+    let mut writes = command.writes.iter();
+    let Some(write) = writes.find(|write| write.ttl_s > 0 && !write.entry.is_empty()) else {
+        return Ok(false);
+    };
+    // A chord with a saved header also keeps each part's result.
+    let header = celery::header_of(&write.key).map(|key| records::row_key(namespace, &key));
+    let copies = match header {
+        Some(header) if records::get(view, &header)?.is_some() => 2,
+        _ => 1,
+    };
+    let needed = copies * (sizes.entry_bytes(namespace) + write.value.len() as u64);
+    Ok(!fits(sizes, namespace, needed, max_bytes))
 }

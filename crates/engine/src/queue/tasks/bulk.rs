@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{moves, reschedule};
 use crate::now::Now;
-use crate::proto::durable::{self, BulkCursor, SkipReason, bulk::Act};
+use crate::proto::durable::{self, BulkCursor, SkipReason, WriteRecords, bulk::Act};
 use crate::queue::base::outcome::BulkProgress;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject};
@@ -18,7 +18,7 @@ use crate::queue::limits::byte_limit;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::requeue::to_requeued;
-use crate::queue::rules::{declined, late_cancellation, transition, unique_keys};
+use crate::queue::rules::{declined, late_cancellation, notices, transition, unique_keys};
 use crate::queue::steps::children::ChildOperation;
 use crate::queue::steps::recovery;
 use crate::queue::{Outcome, Rejection};
@@ -37,6 +37,7 @@ pub(crate) fn step(
     now: Now,
     bulk: durable::Bulk,
     operations: &mut Vec<ChildOperation>,
+    notices: &mut Vec<WriteRecords>,
 ) -> Result<Step, StoreError> {
     let Some(act) = &bulk.act else {
         return Ok(reject(Rejection::Malformed {
@@ -61,10 +62,14 @@ pub(crate) fn step(
         if task.seq >= before_seq || !is_meant {
             return Ok(());
         }
+        let is_included = !task.is_in_flight() || bulk.include_in_flight;
+        if is_included && !found.add_notice(act, task) {
+            return Ok(());
+        }
         found.matched += 1;
         if task.is_in_flight() && matches!(act, Act::Change(change) if relocates(view, change)) {
             found.skip(SkipReason::Running);
-        } else if !task.is_in_flight() || bulk.include_in_flight {
+        } else if is_included {
             match plan_change(view, now, &bulk, act, task, found)? {
                 Ok(change) => found.changes.extend(change),
                 Err(holder) => found.notes.extend(annotate_key_conflict(task, holder)),
@@ -99,6 +104,7 @@ pub(crate) fn step(
     }
     found.changes.extend(found.notes);
     *operations = found.operations;
+    *notices = found.notices;
     Ok((outcome.with_skipped(found.skipped), found.changes))
 }
 
@@ -125,6 +131,9 @@ struct Matches {
     /// Changes that don't count as a changed task: deleted steps, and notes on why a task was skipped.
     notes: Vec<Change>,
     operations: Vec<ChildOperation>,
+    notices: Vec<WriteRecords>,
+    /// Whether the step ends before the current task, because the command lacks its notice.
+    lacks_notice: bool,
     /// The unique keys that dead or moved tasks have taken, as queue, key and task.
     taken_keys: Vec<(Name, Name, Uuid)>,
     arrivals: moves::Arrivals,
@@ -140,6 +149,8 @@ impl Matches {
             changes: Vec::new(),
             notes: Vec::new(),
             operations: Vec::new(),
+            notices: Vec::new(),
+            lacks_notice: false,
             taken_keys: Vec::new(),
             arrivals: moves::Arrivals::default(),
             skipped: bulk.already_skipped.clone(),
@@ -154,6 +165,21 @@ impl Matches {
     fn skip(&mut self, reason: SkipReason) {
         let tasks = self.skipped.entry(reason.into()).or_default();
         *tasks = tasks.saturating_add(1);
+    }
+
+    /// Returns false if the task needs a notice that the command lacks.
+    fn add_notice(&mut self, act: &Act, task: &Task) -> bool {
+        if let Act::Cancel(cancel) = act
+            && let Some(given) = &cancel.notices
+            && notices::is_needed(task)
+        {
+            match given.payloads.get(&task.uuid.to_string()) {
+                None => self.lacks_notice = true,
+                Some(payload) if payload.is_empty() => self.skip(SkipReason::NoticeDropped),
+                Some(payload) => self.notices.push(notices::of(task, payload.clone())),
+            }
+        }
+        !self.lacks_notice
     }
 
     fn is_full(&self) -> bool {
@@ -194,6 +220,9 @@ fn scan(
             }
             found.budget.charge(task);
             look(task, found)?;
+            if found.lacks_notice {
+                return Ok(Some(Uuid::from_u128(task.uuid.as_u128().saturating_sub(1))));
+            }
             left -= 1;
             after = Some(task.uuid);
         }

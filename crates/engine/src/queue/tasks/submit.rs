@@ -313,6 +313,9 @@ fn new_task(
     }
 }
 
+/// The label with the error of a task that died in another system.
+const IMPORTED_ERROR_KEY: &str = "imported_error";
+
 /// Builds a new task's optional fields. The pattern lists every field of a submit, so that a new field doesn't compile
 /// until it is handled.
 fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
@@ -324,9 +327,9 @@ fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
         expires_s,
         run,
         costs,
+        current_state,
         // Used by `new_task`.
         queue: _,
-        current_state: _,
         auto_target_state: _,
         timeout_s: _,
         priority: _,
@@ -351,7 +354,12 @@ fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
     } = submit;
     let has_results = view.has(version::WORKFLOWS);
     let waits_s = Some(expires_s).filter(|waits_s| has_results && *waits_s > 0);
+    let is_imported = current_state == DEAD && view.has(version::IMPORTED_ERRORS);
+    let error = is_imported
+        .then(|| metadata.get(IMPORTED_ERROR_KEY))
+        .flatten();
     Extras {
+        last_error: error.map_or_else(Name::default, |error| error.as_str().into()),
         has_indexed_id: view.has(version::FRAMEWORK_TASKS)
             && Extras::ID_KEYS
                 .iter()

@@ -6,7 +6,7 @@ use super::{command, submit};
 use crate::now::Now;
 use crate::proto::durable::{Claim, Fail, LogEntry, Submit, Target, command::Kind};
 use crate::queue::apply;
-use crate::queue::read::lane_heads;
+use crate::queue::read::longest_wait;
 use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection, QueueSummary};
 use crate::store::rows::{Direction, Position};
 use crate::store::stats::Event;
@@ -73,7 +73,7 @@ fn events_count_for_five_minutes_once_their_minute_is_over() {
 #[test]
 fn the_first_of_each_priority_tells_how_long_tasks_wait() {
     let mut store = MemoryStore::new();
-    let waits = |store: &MemoryStore| lane_heads::waiting_since_ns(store, "default").unwrap();
+    let waits = |store: &MemoryStore| longest_wait::of_queue(store, "default").unwrap();
     assert_eq!(waits(&store), None);
     let delayed = Submit {
         not_before_ns: START_NS + 50,

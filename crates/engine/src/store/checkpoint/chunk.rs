@@ -106,7 +106,7 @@ mod tests {
         );
         let place = ClaimOrder {
             inverted_priority: -1,
-            submit_time_ns: 2,
+            queued_ns: 2,
             seq: 3,
             expires_ns: 4,
         };

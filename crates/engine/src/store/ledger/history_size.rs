@@ -27,6 +27,7 @@ pub struct HistorySize {
     run_bytes: u64,
     record_bytes: u64,
     namespaces: CowMap<u64>,
+    entries: CowMap<u64>,
 }
 
 impl HistorySize {
@@ -66,6 +67,11 @@ impl HistorySize {
             .map_or(0, |(_, bytes)| *bytes)
     }
 
+    /// The approximate size of the entries of one namespace's records.
+    pub fn entry_bytes(&self, namespace: &str) -> u64 {
+        self.entries.get(namespace).map_or(0, |(_, bytes)| *bytes)
+    }
+
     /// Counts a row of a checkpoint or snapshot. A queue's buckets must come oldest first.
     pub fn add_row(&mut self, record: &Record) {
         match record {
@@ -102,21 +108,30 @@ impl HistorySize {
         if let Some(bytes) = self.bytes_mut(key) {
             *bytes += footprint.disk_bytes();
         }
-        if let Some(ExpiringKey::Record(namespace, ..)) = ExpiringKey::parse(key) {
-            *self.namespaces.get_or_default(&namespace.into()) += footprint.disk_bytes();
-        }
+        self.for_each_namespace_sum(key, |sums, namespace| {
+            *sums.get_or_default(&namespace.into()) += footprint.disk_bytes();
+        });
     }
 
     pub(super) fn remove_expiring(&mut self, key: &str, footprint: Footprint) {
         if let Some(bytes) = self.bytes_mut(key) {
             *bytes = bytes.saturating_sub(footprint.disk_bytes());
         }
-        if let Some(ExpiringKey::Record(namespace, ..)) = ExpiringKey::parse(key)
-            && let Some(bytes) = self.namespaces.get_mut(namespace)
-        {
-            *bytes = bytes.saturating_sub(footprint.disk_bytes());
-            if *bytes == 0 {
-                self.namespaces.remove(namespace);
+        self.for_each_namespace_sum(key, |sums, namespace| {
+            if let Some(bytes) = sums.get_mut(namespace) {
+                *bytes = bytes.saturating_sub(footprint.disk_bytes());
+                if *bytes == 0 {
+                    sums.remove(namespace);
+                }
+            }
+        });
+    }
+
+    fn for_each_namespace_sum(&mut self, key: &str, change: impl Fn(&mut CowMap<u64>, &str)) {
+        if let Some(ExpiringKey::Record(namespace, _, entry)) = ExpiringKey::parse(key) {
+            change(&mut self.namespaces, namespace);
+            if !entry.is_empty() {
+                change(&mut self.entries, namespace);
             }
         }
     }

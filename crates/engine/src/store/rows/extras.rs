@@ -158,6 +158,8 @@ rare_fields! {
     FirstQueue first_queue: Option<Name>;
     /// The attempt during which its worker began to shut down.
     StoppingAttempt stopping_attempt: i64;
+    /// When it last joined its queue, nanoseconds since 1970, if that time replaces the submit time in the claim order.
+    Queued queued_ns: i64;
 }
 
 impl Extras {
@@ -168,6 +170,11 @@ impl Extras {
     pub fn framework_id(&self) -> Option<&str> {
         let id = Self::ID_KEYS.iter().find_map(|key| self.metadata.get(*key));
         id.map(String::as_str)
+    }
+
+    /// Its Celery id. Only Celery has results in records, and workers that read cancellation notices.
+    pub fn celery_id(&self) -> Option<&String> {
+        self.metadata.get(Self::ID_KEYS[0])
     }
 
     /// The name of the function that runs the task.

@@ -21,8 +21,9 @@ use crate::now::Now;
 pub struct ClaimOrder {
     /// `!priority`, so that the highest priority comes first. Unlike `-priority`, it never overflows.
     pub inverted_priority: i64,
-    /// Nanoseconds since 1970.
-    pub submit_time_ns: i64,
+    /// When the task joined its queue, nanoseconds since 1970: its submit time, or a later due time. Its current wait never
+    /// began earlier.
+    pub queued_ns: i64,
     /// The order of arrival.
     pub seq: u64,
     /// When the task expires unless it is claimed, steady time; `i64::MAX` if never. It doesn't affect the order, since `seq` is unique,
@@ -32,7 +33,7 @@ pub struct ClaimOrder {
 
 key_of_fields!(ClaimOrder {
     inverted_priority,
-    submit_time_ns,
+    queued_ns,
     seq,
     expires_ns
 });
@@ -212,7 +213,11 @@ impl Task {
     pub fn claim_order(&self) -> ClaimOrder {
         ClaimOrder {
             inverted_priority: !self.priority,
-            submit_time_ns: self.submit_time_ns,
+            queued_ns: match self.extras.queued_ns {
+                0 => self.submit_time_ns,
+                _ if self.extras.is_in_order => self.submit_time_ns,
+                queued_ns => queued_ns,
+            },
             seq: self.seq,
             expires_ns: self.start_deadline().map_or(i64::MAX, |due| due.at_ns),
         }

@@ -126,6 +126,17 @@ impl Task {
         steps.is_some_and(|steps| self.attempt > 0 && steps.suspended_attempt == self.attempt)
     }
 
+    /// Whether its last error is the server's own, for an expired lease; `None` if it has no error.
+    pub fn is_lease_expired(&self) -> Option<bool> {
+        let error = &self.extras.last_error;
+        let mut kinds = self.history.newest_first().map(|one| one.kind);
+        let ends = [TransitionKind::Failed, TransitionKind::TimedOut];
+        (!error.is_empty()).then(|| {
+            error.starts_with(LEASE_EXPIRED)
+                && kinds.find(|kind| ends.contains(kind)) != Some(TransitionKind::Failed)
+        })
+    }
+
     /// Whether the task waits for a signal, a child task or a timeout.
     pub fn is_suspended(&self) -> bool {
         self.is_delayed && self.last_attempt_suspended()

@@ -143,7 +143,7 @@ fn keys_have_their_order() {
             deadlines.push(Deadline { at_ns, seq });
             places.extend(numbers.map(|inverted_priority| ClaimOrder {
                 inverted_priority,
-                submit_time_ns: at_ns,
+                queued_ns: at_ns,
                 seq,
                 expires_ns: inverted_priority,
             }));

@@ -99,6 +99,7 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         is_reserved: task.is_reserved(),
         requested_retries: extras.requested_retries,
         requeue_time: extras.requeued_ns,
+        is_lease_expired: task.is_lease_expired(),
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),

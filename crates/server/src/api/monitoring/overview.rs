@@ -25,7 +25,6 @@ use crate::worker_roster::Roster;
 
 const DEFAULT_QUEUES: usize = 50;
 const MAX_QUEUES: i32 = 200;
-const NS_PER_MS: i64 = 1_000_000;
 
 /// Handles `GetOverview`.
 ///
@@ -113,9 +112,6 @@ fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now
         .map(|it| saturating_i64(it.connected));
     let now_ns = now.wall_ns;
     let cell = &queue.activity.cell;
-    let age_ns = queue
-        .oldest_submit_ns
-        .map_or(0, |at_ns| now_ns.saturating_sub(at_ns).max(0));
     let settings = queue.settings.as_ref();
     QueueOverview {
         queue: queue.name.to_string(),
@@ -126,7 +122,8 @@ fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now
         statuses: statuses::counts_to_proto(queue.tasks.statuses),
         stored_bytes: stored_bytes::to_proto(queue.bytes),
         has_custom_states: queue.activity.has_custom_states,
-        oldest_age_ms: age_ns / NS_PER_MS,
+        oldest_age_ms: stats::age_ms(queue.oldest_submit_ns, now_ns),
+        longest_wait_ms: Some(stats::age_ms(queue.waiting_since_ns, now_ns)),
         events: Some(stats::events_to_proto(&EventTotals::of(cell))),
         waited: Some(stats::histogram_to_proto(cell.wait_times())),
         worked: Some(stats::histogram_to_proto(cell.work_times())),

@@ -324,10 +324,14 @@ fn parse_resolution(field: &str, step_length_s: i64) -> CheckResult<Option<Resol
     }
 }
 
+/// The time since a timestamp; 0 if there is none.
+pub(super) fn age_ms(since_ns: Option<i64>, now_ns: i64) -> i64 {
+    since_ns.map_or(0, |at_ns| now_ns.saturating_sub(at_ns).max(0)) / NS_PER_MS
+}
+
 fn lane_to_proto(line: &LaneStats, now_ns: i64, sees: &VisibilityFilter) -> LineFigures {
     let counts = line.counts;
     let oldest_ns = line.oldest_submit_ns;
-    let age_ns = oldest_ns.map_or(0, |at_ns| now_ns.saturating_sub(at_ns).max(0));
     // Dead tasks do not count as waiting.
     let waiting = match *line.state == *DEAD {
         true => 0,
@@ -343,7 +347,8 @@ fn lane_to_proto(line: &LaneStats, now_ns: i64, sees: &VisibilityFilter) -> Line
         delayed: saturating_i64(counts.delayed.saturating_sub(line.suspended)),
         suspended: saturating_i64(line.suspended),
         oldest_submit_time: oldest_ns.unwrap_or(0),
-        oldest_age_ms: age_ns / NS_PER_MS,
+        oldest_age_ms: age_ms(oldest_ns, now_ns),
+        longest_wait_ms: Some(age_ms(line.waiting_since_ns, now_ns)),
         is_oldest_exact: line.is_oldest_exact,
         events: Some(events_to_proto(&EventTotals::of(&line.cell))),
         waited: Some(histogram_to_proto(line.cell.wait_times())),

@@ -155,6 +155,7 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         weights: parse_weights(request.weights)?,
         order_by: parse_order_by(request.order_by)?,
         dead_stops_order: request.dead_stops_order,
+        has_due_order: request.due_order,
         rate_limit: request.rate_limit.map(parse_rate).transpose()?,
         pause_function: request.pause_function.map(parse_pause).transpose()?,
     })
@@ -315,6 +316,7 @@ pub(crate) fn settings_to_proto(
         weights: responses::units_to_proto(&kept.weights),
         order_by: kept.order_by.clone(),
         dead_stops_order: kept.dead_stops_order,
+        due_order: kept.has_due_order,
         paused_until: pause_end(kept.paused_until_ns),
         paused_functions: functions.collect(),
         pause_reason: kept.pause_reason.clone(),

@@ -80,7 +80,10 @@ impl Backend {
     pub fn admit_records(&self, command: &WriteRecords) -> Result<(), Status> {
         match self.node.admit_records(command).map_err(to_status)? {
             true => Ok(()),
-            false => Err(namespace_full(&command.namespace)),
+            false if self.node.is_full_of_entries(command).map_err(to_status)? => {
+                Err(Reason::EntriesFull.attach(namespace_full(&command.namespace)))
+            }
+            false => Err(Reason::RecordsFull.attach(namespace_full(&command.namespace))),
         }
     }
 
@@ -113,10 +116,10 @@ impl Backend {
 
 /// `UNAVAILABLE`, because released clients retry it, and recent records can soon be evicted.
 fn namespace_full(namespace: &str) -> Status {
-    Reason::RecordsFull.attach(Status::unavailable(format!(
+    Status::unavailable(format!(
         "namespace {namespace:?} is full: this write exceeds its share of the size limit of records, and too few can be evicted now; \
          retry later, delete records, or raise the server's --max-results; nothing was done"
-    )))
+    ))
 }
 
 /// Extracts the optional task from an outcome.

@@ -17,6 +17,7 @@ use crate::proto::durable::{self, Number, SkipReason, bulk::Act};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
 use crate::queue::read::list::Scope;
+use crate::version;
 
 /// The result of a bulk operation.
 struct BulkResult {
@@ -28,6 +29,8 @@ struct BulkResult {
     pub next_page_token: String,
     /// How many could not be moved or rescheduled, by reason.
     pub skipped: BTreeMap<String, i64>,
+    /// How many were canceled without their notice.
+    pub dropped_notices: i64,
 }
 
 /// Each bulk operation has its own response type.
@@ -47,7 +50,7 @@ macro_rules! answers {
 }
 
 answers!(
-    CancelTasksResponse,
+    CancelTasksResponse with dropped_notices,
     RequeueTasksResponse,
     UpdateTasksResponse with skipped
 );
@@ -57,8 +60,10 @@ pub async fn cancel_tasks(
     request: api::CancelTasksRequest,
     terms: CommandContext,
 ) -> Result<(api::CancelTasksResponse, i64), Status> {
+    let has_notices = !request.skip_notices && backend.node.has(version::BULK_NOTICES);
     let act = Act::Cancel(durable::CancelAll {
         force: request.force,
+        notices: has_notices.then(durable::Notices::default),
     });
     run(backend, "CancelTasks", request.target, act, terms).await
 }
@@ -112,12 +117,14 @@ async fn run<A: From<BulkResult>>(
             after,
             ..
         } => {
+            let dropped = skipped.get(&SkipReason::NoticeDropped.into()).copied();
             let result = BulkResult {
                 matched: saturating_i64(matched),
                 changed: saturating_i64(changed),
                 next_page_token: after.map_or_else(String::new, |after| {
                     page_token::encode(method, &given, after)
                 }),
+                dropped_notices: saturating_i64(dropped.unwrap_or(0)),
                 skipped: skipped.into_iter().filter_map(describe_skipped).collect(),
             };
             Ok((result.into(), saturating_i64(changed)))
@@ -140,6 +147,7 @@ fn describe_skipped((reason, tasks): (i32, u64)) -> Option<(String, i64)> {
         SkipReason::QueueFull => "the target queue is full",
         SkipReason::CostTooHigh => "the cost exceeds a limit of the target queue",
         SkipReason::RunCanceled => "the run is canceled",
+        SkipReason::NoticeDropped => return None,
     };
     Some((phrase.to_owned(), saturating_i64(tasks)))
 }

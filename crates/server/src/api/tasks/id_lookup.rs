@@ -14,7 +14,7 @@ use crate::proto::v1alpha1::{FindTasksRequest, FindTasksResponse, FoundTask};
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
 use crate::queue::read::indexed;
-use crate::store::rows::{Direction, Label, Task};
+use crate::store::rows::{Direction, Label};
 use crate::store::{StoreError, View};
 
 /// An application can reuse an id, or route one message to several queues.
@@ -84,9 +84,4 @@ fn with_id(view: &dyn View, id: &str) -> Result<Vec<TaskRow>, StoreError> {
         );
     }
     Ok(rows)
-}
-
-/// Only Celery has results in records, and workers that read cancellation notices.
-pub(super) fn celery_id(task: &Task) -> Option<&String> {
-    task.extras.metadata.get("celery_id")
 }

@@ -3,7 +3,7 @@
 mod arguments;
 pub(super) mod batch;
 pub(super) mod bulk;
-pub(super) mod cancel_notices;
+mod cancel_notices;
 mod capabilities;
 pub(super) mod celery;
 pub(super) mod completions;

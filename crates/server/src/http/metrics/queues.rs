@@ -12,7 +12,7 @@ use crate::http::prometheus_text::MetricsText;
 use crate::node::Node;
 use crate::queue::read::attention::TaskCounts;
 use crate::queue::read::blocking_limits::{self, BlockingLimit};
-use crate::queue::read::lane_heads;
+use crate::queue::read::longest_wait;
 use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection};
 use crate::queue::read::queue_stats::EventTotals;
 use crate::store::rows::Name;
@@ -59,7 +59,7 @@ impl QueueMetrics {
         for queues in overview.queues.chunks(QUEUES_PER_LOCK) {
             let looks = node.read_local(|view| {
                 let looks = queues.iter().map(|queue| {
-                    let since_ns = lane_heads::waiting_since_ns(view, &queue.name)?;
+                    let since_ns = longest_wait::of_queue(view, &queue.name)?;
                     Ok((
                         since_ns,
                         blocking_limits::for_queue(view, &queue.name, now)?,
@@ -103,7 +103,7 @@ impl QueueMetrics {
         );
         text.gauges(
             "corndogs_queue_waiting_seconds",
-            "Queue latency in seconds: how long the next task has been claimable, as the maximum over all priorities",
+            "Queue latency in seconds: the longest time for which a waiting task has been claimable",
             queues
                 .iter()
                 .zip(&self.waits_s)

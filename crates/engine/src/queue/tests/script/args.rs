@@ -75,6 +75,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
             keys: read_names(keys),
         }),
         dead_stops_order: yes_or_no(args.take_key("dead_stops")),
+        has_due_order: yes_or_no(args.take_key("due_order")),
         rate_limit: args.take_key("rate").map(read_rate).transpose()?,
         dead_retention_s: args
             .take_key("dead_retention")

@@ -72,6 +72,7 @@ scripts!(
     bulk_due_time,
     bulk_lists,
     bulk_move,
+    bulk_notices,
     bulk_requeue,
     bulk_steps,
     bulk_update,
@@ -88,6 +89,7 @@ scripts!(
     complete_tasks,
     completed_by,
     counts,
+    due_order,
     entries,
     expire,
     expiry,
@@ -487,6 +489,7 @@ impl Script {
                 pause_limits: read_names(args.take_key("pause_limits").unwrap_or_default()),
                 fallback_backoff: args.take_key("backoff").map(read_backoff).transpose()?,
                 fallback_max_attempts: read_number(args, "max_attempts")?,
+                retry_at_ns: args.take_key("retry_at").map_or(Ok(0), read_time)?,
                 ..Default::default()
             }),
             "release" => Kind::Release(durable::Release {

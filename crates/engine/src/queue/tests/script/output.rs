@@ -338,6 +338,7 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
         write!(out, " order_by={}", settings.order_by.join("/"))?;
     }
     out.push_str(only_if(settings.dead_stops_order, " dead_stops"));
+    out.push_str(only_if(settings.has_due_order, " due_order"));
     let limits = [
         ("max_in_flight", settings.max_in_flight),
         ("per_group", settings.max_in_flight_per_group),

@@ -13,11 +13,11 @@ use crate::proto::durable::{Bulk, BulkCursor, Condition, Filter, Number};
 use crate::queue::base::lookup;
 use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
-use crate::queue::read::{joins, list, task_history, wait_reasons};
-use crate::queue::rules::kept_payloads;
+use crate::queue::read::{joins, list, longest_wait, task_history, wait_reasons};
+use crate::queue::rules::{kept_payloads, notices};
 use crate::queue::tests::{bytes_of, uuid_of};
 use crate::queue::workflows::{results, runs};
-use crate::queue::{Outcome, TaskRow};
+use crate::queue::{Outcome, TaskRow, records};
 use crate::store::rows::{Direction, Task};
 use crate::store::{MemoryStore, View};
 
@@ -54,6 +54,28 @@ fn read_filter(args: &mut ArgumentConsumer) -> Result<Filter> {
     Ok(filter)
 }
 
+/// `a:text/b` has a payload for the task `a`, and drops the notice of `b`.
+fn read_notices(text: &str) -> durable::Notices {
+    let payloads = text.split_terminator('/').map(|notice| {
+        let (name, payload) = notice.split_once(':').unwrap_or((notice, ""));
+        (uuid_of(name).to_string(), payload.to_owned().into())
+    });
+    durable::Notices {
+        payloads: payloads.collect(),
+    }
+}
+
+fn print_notices(store: &MemoryStore) -> Result<String> {
+    let key = records::row_key("default", notices::KEY);
+    let generation = records::get(store, &key)?.unwrap_or_default().generation;
+    let (mut output, mut after) = (String::new(), String::new());
+    while let Some((entry, notice)) = records::next_entry(store, &key, generation, &after)? {
+        writeln!(output, "{}: {:?}", name_of(entry.parse()?), notice.value)?;
+        after = entry;
+    }
+    Ok(output)
+}
+
 /// `cancel_tasks`, `requeue_tasks` and `update_tasks`; `after` is a task's name.
 pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>> {
     let mut text = |key: &str| args.take_key(key).unwrap_or_default().to_owned();
@@ -61,6 +83,7 @@ pub fn read_bulk(name: &str, args: &mut ArgumentConsumer) -> Result<Option<Bulk>
     let act = match name {
         "cancel_tasks" => Act::Cancel(durable::CancelAll {
             force: text("force") == "yes",
+            notices: args.take_key("notices").map(read_notices),
         }),
         "requeue_tasks" => Act::Requeue(durable::Requeue {
             from_step: text("from_step"),
@@ -179,6 +202,15 @@ pub fn run_query(
             Some(print_history(&task)?)
         }
         "list" => Some(print_list(store, args)?),
+        "notices" => Some(print_notices(store)?),
+        "longest_wait" => Some(match longest_wait::of_queue(store, "default")? {
+            Some(since_ns) => format!("since {}", print_time(since_ns)),
+            None => "none".to_owned(),
+        }),
+        "expired_lease" => {
+            let task = store.live(uuid_of(args.next_pos().ok_or("no name")?))?;
+            Some(format!("{:?}", task.ok_or("unknown")?.is_lease_expired()))
+        }
         "parts" => Some(print_parts(store, args)?),
         "run" => Some(print_run(store, args.next_pos().ok_or("no run")?)?),
         "waits" => {

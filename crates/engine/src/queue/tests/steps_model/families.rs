@@ -276,7 +276,13 @@ fn run(choices: Vec<Choice>) {
         }
     }
     stores.restart();
-    stores.apply(bulk(None, Act::Cancel(durable::CancelAll { force: true })));
+    stores.apply(bulk(
+        None,
+        Act::Cancel(durable::CancelAll {
+            force: true,
+            notices: None,
+        }),
+    ));
     assert_nothing_remains(&stores);
 }
 

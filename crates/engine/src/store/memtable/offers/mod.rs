@@ -162,7 +162,7 @@ impl Offers {
             is_ungrouped: true,
             ..Rank::unweighted(ClaimOrder {
                 inverted_priority: i64::MIN,
-                submit_time_ns: i64::MIN,
+                queued_ns: i64::MIN,
                 seq: 0,
                 expires_ns: i64::MIN,
             })

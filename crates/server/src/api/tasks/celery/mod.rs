@@ -10,7 +10,6 @@ use tonic::Status;
 use uuid::Uuid;
 
 use self::message::{Message, Object, field};
-use super::id_lookup::celery_id;
 use super::json_text::unescape;
 use crate::api::convert::{responses, validate};
 use crate::api::request::authorization::WaitingCaller;
@@ -41,7 +40,7 @@ pub fn add_result(
     arguments: Option<FrameworkDetails>,
 ) -> Result<Option<FrameworkDetails>, StoreError> {
     let record = find_result(view, row, caller)?;
-    if arguments.is_none() && record.is_none() && celery_id(row).is_none() {
+    if arguments.is_none() && record.is_none() && row.extras.celery_id().is_none() {
         return Ok(None);
     }
     let mut details = arguments.unwrap_or_default();
@@ -79,7 +78,7 @@ fn find_result(
     row: &TaskRow,
     caller: &WaitingCaller,
 ) -> Result<Option<Bytes>, StoreError> {
-    let key = match (celery_id(row), row.extras.function()) {
+    let key = match (row.extras.celery_id(), row.extras.function()) {
         (Some(id), _) => format!("celery-task-meta-{id}"),
         (None, Some(_)) => format!("celery-task-meta-{}", row.uuid),
         (None, None) => return Ok(None),

@@ -21,10 +21,10 @@ function Weight({ queue, done, disabled }) {
 }
 
 export function Groups({ queue, settings, groups, hasMore, done, disabled }) {
-  const { groupBy = "", fair, weights = {}, orderBy = [], deadStopsOrder } = settings;
+  const { groupBy = "", fair, weights = {}, orderBy = [], deadStopsOrder, dueOrder } = settings;
   const change = changes => () => call("SetQueue", { queue, ...changes });
   const keys = text => text.split(",").map(key => key.trim());
-  const how = fair ? "Fair scheduling is enabled: the next task comes from the group with the fewest running tasks relative to its weight." : "Fair scheduling is disabled: tasks are claimed in submission order, regardless of their group.";
+  const how = fair ? "Fair scheduling is enabled: the next task comes from the group with the fewest running tasks relative to its weight." : "Fair scheduling is disabled: tasks are claimed in the queue's order, regardless of their group.";
   // Groups with a weight are shown even if they have no tasks.
   const idle = Object.keys(weights).filter(name => !groups.some(({ group }) => group === name)).map(group => ({ group }));
   return html`<h3>Groups and ordering</h3>
@@ -37,5 +37,7 @@ export function Groups({ queue, settings, groups, hasMore, done, disabled }) {
     ${fair && html`<${Weight} ...${{ queue, done, disabled }} />`}
     <div class="row"><${Text} key=${orderBy.join()} label="Process in order by metadata keys" value=${orderBy.join(", ")} hint="None" set=${text => change({ orderBy: keys(text) })()} ...${{ done, disabled }}>Set ordering</${Text}>
       ${orderBy.length > 0 && html`<${ActionButton} run=${change({ deadStopsOrder: !deadStopsOrder })} ...${{ done, disabled }}>${deadStopsOrder ? "Skip dead tasks" : "Block on dead tasks"}</${ActionButton}>`}</div>
-    ${orderBy.length > 0 && html`<p class="soft">Tasks with the same ${orderBy.join(" and ")} are processed one at a time. ${deadStopsOrder ? "A dead task blocks later ones until it is requeued or purged." : "A dead task does not block later ones."}</p>`}`;
+    ${orderBy.length > 0 && html`<p class="soft">Tasks with the same ${orderBy.join(" and ")} are processed one at a time. ${deadStopsOrder ? "A dead task blocks later ones until it is requeued or purged." : "A dead task does not block later ones."}</p>`}
+    <div class="row"><${ActionButton} run=${change({ dueOrder: !dueOrder })} ...${{ done, disabled }}>${dueOrder ? "Order by submit time" : "Order by due time"}</${ActionButton}></div>
+    <p class="soft">${dueOrder ? "Retries and scheduled tasks join the queue when they become due." : "Retries and scheduled tasks keep the position of their submit, except those of Celery and Sidekiq."}</p>`;
 }

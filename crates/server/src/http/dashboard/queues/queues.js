@@ -10,8 +10,8 @@ import { shownStatuses, statusTitle } from "../tasks/status.js";
 /** Whether a backlog is growing or shrinking, and when it will be gone. */
 const Trend = ({ trend: { direction, text, doneAt } }) => html`<span class=${`trend ${direction}`}>Backlog ${text}${number(doneAt) > 0 && ` (${shortTime(doneAt)})`}</span>`;
 
-/** The age of a queue's oldest waiting task. */
-export const oldestAge = ({ oldestAgeMs, mayBeOlder }) => `${mayBeOlder ? "≥ " : ""}${duration(number(oldestAgeMs))}`;
+/** The longest current wait of a queue's tasks. */
+export const oldestAge = ({ longestWaitMs, mayBeOlder }) => `${mayBeOlder ? "≥ " : ""}${duration(number(longestWaitMs))}`;
 
 function Row({ queue, statuses }) {
   const { throttledBy: held, settings: { pausedFunctions } = {} } = queue;
@@ -19,7 +19,7 @@ function Row({ queue, statuses }) {
   // The current minute is incomplete.
   const [submitted, finished] = [queue.submitted, queue.ended].map(line => (line ?? []).slice(0, -1).map(number));
   const isFailing = (queue.needs ?? []).includes("failing");
-  const isStuck = number(queue.oldestAgeMs) > 60000 && !held;
+  const isStuck = number(queue.longestWaitMs) > 60000 && !held;
   return html`<tr>
     <td><a href=${link("queue", queue.queue)}>${queue.queue}</a>${queue.settings?.paused && html`<span class="chip hot">paused</span>`}${pausedFunctions && html`<span class="chip hot">${counted(pausedFunctions.length, "function")} paused</span>`}${queue.settings && describeQueueLimits(queue.settings).map(chip => html`<span class="chip">${chip}</span>`)}${held && html`<div><a class="soft" href=${link("limits", held.limit)}>Throttled by the limit ${held.limit}${nextRefill(held) && ` (${number(held.pausedUntil) ? "" : "next refill: "}${nextRefill(held)})`}</a></div>`}${queue.trend && html`<div><${Trend} trend=${queue.trend} /></div>`}</td>
     ${statuses.map(status => html`<td class=${`n ${status === "dead" && number(queue.dead) ? "hot" : ""}`}>${countOrDash(queue.statuses?.[status])}</td>`)}<td class=${`n ${isStuck ? "hot" : ""}`}>${oldestAge(queue)}</td>

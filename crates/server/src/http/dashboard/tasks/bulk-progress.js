@@ -26,9 +26,9 @@ async function* withLast(items) {
 }
 
 /** Applies one bulk operation to the tasks of these filters, in batches. It continues if the user navigates to another page. */
-export async function runBulkOperation({ method, how, statuses, about, tasks, includeInFlight, send = call }, filters) {
+export async function runBulkOperation({ method, how, statuses, about, tasks, includeInFlight }, filters) {
   const name = operationName(method, { target: { filter: { statuses } }, due_time: how.dueTime, new_queue: how.newQueue });
-  const act = { id: newId(), name, about, tasks, changed: 0, skipped: new Map(), place: place() };
+  const act = { id: newId(), name, about, tasks, changed: 0, droppedNotices: 0, skipped: new Map(), place: place() };
   show(act);
   try {
     for await (const [filter, isLast] of withLast(filters)) {
@@ -36,8 +36,9 @@ export async function runBulkOperation({ method, how, statuses, about, tasks, in
       do {
         if (act.isStopped) return;
         const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
-        const answer = await send(method, { target, ...how });
+        const answer = await call(method, { target, ...how });
         act.changed += Number(answer.changed ?? 0);
+        act.droppedNotices += Number(answer.droppedNotices ?? 0);
         for (const [reason, tasks] of Object.entries(answer.skipped ?? {})) act.skipped.set(reason, (act.skipped.get(reason) ?? 0) + Number(tasks));
         pageToken = answer.nextPageToken ?? "";
         changed();
@@ -67,8 +68,9 @@ function Done({ act }) {
   const { data } = usePolled(() => findRecord(act.id), [act.id], REFRESH_MS);
   const fragments = describeOutcome(act.name, data ?? act);
   const skipped = [...act.skipped].map(([reason, tasks]) => html`; <span class="warning">${count(tasks)} skipped: ${reason}</span>`);
+  const pending = act.droppedNotices > 0 && html`; <span class="warning">${count(act.droppedNotices)} stay PENDING in Celery, because the server had no space for their notices</span>`;
   const cut = act.error ? `, then failed: ${act.error.message}` : act.isStopped ? ", then stopped" : "";
-  return html`<span><b>${fragments}</b>${cut}${skipped} <span class="soft">(${act.about})${data && ` · ${callerName(data)}, ${shortTime(data.time)}`}</span></span>`;
+  return html`<span><b>${fragments}</b>${cut}${skipped}${pending} <span class="soft">(${act.about})${data && ` · ${callerName(data)}, ${shortTime(data.time)}`}</span></span>`;
 }
 
 function Tray() {

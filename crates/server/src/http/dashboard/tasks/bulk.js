@@ -5,7 +5,7 @@ import { html } from "../core/html.js";
 import { maskCondition } from "../core/settings.js";
 import { duplicateWarning } from "../cluster/audit.js";
 import { runBulkOperation } from "./bulk-progress.js";
-import { planCancellation } from "./celery.js";
+import { cancellationWarning } from "./celery.js";
 
 const MAX_COUNTED = 20000;
 /** The maximum page size of a task list. */
@@ -81,8 +81,8 @@ export const confirmBulk = (list, verb, effect, method, how = {}) => async () =>
   const chosen = function* () {
     for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
   };
-  const { warning = "", send } = method === "CancelTasks" ? planCancellation(listed, Boolean(list.filter.uuids)) : {};
-  const act = { method, send, statuses: list.filter.statuses, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
+  const warning = method === "CancelTasks" ? cancellationWarning(listed) : "";
+  const act = { method, statuses: list.filter.statuses, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };
   const labels = method === "CancelTasks" ? destructiveLabels(verb, amount, uuids.length) : { confirm: `${verb} ${amount}` };
   const run = inputs => runBulkOperation({ ...act, how: hasInputs ? how(inputs) : how }, pageToken ? batches([list]) : chosen());
   return [await withDuplicateWarning(`${verb} ${tasks}? ${effect}${warning}`, method, words, isNamed(list) && !hasInputs), run, labels];

@@ -1,5 +1,7 @@
 //! Bulk operations. They run as bounded log entries, each of which starts at the next matching task.
 
+mod notices;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use uuid::Uuid;
@@ -8,8 +10,8 @@ use super::list::SCAN_CHUNK_TASKS;
 use super::step_throttle::StepThrottle;
 use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, BulkCursor, command::Kind};
-use crate::queue::Outcome;
 use crate::queue::read::list::{Order, Scope, Search};
+use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::Direction;
 
 /// The number of tasks in the first scan for the next match, which is usually among them.
@@ -62,19 +64,28 @@ impl Node {
         bulk: &durable::Bulk,
         envelope: Envelope,
     ) -> Result<Outcome, NodeError> {
-        let after = self.next_cursor(bulk).await?;
-        let step = |limit| {
-            Kind::Bulk(durable::Bulk {
-                after,
-                limit,
-                ..bulk.clone()
-            })
+        let (after, mut matches) = self.next_cursor(bulk).await?;
+        let mut bulk = durable::Bulk {
+            after,
+            ..bulk.clone()
         };
+        if notices::are_needed(&bulk, &matches) {
+            let filter = bulk.filter.clone().unwrap_or_default();
+            let last = matches.last().map(|row| (0, row.uuid));
+            let more = self.scan_chunk(live_tasks(&filter), last, SCAN_CHUNK_TASKS);
+            matches.extend(more.await?.rows);
+            notices::add(self, &mut bulk, &matches)?;
+        }
+        let step = |limit| Kind::Bulk(notices::with_limit(bulk, limit));
         steps.execute(self, envelope, step).await
     }
 
     /// The cursor for the next step: shortly before the next matching task, or after all tasks if none matches.
-    async fn next_cursor(&self, bulk: &durable::Bulk) -> Result<Option<BulkCursor>, NodeError> {
+    /// Also returns the matches that it has found there.
+    async fn next_cursor(
+        &self,
+        bulk: &durable::Bulk,
+    ) -> Result<(Option<BulkCursor>, Vec<TaskRow>), NodeError> {
         let filter = bulk.filter.clone().unwrap_or_default();
         let before_seq = bulk.after.as_ref().map_or(0, |after| after.before_seq);
         let uuid = bulk
@@ -82,29 +93,23 @@ impl Node {
             .as_ref()
             .map(|after| Uuid::from_slice(&after.uuid));
         let mut after = uuid.and_then(Result::ok);
-        let search = Search {
-            filter: &filter,
-            scope: Scope::Live,
-            order: Order::Uuid,
-            direction: Direction::Forward,
-        };
+        let search = live_tasks(&filter);
         let mut limit = FIRST_SCAN_LIMIT;
         loop {
             let piece = self
                 .scan_chunk(search, after.map(|uuid| (0, uuid)), limit)
                 .await?;
             if !piece.rows.is_empty() {
-                return Ok(after.map(|uuid| cursor(uuid, before_seq)));
+                return Ok((after.map(|uuid| cursor(uuid, before_seq)), piece.rows));
             }
             after = piece.resume.map(|(_, uuid)| uuid);
             if after.is_none() {
-                return Ok(Some(cursor(Uuid::max(), before_seq)));
+                return Ok((Some(cursor(Uuid::max(), before_seq)), Vec::new()));
             }
             if limit == SCAN_CHUNK_TASKS && !filter.unique_key.is_empty() {
-                return Ok(Some(cursor(
-                    self.skip_to_key(search, after).await?,
-                    before_seq,
-                )));
+                let after = self.skip_to_key(search, after).await?;
+                let first = self.scan_chunk(search, Some((0, after)), FIRST_SCAN_LIMIT);
+                return Ok((Some(cursor(after, before_seq)), first.await?.rows));
             }
             limit = SCAN_CHUNK_TASKS;
         }
@@ -128,6 +133,15 @@ impl Node {
                 return Ok(Uuid::from_u128(first));
             }
         }
+    }
+}
+
+fn live_tasks(filter: &durable::Filter) -> Search<'_> {
+    Search {
+        filter,
+        scope: Scope::Live,
+        order: Order::Uuid,
+        direction: Direction::Forward,
     }
 }
 
