@@ -71,6 +71,34 @@ class ApiTest < SidekiqTest
     await(@dead, :dead, attempt: 2)
   end
 
+  def test_latency_is_the_longest_wait_behind_many_jobs_that_have_just_become_due
+    Sidekiq::Client.push_bulk("class" => Echo, "args" => [[]] * 101, "at" => Time.now.to_f + 3600)
+    Echo.perform_async
+    waiting_since = Time.now
+    sleep 0.2
+    call("UpdateTasks", target: { filter: { queue:, statuses: ["scheduled"] } }, dueTime: Corndogs::Sidekiq::Clock.due_time(0))
+    waited = Time.now - waiting_since
+    assert_operator Sidekiq::Queue.new.latency, :>=, waited - 0.01
+    assert_equal 0, Sidekiq::Queue.new("empty").latency
+  end
+
+  def test_scan_downloads_only_candidates_and_finds_text_beyond_the_servers_search
+    jids = %w[needle-1 needle-x other].map { Echo.perform_in(3600, _1) }
+    set = Sidekiq::ScheduledSet.new
+    assert_equal [[jids[0]], 3], [set.scan("*ne?dle-[0-9]*").map(&:jid), set.scan("*").count]
+    assert_equal jids.first(2).sort, set.corndogs_tasks.enum_for(:search, "needle").map(&:jid).sort
+    large = Echo.perform_in(3600, "#{"x" * 70_000}needle-2")
+    assert_equal [jids[0], large].sort, set.scan("needle-[0-9]").map(&:jid).sort
+  end
+
+  def test_sets_of_other_gems_stay_in_redis
+    set = Sidekiq::JobSet.new("failed")
+    set.schedule(5, { "class" => "Echo", "args" => [], "jid" => "a" })
+    assert_equal [1, %w[a]], [redis("ZCARD", "failed"), set.map(&:jid)]
+    set.first.delete
+    assert_equal 0, redis("ZCARD", "failed")
+  end
+
   def test_listing_continues_after_deletions
     Sidekiq::Client.push_bulk("class" => Echo, "args" => Array.new(250) { [_1] })
     assert_equal(250, Sidekiq::Queue.new.count { |job| (job.args.first % 50).positive? || job.delete })

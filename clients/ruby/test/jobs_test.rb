@@ -19,11 +19,30 @@ class JobsTest < SidekiqTest
     def perform = Polling.perform_in(3600)
   end
 
+  class Indexing < Echo
+    sidekiq_options corndogs: { unique_key: "record", unique_mode: :debounce }
+
+    def perform(title) = super && title == "old" && Indexing.perform_async("new")
+  end
+
+  def test_debounce_replaces_a_scheduled_job_and_runs_again_after_a_running_one
+    assert_equal Indexing.perform_in(3600, "older"), Indexing.perform_async("old")
+    work
+    assert_equal [["old"], ["new"]], [event, event]
+  end
+
+  def test_mail_has_its_action_as_its_function_and_the_id_of_its_active_job
+    data = { "job_class" => "ActionMailer::MailDeliveryJob", "job_id" => "id-1", "arguments" => %w[UserMailer reset deliver_now] }
+    wrapper = "ActiveJob::QueueAdapters::SidekiqAdapter::JobWrapper"
+    jid = Sidekiq::Client.push("class" => wrapper, "wrapped" => data["job_class"], "args" => [data])
+    assert_equal %w[UserMailer#reset id-1], task(jid)["metadata"].values_at("function", "active_job_id")
+  end
+
   def test_job_runs_with_its_arguments_and_has_its_class_and_jid_as_labels
     jid = Echo.perform_async("Müller", { "a" => [1.5, nil] })
     work
     assert_equal ["Müller", { "a" => [1.5, nil] }], event
-    assert_equal({ "function" => "Echo", "sidekiq_jid" => jid }, await(jid, :completed)["metadata"])
+    assert_equal({ "function" => "Echo", "sidekiq_jid" => jid, "sidekiq_prefix" => @prefix }, await(jid, :completed)["metadata"])
     assert_empty redis("KEYS", "queue*")
   end
 
@@ -50,7 +69,7 @@ class JobsTest < SidekiqTest
   end
 
   def test_invalid_options_raise
-    [{ uniq: true }, { unique_key: -> { 1 } }, "text"].each do |corndogs|
+    [{ uniq: true }, { unique_key: -> { 1 } }, { unique_key: true, unique_mode: :last }, "text"].each do |corndogs|
       assert_raises(ArgumentError) { Echo.set(corndogs:).perform_async }
     end
   end
@@ -77,10 +96,14 @@ class JobsTest < SidekiqTest
   end
 
   def test_testing_modes_bypass_the_server
+    Echo.perform_in(3600)
     capture_io { require "sidekiq/testing" }
     Echo.perform_async(1)
     Sidekiq::Testing.inline! { Echo.perform_async(2) }
-    assert_equal [1, [2], 0], [Echo.jobs.size, event, Sidekiq::Queue.new.size]
+    assert_equal [1, [2], 0], [Echo.jobs.size, event, Sidekiq::Stats.new.scheduled_size]
+    Sidekiq::ScheduledSet.new.clear
+    Sidekiq::Testing.disable!
+    assert_equal [0, 1], [Sidekiq::Queue.new.size, Sidekiq::ScheduledSet.new.size]
   ensure
     Sidekiq::Testing.disable!
   end

@@ -41,6 +41,37 @@ class MigrationTest < SidekiqTest
     assert_equal %w[dead], arguments(redis("ZRANGE", "dead", 0, -1))
   end
 
+  def test_imported_dead_job_keeps_its_error_and_its_date
+    redis("ZADD", "dead", 5.5, job("dead", error_class: "IOError", error_message: "no\nroute"))
+    Corndogs::Sidekiq.import
+    assert_equal "IOError: no route", task(queue("dead")).dig("metadata", "imported_error")
+    assert_equal [5.5], Sidekiq::DeadSet.new.map(&:score)
+  end
+
+  def test_nothing_leaves_redis_while_the_server_is_unreachable
+    enqueue(job("waiting"))
+    redis("ZADD", "schedule", 5, job("scheduled"))
+    Corndogs::Sidekiq.queues.register([queue])
+    Corndogs::Sidekiq.cluster.define_singleton_method(:call) { |*| raise Corndogs::Sidekiq::Unavailable }
+    assert_raises(Corndogs::Sidekiq::Unavailable) { Corndogs::Sidekiq.import }
+    assert_raises(Corndogs::Sidekiq::Unavailable) { redis("DEL", "queues") && Corndogs::Sidekiq.import }
+    assert_equal %w[queue:default schedule], redis("KEYS", "*").sort
+  end
+
+  def test_export_includes_jobs_that_an_operator_has_moved_and_no_others
+    parked = "parked-#{@prefix}"
+    update(Echo.perform_async("waiting"), newQueue: queue("new"))
+    update(Echo.perform_in(3600, "scheduled"), newQueue: parked)
+    submit("Echo", "[]", "new")
+    install(queue_prefix: queue("other-"))
+    update(Echo.perform_async("other application's"), newQueue: parked)
+    call("SubmitTask", queue: queue("other-default"), metadata: { sidekiq_jid: "unlabeled" }, payload: [job("old")].pack("m0"))
+    install
+    assert_equal({ moved: 2, left: 0 }, Corndogs::Sidekiq.export)
+    assert_equal %w[waiting], arguments(redis("LRANGE", "queue:new", 0, -1))
+    assert_equal([parked], redis("ZRANGE", "schedule", 0, -1).map { JSON.parse(_1)["queue"] })
+  end
+
   def test_imported_dead_job_can_be_requeued
     redis("ZADD", "dead", 5, job("dead"))
     Corndogs::Sidekiq.import

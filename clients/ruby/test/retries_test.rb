@@ -42,6 +42,8 @@ class RetriesTest < SidekiqTest
       await(jid, :canceled)
       assert_equal [[:death, jid, IOError], %w[submitted claimed failed canceled]], [event, history(jid)]
     end
+    events = call("GetOverview", queue:).dig("queues", 0, "events")
+    assert_equal ["2", nil], events.values_at("failed", "dead")
   end
 
   def test_retry_queue_moves_the_task
@@ -66,6 +68,12 @@ class RetriesTest < SidekiqTest
     work
     assert_equal [:death, jid, Corndogs::Sidekiq::WorkerLost], event
     await(jid, :dead)
+  end
+
+  def test_expired_lease_is_recognized_by_its_field_or_else_by_its_text
+    tasks = [{ "isLeaseExpired" => false, "lastError" => "lease expired" }, { "isLeaseExpired" => true, "lastError" => "gone" },
+             { "lastError" => "lease expired" }, { "lastError" => "IOError" }]
+    assert_equal([false, true, true, false], tasks.map { Corndogs::Sidekiq::Task.new(_1).lease_expired? })
   end
 
   def test_active_job_retries_in_place_and_a_requeue_restores_its_attempts

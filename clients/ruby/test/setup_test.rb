@@ -32,12 +32,18 @@ class SetupTest < SidekiqTest
   end
 
   def test_incompatible_gems_stop_the_startup_and_name_their_replacement
-    { [Sidekiq, :Throttled] => /limit set/, [Object, :SidekiqUniqueJobs] => /unique_key/ }.each do |(owner, name), hint|
-      owner.const_set(name, Module.new)
+    { LimitFetch: /limit set/, Pro: /open-source/ }.each do |name, hint|
+      Sidekiq.const_set(name, Module.new)
       assert_match hint, assert_raises(Corndogs::Sidekiq::Unsupported) { install }.message
     ensure
-      owner.send(:remove_const, name)
+      Sidekiq.send(:remove_const, name)
     end
+  end
+
+  def test_roles_follow_patterns_and_implications
+    grants = [{ "roles" => %w[look], "queues" => %w[mail-* crm] }, { "roles" => %w[operate], "queues" => %w[crm] }]
+    roles = Corndogs::Sidekiq::Roles.new(grants)
+    assert_equal([%w[submit work operate], [], %w[submit work read operate]], %w[mail-a crm crm2].map { roles.missing(_1) })
   end
 
   def test_another_fetcher_stops_the_startup

@@ -6,16 +6,22 @@ module Corndogs
     module Compatibility
       LIMITS = "Corndogs' rate and concurrency limits (`corndogs limit set`)"
       SCHEDULES = "Corndogs' schedules (`corndogs schedule create`), or remove `redis: false`"
+      UNIQUE_KEYS = "the option `corndogs` with `unique_key` and `unique_mode`, or remove `redis: false`"
       # By constant: the gem, and its replacement.
       INCOMPATIBLE = {
-        "Sidekiq::Throttled" => ["sidekiq-throttled", LIMITS],
         "Sidekiq::LimitFetch" => ["sidekiq-limit_fetch", LIMITS],
-        "SidekiqUniqueJobs" => ["sidekiq-unique-jobs", "`sidekiq_options corndogs: { unique_key: true }`"],
         "Sidekiq::Pro" => ["Sidekiq Pro", "the open-source Sidekiq"]
       }.freeze
       NEED_REDIS = {
-        "Sidekiq::Cron" => ["sidekiq-cron", SCHEDULES], "SidekiqScheduler" => ["sidekiq-scheduler", SCHEDULES]
+        "Sidekiq::Cron" => ["sidekiq-cron", SCHEDULES], "SidekiqScheduler" => ["sidekiq-scheduler", SCHEDULES],
+        "Sidekiq::Throttled" => ["sidekiq-throttled", "#{LIMITS}, or remove `redis: false`"],
+        "SidekiqUniqueJobs" => ["sidekiq-unique-jobs", UNIQUE_KEYS]
       }.freeze
+      # The gems whose private methods are patched.
+      VERSIONS = {
+        "Sidekiq::Throttled" => ["sidekiq-throttled", ">= 1.4", "< 3"], "SidekiqUniqueJobs" => ["sidekiq-unique-jobs", "~> 8.0"]
+      }.freeze
+      THROTTLED_FETCH = "Sidekiq::Throttled::Patches::ThrottledRetriever"
       DEAD_SET_DEFAULTS = { dead_max_jobs: 10_000, dead_timeout_in_seconds: 180 * 86_400 }.freeze
 
       class << self
@@ -29,12 +35,13 @@ module Corndogs
 
             raise Unsupported, "#{name} would not work with Corndogs; replace it with #{replacement}"
           end
+          check_versions
         end
 
         def check_worker(config)
           check_gems
-          patch = ::Sidekiq::BasicFetch.instance_method(:retrieve_work).owner
-          foreign = [config[:fetch_class], config[:scheduled_enq], patch] - [Fetch, Import, ::Sidekiq::BasicFetch]
+          UniqueJobs.check_worker
+          foreign = [config[:fetch_class], config[:scheduled_enq], *fetch_patches] - [Fetch, Import, ::Sidekiq::BasicFetch]
           raise Unsupported, "#{foreign.first.inspect} fetches jobs from Redis; remove it" unless foreign.empty?
 
           DEAD_SET_DEFAULTS.each do |name, default|
@@ -49,11 +56,30 @@ module Corndogs
           owners.any? { |owner| owner.instance_variable_get(:@redis).equal?(pool) }
         end
 
+        def testing? = defined?(::Sidekiq::Testing) ? ::Sidekiq::Testing.fake? || ::Sidekiq::Testing.inline? : false
+
         def check_api
           pool = Thread.current[:sidekiq_redis_pool]
           return if pool.nil? || own_pool?(pool)
 
           raise Unsupported, "Sidekiq's API reads Corndogs, and doesn't support Sidekiq::Client.via or Sidekiq::Web.redis_pool="
+        end
+
+        private
+
+        def check_versions
+          VERSIONS.each do |constant, (name, *supported)|
+            next unless Object.const_defined?(constant, false)
+
+            version = Object.const_get("#{constant}::VERSION")
+            next if Gem::Requirement.new(supported).satisfied_by?(Gem::Version.new(version).release)
+
+            raise Unsupported, "Corndogs supports #{name} #{supported.join(", ")}, but this is #{version}"
+          end
+        end
+
+        def fetch_patches
+          ::Sidekiq::BasicFetch.ancestors.select { _1.method_defined?(:retrieve_work, false) && _1.name != THROTTLED_FETCH }
         end
       end
     end

@@ -3,9 +3,13 @@
 module Corndogs
   module Sidekiq
     module Api
-      # Sidekiq::ScheduledSet, RetrySet and DeadSet. The sets of other gems stay in Redis.
+      # Sidekiq::ScheduledSet, RetrySet and DeadSet.
       module JobSet
         SORTED_TOGETHER = 1000
+        WILDCARDS = /\[.*?\]|\\.|[*?]/m
+        MAX_SEARCHED_TEXT = 200
+
+        def self.stored?(set) = set.is_a?(::Sidekiq::JobSet) && TaskList::STATUSES.key?(set.name)
 
         def corndogs_tasks = TaskList.new(TaskList::STATUSES.fetch(name))
         def size = corndogs_tasks.size
@@ -25,7 +29,10 @@ module Corndogs
           return enum_for(:scan, pattern) unless block_given?
 
           glob = pattern.include?("*") ? pattern : "*#{pattern}*"
-          each { |entry| yield entry if File.fnmatch?(glob, entry.value) }
+          corndogs_tasks.search(glob.split(WILDCARDS).max_by(&:size).to_s[0, MAX_SEARCHED_TEXT]) do |task|
+            entry = Records.sorted(self, task)
+            yield entry if File.fnmatch?(glob, entry.value)
+          end
         end
 
         def find_job(jid) = entries_of(jid).first
@@ -37,7 +44,7 @@ module Corndogs
 
         def schedule(time, job)
           request = Submits.request(job.transform_keys(&:to_s).update("at" => time.to_f))
-          Submits.submit([name == "dead" ? request.merge(Submits::DEAD) : request]).size
+          Submits.submit([name == "dead" ? Submits.dead(request) : request]).size
         end
 
         def delete_by_jid(score, jid) = !jid.nil? && fetch(score, jid).any?(&:delete)
@@ -46,16 +53,20 @@ module Corndogs
         def delete_by_value(_name, json) = entries_of(::Sidekiq.load_json(json)["jid"]).any?(&:delete)
         def remove_job(entry) = (yield entry.value if entry.delete)
         def pop_each = sort_by(&:score).each { |entry| yield entry.value, entry.score if entry.delete }
-        def retry_all = each(&:retry)
-
-        # Sidekiq stopped notifying by default when it added `pop_each`.
-        def kill_all(notify_failure: !::Sidekiq::JobSet.method_defined?(:pop_each), **options)
-          each { |entry| entry.kill(notify_failure:, **options) }
-        end
 
         private
 
         def entries_of(jid) = corndogs_tasks.find(jid).map { |task| Records.sorted(self, task) }
+      end
+
+      # Earlier versions of Sidekiq define these in each set's class.
+      module BulkActions
+        def retry_all = each(&:retry)
+
+        # Sidekiq stopped notifying by default when it moved this method to JobSet.
+        def kill_all(notify_failure: !::Sidekiq::JobSet.method_defined?(:kill_all), **options)
+          each { |entry| entry.kill(notify_failure:, **options) }
+        end
       end
 
       # The additions of Sidekiq::DeadSet.

@@ -8,7 +8,7 @@ module Corndogs
         SETS = { "schedule" => :ScheduledSet, "retry" => :RetrySet, "dead" => :DeadSet }.freeze
 
         def page(key, number = 1, size = 25, options = nil)
-          return super unless SETS.key?(key) || key.start_with?("queue:")
+          return super if Compatibility.testing? || !(SETS.key?(key) || key.start_with?("queue:"))
 
           number = [number.to_i, 1].max
           reverse = options&.fetch(:reverse, false)

@@ -30,13 +30,20 @@ module Corndogs
           Sidekiq.cluster.call("GetQueue", { queue: Sidekiq.settings.server_queue(name) }).dig("settings", "paused") == true
         end
 
-        # The server's age of the oldest task would include the time for which it was scheduled.
         def latency
-          oldest = tasks.each(withPayload: false, pageSize: LATENCY_SAMPLE).first(LATENCY_SAMPLE).map(&:due_at).min
-          oldest ? [Clock.wall - oldest, 0.0].max : 0.0
+          Compatibility.check_api
+          lines = Sidekiq.cluster.call("GetQueueFigures", { queue: Sidekiq.settings.server_queue(name) }).fetch("lines", [])
+          line = lines.find { |each| each["state"] == "submitted" } or return 0.0
+          line.key?("longestWaitMs") ? line["longestWaitMs"].to_i / 1000.0 : sampled_latency
         end
 
         private
+
+        # Servers before 0.5.0 report only the age of the oldest task, which includes the time for which it was scheduled.
+        def sampled_latency
+          oldest = tasks.each(withPayload: false, pageSize: LATENCY_SAMPLE).first(LATENCY_SAMPLE).map(&:due_at).min
+          oldest ? [Clock.wall - oldest, 0.0].max : 0.0
+        end
 
         def tasks = TaskList.new("waiting", name)
       end

@@ -10,6 +10,15 @@ module Corndogs
       BULK_SIZE = 5000
       SCAN_WAIT = 30
 
+      # Yields each response of ListTasks.
+      def self.pages(request)
+        loop do
+          page = Sidekiq.cluster.call("ListTasks", request, wait: SCAN_WAIT)
+          yield page
+          request = request.merge(pageToken: page["nextPageToken"] || break)
+        end
+      end
+
       def initialize(status, queue = nil)
         Compatibility.check_api
         @status = status
@@ -23,16 +32,21 @@ module Corndogs
       end
 
       # The options are those of ListTasks.
-      def each(**options)
+      def each(**options, &block)
         return enum_for(:each, **options) unless block_given?
 
-        covered = Hash.new { |known, queue| known[queue] = covers?(queue) }
-        request = { filter:, pageSize: PAGE_SIZE, withPayload: true, **options }
-        loop do
-          page = Sidekiq.cluster.call("ListTasks", request, wait: SCAN_WAIT)
-          page["tasks"]&.each { |row| yield Task.new(row["task"]) if covered[row["task"]["queue"]] }
-          request[:pageToken] = page["nextPageToken"] or break
+        each_page(options) { |tasks, _notes| tasks.each(&block) }
+      end
+
+      # Yields at least the tasks whose payload contains the text. A note means that the server may have omitted some.
+      def search(text, &block)
+        seen = Set.new
+        is_complete = true
+        each_page({ payloadPart: text, newestFirst: true }) do |tasks, notes|
+          is_complete &&= notes.nil?
+          tasks.each { |task| block.call(task) if seen.add?(task.uuid) }
         end
+        each(newestFirst: true) { |task| block.call(task) unless seen.include?(task.uuid) } unless is_complete
       end
 
       def find(jid)
@@ -63,6 +77,13 @@ module Corndogs
       end
 
       private
+
+      def each_page(options)
+        covered = Hash.new { |known, queue| known[queue] = covers?(queue) }
+        TaskList.pages({ filter:, pageSize: PAGE_SIZE, withPayload: true, **options }) do |page|
+          yield page.fetch("tasks", []).filter_map { |row| Task.new(row["task"]) if covered[row["task"]["queue"]] }, page["notes"]
+        end
+      end
 
       def filter(queue = @queue)
         # To the server, an empty name means all queues.

@@ -6,7 +6,8 @@ module Corndogs
   module Sidekiq
     # Translates `sidekiq_options corndogs: …` to the fields of a submit.
     module JobOptions
-      NAMES = %w[labels costs unique_key priority max_attempts].freeze
+      NAMES = %w[labels costs unique_key unique_mode priority max_attempts].freeze
+      UNIQUE_MODES = { "keep" => nil, "replace" => "UNIQUE_MODE_REPLACE", "debounce" => "UNIQUE_MODE_DEBOUNCE" }.freeze
 
       class << self
         # Returns plain data, which the payload can store.
@@ -38,6 +39,7 @@ module Corndogs
             metadata: options["labels"].to_h.compact.to_h { |name, value| [name.to_s, value.to_s] },
             costs: options["costs"]&.transform_values(&:ceil),
             uniqueKey: unique_key(options["unique_key"], job),
+            uniqueMode: (unique_mode(options["unique_mode"] || "keep") if options["unique_key"]),
             priority: options["priority"],
             maxAttempts: options["max_attempts"],
             queueMaxAttempts: options["max_attempts"].nil?
@@ -51,6 +53,12 @@ module Corndogs
         def arguments(job)
           data = Payload.active_job(job)
           data ? ::ActiveJob::Arguments.deserialize(data["arguments"]) : job["args"]
+        end
+
+        def unique_mode(name)
+          UNIQUE_MODES.fetch(name.to_s) do
+            raise ArgumentError, "unique_mode: must be one of #{UNIQUE_MODES.keys.join(", ")}, got #{name.inspect}"
+          end
         end
 
         def unique_key(key, job)

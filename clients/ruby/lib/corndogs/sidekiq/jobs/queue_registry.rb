@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+require "set"
+
 module Corndogs
   module Sidekiq
     # Knows which queues are Sidekiq's, so that `RetrySet#clear` and the like spare the tasks of other frameworks.
@@ -14,6 +16,7 @@ module Corndogs
       def initialize
         @renew_at = {}
         @foreign_until = {}
+        @reported_roles = Set.new
         @lock = Mutex.new
       end
 
@@ -23,6 +26,7 @@ module Corndogs
           Sidekiq.cluster.call("WriteRecords", { namespace:, writes: [ENTRY.merge(key:)] }, retry_for:)
           @lock.synchronize { @renew_at[namespace] = Clock.now + RENEW_AFTER }
         end
+        report_missing_roles(due) if due.any?
       end
 
       # For each queue that has tasks, recent activity or settings: its number of tasks by status.
@@ -42,12 +46,29 @@ module Corndogs
         found
       end
 
+      def unregistered = overview("").map { |row| row["queue"] }.reject { |queue| registered?(queue) }
+
+      # Whether an application with another prefix has registered this unregistered queue.
+      def used_by_others?(server_queue)
+        queries = (0...server_queue.size).map { |size| { key: key(server_queue[0, size]) } }.select { _1[:key].bytesize < 256 }
+        Sidekiq.cluster.call("ReadRecords", { namespace: server_queue, queries: }).key?("records")
+      end
+
       private
 
-      def key = "sidekiq:#{Sidekiq.settings.queue_prefix}"
+      def key(prefix = Sidekiq.settings.queue_prefix) = "sidekiq:#{prefix}"
 
-      def overview
-        request = { search: Sidekiq.settings.queue_prefix, byName: true, maxQueues: 200 }
+      # A worker registers its queues at startup, and any other process with its first job.
+      def report_missing_roles(server_queues)
+        Roles.fetch(retry_for: 0).warnings(server_queues).each do |roles, message|
+          ::Sidekiq.logger.warn(message) if @lock.synchronize { @reported_roles.add?(roles) }
+        end
+      rescue Error => e
+        Background.warn("Cannot check this process's roles: #{e.message}")
+      end
+
+      def overview(search = Sidekiq.settings.queue_prefix)
+        request = { search:, byName: true, maxQueues: 200 }
         rows = []
         loop do
           page = Sidekiq.cluster.call("GetOverview", request)

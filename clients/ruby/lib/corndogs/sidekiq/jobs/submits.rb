@@ -11,6 +11,7 @@ module Corndogs
         retryBackoff: { initial: 1, cap: 300, jitterPercent: 50 }, queueRetryBackoff: true
       }.freeze
       DEAD = { currentState: "dead", autoTargetState: "submitted", timeout: -1, uniqueKey: "", notBefore: 0 }.freeze
+      MAIL_JOBS = %w[ActionMailer::MailDeliveryJob ActionMailer::DeliveryJob].freeze
       HEADERS = { "corndogs-payload-placeholder" => "omitted" }.freeze
       BATCH_TASKS = 1000
       BATCH_BYTES = 1 << 20
@@ -42,6 +43,9 @@ module Corndogs
           request.update(payload: Payload.encode(stored))
         end
 
+        # A dead task has no unique key.
+        def dead(request) = request.except(:uniqueMode).merge(DEAD)
+
         def batches(requests)
           bytes = 0
           requests.each_with_object([]) do |request, batches|
@@ -55,7 +59,17 @@ module Corndogs
 
         private
 
-        def labels(job) = { "function" => (job["wrapped"] || job["class"]).to_s, Task::JID => job["jid"]&.to_s }.compact
+        def labels(job)
+          name = (job["wrapped"] || job["class"]).to_s
+          data = Payload.active_job(job)
+          prefix = Sidekiq.settings.queue_prefix
+          labels = { "function" => name, Task::JID => job["jid"]&.to_s, "active_job_id" => data&.fetch("job_id")&.to_s }
+          labels[Task::PREFIX] = prefix unless prefix.empty?
+          labels.update("function" => mail_name(data), Task::CLASS => name) if data && MAIL_JOBS.include?(name)
+          labels.compact
+        end
+
+        def mail_name(data) = data["arguments"].first(2).join("#")
       end
     end
   end

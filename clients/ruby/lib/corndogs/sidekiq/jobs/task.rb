@@ -1,10 +1,18 @@
 # frozen_string_literal: true
 
+require "time"
+
 module Corndogs
   module Sidekiq
     # A task, as the server has returned it.
     class Task
       JID = "sidekiq_jid"
+      PREFIX = "sidekiq_prefix"
+      # Set if the function is not the job's class.
+      CLASS = "sidekiq_class"
+      # The labels of a job that was already dead in Redis.
+      IMPORTED_ERROR = "imported_error"
+      DIED_AT = "died_at"
 
       def initialize(fields)
         @fields = fields
@@ -15,7 +23,7 @@ module Corndogs
       def state = @fields["currentState"]
       def queue = Sidekiq.settings.sidekiq_queue(@fields["queue"])
       def labels = @fields["metadata"] || {}
-      def function = labels["function"]
+      def function = labels[CLASS] || labels["function"]
       def unique_key = @fields["uniqueKey"]
       def payload = @fields["payload"].to_s.unpack1("m0").force_encoding(Encoding::UTF_8)
       def last_error = @fields["lastError"].to_s
@@ -30,6 +38,8 @@ module Corndogs
       def updated_at = Clock.seconds(@fields["updateTime"])
       def requeued_at = Clock.seconds(@fields["requeueTime"])
 
+      def died_at = imported_dead? && attempt.zero? ? Time.iso8601(labels[DIED_AT]).to_f : updated_at
+
       # The API's retry of a dead job changes only its state, and so its update time.
       def due_at
         times = %w[submitTime notBefore requeueTime]
@@ -43,7 +53,19 @@ module Corndogs
       end
 
       # Whether the last attempt has lost its worker, and this delivery only serves to report that.
-      def exhausted? = @fields["maxAttempts"].to_i.between?(1, failed_attempts) && last_error.start_with?("lease expired")
+      def exhausted? = @fields["maxAttempts"].to_i.between?(1, failed_attempts) && lease_expired?
+
+      def last_attempt? = @fields["maxAttempts"].to_i.between?(1, failed_attempts + 1)
+
+      # Servers before 0.5.0 report this only in the error's text.
+      def lease_expired? = @fields.fetch("isLeaseExpired") { last_error.start_with?("lease expired") }
+
+      # Whether this delivery follows a delay, an earlier attempt or a requeue.
+      def deferred? = attempt > 1 || @fields.key?("notBefore") || @fields.key?("requeueTime") || imported_dead?
+
+      private
+
+      def imported_dead? = labels.key?(IMPORTED_ERROR) && labels.key?(DIED_AT)
     end
   end
 end

@@ -5,6 +5,8 @@ module Corndogs
     # Moves jobs from Corndogs back to Redis. A task is canceled only after Redis has its job.
     class Export
       BATCH = 200
+      # Waiting tasks come last, because the others can become due meanwhile.
+      STATUSES = %w[dead scheduled retrying waiting].freeze
       # KEYS: a marker, the destination, and the set of queues. The marker keeps an interrupted export from duplicating jobs.
       WRITE = <<~LUA
         if redis.call("EXISTS", KEYS[1]) == 1 then return end
@@ -23,14 +25,24 @@ module Corndogs
 
       def run
         moved = restore_staged
-        # Waiting tasks come last, because the others can become due meanwhile.
-        Sidekiq.queues.counts.keys.product(%w[dead scheduled retrying waiting]) do |queue, status|
-          TaskList.new(status, queue).each.each_slice(BATCH) { |tasks| moved += move(queue, status, tasks) }
+        Sidekiq.queues.counts.keys.product(STATUSES) do |name, status|
+          queue = Sidekiq.settings.server_queue(name)
+          TaskList.new(status, name).each.each_slice(BATCH) { |tasks| moved += move(queue, status, tasks) }
         end
-        { moved:, left: Sidekiq.queues.counts.sum { |_, counts| counts.values.sum } }
+        strays = MovedTasks.each_batch.map { |queue, status, uuids| [uuids.size, move_by_uuid(queue, status, uuids)] }
+        left = Sidekiq.queues.counts.sum { |_, counts| counts.values.sum }
+        { moved: moved + strays.sum(&:last), left: left + strays.sum { |found, exported| found - exported } }
       end
 
       private
+
+      def move_by_uuid(queue, status, uuids)
+        return 0 unless STATUSES.include?(status)
+
+        request = { filter: { queue:, uuids:, statuses: [status] }, withPayload: true, pageSize: BATCH }
+        rows = TaskList.enum_for(:pages, request).flat_map { |page| page.fetch("tasks", []) }
+        move(queue, status, rows.map { |row| Task.new(row["task"]) })
+      end
 
       def restore_staged
         moved = 0
@@ -47,7 +59,7 @@ module Corndogs
         # Without uuids, the filter would match the whole queue.
         return 0 if entries.empty?
 
-        filter = { queue: Sidekiq.settings.server_queue(queue), uuids: entries.map(&:uuid) }
+        filter = { queue:, uuids: entries.map(&:uuid) }
         write(entries) { Sidekiq.cluster.call("CancelTasks", { target: { filter: } }) }
         entries.size
       end

@@ -23,12 +23,12 @@ module Corndogs
       def terminate = @done = true
 
       def run(queues = nil)
-        @moved = 0
+        @moved = @denied = 0
         resume if Clock.now >= @resume_at
         names = queues || @staging.redis("SMEMBERS", "queues")
         names.each { |name| move_list("queue:#{name}") }
         move_sets(queues) if Clock.now >= @scan_at
-        { moved: @moved, left: @staging.size + names.sum { |name| @staging.redis("LLEN", "queue:#{name}") } }
+        { moved: @moved, left: @staging.size + @denied + names.sum { |name| @staging.redis("LLEN", "queue:#{name}") } }
       rescue Unavailable
         @resume_at = 0
         raise
@@ -43,7 +43,7 @@ module Corndogs
 
       def move_list(key)
         until @done || (jobs = @staging.redis("LRANGE", key, -BATCH, -1)).empty?
-          break if submit(@staging.stage(key, jobs.reverse)).zero?
+          break if writable([key.delete_prefix("queue:")]).empty? || submit(@staging.stage(key, jobs.reverse)).zero?
         end
       end
 
@@ -58,13 +58,33 @@ module Corndogs
         @staging.scan("ZSCAN", key) do |pairs|
           break if @done
 
-          jobs = pairs.map(&:first).select { |json| queues.nil? || queues.include?(parse(json)&.fetch("queue", "default")) }
-          submit(@staging.stage(key, jobs))
+          jobs = pairs.map(&:first).group_by { |json| ImportedJob.queue(json) }
+          jobs = jobs.slice(*queues) if queues
+          allowed = jobs.slice(*writable(jobs.keys)).values.flatten
+          @denied += jobs.values.sum(&:size) - allowed.size
+          submit(@staging.stage(key, allowed))
+        end
+      end
+
+      # Staged jobs are out of reach of old workers, so nothing is staged unless the server has just responded, and permits it.
+      def writable(names)
+        return [] if names.empty?
+
+        roles = Roles.fetch(retry_for: 2)
+        names.select do |name|
+          queue = Sidekiq.settings.server_queue(name || "default")
+          raise Rejected, "this process lacks the role `submit`" if roles.missing(queue).include?("submit")
+
+          Sidekiq.queues.register([queue], retry_for: 2)
+          true
+        rescue Rejected => e
+          Background.warn("The jobs of #{queue} stay in Redis: #{e.message}")
+          false
         end
       end
 
       def submit(entries)
-        requests = entries.map { |entry| request(entry).merge(uuid: entry.uuid) }
+        requests = entries.map { |entry| ImportedJob.request(entry).merge(uuid: entry.uuid) }
         moved = requests.group_by { |each| each[:queue] }.sum do |queue, group|
           Submits.batches(group).sum { |tasks| @staging.delete(submit_batch(queue, tasks)) }
         end
@@ -86,33 +106,6 @@ module Corndogs
       def reject(queue, message)
         Background.warn("A job of #{queue} stays in the Redis hash #{Staging::KEY}, and is offered again later: #{message}")
         []
-      end
-
-      def request(entry)
-        queue = entry.key[/\Aqueue:(.*)/, 1]
-        job = parse(entry.json) or return unreadable(entry, queue)
-        request = job_request(job.merge({ "queue" => queue, "at" => entry.score.to_f }.compact))
-        entry.key == "dead" ? request.merge(Submits::DEAD) : request
-      end
-
-      # Redis has accepted the job, so it is no duplicate.
-      def job_request(job)
-        options = job["corndogs"].is_a?(Hash) ? job["corndogs"] : JobOptions.declared(job)
-        Submits.request(job.except("corndogs").update({ "corndogs" => options }.compact)).except(:uniqueKey)
-      rescue StandardError => e
-        Background.warn("A job of #{job["wrapped"] || job["class"]} is imported without its option `corndogs`: #{e.class}")
-        Submits.request(job.except("corndogs"))
-      end
-
-      def unreadable(entry, queue)
-        Submits::DEAD.merge(queue: Sidekiq.settings.server_queue(queue || "default"), payload: [entry.json].pack("m0"))
-      end
-
-      def parse(json)
-        job = ::Sidekiq.load_json(json)
-        job if Payload.job?(job) && ::Sidekiq.dump_json(job)
-      rescue JSON::JSONError, EncodingError
-        nil
       end
     end
   end

@@ -61,6 +61,12 @@ module Corndogs
 
       # Sidekiq polls less often with more processes, but each one imports only its own queues.
       module Poller
+        # sidekiq-cron waits for its poller, a subclass, before the launcher learns of the shutdown.
+        def terminate
+          WorkerProcess.stop
+          super
+        end
+
         private
 
         def scaled_poll_interval(_processes) = super(1)
@@ -77,7 +83,14 @@ module Corndogs
 
         def run(...)
           Compatibility.check_worker(config)
+          [UniqueJobs, Throttling].each(&:install)
           Launcher.observe_active_job if defined?(::ActiveSupport::Notifications)
+          WorkerProcess.start(embedded: @embedded)
+          super
+        end
+
+        def quiet
+          WorkerProcess.stop
           super
         end
       end

@@ -21,16 +21,18 @@ module Corndogs
       end
 
       # `wait` is how long the server may take on purpose. Yields before each retry.
+      # With `retry_for: :until_shutdown`, the default applies only to the threads that cannot wait for the shutdown.
       def call(name, request, retry_for: nil, wait: 0, headers: {})
         body = JSON.generate(request)
         headers = headers.merge("idempotency-key" => idempotency_key) if KEYED.include?(name)
-        deadline = Clock.now + (retry_for || default_patience)
+        deadline = Clock.now + (retry_for.is_a?(Numeric) ? retry_for : default_patience)
         first = @current
         (0..).each do |retries|
           return try((first + retries) % @nodes.size, name, body, headers, TRY_TIMEOUT + wait)
         rescue Unavailable => e
           rounds, rest = (retries + 1).divmod(@nodes.size)
-          pause(e, rounds, deadline) if rest.zero?
+          is_waiting = retry_for == :until_shutdown && WorkerProcess.may_wait?
+          pause(e, rounds, is_waiting ? Float::INFINITY : deadline) if rest.zero?
           yield if block_given?
         end
       end

@@ -7,7 +7,8 @@ module Corndogs
     # Makes single tries of calls at one address, over a pool of connections.
     class Node
       SERVICES = {
-        "FinishAttempt" => "Framework", "FindTasks" => "Framework", "ReadRecords" => "Record", "WriteRecords" => "Record"
+        "FinishAttempt" => "v1alpha1.Framework", "FindTasks" => "v1alpha1.Framework", "WhoAmI" => "cluster.v1alpha1.Cluster",
+        "ReadRecords" => "v1alpha1.Record", "WriteRecords" => "v1alpha1.Record"
       }.freeze
       HEADERS = { "content-type" => "application/json", "corndogs-client" => "sidekiq/#{VERSION}" }.freeze
       TRANSIENT_CODES = %w[unavailable unknown deadline_exceeded canceled aborted].freeze
@@ -23,7 +24,7 @@ module Corndogs
       end
 
       def call(name, body, headers, timeout)
-        status, text = post("/corndogs.v1alpha1.#{SERVICES.fetch(name, "Corndogs")}Service/#{name}", headers, body, timeout)
+        status, text = post("/corndogs.#{SERVICES.fetch(name, "v1alpha1.Corndogs")}Service/#{name}", headers, body, timeout)
         response = parse(text)
         return response if status == 200 && response
 

@@ -7,6 +7,7 @@ module Corndogs
       # A shutdown waits for the claim, because closing its connection could strand a task until its lease expires.
       WAIT = 1
       MAX_TASKS = 1000
+      COOLDOWN_PAUSE = 0.1
 
       def initialize(capsule, leases, handover, prefetch)
         @leases = leases
@@ -67,8 +68,12 @@ module Corndogs
       end
 
       def claim(count, wait:, retry_for:)
+        queues = @request[:queues] - Throttling.cooling_queues
+        return sleep(COOLDOWN_PAUSE) if queues.empty?
+
         sent_at = Clock.now
-        request = { next: @request.merge(waitMs: wait * 1000), maxTasks: count }
+        wanted = @request.merge(queues:, queueWeights: @request[:queueWeights].slice(*queues), waitMs: wait * 1000)
+        request = { next: wanted, maxTasks: count }
         # The response to a retry may be old, so its leases need a confirmation.
         response = Sidekiq.cluster.call("GetNextTasks", request, wait:, retry_for:, headers: @headers.merge(@leases.headers)) do
           sent_at = -Float::INFINITY

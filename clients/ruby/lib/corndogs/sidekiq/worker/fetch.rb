@@ -19,7 +19,7 @@ module Corndogs
       def retrieve_work
         lease = @handover.take or return
         work = prepare(lease) or return
-        return work if @leases.confirm(lease)
+        return (work if admit(work, lease)) if @leases.confirm(lease)
         return if lease.lost_at.nil? && @handover.defer(lease)
 
         lease.stop
@@ -46,6 +46,9 @@ module Corndogs
       end
 
       private
+
+      # An exhausted task doesn't run its job.
+      def admit(work, lease) = !Throttling.loaded? || lease.task.exhausted? || Throttling.new(work.job, lease, @outcomes).admit
 
       def release_later(leases)
         leases.each_slice(10) { |slice| Background.start("release") { slice.each { |lease| @outcomes.release(lease) } } }

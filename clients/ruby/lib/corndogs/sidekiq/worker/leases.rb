@@ -19,6 +19,7 @@ module Corndogs
         @held = {}.compare_by_identity
         @instance = SecureRandom.hex(8)
         @lock = Mutex.new
+        @ticked_at = Clock.now
         @thread = Background.repeat("heartbeats") { tick }
       end
 
@@ -44,6 +45,9 @@ module Corndogs
         @stopping = true
         to_a.select(&:running?).each { |lease| Background.start("heartbeat") { extend_lease(lease) } }
       end
+
+      # Whether this process has been unable to send heartbeats for about a lease, at any time after this one.
+      def frozen_since?(time) = @lock.synchronize { note_freeze && @thawed_at > time }
 
       # Whether the job may start now. Asks the server if it needs a confirmation.
       def confirm(lease)
@@ -75,9 +79,20 @@ module Corndogs
       def tick
         sleep TICK
         @lock.synchronize do
+          note_freeze
           due = @held.select { |lease, thread| due?(lease) && !thread&.alive? }
           due.each_key { |lease| @held[lease] = Background.start("heartbeat") { heartbeat(lease) } }
         end
+      end
+
+      def note_freeze
+        pause = Clock.now - @ticked_at
+        @ticked_at += pause
+        return @thawed_at if pause < @duration - @interval
+
+        Background.warn("This process was frozen for #{pause.round} s, so its jobs may also run elsewhere. If native code has " \
+                        "held Ruby's global lock, pass a longer `lease` than #{@duration} s to Corndogs::Sidekiq.install")
+        @thawed_at = @ticked_at
       end
 
       def due?(lease) = Clock.now - lease.extended_at >= @interval && !lease.outlived_hold?

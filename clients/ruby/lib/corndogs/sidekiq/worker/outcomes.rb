@@ -45,11 +45,14 @@ module Corndogs
         finish(lease, error, retryAfter: -1) { fail_task(lease, error, payload:, retryAfter: -1) }
       end
 
-      # The failure comes first, so that the history and the statistics have the error.
+      # The failure comes first, so that the history and the statistics have the error. It is a retry, because a death would
+      # count as one. A crash before the cancellation thus repeats the job, unless it has no attempt left.
       def discard(lease, error)
+        retry_at = Clock.due_time(Clock.wall + Sidekiq.settings.lease)
+        fields, state = lease.task.last_attempt? ? [{ retryAfter: -1 }, "dead"] : [{ retryAt: retry_at }, "submitted"]
         finish(lease, error, retryAfter: -1) do
-          failed = fail_task(lease, error, retryAfter: -1)
-          call("CancelTask", lease.target.except(:handler).update(currentState: "dead")) if failed
+          failed = call("FinishAttempt", { fail: failure(lease, error, **fields) })["isFinished"]
+          call("CancelTask", lease.target.except(:handler).update(currentState: state)) if failed
         end
       end
 
@@ -83,9 +86,11 @@ module Corndogs
         Background.warn(e.message)
       end
 
-      def fail_task(lease, error, **fields)
+      def fail_task(...) = call("FailTask", failure(...)).key?("task")
+
+      def failure(lease, error, **fields)
         policy = fields.key?(:retryAt) ? {} : { fallbackBackoff: {}, fallbackMaxAttempts: Submits::MAX_ATTEMPTS }
-        call("FailTask", lease.target.update(Report.failure(error), policy, fields)).key?("task")
+        lease.target.update(Report.failure(error), policy, fields)
       end
 
       def move(task, queue)
@@ -100,12 +105,25 @@ module Corndogs
       def complete_batch
         batch = [@completions.pop]
         batch << @completions.pop until @completions.empty? || batch.size == MAX_BATCH
-        leases, tasks = batch.transpose
-        leases.zip(call("CompleteTasks", { tasks: })["results"]) do |lease, result|
-          finish(lease) { raise Rejected.new(result["message"], nil, result["reason"]) if result["code"] }
+        batch.zip(call("CompleteTasks", { tasks: batch.map(&:last) })["results"]) do |(lease, request), result|
+          finish(lease) do
+            next if result["code"].nil? || (result["reason"] == "lease_lost" && complete_late(lease, request))
+
+            raise Rejected.new(result["message"], nil, result["reason"])
+          end
         end
       rescue Rejected
         batch.each { |lease, request| finish(lease) { call("CompleteTask", request) } }
+      end
+
+      # The next attempt would freeze its worker too, and so would each further one.
+      def complete_late(lease, request)
+        return false unless @leases.frozen_since?(lease.received_at)
+
+        task = Task.new(call("GetTask", { uuid: lease.task.uuid }).fetch("task", {}))
+        return false unless task.lease_expired? && task.requeued_at == lease.task.requeued_at && task.state != "dead"
+
+        call("CompleteTask", { uuid: task.uuid, currentState: task.state, **request.slice(:result, :resultMissing) }).key?("task")
       end
 
       def call(name, request)

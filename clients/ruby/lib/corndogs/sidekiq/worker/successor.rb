@@ -39,6 +39,7 @@ module Corndogs
         pushed["queue"] = @task.queue if pushed["queue"] == Payload.active_job(@job)&.fetch("queue_name", nil)
         # The task keeps its options. Their lambda might fail just as the job did.
         @request = Submits.request(pushed.update("jid" => @task.jid).except("corndogs").update(@job.slice("corndogs")))
+        @request.delete(:uniqueMode)
         @error = rescued unless INTERRUPTIONS.include?(rescued.class.name)
         @kind = @error ? :retry : :postponement
       end
@@ -47,7 +48,8 @@ module Corndogs
         return unless @task.unique_key && pushed["corndogs"] && pushed["queue"] == @task.queue
 
         request = Submits.request(pushed.update("corndogs" => JobOptions.resolve(pushed)))
-        return unless request[:uniqueKey] == @task.unique_key
+        # In the other modes, the server keeps the new job behind the running one.
+        return if request[:uniqueKey] != @task.unique_key || request[:uniqueMode]
 
         @request = request
         @kind = :next

@@ -53,11 +53,18 @@ module Corndogs
 
       def conclude
         return @outcomes.release(@lease) if @abandoned || @lease.revoked?
-        return @outcomes.back_off(@lease, @error || Error.new("the job's thread was interrupted")) unless @acknowledged
+        return conclude_unacknowledged unless @acknowledged
 
         @error ? conclude_failure : conclude_success
       rescue StandardError => e
         @outcomes.back_off(@lease, e)
+      end
+
+      # On Redis, such a job is lost. Repeating one that ends its thread would end all threads of all workers.
+      def conclude_unacknowledged
+        return @outcomes.back_off(@lease, @error) if @error
+
+        @outcomes.kill(@lease, Error.new("the job has ended its thread, or raised Sidekiq::Shutdown without a shutdown"))
       end
 
       def conclude_success

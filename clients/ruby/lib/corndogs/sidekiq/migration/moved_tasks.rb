@@ -1,0 +1,32 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Finds this application's jobs in the queues that it has never used, to which an operator has moved them.
+    module MovedTasks
+      class << self
+        # Yields the server's name of a queue, a status, and some of the uuids that have it.
+        def each_batch
+          return enum_for(:each_batch) unless block_given?
+
+          Sidekiq.queues.unregistered.each do |queue|
+            TaskList.pages({ filter: { queue: }, pageSize: Export::BATCH }) do |page|
+              own = page.fetch("tasks", []).select { |row| own?(Task.new(row["task"]), queue) }
+              own.group_by { |row| row["status"] }.each { |status, rows| yield queue, status, rows.map { _1["task"]["uuid"] } }
+            end
+          end
+        end
+
+        private
+
+        # Version 0.4.0 of the gem didn't label its prefix.
+        def own?(task, queue)
+          prefix = Sidekiq.settings.queue_prefix
+          return task.labels[Task::PREFIX] == prefix if task.labels.key?(Task::PREFIX)
+
+          task.labels.key?(Task::JID) && queue.start_with?(prefix) && !Sidekiq.queues.used_by_others?(queue)
+        end
+      end
+    end
+  end
+end
