@@ -3,7 +3,8 @@
 The `celery` command imports this module as a plugin, so that it accepts these URLs without an application.
 """
 
-from celery import _state
+from contextlib import suppress
+
 from celery.app import backends, defaults
 from click import Command
 from kombu.transport import TRANSPORT_ALIASES
@@ -18,7 +19,11 @@ def _register() -> None:
         TRANSPORT_ALIASES[scheme] = "corndogs_client.celery._broker:Transport"
         backends.BACKEND_ALIASES[scheme] = "corndogs_client.celery._backend:Backend"
 
-    # None acts like Celery's default, False, but lets a worker recognize an explicit False.
+
+def _unset_acks_late() -> None:
+    """None acts like Celery's default, False, but lets a worker recognize an explicit False."""
+    from celery import _state
+
     defaults.DEFAULTS["task_acks_late"] = defaults._OLD_DEFAULTS["CELERY_ACKS_LATE"] = None
     for app in _state._get_active_apps():
         if app.configured:
@@ -27,3 +32,6 @@ def _register() -> None:
 
 
 _register()
+# Programs with other brokers must keep working. `_requirements` reports a missing name to those that use Corndogs.
+with suppress(AttributeError, ImportError):
+    _unset_acks_late()

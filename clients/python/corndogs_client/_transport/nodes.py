@@ -57,6 +57,8 @@ class Call:
     fenced: bool = False
     on_retry: Callable[[], None] | None = None
     tries: int = 0
+    reason: str = ""
+    """The server's reason for rejecting the last try."""
 
     def left_s(self) -> float:
         """Returns the time until the call's deadline."""
@@ -211,7 +213,7 @@ class Nodes:
         self.fail_over(failure.address)
         self._silence.record_failure(str(error), reason=rejection.reason)
         pause_s = _backoff_s(call.tries)
-        call.tries += 1
+        call.tries, call.reason = call.tries + 1, rejection.reason
         self.adjust_patience(call)
         # One overloaded gateway must not delay the failover to the others.
         if call.tries >= len(self._addresses):

@@ -45,7 +45,7 @@ class OutageLog:
                 self._addresses,
                 why,
             )
-        elif reason in ("disk_full", "records_full"):
+        elif reason in ("disk_full", "records_full", "entries_full"):
             log.warning("the server at %s has no space for a write; retrying: %s", self._addresses, why)
         elif _HTTP_STATUS.search(why):
             log.warning("cannot reach a server through the gateway at %s; retrying: %s", self._addresses, why)

@@ -26,7 +26,7 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.frameworks_pb2 import FinishAttemptRequest
 from .._runtime.event_loops import now
-from . import _effects, _envelopes, _other_backends, _patience, _submits
+from . import _effects, _envelopes, _other_backends, _patience, _submits, _unprefixed
 from ._commits import Commit, is_superseded
 from ._deliveries import PAST_NS, Verdict, failure_of
 from ._effects import Effects, Ticket
@@ -229,10 +229,16 @@ class Concluded(NamedTuple):
     """Their Celery ids."""
 
 
-def run(
+def run(trace: Original, unprefixed_for: str | None, *args: Any) -> Any:
+    """Runs Celery's tracer in the pool."""
+    with _unprefixed.continuing(unprefixed_for):
+        return _run(trace, *args)
+
+
+def _run(
     trace: Original, ticket: Ticket | None, time_limit: float | None, own_queues: tuple[str, ...], *args: Any
 ) -> Any:
-    """Runs Celery's tracer in the pool. Without a ticket, its writes only wait for the server."""
+    """Without a ticket, the tracer's writes only wait for the server."""
     # A hard time limit would turn the wait into a failure.
     deadline = now() + time_limit - 1 if time_limit else math.inf
     token = _patience.current.set(_patience.Patience(math.inf, deadline))

@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
+from datetime import timedelta
 from functools import partial
 from itertools import islice
 from typing import Any
@@ -20,7 +21,7 @@ from .. import errors
 from .._proto.records_pb2 import ReadRecordsResponse, Record, RecordQuery, RecordWrite
 from .._runtime.event_loops import now
 from .._status import Code
-from . import _chords, _effects, _large_values, _patience
+from . import _chords, _effects, _large_values, _patience, _requirements
 from ._endpoint import endpoint, report_ignored
 from ._records import MAX_BATCH, MAX_TTL_S, Records, name
 
@@ -32,6 +33,7 @@ _MIN_CHORD_TTL_S = 7 * 86_400
 _PAUSE_PER_KEY_S = 0.0001
 # An option in a part's copy of the callback, which follows it through retries and chains: the id of an added part.
 _ADDED = "corndogs_added_part"
+_NO_SPACE = "the results of the running chords don't fit on the server; raise its --max-results"
 Meta = dict[str, Any]
 
 
@@ -41,6 +43,7 @@ class Backend(KeyValueStoreBackend):
     supports_autoexpire = supports_native_join = supports_result_compression = supports_failure_expires = True
 
     def __init__(self, app: Any, url: str | None = None, **kwargs: Any) -> None:
+        _requirements.check_client()
         super().__init__(app=app, url=url or "corndogs://localhost", **kwargs)
         self._options = app.conf.result_backend_transport_options or {}
         report_ignored("result_backend_transport_options", self._options, ())
@@ -99,6 +102,19 @@ class Backend(KeyValueStoreBackend):
         with self._callers_patience():
             self._records.write(RecordWrite(key=name(key)))
 
+    def expire(self, key: str | bytes, value: int | timedelta) -> bool:
+        """Sets a value's remaining time to live, in seconds. Returns whether it exists."""
+        ttl_s = min(math.ceil(value.total_seconds() if isinstance(value, timedelta) else value), MAX_TTL_S)
+        if (data := self.get(key)) is None:
+            return False
+        with self._callers_patience():
+            write = RecordWrite(key=name(key), value=data, ttl=ttl_s) if ttl_s > 0 else RecordWrite(key=name(key))
+            if not self._records.try_write(_large_values.fit(self._records, write)) and ttl_s > 0:
+                # Only a deletion can change a stored success.
+                write.is_final = True
+                self._records.write(RecordWrite(key=write.key), write)
+        return True
+
     @contextmanager
     def combining_calls(self, task_ids: Iterable[str]) -> Iterator[None]:
         """Reads these tasks' results in advance, and stores the block's small results at its end."""
@@ -133,7 +149,7 @@ class Backend(KeyValueStoreBackend):
                 _large_values.fit(self._records, write)
             if effects := _effects.open_for(self.endpoint):
                 effects.store(self._records.namespace, write)
-            else:
+            elif self._write_or_abandon(request, partial(self._records.write, write)) is None:
                 self._records.write(write)
 
         self._within_size_limit(store, result, state)
@@ -253,8 +269,12 @@ class Backend(KeyValueStoreBackend):
             is_added = request.chord.get("options", {}).get(_ADDED) == request.id
             self._check_size(outcome)
             if (effects := _effects.open_for(self.endpoint)) is None:
-                return chord.add(request.id, outcome, is_added)
-            chord.stage(effects, request.id, outcome, is_added, partial(self._call_back, request))
+                return bool(self._write_or_abandon(request, partial(chord.add, request.id, outcome, is_added)))
+            abandon = partial(self._abandon, request)
+            if (request.delivery_info or {}).get("redelivered") and chord.was_abandoned_by(request.id):
+                abandon()
+            else:
+                chord.stage(effects, request.id, outcome, is_added, partial(self._call_back, request), abandon)
             return False
 
         if self._within_size_limit(add, self.encode_result(result, state), state):
@@ -264,6 +284,26 @@ class Backend(KeyValueStoreBackend):
                 self._call_back(request, entries)
                 chord.delete(entries)
 
+    def _write_or_abandon(self, request: Any, write: Callable[[], int]) -> int | None:
+        """Returns None if the task is a part of a chord, which has failed because there is no space for this write."""
+        is_part = bool(getattr(request, "chord", None) and request.group)
+        try:
+            with _patience.without_waiting_for_entries(is_part):
+                return write()
+        except errors.Unavailable as error:
+            if not is_part or error.reason != _patience.ENTRIES_FULL:
+                raise
+        self._abandon(request)
+        return None
+
+    def _abandon(self, request: Any) -> None:
+        if self._chord(request.group).abandon(request.id):
+            try:
+                raise exceptions.ChordError(_NO_SPACE)
+            except exceptions.ChordError as error:
+                log.error("chord %s failed: %s", request.group, error)
+                self.chord_error_from_stack(maybe_signature(request.chord, app=self.app), error)
+
     def _call_back(self, request: Any, entries: list[Record]) -> None:
         callback = maybe_signature(request.chord, app=self.app)
         header = self.restore_group(request.group, cache=False)
@@ -271,7 +311,9 @@ class Backend(KeyValueStoreBackend):
         try:
             values = self._join(header, _chords.outcomes(entries))
             step = "Callback"
-            callback.delay(values)
+            # A large argument is stored in entries, which share the limit with those of this chord.
+            with _patience.without_waiting_for_entries():
+                callback.delay(values)
         except Exception as error:
             if (
                 isinstance(error, errors.Unavailable)
@@ -290,7 +332,7 @@ class Backend(KeyValueStoreBackend):
             with allow_join_result():
                 return header.join_native(timeout=self.app.conf.result_chord_join_timeout)
         if outcomes is None:
-            raise exceptions.ChordError("the results of some parts have expired")
+            raise exceptions.ChordError("the results of some parts have expired, or exceeded --max-results")
         parts = sorted(map(self.decode, outcomes), key=lambda part: math.inf if part[0] is None else part[0])
         for _, task_id, state, value in parts:
             if state in states.PROPAGATE_STATES:

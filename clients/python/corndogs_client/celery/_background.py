@@ -31,10 +31,19 @@ def wait_until(is_done: Callable[[], object], timeout_s: float) -> None:
         time.sleep(0.005)
 
 
+def _native_thread_starter() -> Callable[..., object] | None:
+    """Returns the original function if gevent or eventlet has replaced threads with greenlets."""
+    start = None
+    if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
+        start = monkey.get_original("_thread", "start_new_thread")
+    elif (patcher := sys.modules.get("eventlet.patcher")) and patcher.is_monkey_patched("thread"):
+        start = patcher.original("_thread").start_new_thread
+    return start
+
+
 @functools.cache
 def _loop(pid: int) -> asyncio.AbstractEventLoop:
-    monkey = sys.modules.get("gevent.monkey")
-    if monkey is None or not monkey.is_module_patched("threading"):
+    if (start_thread := _native_thread_starter()) is None:
         return event_loops.loop()
     # In a greenlet, a busy task would stop the heartbeats, and Django would treat every task as asynchronous code.
     loops: list[asyncio.AbstractEventLoop] = []
@@ -43,7 +52,7 @@ def _loop(pid: int) -> asyncio.AbstractEventLoop:
         loops.append(asyncio.new_event_loop())
         loops[0].run_forever()
 
-    monkey.get_original("_thread", "start_new_thread")(run, ())
+    start_thread(run, ())
     wait_until(lambda: loops, 60)
     return loops[0]
 

@@ -5,7 +5,7 @@ import re
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import _state
 from kombu.utils.json import dumps, loads
@@ -16,6 +16,9 @@ from .._runtime import logs
 from .._runtime.log_throttle import LogThrottle
 from . import _large_values, _records
 from ._background import Background, Inbox, wait_until
+
+if TYPE_CHECKING:
+    from ._bindings import Binding
 
 log = logs.logger()
 
@@ -45,13 +48,20 @@ def to_write(exchange: str, kind: str, routing_key: str, message: dict[str, Any]
     return pb.RecordWrite(key=_key(exchange, kind, routing_key), append=True, value=dumps(message).encode(), ttl=_TTL_S)
 
 
+def send(records: _records.Records, exchange: str, kind: str, routing_key: str, message: dict[str, Any]) -> None:
+    records.write(_large_values.fit(records, to_write(exchange, kind, routing_key, message)))
+
+
 class Subscription:
     """One binding. It receives the messages that are published after its creation."""
 
-    def __init__(self, records: _records.Records, exchange: str, kind: str, routing_key: str, pattern: str) -> None:
+    def __init__(
+        self, exchange: str, binding: "Binding", records: _records.Records, accepts: Callable[[dict[str, Any]], bool]
+    ) -> None:
+        kind, routing_key, self._accepts = binding.kind, binding.routing_key, accepts
         keys = [_key(exchange, kind, each) for each in (routing_key, "worker." if kind == "topic" else routing_key)]
         self._records, self._namespace = records, records.namespace
-        self._pattern = re.compile(pattern)
+        self._pattern = re.compile(binding.pattern or "")
         self._delivered = dict.fromkeys(keys, "")
         self._delivered.update((key, f"{record.revision:019}") for key, record in records.get(keys).items())
         self._stop: Callable[[], object] | None = None
@@ -65,7 +75,8 @@ class Subscription:
             self._delivered[record.key] = record.entry
             try:
                 message = loads(_large_values.resolve(self._records, record.value))
-                is_wanted = self._pattern.match(message["properties"]["delivery_info"]["routing_key"])
+                routing_key = message["properties"]["delivery_info"]["routing_key"]
+                is_wanted = self._pattern.match(routing_key) and self._accepts(message)
             except (ValueError, KeyError, TypeError):
                 log.warning("ignoring an entry of %s that is not a Celery message", record.key)
                 return False

@@ -4,7 +4,7 @@ import logging
 import os
 from collections.abc import Callable, Container
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 from uuid import uuid4
 
@@ -12,12 +12,12 @@ from kombu.transport import virtual
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
-from ..looking import TaskFilter
-from . import _broadcasts, _deliveries, _envelopes, _large_values, _patience, _submits
+from .._proto.looking_pb2 import BulkTarget, CancelTasksRequest, CancelTasksResponse, TaskFilter
+from . import _broadcasts, _deliveries, _envelopes, _large_values, _patience, _requirements, _submits, _unprefixed
 from ._background import Background, Inbox, background
 from ._bindings import Binding, Bindings
 from ._deliveries import Capacity, Deliveries, Delivery, Verdict
-from ._endpoint import APPLICATION, Endpoint, endpoint, report_ignored
+from ._endpoint import APPLICATION, Endpoint, endpoint, report_ignored, warn_once
 from ._records import Records
 
 log = logging.getLogger("corndogs_client")
@@ -25,6 +25,7 @@ log = logging.getLogger("corndogs_client")
 # Long enough for a failover. `_patience` replaces it for tasks.
 _RETRY_FOR_S = 15
 _MAX_QUEUES = 100
+_PURGE_TASKS = 10_000
 _OPTIONS = ("lease", "queue_weights", "lowest_priority_first", "priority_steps", "queue_order_strategy")
 _KOMBU_OPTIONS = (
     "max_retries",
@@ -80,14 +81,23 @@ class Channel(virtual.Channel):
         self._inplace_augment_message(message, exchange, routing_key)
         kind = exchange and self._kind(exchange)
         if exchange and (namespace := _broadcasts.namespace_of(exchange, kind)):
-            write = _broadcasts.to_write(exchange, kind, routing_key, message)
-            if namespace == "events" and self._transport.events:
-                return self._transport.events.write(write)
-            records = self._records(namespace)
-            records.write(_large_values.fit(records, write))
-            return
+            return self._broadcast(namespace, exchange, kind, routing_key, message)
+        is_unprefixed = _unprefixed.is_continuing(self._endpoint)
         for queue in self._route(exchange, kind, routing_key) if exchange else [routing_key]:
-            _submits.publish(self._endpoint, self._endpoint.full_name(queue), message, self._priority_sign)
+            name = (is_unprefixed and self._endpoint.unprefixed(queue)) or self._endpoint.full_name(queue)
+            _submits.publish(self._endpoint, name, message, self._priority_sign)
+
+    def _broadcast(self, namespace: str, exchange: str, kind: str, routing_key: str, message: dict[str, Any]) -> None:
+        if namespace == "events" and self._transport.events:
+            return self._transport.events.write(_broadcasts.to_write(exchange, kind, routing_key, message))
+        message = {**message, APPLICATION: self._endpoint.application}
+        _broadcasts.send(self._records(namespace), exchange, kind, routing_key, message)
+        if other := self._unprefixed_commands(namespace, kind):
+            _unprefixed.copy_revocation(self, other, exchange, message)
+
+    def _unprefixed_commands(self, namespace: str, kind: str) -> Records | None:
+        name = (namespace, kind) == ("control", "fanout") and self._endpoint.unprefixed("celery.control")
+        return Records(self._endpoint, name) if name else None
 
     def _records(self, namespace: str) -> Records:
         return Records(self._endpoint, self._endpoint.namespace(namespace))
@@ -121,7 +131,15 @@ class Channel(virtual.Channel):
         return self._endpoint.client.queue_counts(self._endpoint.full_name(queue)).states.get("submitted", 0)
 
     def _purge(self, queue: str) -> int:
-        return self._endpoint.client.tasks.cancel(TaskFilter(queue=self._endpoint.full_name(queue), state="submitted"))
+        """Leaves the results pending, as other brokers do."""
+        waiting = TaskFilter(queue=self._endpoint.full_name(queue), current_state="submitted")
+        request = CancelTasksRequest(target=BulkTarget(filter=waiting, max_tasks=_PURGE_TASKS), skip_notices=True)
+        purged = 0
+        while True:
+            page = self._endpoint.call("CancelTasks", request, CancelTasksResponse)
+            purged, request.target.page_token = purged + page.changed, page.next_page_token
+            if not page.next_page_token:
+                return purged
 
     def _binding(self, queue: str, exchange: str, routing_key: str) -> Binding:
         kind = self._kind(exchange)
@@ -138,9 +156,13 @@ class Channel(virtual.Channel):
         if namespace is None:
             super().queue_bind(queue, exchange, routing_key, **options)
         elif (exchange, routing_key) not in (own := self._transport.subscriptions.setdefault(queue, {})):
-            own[exchange, routing_key] = _broadcasts.Subscription(
-                self._records(namespace), exchange, binding.kind, binding.routing_key, binding.pattern or ""
+            subscribe = partial(_broadcasts.Subscription, exchange, binding)
+            own[exchange, routing_key] = subscribe(
+                self._records(namespace), partial(_unprefixed.is_wanted, self._endpoint)
             )
+            if other := self._unprefixed_commands(namespace, binding.kind):
+                relay = partial(_unprefixed.relay_revocation, self, self._records(namespace), exchange)
+                own[other.namespace, exchange] = subscribe(other, relay)
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **options: Any) -> None:
         if subscription := self._transport.subscriptions.get(queue, {}).pop((exchange, routing_key), None):
@@ -226,17 +248,22 @@ class Channel(virtual.Channel):
         return self.occupies_slot(message)
 
     def _to_message(self, delivery: Delivery, queue: str, no_ack: bool) -> TaskMessage | None:
-        task, application = delivery.task, self._endpoint.application
+        task = delivery.task
         is_shared = task.queue != self._endpoint.full_name(queue)
         try:
             raw = _envelopes.decode(self._endpoint, task, queue)
             message = TaskMessage(raw, channel=self)
-            if is_shared and raw.get(APPLICATION, application) != application:
+            if is_shared and not _unprefixed.is_own(self._endpoint, raw):
                 raise ValueError("it belongs to another application")
         except Exception as error:
             self._refuse(delivery, error, is_shared)
             return None
         message.delivery, delivery.body_location = delivery, _envelopes.body_location(raw, task)
+        if is_shared:
+            delivery.unprefixed_for = self._endpoint.application
+            warn_once(
+                f"queue {task.queue!r} has tasks of a client of 0.3.0, which ignores global_keyprefix; upgrade it"
+            )
         if no_ack:
             delivery.acknowledge()
         else:
@@ -313,6 +340,7 @@ class Transport(virtual.Transport):
     )
 
     def __init__(self, client: Any, **kwargs: Any) -> None:
+        _requirements.check_client()
         super().__init__(client, **kwargs)
         self.subscriptions: dict[str, dict[tuple[str, str], _broadcasts.Subscription]] = {}
         self.events: _broadcasts.EventSender | None = None

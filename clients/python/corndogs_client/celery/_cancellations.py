@@ -4,6 +4,7 @@ The server leaves a notice in the namespace of the task's queue. The worker that
 """
 
 import asyncio
+import json
 import random
 from contextlib import suppress
 from functools import partial
@@ -19,7 +20,7 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto import records_pb2 as records
 from .._runtime.event_loops import now
-from . import _envelopes, _records
+from . import _envelopes, _patience, _records, _unprefixed
 from ._broker import TaskMessage
 from ._endpoint import log
 
@@ -30,7 +31,7 @@ _SWEEP_INTERVAL_S = 3600
 _ROUND_MS = 4000
 _MIN_WAIT_MS = 200
 # Celery's thread is blocked while it handles this many.
-_BATCH = 20
+_BATCH = 10
 
 
 class Cancellations:
@@ -56,9 +57,7 @@ class Cancellations:
             revisions: dict[str, int] = {}
             until = now() + _LOCK_S / 2
             while now() < until:
-                queues = [
-                    name for name, queue in self._channel.queues.items() if name == self._endpoint.full_name(queue)
-                ]
+                queues = list(self._channel.queues)
                 for queue in queues:
                     try:
                         revisions[queue] = await self._read(queue, revisions.get(queue, 0), _ROUND_MS // len(queues))
@@ -81,9 +80,10 @@ class Cancellations:
                 query.after_entry = notices[-1].entry
                 random.shuffle(notices)
                 for first in range(0, len(notices), _BATCH):
-                    done = asyncio.Event()
-                    self._inbox.put(partial(self._handle, queue, notices[first : first + _BATCH], done))
-                    await done.wait()
+                    duration: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+                    self._inbox.put(partial(self._handle_timed, queue, notices[first : first + _BATCH], duration))
+                    # This leaves half of Celery's thread to tasks, however many notices there are.
+                    await asyncio.sleep(await asyncio.shield(duration))
         return revision
 
     async def _page(self, queue: str, query: records.RecordQuery, wait_ms: int) -> Any:
@@ -92,17 +92,41 @@ class Cancellations:
             _records.READ, request, records.ReadRecordsResponse, changes=False, wait_s=wait_ms / 1000
         )
 
-    def _handle(self, queue: str, notices: list[records.Record], done: asyncio.Event) -> None:
+    def _handle_timed(self, queue: str, notices: list[records.Record], duration: "asyncio.Future[float]") -> None:
+        began = now()
         with suppress(errors.CorndogsError):
-            locks = [records.RecordWrite(key=_LOCKS, entry=each.entry, ttl=_LOCK_S, is_final=True) for each in notices]
-            request = records.WriteRecordsRequest(namespace=queue, writes=locks)
-            results = self._endpoint.call(_records.WRITE, request, records.WriteRecordsResponse).results
-            won = [notice for notice, result in zip(notices, results, strict=True) if result.is_applied]
-            if handled := [
-                records.RecordWrite(key=_NOTICES, entry=each.entry) for each in won if self._announce(queue, each)
-            ]:
-                _records.Records(self._endpoint, queue).write(*handled)
-        self._background.post(done.set)
+            self._handle(queue, notices)
+        self._background.post(partial(duration.set_result, now() - began))
+
+    def _handle(self, queue: str, notices: list[records.Record]) -> None:
+        name = self._channel.queues.get(queue)
+        if name is None:
+            return
+        if is_shared := queue != self._endpoint.full_name(name):
+            notices = [each for each in notices if self._is_own(each)]
+        with _unprefixed.continuing(self._endpoint.application if is_shared else None):
+            handled = [each for each in self._lock(queue, notices) if self._announce(queue, each)]
+        if deletions := [records.RecordWrite(key=_NOTICES, entry=each.entry) for each in handled]:
+            _records.Records(self._endpoint, queue).write(*deletions)
+
+    def _is_own(self, notice: records.Record) -> bool:
+        with suppress(ValueError, AttributeError):
+            return _unprefixed.is_own(self._endpoint, json.loads(notice.value))
+        return False
+
+    def _lock(self, queue: str, notices: list[records.Record]) -> list[records.Record]:
+        """Returns the notices that this worker must handle."""
+        locks = [records.RecordWrite(key=_LOCKS, entry=each.entry, ttl=_LOCK_S, is_final=True) for each in notices]
+        request = records.WriteRecordsRequest(namespace=queue, writes=locks)
+        try:
+            with _patience.without_waiting_for_entries():
+                results = locks and self._endpoint.call(_records.WRITE, request, records.WriteRecordsResponse).results
+        except errors.Unavailable as error:
+            if error.reason != _patience.ENTRIES_FULL:
+                raise
+            # Only handling the notices frees their space.
+            return notices
+        return [notice for notice, result in zip(notices, results, strict=True) if result.is_applied]
 
     def _announce(self, queue: str, notice: records.Record) -> bool:
         """Returns False if a later try may succeed."""

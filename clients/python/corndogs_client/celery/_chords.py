@@ -53,6 +53,7 @@ class Chord:
         outcome: bytes,
         is_added: bool,
         call_back: Callable[[list[Record]], object],
+        abandon: Callable[[], object],
     ) -> None:
         """Adds a part's outcome to the effects of its attempt."""
         key = self._records.namespace, self._key
@@ -62,6 +63,16 @@ class Chord:
             write.unless_total = _COMPLETE
             effects.entries.setdefault(key, []).append(write)
         effects.chords[key] = partial(self._finish_if_last, effects, call_back)
+
+        def release() -> None:
+            if effects.chords.pop(key, None):
+                del effects.entries[key]
+                abandon()
+            else:
+                # The callback has its arguments, whose pieces may have reduced this namespace's share.
+                self._delete_entries()
+
+        effects.releases[key] = release
 
     def _finish_if_last(self, effects: Effects, call_back: Callable[[list[Record]], object]) -> bool:
         key = self._records.namespace, self._key
@@ -83,6 +94,23 @@ class Chord:
     def is_complete(self) -> bool:
         return self._records.write(self._entry("size/", 0, b"0")) == _COMPLETE
 
+    def abandon(self, task_id: str) -> bool:
+        """Frees the chord's space, and makes the server ignore its later parts. Returns whether this part must report that.
+
+        The seal needs space, so a deletion precedes it. After a crash between the two, the last part finds outcomes missing.
+        """
+        self._delete_entries()
+        self._records.write(RecordWrite(key=self._key, value=_seal(task_id), is_final=True, ttl=self._ttl_s))
+        self._delete_entries()
+        return self.was_abandoned_by(task_id)
+
+    def was_abandoned_by(self, task_id: str) -> bool:
+        return self._records.get([self._key]).get(self._key, Record()).value == _seal(task_id)
+
+    def _delete_entries(self) -> None:
+        if deletions := [RecordWrite(key=self._key, entry=entry.entry) for entry in self._records.entries(self._key)]:
+            self._records.write(*deletions)
+
     def entries(self) -> list[Record]:
         return list(self._records.entries(self._key))
 
@@ -94,6 +122,10 @@ class Chord:
         deletions = [RecordWrite(key=self._key, entry=entry.entry) for entry in entries]
         seal = RecordWrite(key=self._key, is_final=True, ttl=self._ttl_s)
         return [seal, *deletions, RecordWrite(key=self._key)]
+
+
+def _seal(task_id: str) -> bytes:
+    return name(task_id).encode()
 
 
 def outcomes(entries: Sequence[Record]) -> list[bytes] | None:

@@ -15,7 +15,8 @@ from .._proto.records_pb2 import RecordWrite
 from .._runtime.event_loops import now
 from .._runtime.log_throttle import LogThrottle
 from .._status import Code
-from ._deliveries import OWN_ENDINGS
+from . import _patience
+from ._deliveries import OWN_ENDINGS, is_lease_expired
 from ._effects import Effects, Ticket
 from ._endpoint import log
 from ._records import Records
@@ -37,7 +38,7 @@ def is_superseded(ticket: Ticket) -> bool:
     task = ticket.endpoint.call("GetTaskStateByID", request, pb.GetTaskStateByIDResponse, changes=False).task
     if task.reports_handler:
         return task.attempt != ticket.attempt and not task.is_reserved
-    return task.current_state not in ("submitted", "dead") or not task.last_error.startswith("lease expired")
+    return task.current_state not in ("submitted", "dead") or not is_lease_expired(task)
 
 
 def has_committed(ticket: Ticket) -> bool:
@@ -59,12 +60,18 @@ class Commit:
         """Returns False if the attempt is superseded. It doesn't wait for capacity in `own_queues`; None means all."""
         while True:
             try:
-                return self._send_surplus() and self._send()
+                with _patience.without_waiting_for_entries(bool(self._effects.releases)):
+                    return self._send_surplus() and self._send()
             except errors.CorndogsError as error:
                 if error.reason == "lease_lost":
                     return False
                 if error.reason == "record_total":
                     self._add_callbacks()
+                elif error.reason == _patience.ENTRIES_FULL and self._effects.releases:
+                    if is_superseded(self._ticket):
+                        return False
+                    _, release = self._effects.releases.popitem()
+                    release()
                 elif error.reason == "message_too_large" and self._max_bytes > _MIN_BYTES:
                     self._max_bytes //= 2
                 elif error.reason in ("queue_full", "group_full"):
@@ -131,7 +138,8 @@ class Commit:
             return False
         # The first value is the task's own result.
         for namespace, key in list(islice(values, 1, None)) if has_many_values else ():
-            Records(self._ticket.endpoint, namespace).write(values.pop((namespace, key)))
+            Records(self._ticket.endpoint, namespace).write(values[namespace, key])
+            del values[namespace, key]
         while len(tasks) > _MAX_TASKS or task_bytes > self._max_bytes:
             batch = tasks[:_AHEAD_TASKS]
             if sum(len(task.payload) for task in batch) > self._max_bytes:

@@ -83,6 +83,11 @@ def failure_of(error: BaseException, traceback: str | None = None) -> pb.FailTas
     return pb.FailTaskRequest(message=wire.message(outcomes.describe_error(error)), error_details=details)
 
 
+def is_lease_expired(task: pb.Task) -> bool:
+    """Servers before 0.5.0 report this only as text."""
+    return task.is_lease_expired if task.HasField("is_lease_expired") else task.last_error.startswith("lease expired")
+
+
 class Verdict(Enum):
     """The result of an attempt's own commit."""
 
@@ -103,6 +108,8 @@ class Delivery:
         """Whether the server accepts tasks and records with its outcome."""
         self.celery_id = ""
         self.body_location: tuple[str, str] | None = None
+        self.unprefixed_for: str | None = None
+        """The application, if the task came from a queue without its `global_keyprefix`."""
         self.interrupt: Callable[[], object] = lambda: None
         """Called in Celery's thread if the task is canceled."""
         self.awaits_pool = False
@@ -121,7 +128,7 @@ class Delivery:
         """Whether the last attempt has lost its worker, and this delivery only serves to report that."""
         task = self.task
         # A task that an operator has moved out of `dead` also has no attempts left.
-        return 0 < task.max_attempts <= task.failed_attempts and task.last_error.startswith("lease expired")
+        return 0 < task.max_attempts <= task.failed_attempts and is_lease_expired(task)
 
     def record(self, error: BaseException, traceback: str | None = None) -> None:
         """Turns the acknowledgment or rejection into a failure."""

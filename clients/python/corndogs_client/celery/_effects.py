@@ -41,6 +41,8 @@ class Effects:
         self.entries: dict[tuple[str, str], list[RecordWrite]] = {}
         self.chords: dict[tuple[str, str], Callable[[], bool]] = {}
         """Each adds the callback of a chord, if the attempt is its last part."""
+        self.releases: dict[tuple[str, str], Callable[[], object]] = {}
+        """Each frees the space of a chord, if the commit cannot succeed without that."""
         self.afterwards: list[Callable[[], object]] = []
 
     def is_empty(self) -> bool:
@@ -55,7 +57,7 @@ class Effects:
             self.values[namespace, write.key], self.known[namespace, write.key] = write, write.value
 
     def drop_records(self) -> None:
-        for each in (self.values, self.known, self.entries, self.chords, self.afterwards):
+        for each in (self.values, self.known, self.entries, self.chords, self.releases, self.afterwards):
             each.clear()
 
 

@@ -60,6 +60,7 @@ class Endpoint:
         """Redis's option `global_keyprefix`, which follows `prefix`."""
         self.application = self.prefix + keyprefix
         self._names: dict[str, str] = {}
+        self._unprefixed: dict[str, str | None] = {}
         self._max_bytes, self._max_bytes_until = 0, 0.0
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -87,6 +88,13 @@ class Endpoint:
                 full = self.prefix + name
             self._names[name] = full
         return self._names[name]
+
+    def unprefixed(self, name: str) -> str | None:
+        """Returns the name that 0.3.0 uses instead of `full_name`, if it differs and the token has a role on it."""
+        if self.keyprefix and name not in self._unprefixed:
+            other = self.prefix + name
+            self._unprefixed[name] = other if other != self.full_name(name) and self.can_access(other) else None
+        return self._unprefixed.get(name)
 
     def namespace(self, name: str) -> str:
         """Returns the full name of a namespace of records."""
@@ -136,9 +144,9 @@ def _shared(urls: tuple[str, ...], retry_for_s: float, files: tuple[tuple[str, s
 
 def report_ignored(setting: str, options: Mapping[str, Any], supported: Sequence[str]) -> None:
     if ignored := options.keys() - {*_FILES, "retry_for", "global_keyprefix", *supported}:
-        _warn_once(f"Corndogs ignores these {setting}: {', '.join(sorted(ignored))}")
+        warn_once(f"Corndogs ignores these {setting}: {', '.join(sorted(ignored))}")
 
 
 @functools.cache
-def _warn_once(text: str) -> None:
+def warn_once(text: str) -> None:
     log.warning("%s", text)

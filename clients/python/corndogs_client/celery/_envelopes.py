@@ -11,10 +11,12 @@ from typing import Any
 from kombu.compression import compress
 from kombu.utils.json import dumps, loads
 
+from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.records_pb2 import RecordWrite
 from . import _large_values, _records
 from ._endpoint import APPLICATION, Endpoint
+from ._patience import ENTRIES_FULL
 from ._records import MAX_TTL_S, Records
 from ._revocations import find_live
 
@@ -61,8 +63,13 @@ def _store_body(records: Records, body: bytes, limit: int, celery_id: str) -> st
     pieces = _large_values.split(body, limit, MAX_TTL_S)
     # The condition always holds, but requires the cluster version that indexes ids. A sweep would not find earlier tasks.
     owner = RecordWrite(key=_OWNERS, entry=pieces[0].key, value=celery_id.encode(), ttl=MAX_TTL_S, unless_total=-1)
-    for write in (owner, *pieces):
-        records.write(write)
+    try:
+        for write in (owner, *pieces):
+            records.write(write)
+    except errors.Unavailable as error:
+        if error.reason == ENTRIES_FULL:
+            records.write(*body_deletions(owner.entry))
+        raise
     return owner.entry
 
 

@@ -10,6 +10,8 @@ from .._runtime.event_loops import now
 from .._transport.nodes import Call
 
 FAILOVER_S = 6.0
+# The reason for rejecting a write to a namespace in which nothing can be evicted.
+ENTRIES_FULL = "entries_full"
 # A try takes at most a third of a call's patience.
 _NEXT_TRY_S = 15.0
 
@@ -34,6 +36,19 @@ def using(patience: Patience | None) -> Iterator[None]:
         current.reset(token)
 
 
+_waits_for_entries = ContextVar("corndogs_waits_for_entries", default=True)
+
+
+@contextmanager
+def without_waiting_for_entries(is_enabled: bool = True) -> Iterator[None]:
+    """Raises ENTRIES_FULL immediately, for a caller whose own entries may fill the namespace."""
+    token = _waits_for_entries.set(not is_enabled)
+    try:
+        yield
+    finally:
+        _waits_for_entries.reset(token)
+
+
 def of_caller(options: Mapping[str, Any], retry: bool = True, policy: Mapping[str, Any] | None = None) -> Patience:
     """Follows the transport's options and Celery's retry policy, unless a task or beat makes the call."""
     policy = policy or {}
@@ -50,7 +65,9 @@ def of_caller(options: Mapping[str, Any], retry: bool = True, policy: Mapping[st
 
 
 def adjust(nodes: int, call: Call) -> None:
-    if patience := current.get():
+    if call.reason == ENTRIES_FULL and not _waits_for_entries.get():
+        call.patience_s = 0
+    elif patience := current.get():
         elapsed_s = now() - call.began
         has_time = elapsed_s < patience.retry_for_s or (call.tries < nodes and elapsed_s < FAILOVER_S)
         call.patience_s = elapsed_s + min(_NEXT_TRY_S, patience.deadline - now()) if has_time else 0

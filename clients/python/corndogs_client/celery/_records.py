@@ -36,6 +36,11 @@ class Records:
             answer = self.endpoint.call(WRITE, request, pb.WriteRecordsResponse, changes=appends)
         return answer.results[-1].total
 
+    def try_write(self, write: pb.RecordWrite) -> bool:
+        """Returns False if the target is final."""
+        request = pb.WriteRecordsRequest(namespace=self.namespace, writes=[write])
+        return self.endpoint.call(WRITE, request, pb.WriteRecordsResponse, changes=False).results[0].is_applied
+
     def read(
         self, queries: Sequence[pb.RecordQuery], wait_s: float = 0, retry_for_s: float | None = None
     ) -> pb.ReadRecordsResponse:

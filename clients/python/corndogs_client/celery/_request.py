@@ -20,7 +20,7 @@ from celery.worker import request, state
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime.event_loops import now
-from . import _patience
+from . import _patience, _unprefixed
 from ._attempts import Attempt, is_expected, unwrapped
 from ._commits import has_committed
 from ._deliveries import Delivery, Verdict
@@ -228,11 +228,13 @@ class Request(request.Request):
     @contextmanager
     def _committing(self, ticket: Ticket | None, error: BaseException | None = None) -> Iterator[None]:
         """Makes an outcome atomic that the worker stores in place of the pool process."""
+        lineage = _unprefixed.continuing(self._delivery.unprefixed_for if self._delivery else None)
         if ticket is None or self._delivery is None:
-            yield
+            with lineage:
+                yield
             return
         patience = _patience.Patience(math.inf, now() + _PATIENCE_S)
-        with _patience.using(patience), Attempt(ticket, patience.deadline, None, self.task) as attempt:
+        with lineage, _patience.using(patience), Attempt(ticket, patience.deadline, None, self.task) as attempt:
             attempt.began -= max(time.time() - self.time_start, 0) if self.time_start else 0
             if self._delivery.is_settled:
                 attempt.verdict = Verdict.SUPERSEDED

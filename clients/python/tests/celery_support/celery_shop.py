@@ -159,6 +159,15 @@ def note_call(path, text):
     note(path, text)
 
 
+def filler(log, size):
+    note(log, "part")
+    return os.urandom(size // 2).hex()
+
+
+app.task(filler, name="filler")
+app.task(filler, name="filler_early", acks_late=False)
+
+
 @app.task(name="length")
 def length(value):
     return len(value)
