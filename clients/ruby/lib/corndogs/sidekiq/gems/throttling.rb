@@ -12,7 +12,7 @@ module Corndogs
       end
 
       class << self
-        def loaded? = ::Sidekiq.const_defined?(:Throttled, false)
+        def loaded? = !defined?(::Sidekiq::Throttled::Strategy).nil?
         def install = loaded? && ::Sidekiq::Throttled::Strategy.prepend(Strategy)
 
         # The server's names of the queues that the gem has paused, because it has throttled their jobs repeatedly.

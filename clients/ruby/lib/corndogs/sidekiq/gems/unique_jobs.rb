@@ -30,7 +30,8 @@ module Corndogs
       end
 
       class << self
-        def loaded? = Object.const_defined?(:SidekiqUniqueJobs, false)
+        # Bundler may have loaded only its version.
+        def loaded? = !defined?(::SidekiqUniqueJobs::Middleware).nil?
 
         def install
           return if !loaded? || ::SidekiqUniqueJobs::Middleware::Server.include?(Server)
