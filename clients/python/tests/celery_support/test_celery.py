@@ -10,7 +10,7 @@ import pytest
 import trustme
 from celery import chord, group
 from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
-from celery_harness import Shop, until
+from celery_harness import Shop, lines, until
 from kombu.exceptions import EncodeError
 from servers import PATIENCE, metric
 
@@ -402,3 +402,50 @@ def test_full_namespace_delays_results_until_a_chord_releases_its_space(start):
         Shop(server).app.backend.mark_as_done("other", 1)
         counter.delete(counter.entries())
         assert result.get(PATIENCE) == 1
+
+
+@pytest.mark.parametrize("task", ["filler", "filler_early"])
+def test_chord_above_the_size_limit_fails_once_and_frees_its_space(start, tmp_path, task):
+    shop, log = Shop(start("--max-results", "1MiB")), tmp_path / "log"
+    callback = shop.signature("length").on_error(shop.app.signature("note", (str(log), "errback"), immutable=True))
+    parts = [shop.signature(task, str(log), 200_000).set(ignore_result=True) for _ in range(12)]
+    with shop.worker("threads"):
+        result = chord(parts, callback, app=shop.app).delay()
+        failure = shop.app.AsyncResult(result.id).get(PATIENCE, propagate=False)
+        assert isinstance(failure, ChordError)
+        assert "--max-results" in str(failure)
+        until(lambda: not shop.client.queue_counts(shop.queue).states)
+        assert sorted(lines(log)) == ["errback", *["part"] * 12]
+        assert shop.app.backend._chord(result.parent.id).entries() == []
+        assert chord(parts[:2], shop.signature("length"), app=shop.app).delay().get(PATIENCE) == 2
+
+
+def test_part_that_crashes_after_abandoning_its_chord_reports_that_when_it_runs_again(shop):
+    result = chord([shop.signature("again").set(queue="later")], shop.signature("echo"), app=shop.app).delay()
+    assert shop.app.backend._chord(result.parent.id).abandon(result.parent[0].id)
+    shop.app.control.add_consumer("later")
+    assert "--max-results" in str(shop.app.AsyncResult(result.id).get(PATIENCE, propagate=False))
+
+
+def test_chord_whose_callback_takes_half_of_the_size_limit_finishes(start, tmp_path):
+    shop = Shop(start("--max-results", "1MiB", "--max-payload", "256KiB"))
+    parts = [shop.signature("filler", str(tmp_path / "log"), 200_000).set(ignore_result=True) for _ in range(5)]
+    with shop.worker("solo"):
+        assert chord(parts, shop.signature("length"), app=shop.app).delay().get(PATIENCE) == 5
+
+
+def test_expire_changes_the_lifetime_of_a_value_and_of_a_success(start, clock):
+    backend = Shop(start(clock=clock)).app.backend
+    backend.set("short", "a")
+    backend.set("long", "b")
+    backend.mark_as_done("task", 1)
+    assert all(backend.expire(key, 30) for key in ("short", backend.get_key_for_task("task")))
+    assert (backend.expire("long", 2 * 86_400), backend.expire("missing", 30)) == (True, False)
+    backend.mark_as_started("task")
+    assert (backend.get("short"), backend.get_state("task")) == (b"a", "SUCCESS")
+    clock.advance(60)
+    until(lambda: backend.get("short") is None and backend.get(backend.get_key_for_task("task")) is None)
+    backend.set("default", "c")
+    clock.advance(86_460)
+    until(lambda: backend.get("default") is None)
+    assert backend.get("long") == b"b"

@@ -93,6 +93,16 @@ def test_canceled_part_fails_its_chord(shop):
     assert part.state == "REVOKED"
 
 
+def test_cancel_by_filter_ends_results_and_chords_but_celery_purge_does_not(shop):
+    purged = shop.send("echo", 1, countdown=3600)
+    assert shop.app.control.purge() >= 1
+    parts = [shop.signature("echo", 1).set(countdown=3600) for _ in range(25)]
+    result = chord(parts, shop.signature("echo"), app=shop.app).delay()
+    assert shop.client.tasks.cancel(TaskFilter(queue=shop.queue, state="submitted")) == 25
+    assert isinstance(shop.app.AsyncResult(result.id).get(PATIENCE, propagate=False), ChordError)
+    assert ({part.state for part in result.parent.results}, purged.state) == ({"REVOKED"}, "PENDING")
+
+
 def test_cancel_interrupts_a_running_task(shop, tmp_path):
     result = shop.send("gated", str(tmp_path))
     until(lambda: lines(tmp_path / "log"))

@@ -1,15 +1,17 @@
-"""Sizes, options and retry settings that applications bring from Redis."""
+"""The runs of the same program on Redis, and the sizes, options and retry settings that applications bring from it."""
 
 import json
 import random
+import socket
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
 from celery import chord, group
-from celery_harness import Shop, lines
+from celery_harness import Shop, lines, redis_url, until  # noqa: F401
 from kombu import Exchange, Queue
 from kombu.exceptions import OperationalError
 from proxy import Proxy
@@ -17,7 +19,7 @@ from servers import PATIENCE, Server
 
 from corndogs_client import Submit, TaskFilter
 from corndogs_client._proto.looking_pb2 import UpdateTasksRequest, UpdateTasksResponse
-from corndogs_client.celery import _envelopes
+from corndogs_client.celery import _broker, _envelopes
 from corndogs_client.celery._records import Records
 
 NOISE = random.Random(1).randbytes(40_000).hex()
@@ -30,6 +32,101 @@ def shop(tmp_path_factory):
     with shop.worker("threads"):
         yield shop
     server.stop()
+
+
+# How the function ends, and the hook in which its process crashes.
+ENDINGS = [
+    ("return", None),
+    ("raise", None),
+    ("retry", None),
+    ("ignore", None),
+    ("exit", None),
+    ("return", "on_success"),
+    ("return", "task_postrun"),
+    ("raise", "on_failure"),
+    ("retry", "on_retry"),
+    ("ignore", "task_postrun"),
+]
+# A wrong redelivery would otherwise take minutes to end.
+TWO_ATTEMPTS = {"corndogs": {"max_attempts": 2}}
+
+
+def wait_until_idle(shop, worker):
+    def is_idle():
+        counts = shop.client.queue_counts(shop.queue).states
+        inspect = shop.app.control.inspect([worker], timeout=PATIENCE)
+        is_empty = not (counts.get("submitted") or counts.get("submitted-working"))
+        return is_empty and inspect.reserved() == inspect.active() == {worker: []}
+
+    until(is_idle)
+
+
+def count_runs(shop, folder, worker):
+    """How often the function, each hook and the error callback run, for each ending."""
+    logs = {ending: folder / "-".join(map(str, ending)) for ending in ENDINGS}
+    for ending, log in logs.items():
+        errback = shop.app.signature("note", (str(log), "errback"), immutable=True)
+        shop.send(
+            "traced", str(log), *ending, link_error=errback, headers=TWO_ATTEMPTS, ignore_result=ending[0] == "retry"
+        )
+    # Celery's pool repeats a task whose process dies before the worker has seen its start.
+    inspect, crashes = shop.app.control.inspect([worker], timeout=PATIENCE), sum(bool(hook) for _, hook in ENDINGS)
+    until(
+        lambda: sum(bool(each["args"][2]) for each in inspect.active()[worker] if each["name"] == "traced") == crashes
+    )
+    (folder / "crash").touch()
+    until(lambda: all(lines(log).count("run") > (ending == "retry") for (ending, _), log in logs.items()))
+    wait_until_idle(shop, worker)
+    # The error callbacks are ahead of this task.
+    shop.send("note", str(folder / "last"), "last")
+    until(lambda: lines(folder / "last"))
+    wait_until_idle(shop, worker)
+    return {ending: Counter(lines(log)) for ending, log in logs.items()}
+
+
+def count_runs_before_mail(shop, log, method):
+    gate = log.with_suffix(".gate")
+    shop.send("block", str(gate), queue="serial")
+    for _ in range(8):
+        shop.send("poll", str(log), method, queue="serial")
+    shop.send("note", str(log), "mail", queue="serial")
+    gate.touch()
+    until(lambda: "mail" in lines(log))
+    return lines(log).index("mail")
+
+
+def count_survivors(shop, log, workers):
+    """A MemoryError stops the worker that gets it."""
+    shop.send("traced", str(log), "memory", queue="both", headers=TWO_ATTEMPTS)
+    until(lambda: any(each.poll() is not None for each in workers))
+    until(lambda: set(shop.client.queue_counts(f"{shop.prefix}.both").states) <= {"dead"})
+    return lines(log).count("run"), sum(each.poll() is None for each in workers)
+
+
+def observe(server, url, has_backend, folder):
+    shop = Shop(server, url, result_backend="disabled")
+    shop.settings = {"result_backend": shop.url if has_backend else "disabled"}
+    folder.mkdir()
+    with (
+        shop.worker("prefork", "-c7", "-Q", "celery,both", name="parallel@test") as parallel,
+        shop.worker("prefork", "-c1", "-Q", "serial,both", name="serial@test") as serial,
+    ):
+        seen = count_runs(shop, folder, "parallel@test")
+        for method in ("retry", "requeue"):
+            seen[method] = count_runs_before_mail(shop, folder / method, method)
+        return {**seen, "memory": count_survivors(shop, folder / "memory", [parallel, serial])}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_backend", [False, True], ids=["no-backend", "backend"])
+def test_runs_hooks_order_and_surviving_workers_match_redis(shared_server, redis_url, tmp_path, has_backend):  # noqa: F811
+    expected = observe(shared_server, redis_url, has_backend, tmp_path / "redis")
+    assert (expected["retry"], expected["requeue"], expected["memory"]) == (8, 8, (1, 1))
+    for ending, crash_at in ENDINGS:
+        # The guide lists this difference: a crash in a hook doesn't call the error callbacks.
+        if crash_at:
+            expected[ending, crash_at]["errback"] = int(ending == "raise")
+    assert observe(shared_server, None, has_backend, tmp_path / "corndogs") == expected
 
 
 def stored_bodies(shop, queue):
@@ -114,6 +211,55 @@ def test_keyprefix_separates_applications_but_drains_tasks_from_before_it(shared
         assert staging.app.AsyncResult("old").get(PATIENCE) == 1
         assert staging.task(staging.send("echo", 1), "completed").queue == f"{staging.prefix}.staging:celery"
         assert (production.task(foreign, "submitted").failed_attempts, foreign.state) == (0, "PENDING")
+
+
+def stored_commands(shop, namespace):
+    entries = Records(shop.app.backend.endpoint, f"{shop.prefix}.{namespace}").entries("celery.pidbox")
+    return [json.loads(json.loads(each.value)["body"]) for each in entries]
+
+
+def test_keyprefix_keeps_the_chains_and_revocations_of_clients_that_ignore_it(shared_server):
+    new = Shop(shared_server, broker_transport_options={"global_keyprefix": "shop:"})
+    old, other = Shop(shared_server, new.url), Shop(shared_server, new.url)
+    with new.worker("threads"), old.worker("threads", "-Q", "mail", name="old@test"):
+        with pytest.MonkeyPatch.context() as patch:
+            # A client of 0.3.0 doesn't name its application.
+            for module in (_broker, _envelopes):
+                patch.setattr(module, "APPLICATION", "unknown")
+            chained = (old.signature("echo", 1) | old.signature("echo").set(queue="mail")).delay()
+            old.app.control.shutdown(destination=[f"celery@{socket.gethostname()}"])
+            old.app.control.revoke("from-old")
+        other.app.control.revoke("foreign")
+        assert chained.get(PATIENCE) == 1
+        assert until(lambda: new.app.control.inspect(limit=1).revoked().popitem()[1]) == ["from-old"]
+
+        new.app.control.revoke("from-new")
+        new.app.control.enable_events()
+        old_commands, new_commands = (stored_commands(new, name) for name in ("celery.control", "shop:celery.control"))
+        assert old_commands[-1]["arguments"]["task_id"] == "from-new"
+        # Workers of 0.4.0 listen only here.
+        assert [each["arguments"].get("task_id") for each in new_commands].count("from-old") == 1
+        # An application of this version recognizes that it belongs to another one.
+        assert "from-new" not in old.app.control.inspect(["old@test"], timeout=PATIENCE).revoked()["old@test"]
+
+
+def test_requeued_message_goes_behind_the_waiting_ones(shared_server):
+    with Shop(shared_server).app.connection() as connection, connection.SimpleQueue("orders") as queue:
+        for order in ("first", "second"):
+            queue.put(order)
+        queue.get_nowait().requeue()
+        assert [queue.get_nowait().payload for _ in range(2)] == ["second", "first"]
+
+
+def test_busy_solo_worker_leaves_tasks_to_others(shared_server):
+    shop = Shop(shared_server)
+    with shop.worker("solo"):
+        busy = shop.send("block", "/missing")
+        until(lambda: busy.info)
+        waiting = [shop.send("echo", number) for number in range(3)]
+        with shop.app.connection() as connection:
+            claimed = [connection.default_channel.basic_get("celery") for _ in waiting]
+    assert [each and each.headers["id"] for each in claimed] == [each.id for each in waiting]
 
 
 def test_ignored_options_are_reported(shared_server, caplog):
