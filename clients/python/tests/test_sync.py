@@ -77,6 +77,7 @@ def test_a_tasks_life(client):
 
 def test_queue_reports_its_size_and_storage_settings(client):
     client.queues.set("q", max_bytes=2**33, dead_retention=timedelta(days=2))
+    assert client.queues.set("q", due_order=True).due_order
     client.submit(Submit("q", payload="x" * 5000))
     queue = client.queues.get("q")
     assert (queue.settings.max_bytes, queue.settings.dead_retention) == (2**33, timedelta(days=2))

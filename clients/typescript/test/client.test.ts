@@ -133,6 +133,7 @@ describe("a client", { concurrency: true }, () => {
       maxWaitingPerGroup: 2,
       maxBytes: 2 ** 33,
       deadRetention: { seconds: 60 },
+      dueOrder: true,
       maxClaimsPerSecond: 9,
       groupBy: "org",
       fair: true,

@@ -141,7 +141,7 @@ def test_functions_have_statistics_and_a_history(sh):
 
 def test_queue_limits_are_listed_and_deleted_with_the_queue(sh):
     sh("queue set mail --rate-limit 10/s --concurrency 3 --group-by t --fair --weight a=2 --backoff 1s")
-    sh("queue set mial --order-by t --dead-stops-order --payload-retention 1d")
+    sh("queue set mial --order-by t --due-order --dead-stops-order --payload-retention 1d")
     for command in ["limit list", "queue get mail"]:
         shown = sh.text(command)
         assert re.search("concurrency:? +3", shown) and "mail-rate-limit: 10" in shown

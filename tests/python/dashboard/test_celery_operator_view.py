@@ -4,6 +4,7 @@ import base64
 import json
 import subprocess
 import zlib
+from urllib.error import HTTPError
 from uuid import uuid4
 
 import pytest
@@ -69,7 +70,11 @@ def store_result(server, celery_id, result) -> None:
 
 def notices(server) -> set[str]:
     request = {"namespace": QUEUE, "queries": [{"key": "corndogs.canceled", "entries": True}]}
-    return {record["entry"] for record in call(server, "ReadRecords", request, "RecordService").get("records", [])}
+    found = set()
+    while page := call(server, "ReadRecords", request, "RecordService").get("records"):
+        found |= {record["entry"] for record in page}
+        request["queries"][0]["afterEntry"] = page[-1]["entry"]
+    return found
 
 
 def test_search_matches_only_decoded_arguments(shop):
@@ -134,6 +139,57 @@ def test_every_cancellation_leaves_notices(shop, open_page):
     submit(shop)
     run(shop, "queue", "delete", QUEUE, "--yes")
     assert notices(shop) == {running, named, selected, *purged}
+
+
+def submit_mixed(server, count) -> set[str]:
+    """Submits Celery tasks with large payloads between native ones, and returns the uuids of the former."""
+    labels = [{"celery_id": str(number)} if number % 50 >= 10 else {} for number in range(count)]
+    tasks = [{"queue": QUEUE, "payload": encode("x" * 4000), "metadata": each} for each in labels]
+    submitted = call(server, "SubmitTasks", {"tasks": tasks})["tasks"]
+    return {task["uuid"] for task in submitted if "metadata" in task}
+
+
+def test_cancellation_by_filter_leaves_notices_in_several_steps(shop):
+    uuids = submit_mixed(shop, 600)
+    target = {"filter": {"queue": QUEUE}}
+    first = call(shop, "CancelTasks", {"target": {**target, "maxTasks": 15}})
+    assert first["changed"] == "15" and len(notices(shop)) == 5
+    assert call(shop, "CancelTasks", {"target": target}) == {"matched": "585", "changed": "585"}
+    assert notices(shop) == uuids
+
+
+def test_cancellation_reports_the_notices_that_do_not_fit(start):
+    server = start("--max-results", "2MiB")
+    set_limit(server, name="any", queues=["else"])
+    uuids = submit_mixed(server, 300)
+    output = run(server, "queue", "purge", QUEUE, "--yes")
+    written = len(notices(server))
+    assert 100 < written < 140
+    assert "300 canceled" in output and f"notify Celery of {len(uuids) - written} canceled tasks" in output
+
+
+@pytest.mark.parametrize(("has_entries", "reason"), [(True, "entries_full"), (False, "records_full")])
+def test_rejection_shows_whether_eviction_can_make_space(start, has_entries, reason):
+    server = start("--max-results", "1MiB")
+    set_limit(server, name="any", queues=["else"])
+
+    def write(key, entry):
+        writes = [{"key": key, "entry": entry, "value": encode("x" * 100_000), "ttl": 600}]
+        call(server, "WriteRecords", {"namespace": "celery.results", "writes": writes}, "RecordService")
+
+    with pytest.raises(HTTPError):
+        for number in range(20):
+            write(*(("chord", str(number)) if has_entries else (str(number), "")))
+    with pytest.raises(HTTPError) as rejected:
+        write("chord", "last")
+    assert (rejected.value.code, rejected.value.headers["corndogs-reason"]) == (503, reason)
+
+
+def test_task_is_found_by_its_active_job_id(shop):
+    job_id = str(uuid4())
+    metadata = {"function": "MailJob", "sidekiq_jid": "0a1b", "active_job_id": job_id}
+    task = call(shop, "SubmitTask", {"queue": "default", "metadata": metadata})["task"]
+    assert task["uuid"] in run(shop, "task", "get", job_id)
 
 
 def test_pages_mask_and_edit_arguments(shop, open_page):

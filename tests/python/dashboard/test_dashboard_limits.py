@@ -240,7 +240,10 @@ def test_fair_scheduling_and_ordering_are_configurable(start, open_page):
     page.get_by_role("button", name="Set ordering").click()
     page.get_by_role("button", name="Block on dead tasks").click()
     expect(page.get_by_text("blocks later ones until it is requeued or purged")).to_be_visible()
+    page.get_by_role("button", name="Order by due time").click()
+    expect(page.get_by_text("join the queue when they become due")).to_be_visible()
     now = settings()
+    assert now["dueOrder"]
     assert (now["fair"], now["weights"], now["orderBy"], now["deadStopsOrder"]) == (
         True,
         {"acme": "3"},
