@@ -399,6 +399,7 @@ fn settings(chance: &mut SeededRng) -> SetQueue {
             keys: texts(chance.pick(order)),
         }),
         dead_stops_order: Some(chance.one_in(4)),
+        has_due_order: Some(is_fair),
         max_in_flight_per_group: Some(chance.pick(&[0, 0, 2])),
         is_paused: chance.one_in(8).then_some(true),
         pause_s: 10,
