@@ -229,9 +229,9 @@ class Concluded(NamedTuple):
     """Their Celery ids."""
 
 
-def run(trace: Original, unprefixed_for: str | None, *args: Any) -> Any:
+def run(trace: Original, lineage: _unprefixed.Lineage | None, *args: Any) -> Any:
     """Runs Celery's tracer in the pool."""
-    with _unprefixed.continuing(unprefixed_for):
+    with _unprefixed.continuing(lineage):
         return _run(trace, *args)
 
 

@@ -149,7 +149,7 @@ class Backend(KeyValueStoreBackend):
                 _large_values.fit(self._records, write)
             if effects := _effects.open_for(self.endpoint):
                 effects.store(self._records.namespace, write)
-            elif self._write_or_abandon(request, partial(self._records.write, write)) is None:
+            elif not self._store_for_part(request, write):
                 self._records.write(write)
 
         self._within_size_limit(store, result, state)
@@ -284,14 +284,21 @@ class Backend(KeyValueStoreBackend):
                 self._call_back(request, entries)
                 chord.delete(entries)
 
+    def _store_for_part(self, request: Any, write: RecordWrite) -> bool:
+        """Returns False if the task is not a part of a chord, or that chord has failed for lack of space."""
+        if not (getattr(request, "chord", None) and request.group):
+            return False
+        # The server reports a namespace as full of entries only to a call that writes one.
+        writes = write, self._chord(request.group).neutral_entry()
+        return self._write_or_abandon(request, partial(self._records.write, *writes)) is not None
+
     def _write_or_abandon(self, request: Any, write: Callable[[], int]) -> int | None:
-        """Returns None if the task is a part of a chord, which has failed because there is no space for this write."""
-        is_part = bool(getattr(request, "chord", None) and request.group)
+        """Returns None if the task's chord has failed, because there is no space for this write."""
         try:
-            with _patience.without_waiting_for_entries(is_part):
+            with _patience.without_waiting_for_entries():
                 return write()
         except errors.Unavailable as error:
-            if not is_part or error.reason != _patience.ENTRIES_FULL:
+            if error.reason != _patience.ENTRIES_FULL:
                 raise
         self._abandon(request)
         return None

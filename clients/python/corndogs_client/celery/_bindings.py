@@ -39,7 +39,7 @@ class Bindings:
     def read(self, exchange: str, may_be_cached: bool = True) -> list[Binding]:
         """Returns the newest binding first."""
         endpoint, bindings = self._records.endpoint, self._read(self._records, exchange, may_be_cached)
-        if _unprefixed.is_continuing(endpoint) and (namespace := endpoint.unprefixed("celery.bindings")):
+        if _unprefixed.current(endpoint) and (namespace := endpoint.unprefixed("celery.bindings")):
             return bindings + self._read(_records.Records(endpoint, namespace), exchange, may_be_cached)
         return bindings
 

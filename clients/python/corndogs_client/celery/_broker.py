@@ -82,10 +82,9 @@ class Channel(virtual.Channel):
         kind = exchange and self._kind(exchange)
         if exchange and (namespace := _broadcasts.namespace_of(exchange, kind)):
             return self._broadcast(namespace, exchange, kind, routing_key, message)
-        is_unprefixed = _unprefixed.is_continuing(self._endpoint)
         for queue in self._route(exchange, kind, routing_key) if exchange else [routing_key]:
-            name = (is_unprefixed and self._endpoint.unprefixed(queue)) or self._endpoint.full_name(queue)
-            _submits.publish(self._endpoint, name, message, self._priority_sign)
+            name, routed = _unprefixed.destination(self._endpoint, queue, message)
+            _submits.publish(self._endpoint, name, routed, self._priority_sign)
 
     def _broadcast(self, namespace: str, exchange: str, kind: str, routing_key: str, message: dict[str, Any]) -> None:
         if namespace == "events" and self._transport.events:
@@ -259,16 +258,22 @@ class Channel(virtual.Channel):
             self._refuse(delivery, error, is_shared)
             return None
         message.delivery, delivery.body_location = delivery, _envelopes.body_location(raw, task)
-        if is_shared:
-            delivery.unprefixed_for = self._endpoint.application
-            warn_once(
-                f"queue {task.queue!r} has tasks of a client of 0.3.0, which ignores global_keyprefix; upgrade it"
-            )
+        delivery.lineage = self.lineage(task.queue, raw)
         if no_ack:
             delivery.acknowledge()
         else:
             self._unsettled[message.delivery_tag] = delivery
         return message
+
+    def lineage(self, queue: str, message: dict[str, Any]) -> _unprefixed.Lineage | None:
+        """Returns None unless the message descends from a task of 0.3.0, and no other application uses its names."""
+        if not self._drains_unprefixed or queue not in self.queues:
+            return None
+        if queue != self._endpoint.full_name(self.queues[queue]):
+            warn_once(f"queue {queue!r} has tasks from a client of 0.3.0, which ignores global_keyprefix; upgrade it")
+        elif _unprefixed.DESCENDANT not in message:
+            return None
+        return _unprefixed.Lineage(self._endpoint.application, tuple(self.queues))
 
     def _refuse(self, delivery: Delivery, error: Exception, is_shared: bool) -> None:
         is_outage, delivery.awaits_pool = isinstance(error, errors.Unavailable), True

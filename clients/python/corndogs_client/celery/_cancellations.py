@@ -102,10 +102,9 @@ class Cancellations:
         name = self._channel.queues.get(queue)
         if name is None:
             return
-        if is_shared := queue != self._endpoint.full_name(name):
+        if queue != self._endpoint.full_name(name):
             notices = [each for each in notices if self._is_own(each)]
-        with _unprefixed.continuing(self._endpoint.application if is_shared else None):
-            handled = [each for each in self._lock(queue, notices) if self._announce(queue, each)]
+        handled = [each for each in self._lock(queue, notices) if self._announce(queue, each)]
         if deletions := [records.RecordWrite(key=_NOTICES, entry=each.entry) for each in handled]:
             _records.Records(self._endpoint, queue).write(*deletions)
 
@@ -132,15 +131,17 @@ class Cancellations:
         """Returns False if a later try may succeed."""
         consumer, task = self._consumer, pb.Task(uuid=notice.entry, queue=queue, payload=notice.value)
         try:
-            message = TaskMessage(_envelopes.decode(self._endpoint, task, ""), channel=self._channel)
+            envelope = _envelopes.decode(self._endpoint, task, "")
+            message = TaskMessage(envelope, channel=self._channel)
             message.accept = consumer.task_consumer.accept
             fields = message.headers if "task" in message.headers else message.payload
             if fields is message.headers and fields["task"] in consumer.app.tasks:
                 request = Request(
                     message, app=consumer.app, hostname=consumer.hostname, eventer=consumer.event_dispatcher
                 )
-                request._announce_revoked("revoked", False, None, False)
-                _revoke_chain(request)
+                with _unprefixed.continuing(self._channel.lineage(queue, envelope)):
+                    request._announce_revoked("revoked", False, None, False)
+                    _revoke_chain(request)
             else:
                 consumer.app.backend.mark_as_revoked(fields["id"], "revoked")
         except errors.Unavailable:

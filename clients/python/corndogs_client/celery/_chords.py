@@ -91,8 +91,11 @@ class Chord:
                 effects.afterwards.append(partial(self.delete, entries))
         return is_last
 
+    def neutral_entry(self) -> RecordWrite:
+        return self._entry("size/", 0, b"0")
+
     def is_complete(self) -> bool:
-        return self._records.write(self._entry("size/", 0, b"0")) == _COMPLETE
+        return self._records.write(self.neutral_entry()) == _COMPLETE
 
     def abandon(self, task_id: str) -> bool:
         """Frees the chord's space, and makes the server ignore its later parts. Returns whether this part must report that.

@@ -26,6 +26,7 @@ from .._worker.policy import Policy
 from .._worker.session import Prefetch
 from ..codec import RAW
 from ._background import Background, Inbox, wait_until
+from ._unprefixed import Lineage
 
 log = logs.logger()
 
@@ -108,8 +109,7 @@ class Delivery:
         """Whether the server accepts tasks and records with its outcome."""
         self.celery_id = ""
         self.body_location: tuple[str, str] | None = None
-        self.unprefixed_for: str | None = None
-        """The application, if the task came from a queue without its `global_keyprefix`."""
+        self.lineage: Lineage | None = None
         self.interrupt: Callable[[], object] = lambda: None
         """Called in Celery's thread if the task is canceled."""
         self.awaits_pool = False

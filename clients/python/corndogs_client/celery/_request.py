@@ -228,7 +228,7 @@ class Request(request.Request):
     @contextmanager
     def _committing(self, ticket: Ticket | None, error: BaseException | None = None) -> Iterator[None]:
         """Makes an outcome atomic that the worker stores in place of the pool process."""
-        lineage = _unprefixed.continuing(self._delivery.unprefixed_for if self._delivery else None)
+        lineage = _unprefixed.continuing(self._delivery.lineage if self._delivery else None)
         if ticket is None or self._delivery is None:
             with lineage:
                 yield

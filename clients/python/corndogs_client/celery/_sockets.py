@@ -5,6 +5,8 @@ that uses it would hang in each pool process that Celery replaces.
 import asyncio
 import math
 import ssl
+import sys
+from collections.abc import Callable
 from contextlib import suppress
 from urllib.parse import unquote
 
@@ -64,7 +66,9 @@ class LoopSocket(BlockingSocket):
                 if asyncio.get_running_loop() is writer._loop:  # type: ignore[attr-defined]
                     writer.transport.abort()
 
-    __del__ = close
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if not is_finalizing():
+            self.close()
 
 
 class StreamingNode(HttpNode):

@@ -1,14 +1,14 @@
 """Cooperation with clients of 0.3.0, which ignore `global_keyprefix`, and use the names without it.
 
-Another application may use those names too, so only two things cross over. The tasks that a task from an unprefixed queue
-sends go to unprefixed queues, which the workers of all versions read. Revocations are sent and obeyed under both names.
+Another application may use those names too, so only two things cross over. The descendants of a task from an unprefixed
+queue go to unprefixed queues, which the workers of all versions read. Revocations are sent and obeyed under both names.
 """
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from hashlib import sha256
-from typing import Any
+from typing import Any, NamedTuple
 
 from celery import current_app
 from kombu.serialization import prepare_accept_content
@@ -25,21 +25,41 @@ from ._records import Records
 _COPY = "is_copy"
 _RELAY_LOCK_S = 5
 _REVOCATIONS = ("revoke", "terminate", "revoke_by_stamped_headers")
-_application: ContextVar[str | None] = ContextVar("corndogs_unprefixed_application", default=None)
+# Marks a descendant that is in a prefixed queue, because the worker that sent it reads that queue.
+DESCENDANT = "has_unprefixed_origin"
+
+
+class Lineage(NamedTuple):
+    application: str
+    own_queues: tuple[str, ...]
+
+
+_lineage: ContextVar[Lineage | None] = ContextVar("corndogs_unprefixed_lineage", default=None)
 
 
 @contextmanager
-def continuing(application: str | None) -> Iterator[None]:
-    """Sends the block's tasks for this application to unprefixed queues. None has no effect."""
-    token = _application.set(application)
+def continuing(lineage: Lineage | None) -> Iterator[None]:
+    """Treats the block's tasks as descendants. None has no effect."""
+    token = _lineage.set(lineage)
     try:
         yield
     finally:
-        _application.reset(token)
+        _lineage.reset(token)
 
 
-def is_continuing(endpoint: Endpoint) -> bool:
-    return _application.get() == endpoint.application
+def current(endpoint: Endpoint) -> Lineage | None:
+    lineage = _lineage.get()
+    return lineage if lineage and lineage.application == endpoint.application else None
+
+
+def destination(endpoint: Endpoint, queue: str, message: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+    """Returns the server's name of a queue, and the message for it."""
+    name = endpoint.full_name(queue)
+    if (lineage := current(endpoint)) is None:
+        return name, message
+    if name in lineage.own_queues:
+        return name, {**message, DESCENDANT: True}
+    return endpoint.unprefixed(queue) or name, message
 
 
 def is_own(endpoint: Endpoint, message: dict[str, Any]) -> bool:

@@ -9,6 +9,7 @@ from uuid import uuid4
 import pytest
 import trustme
 from celery import chord, group
+from celery.app.task import Context
 from celery.exceptions import ChordError, NotRegistered, TimeLimitExceeded, WorkerLostError
 from celery_harness import Shop, lines, until
 from kombu.exceptions import EncodeError
@@ -418,6 +419,15 @@ def test_chord_above_the_size_limit_fails_once_and_frees_its_space(start, tmp_pa
         assert sorted(lines(log)) == ["errback", *["part"] * 12]
         assert shop.app.backend._chord(result.parent.id).entries() == []
         assert chord(parts[:2], shop.signature("length"), app=shop.app).delay().get(PATIENCE) == 2
+
+
+def test_state_of_a_part_fails_its_chord_instead_of_waiting_for_that_chords_space(start):
+    shop = Shop(start("--max-results", "1MiB"))
+    backend, callback = shop.app.backend, shop.signature("echo").set(task_id="callback")
+    for part in "ab":
+        backend._chord("large").add(part, bytes(700_000))
+    backend.store_result("c", None, "STARTED", request=Context(id="c", group="large", chord=callback))
+    assert (backend.get_state("c"), backend.get_state("callback")) == ("STARTED", "FAILURE")
 
 
 def test_part_that_crashes_after_abandoning_its_chord_reports_that_when_it_runs_again(shop):

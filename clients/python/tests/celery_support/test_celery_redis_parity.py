@@ -226,7 +226,7 @@ def test_keyprefix_keeps_the_chains_and_revocations_of_clients_that_ignore_it(sh
             # A client of 0.3.0 doesn't name its application.
             for module in (_broker, _envelopes):
                 patch.setattr(module, "APPLICATION", "unknown")
-            chained = (old.signature("echo", 1) | old.signature("echo").set(queue="mail")).delay()
+            chained = (old.signature("flaky", 1) | old.signature("echo").set(queue="mail")).delay()
             old.app.control.shutdown(destination=[f"celery@{socket.gethostname()}"])
             old.app.control.revoke("from-old")
         other.app.control.revoke("foreign")
