@@ -53,6 +53,8 @@ end
 # The contract's name is not a constant, and Sidekiq's jitter would delay its retries by ten seconds.
 Corndogs::Sidekiq::Task.prepend(Module.new { def function = super.capitalize })
 Sidekiq::JobRetry.define_method(:rand) { |_| 0 }
+# The contract's proxy doesn't forward WhoAmI.
+Corndogs::Sidekiq::Roles.define_singleton_method(:fetch) { |**| new([{ "roles" => ["operate"], "queues" => ["*"] }]) }
 
 options = JSON.parse($stdin.gets)
 say(id: options["id"], ok: nil)
