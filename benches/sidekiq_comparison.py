@@ -25,7 +25,12 @@ from sidekiq import ruby  # noqa: E402
 JOBS = HERE / "clients" / "sidekiq_jobs.rb"
 LINE_BYTES = 32
 IDLE_S = 25
-REDIS_OPTIONS = {"corndogs": [], "redis always": ["--appendonly", "yes", "--appendfsync", "always"], "redis defaults": []}
+REDIS_OPTIONS = {
+    "corndogs": [],
+    "corndogs prefetch": [],
+    "redis always": ["--appendonly", "yes", "--appendfsync", "always"],
+    "redis defaults": [],
+}
 # The number of jobs, their duration, and the number of queues. All jobs are in the last queue.
 WORKLOADS = {"empty": (8000, 0, 1), "50ms": (600, 0.05, 1), "strict": (8000, 0, 16)}
 
@@ -37,7 +42,9 @@ class Setup(ExitStack):
         port = free_ports(1)[0]
         self.variables, self.server = {"REDIS_URL": f"redis://127.0.0.1:{port}"}, None
         self.start("redis-server", "--bind", "127.0.0.1", "--port", str(port), *REDIS_OPTIONS[storage])
-        if storage == "corndogs":
+        if storage == "corndogs prefetch":
+            self.variables["PREFETCH"] = "1"
+        if storage.startswith("corndogs"):
             self.server = (Cluster if is_cluster else Server)(self.home)
             self.callback(self.server.stop)
             addresses = self.server.addresses if is_cluster else [f"127.0.0.1:{self.server.port}"]

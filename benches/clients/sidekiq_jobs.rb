@@ -5,7 +5,7 @@ require "sidekiq"
 
 if ENV["CORNDOGS_ADDRESS"]
   require "corndogs/sidekiq"
-  Corndogs::Sidekiq.install(lease: 10)
+  Corndogs::Sidekiq.install(lease: 10, prefetch: ENV.key?("PREFETCH"))
 end
 Sidekiq.logger.level = :warn
 
