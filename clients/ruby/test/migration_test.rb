@@ -42,10 +42,10 @@ class MigrationTest < SidekiqTest
   end
 
   def test_imported_dead_job_keeps_its_error_and_its_date
-    redis("ZADD", "dead", 5.5, job("dead", error_class: "IOError", error_message: "no\nroute"))
+    redis("ZADD", "dead", 1_700_000_000.5, job("dead", error_class: "IOError", error_message: "no\nroute"))
     Corndogs::Sidekiq.import
-    assert_equal "IOError: no route", task(queue("dead")).dig("metadata", "imported_error")
-    assert_equal [5.5], Sidekiq::DeadSet.new.map(&:score)
+    assert_equal "IOError: no route", task(queue("dead"))["lastError"]
+    assert_equal [1_700_000_000.5], Sidekiq::DeadSet.new.map(&:score)
   end
 
   def test_nothing_leaves_redis_while_the_server_is_unreachable

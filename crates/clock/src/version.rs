@@ -134,7 +134,8 @@ gates! {
     8 DUE_ORDER "A framework's task joins its queue when it becomes due, and so does any task if its queue has that setting."
     8 BULK_NOTICES "A bulk cancellation leaves notices for Celery tasks."
     8 EXPIRY_FIELD_SIZE "The size of a claim includes the field `is_lease_expired`."
-    8 IMPORTED_ERRORS "A task that is submitted as dead takes its last error from a label."
+    8 IMPORTED_DEATHS "A task that is submitted as dead can bring the error and the time of its death."
+    8 RETRY_TIMESTAMPS "A retry that a worker has requested for a timestamp follows the wall clock."
 }
 
 /// Enables the test version in debug builds.

@@ -31,7 +31,7 @@ mod tests;
 
 use self::maintenance::run_timers;
 use crate::now::Now;
-use crate::proto::durable::{Command, LogEntry, command::Kind};
+use crate::proto::durable::{Command, LogEntry, WriteRecords, command::Kind};
 use crate::store::rows::Position;
 use crate::store::{StoreError, View, ViewMut};
 use crate::version;
@@ -227,13 +227,22 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     ));
     cascade::record_all(store, changes)?;
     cascade::change_children(store, operations)?;
-    for notice in notices {
-        records::write_all(store, now, notice)?;
-    }
+    write_notices(store, now, notices)?;
     match may_end_more {
         true => workflows::cancel_run::refresh_outcome(store, outcome),
         false => Ok(outcome),
     }
+}
+
+fn write_notices(
+    store: &mut impl ViewMut,
+    now: Now,
+    notices: Vec<WriteRecords>,
+) -> Result<(), StoreError> {
+    for notice in notices {
+        records::write_all(store, now, notice)?;
+    }
+    Ok(())
 }
 
 /// Plans the commands that earlier cluster versions reject.

@@ -37,7 +37,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     let policy = retry_policy(view, &before, &fail);
     let after = match fail.retry_at_ns {
         0 => to_released_by(now, &before, TransitionKind::Failed, &retry, &policy),
-        due_ns => to_requested_retry(now, &before, due_ns),
+        due_ns => to_requested_retry(view, now, &before, due_ns),
     };
     let mut after = with_error(after, &fail.message);
     if !fail.payload.is_empty() {
@@ -82,7 +82,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
 }
 
 /// The worker's own policy limits such retries, so the task's attempts remain for other failures, such as crashes.
-fn to_requested_retry(now: Now, before: &Task, due_ns: i64) -> Task {
+fn to_requested_retry(view: &impl View, now: Now, before: &Task, due_ns: i64) -> Task {
     let unlimited = RetryPolicy {
         backoff: None,
         max_attempts: 0,
@@ -101,6 +101,9 @@ fn to_requested_retry(now: Now, before: &Task, due_ns: i64) -> Task {
             .max_attempts
             .saturating_add(after.max_attempts.signum());
         after.extras.edit(|extras| extras.requested_retries += 1);
+        if after.is_delayed && view.has(version::RETRY_TIMESTAMPS) {
+            after.extras.edit(|extras| extras.retry_at_ns = due_ns);
+        }
     }
     after
 }

@@ -151,6 +151,7 @@ pub(crate) fn plan_with_default_run(
         ..new_task(view, now, uuid, submit, request_digest)
     };
     mark_unlimited_attempts(view, &mut task, queues_attempts);
+    adopt_imported_death(view, &mut task);
     let mut first: Vec<Change> = taken.into_iter().collect();
     if let Err(refusal) = named.link(view, &mut task, ending, &mut first)? {
         return Ok(SubmitPlan::Refused(refusal));
@@ -266,6 +267,22 @@ fn mark_unlimited_attempts(view: &impl View, task: &mut Task, queues_attempts: O
     }
 }
 
+/// A task that died in another system has its error in a label, and the time of its death in `not_before`.
+fn adopt_imported_death(view: &impl View, task: &mut Task) {
+    if !task.is_dead() || !view.has(version::IMPORTED_DEATHS) {
+        return;
+    }
+    let Some(error) = task.extras.metadata.get("imported_error") else {
+        return;
+    };
+    let error = Name::from(error.as_str());
+    task.extras.edit(|extras| extras.last_error = error);
+    if task.not_before_ns > 0 && !task.is_delayed {
+        let died_ns = std::mem::take(&mut task.not_before_ns);
+        (task.submit_time_ns, task.update_time_ns) = (died_ns, died_ns);
+    }
+}
+
 fn new_task(
     view: &impl View,
     now: Now,
@@ -313,9 +330,6 @@ fn new_task(
     }
 }
 
-/// The label with the error of a task that died in another system.
-const IMPORTED_ERROR_KEY: &str = "imported_error";
-
 /// Builds a new task's optional fields. The pattern lists every field of a submit, so that a new field doesn't compile
 /// until it is handled.
 fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
@@ -327,9 +341,9 @@ fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
         expires_s,
         run,
         costs,
-        current_state,
         // Used by `new_task`.
         queue: _,
+        current_state: _,
         auto_target_state: _,
         timeout_s: _,
         priority: _,
@@ -354,12 +368,7 @@ fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extras {
     } = submit;
     let has_results = view.has(version::WORKFLOWS);
     let waits_s = Some(expires_s).filter(|waits_s| has_results && *waits_s > 0);
-    let is_imported = current_state == DEAD && view.has(version::IMPORTED_ERRORS);
-    let error = is_imported
-        .then(|| metadata.get(IMPORTED_ERROR_KEY))
-        .flatten();
     Extras {
-        last_error: error.map_or_else(Name::default, |error| error.as_str().into()),
         has_indexed_id: view.has(version::FRAMEWORK_TASKS)
             && Extras::ID_KEYS
                 .iter()

@@ -160,6 +160,8 @@ rare_fields! {
     StoppingAttempt stopping_attempt: i64;
     /// When it last joined its queue, nanoseconds since 1970, if that time replaces the submit time in the claim order.
     Queued queued_ns: i64;
+    /// The timestamp for which its worker last requested a delayed retry, nanoseconds since 1970.
+    RetryAt retry_at_ns: i64;
 }
 
 impl Extras {

@@ -236,11 +236,12 @@ impl Task {
     /// The task's delay timer; `None` if it is not delayed.
     ///
     /// Before its first attempt, a task waits for the timestamp given at submit. After a failed attempt, it waits for a
-    /// duration.
+    /// duration, unless its worker has requested a timestamp.
     pub fn delay_timer(&self) -> Option<(Timer, Deadline)> {
-        let (timer, at_ns) = match self.attempt {
-            0 => (Timer::NotBefore, self.not_before_ns),
-            _ => (Timer::Backoff, self.timed_from.steady_ns),
+        let is_requested = self.not_before_ns > 0 && self.not_before_ns == self.extras.retry_at_ns;
+        let (timer, at_ns) = match self.attempt == 0 || is_requested {
+            true => (Timer::NotBefore, self.not_before_ns),
+            false => (Timer::Backoff, self.timed_from.steady_ns),
         };
         let seq = self.seq;
         self.has_delay().then_some((timer, Deadline { at_ns, seq }))

@@ -17,7 +17,7 @@ module Corndogs
           entry
         end
 
-        def score(task) = task.state == "dead" ? task.died_at : task.due_at
+        def score(task) = task.state == "dead" ? task.updated_at : task.due_at
 
         # Sidekiq's pages need these fields, which only its own retries write.
         def failure(task)

@@ -1,7 +1,5 @@
 # frozen_string_literal: true
 
-require "time"
-
 module Corndogs
   module Sidekiq
     # A task, as the server has returned it.
@@ -10,9 +8,8 @@ module Corndogs
       PREFIX = "sidekiq_prefix"
       # Set if the function is not the job's class.
       CLASS = "sidekiq_class"
-      # The labels of a job that was already dead in Redis.
+      # Marks a job that was already dead in Redis.
       IMPORTED_ERROR = "imported_error"
-      DIED_AT = "died_at"
 
       def initialize(fields)
         @fields = fields
@@ -38,8 +35,6 @@ module Corndogs
       def updated_at = Clock.seconds(@fields["updateTime"])
       def requeued_at = Clock.seconds(@fields["requeueTime"])
 
-      def died_at = imported_dead? && attempt.zero? ? Time.iso8601(labels[DIED_AT]).to_f : updated_at
-
       # The API's retry of a dead job changes only its state, and so its update time.
       def due_at
         times = %w[submitTime notBefore requeueTime]
@@ -61,11 +56,7 @@ module Corndogs
       def lease_expired? = @fields.fetch("isLeaseExpired") { last_error.start_with?("lease expired") }
 
       # Whether this delivery follows a delay, an earlier attempt or a requeue.
-      def deferred? = attempt > 1 || @fields.key?("notBefore") || @fields.key?("requeueTime") || imported_dead?
-
-      private
-
-      def imported_dead? = labels.key?(IMPORTED_ERROR) && labels.key?(DIED_AT)
+      def deferred? = attempt > 1 || @fields.key?("notBefore") || @fields.key?("requeueTime") || labels.key?(IMPORTED_ERROR)
     end
   end
 end

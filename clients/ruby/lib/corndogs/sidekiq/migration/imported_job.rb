@@ -19,8 +19,8 @@ module Corndogs
 
         def dead(request, job, died_at)
           error = job.values_at("error_class", "error_message").compact.join(": ").byteslice(0, 1024).scrub("")
-          labels = { Task::IMPORTED_ERROR => error.gsub(/[[:cntrl:]]/, " "), Task::DIED_AT => Time.at(died_at).utc.iso8601(6) }
-          Submits.dead(request).update(metadata: request[:metadata].merge(labels))
+          metadata = request[:metadata].merge(Task::IMPORTED_ERROR => error.gsub(/[[:cntrl:]]/, " "))
+          Submits.dead(request).update(metadata:, notBefore: Clock.past_time(died_at))
         end
 
         # Redis has accepted the job, so it is no duplicate.
