@@ -72,6 +72,11 @@ class GemsTest < SidekiqTest
     Echo.set(lock_digest: "lock")
   end
 
+  # With `on_conflict: :reject`, sidekiq-unique-jobs would otherwise run the death handlers, which free the running job's lock.
+  def test_dead_set_kill_keeps_its_arity
+    assert_equal(-2, Sidekiq::DeadSet.instance_method(:kill).arity)
+  end
+
   def test_throttled_job_waits_behind_the_others_and_uses_no_attempt
     throttle(jid = Echo.perform_async("first"))
     Echo.perform_async("second")

@@ -1,6 +1,7 @@
 """The Ruby gem with real Sidekiq: its own tests, those that need separate processes, and its guide."""
 
 import json
+import os
 import re
 import signal
 import subprocess
@@ -215,16 +216,21 @@ def test_a_schedulers_enqueue_outlasts_an_outage_but_not_a_shutdown(server, conn
     server.start_again()
 
 
+def freeze(worker):
+    worker.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, worker.pid, os.WSTOPPED)
+
+
 def test_a_job_that_freezes_its_worker_names_the_lease_and_is_not_repeated_endlessly(connected):
     app = connected
     app.options["lease"] = 3
     app.evaluate('Gated.perform_async("a")')
     first = app.worker()
     app.wait("started", 1)
-    first.send_signal(signal.SIGSTOP)
+    freeze(first)
     second = app.worker()
     app.wait("started", 2)
-    second.send_signal(signal.SIGSTOP)
+    freeze(second)
     (app.home / "go").touch()
     first.send_signal(signal.SIGCONT)
     app.evaluate("sleep 0.05 until Sidekiq::Stats.new.processed == 1")

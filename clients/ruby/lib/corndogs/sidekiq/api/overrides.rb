@@ -12,7 +12,7 @@ module Corndogs
           names = replacements.instance_methods(false) + replacements.private_instance_methods(false)
           originals = names.to_h { |name| [name, unpatched(target, name)] }.compact
           target.include(replacements, callers_of(originals))
-          originals.each { |name, original| dispatch(target, name, original, applies) }
+          originals.each { |name, original| dispatch(target, name, original, replacements.instance_method(name), applies) }
           replacements.private_instance_methods(false).intersection(originals.keys).each { target.send(:private, _1) }
         end
 
@@ -36,11 +36,14 @@ module Corndogs
           end
         end
 
-        def dispatch(target, name, original, applies)
+        def dispatch(target, name, original, replacement, applies)
           target.remove_method(name) if original.owner == target
-          target.define_method(name) do |*args, &block|
-            is_replaced = !Compatibility.testing? && (applies.nil? || applies.call(self))
-            is_replaced ? super(*args, &block) : original.bind_call(self, *args, &block)
+          choose = ->(object) { !Compatibility.testing? && (applies.nil? || applies.call(object)) ? replacement : original }
+          # sidekiq-unique-jobs passes options only to a method whose arity shows a required parameter.
+          if original.parameters.assoc(:req)
+            target.define_method(name) { |first, *args, &block| choose.call(self).bind_call(self, first, *args, &block) }
+          else
+            target.define_method(name) { |*args, &block| choose.call(self).bind_call(self, *args, &block) }
           end
           target.send(:ruby2_keywords, name)
         end
