@@ -55,6 +55,7 @@ async fn by_themselves() {
             update_time: after.update_time,
             failed_attempts: before.attempt,
             last_error: error.into(),
+            is_lease_expired: (!error.is_empty()).then_some(true),
             ..before.clone()
         };
         assert_eq!(after, expected);
