@@ -131,6 +131,18 @@ async fn a_claim_that_finds_nothing_says_why() {
 }
 
 #[tokio::test]
+async fn a_partial_cancellation_names_the_flag_for_running_tasks() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    for _ in 0..2 {
+        api.submit(submit("q")).await.unwrap();
+    }
+    api.claim(claim("ada")).await.unwrap().unwrap();
+    let canceled = done(&server, "cancel-tasks -q q --yes").await;
+    says(&canceled, &["1 canceled", "--include-in-flight"]);
+}
+
+#[tokio::test]
 async fn an_act_that_does_nothing_says_where_the_task_is() {
     let server = Server::start().await;
     let mut api = server.api().await;

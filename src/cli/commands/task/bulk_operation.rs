@@ -508,12 +508,23 @@ impl BulkSelection {
             })
         } else if client.client.format == OutputFormat::Human {
             answer.with_note(&format!(
-                "{tasks} {}; follow the outcome with `corndogs audit`",
-                deed.done
+                "{tasks} {}; follow the outcome with `corndogs audit`{}",
+                deed.done,
+                self.in_flight_hint(sum, deed)
             ))
         } else {
             answer
         })
+    }
+
+    fn in_flight_hint(&self, sum: &BulkReport, deed: OperationKind) -> &'static str {
+        let has_spared = sum.matched > sum.changed && !self.reach.include_in_flight;
+        match has_spared && deed.call == "CancelTasks" {
+            true => {
+                "\nhint: running and prefetched tasks are canceled only with --include-in-flight"
+            }
+            false => "",
+        }
     }
 }
 
