@@ -189,12 +189,13 @@ pub async fn read_all_stats(api: &mut Api) -> ReportedStats {
         history.insert(step, sum);
     }
     ReportedStats {
-        // The age of the oldest task depends on when the question is asked.
+        // Ages depend on when the question is asked.
         lines: figures
             .lines
             .into_iter()
             .map(|line| LineFigures {
                 oldest_age_ms: 0,
+                longest_wait_ms: None,
                 ..line
             })
             .collect(),
