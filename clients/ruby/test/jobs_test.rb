@@ -42,7 +42,7 @@ class JobsTest < SidekiqTest
     jid = Echo.perform_async("Müller", { "a" => [1.5, nil] })
     work
     assert_equal ["Müller", { "a" => [1.5, nil] }], event
-    assert_equal({ "function" => "Echo", "sidekiq_jid" => jid, "sidekiq_prefix" => @prefix }, await(jid, :completed)["metadata"])
+    assert_equal({ "function" => "Echo", "sidekiq_jid" => jid }, await(jid, :completed)["metadata"])
     assert_empty redis("KEYS", "queue*")
   end
 

@@ -5,8 +5,8 @@ module Corndogs
     # Stops an application whose gems or settings would be bypassed.
     module Compatibility
       LIMITS = "Corndogs' rate and concurrency limits (`corndogs limit set`)"
-      SCHEDULES = "Corndogs' schedules (`corndogs schedule create`), or remove `redis: false`"
-      UNIQUE_KEYS = "the option `corndogs` with `unique_key` and `unique_mode`, or remove `redis: false`"
+      SCHEDULES = "Corndogs' schedules (`corndogs schedule create`)"
+      UNIQUE_KEYS = "the option `corndogs` with `unique_key` and `unique_mode`"
       # By constant: the gem, and its replacement.
       INCOMPATIBLE = {
         "Sidekiq::LimitFetch" => ["sidekiq-limit_fetch", LIMITS],
@@ -14,7 +14,7 @@ module Corndogs
       }.freeze
       NEED_REDIS = {
         "Sidekiq::Cron" => ["sidekiq-cron", SCHEDULES], "SidekiqScheduler" => ["sidekiq-scheduler", SCHEDULES],
-        "Sidekiq::Throttled" => ["sidekiq-throttled", "#{LIMITS}, or remove `redis: false`"],
+        "Sidekiq::Throttled" => ["sidekiq-throttled", LIMITS],
         "SidekiqUniqueJobs" => ["sidekiq-unique-jobs", UNIQUE_KEYS]
       }.freeze
       # The gems whose private methods are patched.
@@ -33,7 +33,8 @@ module Corndogs
           INCOMPATIBLE.merge(Sidekiq.settings.redis? ? {} : NEED_REDIS).each do |constant, (name, replacement)|
             next unless Object.const_defined?(constant, false)
 
-            raise Unsupported, "#{name} would not work with Corndogs; replace it with #{replacement}"
+            alternative = ", or remove `redis: false`" if NEED_REDIS.key?(constant)
+            raise Unsupported, "#{name} would not work with Corndogs; replace it with #{replacement}#{alternative}"
           end
           check_versions
         end
@@ -71,10 +72,11 @@ module Corndogs
           VERSIONS.each do |constant, (name, *supported)|
             next unless Object.const_defined?(constant, false)
 
-            version = Object.const_get("#{constant}::VERSION")
-            next if Gem::Requirement.new(supported).satisfied_by?(Gem::Version.new(version).release)
+            version = Object.const_get("#{constant}::VERSION") if Object.const_defined?("#{constant}::VERSION")
+            next if version && Gem::Requirement.new(supported).satisfied_by?(Gem::Version.new(version).release)
 
-            raise Unsupported, "Corndogs supports #{name} #{supported.join(", ")}, but this is #{version}"
+            raise Unsupported, "Corndogs supports #{name} #{supported.join(", ")}, but this is #{version || "another version"}; " \
+                               "change its version, or replace it with #{NEED_REDIS.fetch(constant).last}"
           end
         end
 

@@ -5,15 +5,27 @@ module Corndogs
     # Converts between payloads and job hashes. If a task and its payload disagree, the task is right.
     module Payload
       RETRY_FIELDS = %w[retry_count failed_at retried_at discarded_at error_class error_message error_backtrace].freeze
+      # Identifies the application of a job that an operator has moved to any queue.
+      PREFIX = "corndogs_prefix"
 
       class Invalid < Error; end
 
       class << self
-        def encode(job) = [::Sidekiq.dump_json(job)].pack("m0")
+        def encode(job)
+          prefix = Sidekiq.settings.queue_prefix
+          [::Sidekiq.dump_json(prefix.empty? ? job : job.merge(PREFIX => prefix))].pack("m0")
+        end
+
+        def prefix(task)
+          value = parse(task.payload)
+          value[PREFIX] if job?(value)
+        rescue Invalid
+          nil
+        end
 
         def decode(task)
           value = parse(task.payload)
-          job = job?(value) ? value : PlainTask.to_job(task, value)
+          job = job?(value) ? value.except(PREFIX) : PlainTask.to_job(task, value)
           restart(job) if task.restarted?
           job["created_at"] ||= Clock.job_time(task.submitted_at)
           job.update("jid" => task.jid, "queue" => task.queue, "enqueued_at" => Clock.job_time(task.due_at))

@@ -62,9 +62,7 @@ module Corndogs
         def labels(job)
           name = (job["wrapped"] || job["class"]).to_s
           data = Payload.active_job(job)
-          prefix = Sidekiq.settings.queue_prefix
           labels = { "function" => name, Task::JID => job["jid"]&.to_s, "active_job_id" => data&.fetch("job_id")&.to_s }
-          labels[Task::PREFIX] = prefix unless prefix.empty?
           labels.update("function" => mail_name(data), Task::CLASS => name) if data && MAIL_JOBS.include?(name)
           labels.compact
         end

@@ -5,7 +5,6 @@ module Corndogs
     # A task, as the server has returned it.
     class Task
       JID = "sidekiq_jid"
-      PREFIX = "sidekiq_prefix"
       # Set if the function is not the job's class.
       CLASS = "sidekiq_class"
       # Marks a job that was already dead in Redis.

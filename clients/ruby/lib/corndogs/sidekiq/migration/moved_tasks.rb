@@ -10,7 +10,7 @@ module Corndogs
           return enum_for(:each_batch) unless block_given?
 
           Sidekiq.queues.unregistered.each do |queue|
-            TaskList.pages({ filter: { queue: }, pageSize: Export::BATCH }) do |page|
+            TaskList.pages({ filter: { queue: }, withPayload: true, pageSize: Export::BATCH }) do |page|
               own = page.fetch("tasks", []).select { |row| own?(Task.new(row["task"]), queue) }
               own.group_by { |row| row["status"] }.each { |status, rows| yield queue, status, rows.map { _1["task"]["uuid"] } }
             end
@@ -19,10 +19,11 @@ module Corndogs
 
         private
 
-        # Version 0.4.0 of the gem didn't label its prefix.
+        # Version 0.4.0 of the gem didn't store its prefix.
         def own?(task, queue)
           prefix = Sidekiq.settings.queue_prefix
-          return task.labels[Task::PREFIX] == prefix if task.labels.key?(Task::PREFIX)
+          stored = Payload.prefix(task)
+          return stored == prefix if stored
 
           task.labels.key?(Task::JID) && queue.start_with?(prefix) && !Sidekiq.queues.used_by_others?(queue)
         end

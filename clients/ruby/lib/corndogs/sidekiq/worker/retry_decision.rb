@@ -8,8 +8,9 @@ module Corndogs
       attr_reader :set, :request
 
       def zadd(set, score, json)
-        queue = Sidekiq.settings.server_queue(::Sidekiq.load_json(json)["queue"])
-        @request = { queue:, notBefore: Clock.due_time(score.to_f), payload: [json].pack("m0") }
+        job = ::Sidekiq.load_json(json)
+        queue = Sidekiq.settings.server_queue(job["queue"])
+        @request = { queue:, notBefore: Clock.due_time(score.to_f), payload: Payload.encode(job) }
         @set = set
       end
 
