@@ -75,7 +75,7 @@ module Corndogs
             version = Object.const_get("#{constant}::VERSION") if Object.const_defined?("#{constant}::VERSION")
             next if version && Gem::Requirement.new(supported).satisfied_by?(Gem::Version.new(version).release)
 
-            raise Unsupported, "Corndogs supports #{name} #{supported.join(", ")}, but this is #{version || "another version"}; " \
+            raise Unsupported, "Corndogs supports #{name} #{supported.join(", ")}, but this is #{version || "unknown"}; " \
                                "change its version, or replace it with #{NEED_REDIS.fetch(constant).last}"
           end
         end
