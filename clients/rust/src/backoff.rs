@@ -7,12 +7,15 @@ use crate::proto;
 
 /// Exponential backoff for attempts that fail or time out. The delay starts at `initial` and grows with each attempt,
 /// and the server enforces it. The default starts at one second and doubles each time, up to one hour.
+///
+/// If neither the submit nor its queue sets `max_attempts`, a backoff without a cap gets the default jitter of 20%, and a
+/// cap of one hour or `initial`, whichever is longer. That requires cluster version 8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "pass it to `Submit::retry_backoff`"]
 pub struct RetryBackoff {
     /// The delay after the first attempt, from one second to 365 days. It is rounded up to whole seconds.
     pub initial: Duration,
-    /// The maximum delay; `None` means 365 days.
+    /// The maximum delay; `None` means the default cap for a task with the default attempts, and otherwise 365 days.
     pub cap: Option<Duration>,
     /// Each delay as a percentage of the previous one: 100 keeps it constant, 200 doubles it, and the maximum is
     /// 10,000.
@@ -23,7 +26,7 @@ pub struct RetryBackoff {
 }
 
 impl RetryBackoff {
-    /// Creates a backoff that starts at `initial` and doubles, up to 365 days.
+    /// Creates a backoff that starts at `initial` and doubles, without a cap of its own.
     pub const fn starting_at(initial: Duration) -> Self {
         Self {
             initial,

@@ -16,7 +16,9 @@ use crate::proto::{
     GetNextTasksRequest, GetNextTasksResponse, GetQueueAndStateCountsRequest, GetQueuesRequest,
     GetTaskRequest, GetTaskStateCountsRequest, SubmitTaskRequest, SubmitTasksRequest,
 };
+use crate::results::MAX_BATCH_TASKS;
 use crate::retry::{CallPolicy, NodeClient, Nodes, PublicClient, TriedResponse};
+use crate::shared_keys::KeyedLabels;
 use crate::shared_submits::SharedSubmits;
 use crate::task::Origin;
 use crate::task_requests::{extend_request, progress_request};
@@ -144,13 +146,16 @@ impl Client {
     }
 
     pub(crate) async fn send_submit(&self, request: SubmitTaskRequest) -> Result<Task, Error> {
+        let labels = KeyedLabels::of(&request);
         let answer = self.submits.submit(request).await?;
+        self.nodes.warn_once(&answer.warnings);
         let existing = answer.existing;
         let task = submitted_task(answer.task.ok_or(Error::NotFound)?)?;
-        Ok(Task { existing, ..task })
+        Ok(labels.check(Task { existing, ..task }))
     }
 
-    /// Submits up to 1,000 tasks atomically, and returns them in the same order.
+    /// Submits up to 1,000 tasks atomically, and returns them in the same order. For more tasks, see
+    /// [`Self::submit_in_batches`].
     ///
     /// # Errors
     /// As [`Submit::send`], for any of the tasks.
@@ -163,6 +168,7 @@ impl Client {
         if tasks.is_empty() {
             return Ok(Vec::new());
         }
+        let labels: Vec<_> = tasks.iter().map(KeyedLabels::of).collect();
         let request = SubmitTasksRequest {
             tasks,
             ..Default::default()
@@ -172,7 +178,29 @@ impl Client {
         let rpc = NodeClient::submit_tasks;
         let mut answer = self.nodes.call(&policy, request, rpc).await?.message;
         placeholder.restore_payloads(&mut answer.tasks);
-        answer.tasks.into_iter().map(submitted_task).collect()
+        self.nodes.warn_once(&answer.warnings);
+        let pairs = answer.tasks.into_iter().zip(labels);
+        pairs
+            .map(|(task, labels)| Ok(labels.check(submitted_task(task)?)))
+            .collect()
+    }
+
+    /// Submits any number of tasks in batches of 1,000, and returns them in the same order. Only each batch is atomic,
+    /// so give the tasks uuids if you repeat a failed call.
+    ///
+    /// # Errors
+    /// As [`Self::submit_many`].
+    pub async fn submit_in_batches<C>(
+        &self,
+        tasks: impl IntoIterator<Item = Submit<C>>,
+    ) -> Result<Vec<Task>, Error> {
+        let mut tasks = Vec::from_iter(tasks).into_iter();
+        let mut submitted = Vec::with_capacity(tasks.len());
+        while tasks.len() > 0 {
+            let batch: Vec<_> = tasks.by_ref().take(MAX_BATCH_TASKS).collect();
+            submitted.extend(self.submit_many(batch).await?);
+        }
+        Ok(submitted)
     }
 
     /// Returns a task, live or archived; `None` if there is none with this uuid.
@@ -286,9 +314,11 @@ impl Client {
         &self,
         request: CompleteTaskRequest,
     ) -> Result<(Task, Option<Task>), Error> {
+        let labels = request.next_task.as_ref().map(KeyedLabels::of);
         let answer = self.write(request, NodeClient::complete_task).await?;
         self.nodes.warn_once(&answer.warnings);
         let next = answer.next_task.map(submitted_task).transpose()?;
+        let next = next.zip(labels).map(|(task, labels)| labels.check(task));
         Ok((required_task(answer.task)?, next))
     }
 
@@ -324,7 +354,7 @@ impl Client {
     /// [`Error::NotFound`] if the task's attempt or state has changed. In that case, fetch the task again.
     pub async fn cancel(&self, known: &Task) -> Result<Task, Error> {
         let mut request = CancelTaskRequest::from(known);
-        if let Origin::Submit = known.origin {
+        if let Origin::Submit | Origin::Collision { .. } = known.origin {
             (request.current_state, request.attempt) = Default::default();
         }
         let answer = self.write(request, NodeClient::cancel_task).await?;

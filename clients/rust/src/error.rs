@@ -34,7 +34,8 @@ pub enum Error {
         /// The task's last error.
         message: String,
     },
-    /// The task is completed, but its result was not stored.
+    /// The task is completed, but its result was not stored. Also returned for a submit that has received
+    /// [another function's task](crate::Client::result_of).
     #[error("the task completed, but its result is missing: {0}")]
     ResultMissing(String),
     /// The task has not finished yet.
@@ -89,7 +90,7 @@ pub enum Error {
         /// The number of failures.
         count: i64,
     },
-    /// The task was canceled, and its handler [handles that](crate::Job::handle_cancel). The task ends as canceled
+    /// The task was canceled, and its handler [handles that](crate::Job::handle_cancel_strictly). The task ends as canceled
     /// when the handler completes it or returns this error.
     #[error("this task was canceled")]
     Canceled,

@@ -48,6 +48,7 @@ mod queue_settings;
 mod reason;
 mod results;
 mod retry;
+mod shared_keys;
 mod shared_submits;
 mod steps;
 mod submit;
@@ -58,6 +59,7 @@ mod task_requests;
 mod testing;
 mod token;
 mod update;
+mod warnings;
 mod worker;
 
 pub use backoff::RetryBackoff;

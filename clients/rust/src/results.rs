@@ -9,10 +9,10 @@ use crate::proto::{
     CancelRunRequest, GetPartsRequest, GetRunRequest, GetTaskRequest, GetTaskResponse,
 };
 use crate::retry::{CallPolicy, NodeClient};
-use crate::{Client, Error, Part, Run, Submit, Task, proto};
+use crate::{Client, Error, Part, Run, Submit, Task, proto, shared_keys};
 
 /// The maximum number of tasks that one call submits or returns.
-const MAX_BATCH_TASKS: usize = 1000;
+pub const MAX_BATCH_TASKS: usize = 1000;
 
 /// How long the server waits for a task to finish in one call.
 pub const MAX_WAIT: Duration = Duration::from_secs(30);
@@ -48,16 +48,64 @@ impl Client {
         }
     }
 
+    /// Like [`Self::result`], for the task that a submit has returned. Prefer it if the submit has a unique key.
+    ///
+    /// # Errors
+    /// [`Error::ResultMissing`] if that key belongs to a task with another `function` label, unless either
+    /// [shares it](Submit::shares_key). Otherwise as [`Self::result`].
+    pub async fn result_of(&self, task: &Task, within: Duration) -> Result<Option<Bytes>, Error> {
+        shared_keys::check_result(task)?;
+        self.result(task.uuid, within).await
+    }
+
     /// Fan-out/fan-in: submits `parts`, and a join `then` that becomes claimable once all of them have finished.
     /// Returns the join, whose worker can fetch the results with [`parts`](Self::parts).
     ///
-    /// Up to 999 parts are submitted atomically, together with the join. With more parts, a failed call may already
-    /// have submitted some of them, so assign your own uuids to the parts and repeat the call. If another task has the
-    /// join's unique key, that task is returned as [existing](Task::existing), and doesn't wait for these parts.
+    /// Up to 999 parts are submitted atomically, together with the join. With more parts, this call logs a warning and
+    /// acts as [`Self::gather_in_batches`]. If another task has the join's unique key, that task is returned as
+    /// [existing](Task::existing), and doesn't wait for these parts.
     ///
     /// # Errors
     /// As [`Submit::send`], for any of the tasks.
     pub async fn gather(
+        &self,
+        parts: impl IntoIterator<Item = Submit>,
+        then: Submit,
+    ) -> Result<Task, Error> {
+        let parts = Vec::from_iter(parts);
+        if parts.len() >= MAX_BATCH_TASKS {
+            let warning = "gather is not atomic with more than 999 parts; use gather_in_batches to accept that, or gather_atomically to reject it";
+            self.nodes.warn_once(&[warning.into()]);
+        }
+        self.gather_in_batches(parts, then).await
+    }
+
+    /// Like [`Self::gather`], but never submits only some of the tasks.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there are more than 999 parts. Otherwise as [`Self::gather`].
+    pub async fn gather_atomically(
+        &self,
+        parts: impl IntoIterator<Item = Submit>,
+        then: Submit,
+    ) -> Result<Task, Error> {
+        let parts = Vec::from_iter(parts);
+        if parts.len() >= MAX_BATCH_TASKS {
+            let why = format!(
+                "an atomic gather has at most 999 parts, got {}",
+                parts.len()
+            );
+            return Err(Error::Invalid(why));
+        }
+        self.gather_in_batches(parts, then).await
+    }
+
+    /// Like [`Self::gather`], without the warning. With more than 999 parts, a failed call may already have submitted
+    /// some of them, so assign your own uuids to the parts and repeat the call.
+    ///
+    /// # Errors
+    /// As [`Self::gather`].
+    pub async fn gather_in_batches(
         &self,
         parts: impl IntoIterator<Item = Submit>,
         then: Submit,
@@ -84,15 +132,9 @@ impl Client {
             parts.push(then.after(uuids));
             return self.submit_many(parts).await?.pop().ok_or(Error::NotFound);
         }
-        let mut made = Vec::with_capacity(parts.len());
-        while !parts.is_empty() {
-            let rest = parts.split_off(parts.len().min(MAX_BATCH_TASKS));
-            let some = self
-                .submit_many(std::mem::replace(&mut parts, rest))
-                .await?;
-            made.extend(some.into_iter().map(|part| part.uuid));
-        }
-        self.send_submit(then.after(made).into_request()?).await
+        let parts = self.submit_in_batches(parts).await?;
+        let join = then.after(parts.iter().map(|part| part.uuid));
+        self.send_submit(join.into_request()?).await
     }
 
     /// Returns the outcomes of the tasks that a live join waits for, or has waited for, in the order in which they were

@@ -279,5 +279,6 @@ fn into_response(
     Ok(SubmitTaskResponse {
         task: result.task,
         existing: result.existing,
+        warnings: result.warnings,
     })
 }

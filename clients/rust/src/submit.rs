@@ -8,6 +8,8 @@ use uuid::Uuid;
 
 use crate::convert::{to_ns, to_s};
 use crate::proto::{IfPartFails, SubmitTaskRequest, UniqueMode};
+use crate::shared_keys::SHARED_KEY;
+use crate::warnings::warn_once;
 use crate::{Error, RetryBackoff, task_context};
 
 /// The default maximum number of attempts. After this many failures, another attempt is unlikely to succeed.
@@ -24,6 +26,7 @@ pub struct Submit<C = ()> {
     /// The error from serializing the payload, which is reported when the task is sent.
     fault: Option<std::sync::Arc<serde_json::Error>>,
     pub(crate) has_priority: bool,
+    shares_key: bool,
     pub(crate) client: C,
 }
 
@@ -53,6 +56,7 @@ impl Submit {
             }),
             fault: None,
             has_priority: false,
+            shares_key: false,
             client: (),
         }
     }
@@ -63,6 +67,7 @@ impl Submit {
             request: self.request,
             fault: self.fault,
             has_priority: self.has_priority,
+            shares_key: self.shares_key,
             client,
         }
     }
@@ -124,9 +129,9 @@ impl<C> Submit<C> {
     }
 
     /// The task can't be claimed until this delay has passed. The time is computed from this machine's clock.
-    pub fn delay(self, delay: Duration) -> Self {
-        let now = SystemTime::now();
-        self.not_before(now.checked_add(delay).unwrap_or(now))
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.request.not_before = SystemTime::now().checked_add(delay).map_or(i64::MAX, to_ns);
+        self
     }
 
     /// Adds a key-value pair to the task's metadata. `traceparent` makes the task part of a trace. A task that a
@@ -137,14 +142,22 @@ impl<C> Submit<C> {
     }
 
     /// Sets a deduplication key. A queue contains at most one live task with this key: if one exists, the submit
-    /// returns it.
+    /// returns it. Keys belong to the queue, so include the kind of work, as in `charge-7`. The client logs a warning
+    /// if the key belongs to a task with another `function` label, or to the task of the calling handler.
     pub fn unique_key(mut self, key: impl Into<String>) -> Self {
         self.request.unique_key = key.into();
         self
     }
 
+    /// Declares that other functions use this task's unique key on purpose. The submit then logs no warning, and
+    /// [`Client::result_of`](crate::Client::result_of) accepts another function's result.
+    pub fn shares_key(mut self) -> Self {
+        self.shares_key = true;
+        self
+    }
+
     /// Replaces the payload of the live task with the same unique key. If that task is in flight, a new task is created
-    /// instead, which runs after it.
+    /// instead, which runs after it. A waiting task with another `function` label is canceled, and a new one is created.
     pub fn replace(mut self) -> Self {
         self.request.unique_mode = UniqueMode::Replace.into();
         self
@@ -166,7 +179,7 @@ impl<C> Submit<C> {
     }
 
     /// The delay after each failed or timed-out attempt; `None` leaves the delay to the worker. The default is the
-    /// queue's setting, or else 1 s, doubling with each attempt.
+    /// queue's setting, or else 1 s, doubling with each attempt. For a backoff without a cap, see [`RetryBackoff`].
     pub fn retry_backoff(mut self, backoff: impl Into<Option<RetryBackoff>>) -> Self {
         self.request.retry_backoff = backoff.into().map(Into::into);
         self.request.queue_retry_backoff = Some(false);
@@ -242,11 +255,29 @@ impl<C> Submit<C> {
     /// [`Error::Payload`] if the payload can't be serialized as JSON.
     pub fn into_request(mut self) -> Result<SubmitTaskRequest, Error> {
         task_context::propagate(&mut self.request);
+        if self.shares_key && self.is_unique() {
+            self.request.metadata.insert(SHARED_KEY.into(), "*".into());
+        }
+        warn_if_ineffective(&self.request);
         match self.fault {
             None => Ok(*self.request),
             Some(fault) => Err(Error::Payload(serde::ser::Error::custom(fault))),
         }
     }
+}
+
+fn warn_if_ineffective(request: &SubmitTaskRequest) {
+    let problem = match request.unique_mode() {
+        UniqueMode::Keep => return,
+        _ if request.unique_key.is_empty() => {
+            "replace and debounce have no effect without a unique_key"
+        }
+        UniqueMode::Debounce if request.not_before == 0 => {
+            "debounce has the effect of replace without a delay"
+        }
+        _ => return,
+    };
+    warn_once(&format!("a task of queue {:?}: {problem}", request.queue));
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub struct Task {
     pub progress: Option<Progress>,
     /// The run that it belongs to; empty if it has none.
     pub run: String,
-    /// In the response to a submit: true if no task was created because this task already has the unique key.
+    /// In the response to a single submit: true if no task was created because this task already has the unique key.
     pub existing: bool,
     /// The maximum cost of one attempt, in the units that limits count.
     pub costs: BTreeMap<String, i64>,
@@ -79,7 +79,13 @@ pub struct Task {
 #[derive(Debug, Clone, Eq)]
 pub enum Origin {
     Submit,
-    Lookup { status: String },
+    /// A submit that has returned the task of another function.
+    Collision {
+        why: String,
+    },
+    Lookup {
+        status: String,
+    },
     Other,
 }
 

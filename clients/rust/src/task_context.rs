@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::Task;
 use crate::proto::SubmitTaskRequest;
+use crate::{Task, Uuid};
 
 /// The keys of the W3C trace context in a task's metadata.
 const TRACE_KEYS: [&str; 2] = ["traceparent", "tracestate"];
 
 /// The context that a handler's submits inherit from its task.
 struct TaskContext {
+    uuid: Uuid,
     trace: BTreeMap<String, String>,
     run: String,
 }
@@ -25,10 +26,16 @@ pub async fn scope<T>(task: &Task, work: impl Future<Output = T>) -> T {
     let ours = ours.filter(|(key, _)| TRACE_KEYS.contains(&key.as_str()));
     let ours = ours.map(|(key, value)| (key.clone(), value.clone()));
     let current = TaskContext {
+        uuid: task.uuid,
         trace: ours.collect(),
         run: task.run.clone(),
     };
     CURRENT.scope(current, work).await
+}
+
+/// Whether the caller is the handler of this task.
+pub fn is_current(uuid: Uuid) -> bool {
+    CURRENT.try_with(|ours| ours.uuid == uuid).unwrap_or(false)
 }
 
 /// Adds the current trace and run to a submit.

@@ -10,12 +10,12 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use crate::proto::Step;
-use crate::steps::memory::{MemoryStore, MemoryTask, ROOT, child_step, step};
+use crate::steps::memory::{MemoryStore, ROOT, child_step, step};
 use crate::steps::{Halt, Journal, Source, Uncaught, catch_panic};
-use crate::{Error, Job, Outcome, Submit, json};
+use crate::{Error, Job, Outcome, Submit, json, task_context};
 
 /// One attempt at a task in the test's own process. Whenever the task waits, a virtual clock jumps to the next deadline
-/// or input.
+/// or input. Delays and unique keys apply as on a server, but a task is never retried.
 #[derive(Debug)]
 #[must_use = "a test run does nothing until you call `run`"]
 pub struct TestRun {
@@ -117,7 +117,7 @@ impl TestRun {
             return Err(Error::Payload(error).into());
         }
         let (store, mut root_result) = (self.store, None);
-        store.lock().tasks = vec![MemoryTask::new(self.task.into_request()?)];
+        store.lock().submit_root(self.task.into_request()?);
         store.lock().take_inputs();
         let next_ready = || store.lock().next_ready();
         while let Some(id) = next_ready() {
@@ -127,7 +127,10 @@ impl TestRun {
                 task,
                 CancellationToken::new(),
             ));
-            let result = catch_panic(pin!(handler(job.clone()))).await;
+            let handling = pin!(task_context::scope(job.task(), async {
+                handler(job.clone()).await
+            }));
+            let result = job.journal.drive(catch_panic(handling)).await;
             job.journal.finish().await;
             let result = match result {
                 Ok(result) => result,
@@ -152,8 +155,13 @@ impl TestRun {
                     Err(Error::Canceled.into())
                 }
                 (None, Ok(Outcome::Next(next))) if id != ROOT => {
-                    world.tasks[id] = MemoryTask::new(next.into_request()?);
+                    world.continue_with(id, next.into_request()?);
                     continue;
+                }
+                (None, Ok(Outcome::Next(next))) => {
+                    let request = next.clone().into_request();
+                    request.iter().for_each(|next| world.record_next(id, next));
+                    Ok(Outcome::Next(next))
                 }
                 (None, result) => result,
             };

@@ -73,6 +73,8 @@ enum Step {
     },
     Submit {
         queue: String,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        unique_key: String,
     },
     Next {
         queue: String,
@@ -136,8 +138,10 @@ pub async fn handle(
         let why = error.to_string();
         Ok(Outcome::InvalidArguments { why })
     };
-    if function.as_deref() == Some("cancelable") {
-        job.handle_cancel();
+    match function.as_deref() {
+        Some("cancelable") => job.handle_cancel(),
+        Some("strict") => job.handle_cancel_strictly(),
+        _ => {}
     }
     match function.as_deref() {
         Some("values") => match job.json::<Values>() {
@@ -206,7 +210,10 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                     sleep(Duration::from_secs_f64(s / times as f64)).await;
                 }
             }
-            Step::Submit { queue } => drop(client.submit(queue, &nothing).send().await?),
+            Step::Submit { queue, unique_key } => {
+                let task = client.submit(queue, &nothing).unique_key(unique_key);
+                task.send().await?;
+            }
             Step::Next { queue, times } => {
                 let keys = (0..times.unwrap_or(0)).map(|number| format!("key{number}"));
                 let next = Submit::json(queue, &nothing);

@@ -102,6 +102,11 @@ struct Wanted {
     priority: Option<i64>,
     expires_in_s: Option<f64>,
     backoff_s: Option<f64>,
+    unique_key: Option<String>,
+    unique_mode: Option<String>,
+    #[serde(default)]
+    shares_key: bool,
+    result_timeout_s: Option<f64>,
     timeout_s: Option<f64>,
 }
 
@@ -343,6 +348,15 @@ async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
         let backoff = RetryBackoff::starting_at(Duration::from_secs_f64(backoff_s));
         task = task.retry_backoff(backoff);
     }
+    task = task.unique_key(wanted.unique_key.unwrap_or_default());
+    task = match wanted.unique_mode.as_deref() {
+        Some("replace") => task.replace(),
+        Some("debounce") => task.debounce(),
+        _ => task,
+    };
+    if wanted.shares_key {
+        task = task.shares_key();
+    }
     let limit = wanted
         .timeout_s
         .map_or(Duration::MAX, Duration::from_secs_f64);
@@ -352,7 +366,11 @@ async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
         last: Box::new(tonic::Status::deadline_exceeded("the caller's deadline")),
     };
     let task = tokio::time::timeout(limit, task.send()).await;
-    Ok(json!(task.map_err(late)??.uuid))
+    let task = task.map_err(late)??;
+    if let Some(within) = wanted.result_timeout_s.map(Duration::from_secs_f64) {
+        client.result_of(&task, within).await?;
+    }
+    Ok(json!(task.uuid))
 }
 
 /// Works until a signal comes, and returns the exit code.

@@ -60,7 +60,7 @@ pub fn is_plain_failure(step: &Step) -> bool {
 
 impl Ledger {
     /// Records a name. A handler that gets to the work that followed a final failure has recognized its copy.
-    pub fn reach(&mut self, name: &str) {
+    pub fn reach(&mut self, name: &str, may_have_moved: bool) {
         self.asked
             .extend([name.to_owned(), unrecognized_marker(name)]);
         let reached = self
@@ -74,7 +74,7 @@ impl Ledger {
             let both = reached.zip(self.steps.get(failed));
             failed != name
                 && both.is_some_and(|(step, failure)| {
-                    step.number < failure.number || is_plain_failure(step)
+                    step.number < failure.number && !may_have_moved || is_plain_failure(step)
                 })
         });
     }

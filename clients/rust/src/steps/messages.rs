@@ -134,6 +134,7 @@ impl Client {
         };
         let sent = self.nodes.call(&policy, request, NodeClient::send_message);
         let sent = sent.await.map_err(explain)?.message;
+        self.nodes.warn_once(&sent.warnings);
         Ok(Receipt {
             uuid: Uuid::try_parse(&sent.uuid).map_err(|_| Error::NotFound)?,
             message_id: sent.message_id,
@@ -222,7 +223,7 @@ impl Client {
     }
 
     /// Cancels a live task in any state. With `force`, it is archived immediately, even if its handler
-    /// [handles cancellation](crate::Job::handle_cancel).
+    /// [handles cancellation](crate::Job::handle_cancel_strictly).
     ///
     /// # Errors
     /// [`Error::NotFound`] if no such task is live; the errors of any [`Client`] call.

@@ -72,6 +72,8 @@ pub struct Entry {
     pub response: Option<(Instant, u64)>,
     /// Whether the handler has stopped polling it, so that the others must not wait for it.
     pub is_parked: bool,
+    /// Whether it only waits for the end of the previous turn.
+    pub is_next: bool,
 }
 
 impl Entry {

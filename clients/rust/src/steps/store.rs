@@ -20,6 +20,8 @@ pub trait Store: Send + Sync {
     fn has_recovery(&self) -> bool;
     /// Whether it has `step_order`.
     fn has_order(&self) -> bool;
+    /// Whether it has `strict_cancel`.
+    fn has_strict_cancel(&self) -> bool;
     /// How long a cancellation waits for branches that are between two operations.
     fn linger(&self) -> Duration;
     /// The longest wait for branches that may not exist. It must not exhaust the time limit.

@@ -40,10 +40,8 @@ where
                 return Vec::new();
             };
             let (journal, task) = (job.journal.clone(), job.task.clone());
-            let result = catch_panic(pin!(task_context::scope(&task, async {
-                handler(job).await
-            })))
-            .await;
+            let handling = pin!(task_context::scope(&task, async { handler(job).await }));
+            let result = journal.drive(catch_panic(handling)).await;
             journal.finish().await;
             let result = result.unwrap_or_else(|panic| resume_unwind(panic));
             vec![result.map_err(|error| Fault::of(&error))]

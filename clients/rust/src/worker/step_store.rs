@@ -83,6 +83,10 @@ impl Store for ServerStore {
         self.session.has("step_order")
     }
 
+    fn has_strict_cancel(&self) -> bool {
+        self.session.has("strict_cancel")
+    }
+
     fn linger(&self) -> Duration {
         Duration::from_secs(1).min(self.max_pause())
     }

@@ -40,13 +40,20 @@ impl Job {
         job
     }
 
-    /// Declares that this handler handles cancellation; call it before the first step. Each branch of a canceled task
-    /// then receives [`Error::Canceled`] from a step or wait, and can compensate with [`Self::uncancelable`].
+    /// Declares that this handler handles cancellation; call it before the first step. Once the task is canceled, only
+    /// [`Self::uncancelable`] starts operations. Every other new step, wait, child, publish or reply returns
+    /// [`Error::Canceled`], in every branch and replay. Requires cluster version 7.
+    pub fn handle_cancel_strictly(&self) {
+        self.journal.handle_cancel_strictly();
+    }
+
+    /// The earlier form of [`Self::handle_cancel_strictly`], which new handlers should use instead. With this one, a
+    /// caught error can postpone a cancellation, and steps outside [`Self::uncancelable`] may follow it.
     pub fn handle_cancel(&self) {
         self.journal.handle_cancel();
     }
 
-    /// Returns a job whose steps and waits leave a cancellation to a later operation.
+    /// Returns a job whose steps and waits run although the task is canceled. Use it for compensations and cleanup.
     #[must_use]
     pub fn uncancelable(&self) -> Self {
         self.journal.protect(true);
@@ -67,7 +74,7 @@ impl Job {
     /// # Errors
     /// [`Error::Step`] if `work` fails; nothing is saved. [`Error::Invalid`] if the name is used twice or the value
     /// can't be saved or decoded; the task then becomes dead. [`Error::Suspended`] if the worker is stopping. Those of
-    /// [`Self::retrying`], [`Self::handle_cancel`] and any [`crate::Client`] call.
+    /// [`Self::retrying`], [`Self::handle_cancel_strictly`] and any [`crate::Client`] call.
     pub async fn step<T, E, F>(&self, name: &str, work: impl FnOnce() -> F) -> Result<T, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -286,14 +293,22 @@ impl Job {
             let mut request = request();
             request.set_order(self.journal.step_order(false));
             let is_patch = request.is_marker;
-            let step = self.journal.write(name, request).await?;
+            let step = self
+                .journal
+                .write(name, request, self.options.is_uncancelable)
+                .await?;
             // Such a patch was saved later than the values that follow it in the code.
             if is_patch && step.value == "false" {
                 operation.skip_turn();
             }
             Ok(step)
         });
-        operation.run(body).await
+        match operation.run(body).await? {
+            step if step.source == Source::CANCELED => {
+                Err(self.journal.raise(&step, Error::Canceled))
+            }
+            step => Ok(step),
+        }
     }
 
     async fn ended(&self, awaited: Awaited) -> Result<Winner, Error> {
@@ -304,9 +319,9 @@ impl Job {
 
     /// The operation's turn lasts until it is dropped.
     async fn wait_all<'a>(&'a self, name: &'a str, waits: &[Wait]) -> Result<Operation<'a>, Error> {
-        let is_exempt =
-            |wait: &Wait| self.journal.ended_in_time(&wait.name) || !wait.cancel_child.is_empty();
-        self.admit(name, waits.iter().all(is_exempt)).await?;
+        self.journal
+            .admit_waits(name, self.options.is_uncancelable, waits)
+            .await?;
         for wait in waits {
             if wait.name != name {
                 self.journal.reserve(&wait.name)?;

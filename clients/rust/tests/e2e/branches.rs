@@ -12,25 +12,25 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::common::{Cluster, PATIENCE};
 
-const DAY: Duration = Duration::from_secs(86_400);
+pub const DAY: Duration = Duration::from_secs(86_400);
 
 fn test_run() -> TestRun {
     TestRun::of(Submit::json("trips", &7))
 }
 
 #[derive(Default)]
-struct Calls(Mutex<Vec<&'static str>>);
+pub struct Calls(Mutex<Vec<&'static str>>);
 
 impl Calls {
     fn add(&self, name: &'static str) {
         self.0.lock().unwrap().push(name);
     }
 
-    fn all(&self) -> Vec<&'static str> {
+    pub fn all(&self) -> Vec<&'static str> {
         self.0.lock().unwrap().clone()
     }
 
-    async fn step(&self, job: &Job, name: &'static str) -> Result<(), Error> {
+    pub async fn step(&self, job: &Job, name: &'static str) -> Result<(), Error> {
         let work = || async {
             self.add(name);
             match name.starts_with("failing") {

@@ -7,16 +7,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::{Journal, State, current_step};
-use crate::Error;
-use crate::proto::{OnCancel, Step, Wait};
-use crate::steps::ledger::{BRANCHES, UNPROTECTED};
-use crate::steps::roster::Phase;
-use crate::steps::store::MAX_VALUES;
+use crate::proto::{CaughtError, OnCancel};
+use crate::steps::ledger::BRANCHES;
 
 /// How long a spawned branch may take from one compensation to its next, once the handler has ended.
 const COMPENSATION_GAP: Duration = Duration::from_millis(20);
-/// A late branch may retry its forward step a few times, and must stay stopped.
-const MAX_STOPPED_TRIES: usize = 10;
 
 /// Lets [`Journal::finish`] follow a handler that has unwrapped the error of a stopped compensation.
 pub async fn catch_panic<F: Future>(mut handler: Pin<&mut F>) -> std::thread::Result<F::Output> {
@@ -27,72 +22,87 @@ pub async fn catch_panic<F: Future>(mut handler: Pin<&mut F>) -> std::thread::Re
     .await
 }
 
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Rule {
+    #[default]
+    Unhandled,
+    /// See lenient_cancel.rs.
+    Lenient,
+    Strict,
+    /// The strict rule, with a server that lacks the capability `strict_cancel`.
+    Emulated,
+}
+
 #[derive(Default)]
 pub struct CancelState {
-    is_handled: bool,
+    rule: Rule,
     is_requested: bool,
     /// Whether canceled operations return without the marker.
     pub is_unmarked: bool,
     pub was_raised: bool,
     pub has_handler_ended: bool,
-    /// Whether the handler has used `uncancelable` since it was told.
-    is_protected: bool,
-    /// The operations that did not begin, although they may have been compensations.
-    stopped: Vec<String>,
-    has_warned: bool,
 }
 
 impl CancelState {
-    fn is_retrying(&self, name: &str) -> bool {
-        let tries = self.stopped.iter().filter(|each| *each == name).count();
-        self.stopped.len() >= MAX_VALUES || !self.is_protected && tries >= MAX_STOPPED_TRIES
-    }
-
-    fn warn_if_stopped(&mut self) {
-        if let Some(name) = self
-            .stopped
-            .last()
-            .filter(|_| self.is_protected && !self.has_warned)
-        {
-            self.has_warned = true;
-            tracing::warn!(
-                name,
-                "an operation did not run, because its task is canceled; if it is a compensation, use Job::uncancelable"
-            );
-        }
+    pub fn is_strict(&self) -> bool {
+        matches!(self.rule, Rule::Strict | Rule::Emulated)
     }
 }
 
 impl State {
     pub fn is_compensating(&self) -> bool {
-        let compensates = |wait: &Wait| {
-            wait.on_cancel() == OnCancel::Defer
-                || wait.child.is_some()
-                || self.ledger.steps.contains_key(&wait.name)
-        };
-        let mut active = self.roster.active();
-        active
-            .any(|(_, entry)| entry.phase != Phase::Blocked || entry.waits.iter().any(compensates))
+        match self.cancel.is_strict() {
+            // A wait soon receives the cancellation, and its branch may then compensate.
+            true => self.roster.active().next().is_some(),
+            false => self.may_be_compensating(),
+        }
     }
 }
 
 impl Journal {
     pub fn handle_cancel(&self) {
         match self.has_recovery() {
-            true => self.state().cancel.is_handled = true,
+            true => self.state().cancel.rule = Rule::Lenient,
             false => self.store.warn_once(
                 "handle_cancel requires cluster version 6; a canceled task ends without running its handler",
             ),
         }
     }
 
+    pub fn handle_cancel_strictly(&self) {
+        if !self.has_order() {
+            self.store.warn_once(
+                "handle_cancel_strictly requires cluster version 7; until then, it has the effect of handle_cancel",
+            );
+            return self.handle_cancel();
+        }
+        let rule = match self.store.has_strict_cancel() {
+            true => Rule::Strict,
+            false => Rule::Emulated,
+        };
+        self.state().cancel.rule = rule;
+    }
+
+    pub(super) fn is_strict(&self) -> bool {
+        self.state().cancel.is_strict()
+    }
+
     pub fn on_cancel(&self, is_deferred: bool) -> OnCancel {
         let state = self.state();
-        match state.cancel.is_handled {
-            false => OnCancel::Stop,
-            true if is_deferred || current_step().is_some() => OnCancel::Defer,
-            true if state.has_order && !state.cancel.was_raised => OnCancel::Always,
-            true => OnCancel::Raise,
+        match state.cancel.rule {
+            Rule::Unhandled => OnCancel::Stop,
+            _ if is_deferred || current_step().is_some() => OnCancel::Defer,
+            Rule::Strict => OnCancel::Strict,
+            Rule::Emulated => OnCancel::Always,
+            Rule::Lenient if state.has_order && !state.cancel.was_raised => OnCancel::Always,
+            Rule::Lenient => OnCancel::Raise,
+        }
+    }
+
+    /// Keeps an older server from postponing a strict cancellation because of these errors.
+    pub(super) fn protect_if_emulated(&self, caught: &mut [CaughtError]) {
+        if self.state().cancel.rule == Rule::Emulated {
+            caught.iter_mut().for_each(|each| each.is_protected = true);
         }
     }
 
@@ -105,66 +115,19 @@ impl Journal {
         (cancel.is_requested || self.task.is_canceling) && !cancel.was_raised
     }
 
-    fn has_canceled_branches(&self) -> bool {
+    pub(super) fn has_canceled_branches(&self) -> bool {
         let state = self.state();
         state.cancel.was_raised && state.ledger.knows(BRANCHES)
     }
 
-    /// A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later.
-    pub fn ended_in_time(&self, name: &str) -> bool {
-        let ledger = &self.state().ledger;
-        let limit = ledger
-            .value(BRANCHES)
-            .map_or(i64::MAX, |marker| marker.number);
-        ledger.value(name).is_some_and(|step| step.number < limit)
-    }
-
-    /// Records a call of `Job::uncancelable`, or an operation of such a job, which the handler may have made in advance.
-    pub fn protect(&self, is_uncancelable: bool) {
-        if is_uncancelable && current_step().is_none() {
-            let state = &mut *self.state();
-            state.cancel.is_protected |= state.cancel.was_raised;
-            state.cancel.warn_if_stopped();
-            for caught in state.ledger.unreported.values_mut() {
-                caught.is_protected |= state.has_order && !state.roster.entries.is_empty();
-            }
-        }
-    }
-
-    /// Cancels a branch that was elsewhere when the others were told, for example behind a semaphore.
-    pub async fn admit(
-        &self,
-        name: &str,
-        is_uncancelable: bool,
-        has_begun: bool,
-    ) -> Result<(), Error> {
-        self.protect(is_uncancelable);
-        let is_exempt = has_begun || self.on_cancel(is_uncancelable) != OnCancel::Raise;
-        if is_exempt || !self.has_canceled_branches() || self.knows(UNPROTECTED) {
-            return Ok(());
-        }
-        // A loop may retry its compensation indefinitely.
-        if self.state().cancel.is_retrying(name) {
-            return Err(self.restart_with(UNPROTECTED).await);
-        }
-        self.state().cancel.stopped.push(name.to_owned());
-        self.state().cancel.warn_if_stopped();
-        let step = Step {
-            name: name.to_owned(),
-            ..Default::default()
-        };
-        Err(self.raise(&step, Error::Canceled))
-    }
-
-    /// Whether an operation that did not begin counts as a compensation, so that the handler must run again.
-    pub fn has_stopped_compensation(&self) -> bool {
-        let cancel = &self.state().cancel;
-        !cancel.is_protected && !cancel.stopped.is_empty()
-    }
-
     /// Follows the handler's end, at which the branches that it has spawned may still be compensating.
     pub async fn finish(&self) {
-        if !self.has_canceled_branches() {
+        // The test of a sequential handler may have no timers.
+        let is_sequential_test =
+            self.store.is_in_memory() && !self.state().ledger.order.has_branches;
+        if !self.has_canceled_branches()
+            || is_sequential_test && self.state().roster.entries.is_empty()
+        {
             return;
         }
         self.state().cancel.has_handler_ended = true;
@@ -176,8 +139,8 @@ impl Journal {
         while is_busy() {
             tokio::time::sleep(COMPENSATION_GAP).await;
         }
-        if self.has_stopped_compensation() {
-            Box::pin(self.restart_with(UNPROTECTED)).await;
+        if !self.is_strict() {
+            self.restart_if_unprotected().await;
         }
     }
 }

@@ -20,7 +20,9 @@ use crate::proto::{CaughtError, ReadSignals, Step, StepOrder};
 use crate::{Error, Failure, Task};
 
 mod cancel;
+mod lenient_cancel;
 mod operation;
+mod own_turns;
 mod races;
 mod scheduler;
 mod steps;
@@ -91,6 +93,8 @@ struct State {
     latest_turn: i64,
     polled_at: Option<Instant>,
     cancel: cancel::CancelState,
+    guesses: lenient_cancel::Guesses,
+    own_turns: own_turns::OwnTurns,
 }
 
 pub struct Journal {
@@ -282,7 +286,9 @@ impl Journal {
             return Err(self.fatal(name, why));
         }
         let mut state = self.state();
-        state.ledger.reach(name);
+        // A cancellation makes a caught failure final, which moves it behind the values that followed it.
+        let may_have_moved = state.cancel.is_strict() && self.task.is_canceling;
+        state.ledger.reach(name, may_have_moved);
         if state.ledger.order.has_branches && state.ledger.order.skipped.contains(name) {
             drop(state);
             self.warn("reached a step too late for its saved order, so branches that share state may behave differently; move slow work into steps");

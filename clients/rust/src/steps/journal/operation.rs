@@ -101,7 +101,10 @@ impl<'a> Operation<'a> {
             self.pings.notified().await;
             let response = (Instant::now(), self.journal.state().roster.version);
             for _ in 0..YIELDS_PER_TURN {
-                yield_now().await;
+                match self.update(|entry| entry.is_next) {
+                    Some(true) => self.journal.yield_turn().await,
+                    _ => yield_now().await,
+                }
             }
             self.update(|entry| entry.response = Some(response));
             self.journal.changed.notify_one();
@@ -129,14 +132,14 @@ impl<'a> Operation<'a> {
         self.journal.check_open()
     }
 
-    async fn is_alone(&self) -> bool {
-        // Lets the other branches of a join begin.
-        yield_now().await;
+    /// `pause` lets the other branches of a join begin.
+    async fn is_alone_after(&self, pause: impl Future<Output = ()>) -> bool {
+        pause.await;
         self.id.is_none() || self.journal.state().roster.entries.len() == 1
     }
 
     pub(super) async fn pause_for_others(&self, phase: Phase) {
-        if !self.is_alone().await {
+        if !self.is_alone_after(yield_now()).await {
             _ = self.pause(phase).await;
         }
     }
@@ -144,7 +147,7 @@ impl<'a> Operation<'a> {
     /// Lets concurrent steps finish before an error, at which `try_join!` would drop them. The wait is bounded, because
     /// they may be waiting for this branch.
     pub(super) async fn settle(&self, phase: Phase) {
-        if !self.is_alone().await {
+        if !self.is_alone_after(yield_now()).await {
             let deadline = self.settle_by.get_or_init(|| Instant::now() + PATIENCE);
             _ = timeout_at(*deadline, self.pause(phase)).await;
             self.update(|entry| entry.resume(Ok(())));
@@ -176,14 +179,15 @@ impl<'a> Operation<'a> {
             let state = self.journal.state();
             !state.ledger.order.expects_before(number) && state.roster.may_begin_turn()
         };
+        let is_alone = self.is_alone_after(self.journal.yield_turn());
         match position {
             None if is_canceled => self.pause_for_others(Phase::Settling).await,
             None => {}
-            Some((at, _)) if !is_canceled && self.is_alone().await && is_next(at) => {}
+            Some((at, _)) if !is_canceled && is_alone.await && is_next(at) => {}
             Some(_) => self.pause(Phase::Ready).await?,
         }
         if position.is_some() {
-            self.journal.state().roster.begin_turn();
+            self.journal.begin_turn().await;
         }
         Ok(())
     }

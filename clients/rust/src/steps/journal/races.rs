@@ -94,7 +94,7 @@ impl Journal {
             is_marker: true,
             ..Default::default()
         };
-        self.write(name, request).await.map(drop)
+        self.write(name, request, true).await.map(drop)
     }
 
     /// Detects a value that would win every later race of a loop immediately.

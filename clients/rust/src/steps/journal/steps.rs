@@ -149,7 +149,7 @@ impl Journal {
             is_marker: true,
             ..Default::default()
         };
-        self.write(name, marker).await.map(drop)
+        self.write(name, marker, true).await.map(drop)
     }
 
     /// Runs the function, unless the server delivers a cancellation, and stores its outcome.
@@ -235,7 +235,7 @@ impl Journal {
 
     /// Makes the caught errors durable before a step begins. With `Stop`, nothing is sent unless there are some.
     async fn begin(&self, name: &str, on_cancel: OnCancel) -> Result<(), Error> {
-        let caught: Vec<_> = {
+        let mut caught: Vec<_> = {
             let ledger = &mut self.state().ledger;
             ledger.unreported.remove(name);
             let has_unsaved = ledger
@@ -253,6 +253,7 @@ impl Journal {
         if caught.is_empty() && on_cancel == OnCancel::Stop {
             return Ok(());
         }
+        self.protect_if_emulated(&mut caught);
         let request = BeginStepRequest {
             name: name.to_owned(),
             on_cancel: self
@@ -298,7 +299,7 @@ impl Journal {
         if matches!(error.downcast_ref(), Some(Error::Canceled))
             && matches!(
                 self.on_cancel(options.is_uncancelable),
-                OnCancel::Raise | OnCancel::Always
+                OnCancel::Raise | OnCancel::Always | OnCancel::Strict
             )
             && self.cancel_requested()
         {
@@ -371,21 +372,34 @@ impl Journal {
         self.raise(step, error)
     }
 
-    /// Saves a value that no function computes, unless the reserved name has one. Returns the stored step.
-    pub async fn write(&self, name: &str, request: SaveStepRequest) -> Result<Step, Error> {
+    /// Saves a value that no function computes, unless the reserved name has one. Returns the stored step, which may be
+    /// a cancellation unless the value is a marker.
+    pub async fn write(
+        &self,
+        name: &str,
+        request: SaveStepRequest,
+        is_uncancelable: bool,
+    ) -> Result<Step, Error> {
         self.check_open()?;
+        let is_marker = request.is_marker;
+        if !is_marker && !self.has_value(name) {
+            let on_cancel = match self.is_strict() {
+                true => self.on_cancel(is_uncancelable),
+                false => OnCancel::Stop,
+            };
+            self.begin(name, on_cancel).await?;
+        }
         let step = match self
             .find(name)
             .filter(|step| step.source != Source::PENDING)
         {
             Some(step) => step,
-            None if request.is_marker => self.save(name, request).await?,
-            None => {
-                self.begin(name, OnCancel::Stop).await?;
-                self.save(name, request).await?
-            }
+            None => self.save(name, request).await?,
         };
-        self.check_source(&step, Source::WORKER).map(|()| step)
+        if is_marker || step.source != Source::CANCELED {
+            self.check_source(&step, Source::WORKER)?;
+        }
+        Ok(step)
     }
 
     async fn save(&self, name: &str, mut request: SaveStepRequest) -> Result<Step, Error> {

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::State;
 use crate::proto::{OnCancel, Step, StepOrder, SuspendTaskRequest};
 use crate::steps::ledger::{BRANCHES, is_plain_failure};
-use crate::steps::roster::{Entry, PATIENCE, Phase, Position};
+use crate::steps::roster::{Entry, PATIENCE, Phase, Poller, Position};
 use crate::steps::store::Source;
 
 /// The position of a cancellation that has yet to reach the other branches.
@@ -84,6 +84,33 @@ impl State {
             }
             _ => self.continue_steps(),
         }
+    }
+
+    /// The part of [`Self::advance`] that needs neither a call nor a timer, for an operation of the calling task.
+    /// Returns whether it has woken that operation.
+    pub fn advance_own(&mut self) -> bool {
+        self.refresh();
+        let Some(((at, _), id)) = self.roster.head() else {
+            return false;
+        };
+        let is_known = at < HELD && !self.ledger.order.expects_before(at);
+        let is_own = |entry: &&mut Entry| {
+            entry.phase == Phase::Ready && entry.poller == Some(Poller::current())
+        };
+        let Some(entry) = self
+            .roster
+            .entries
+            .get_mut(&id)
+            .filter(|entry| is_known && is_own(entry))
+        else {
+            return false;
+        };
+        entry.is_next = true;
+        let was_pinged = entry.pinged_at.is_some();
+        // The scheduler makes the poll, if one is needed.
+        self.give_turn(id, at);
+        let entry = &self.roster.entries[&id];
+        entry.phase == Phase::Working || entry.pinged_at.is_some() && !was_pinged
     }
 
     /// Updates the positions that may have changed, and resumes the operations whose values have arrived.
@@ -178,7 +205,7 @@ impl State {
                 && entry
                     .waits
                     .iter()
-                    .any(|wait| wait.on_cancel() == OnCancel::Always)
+                    .any(|wait| matches!(wait.on_cancel(), OnCancel::Always | OnCancel::Strict))
         };
         if self.roster.active().any(is_unaware) {
             return self.suspend();
@@ -187,8 +214,9 @@ impl State {
         if self.ledger.order.has_branches && self.roster.quiet_time() < linger {
             return None;
         }
+        let needs_marker = self.roster.entries.len() > 1 || self.cancel.is_strict();
         // With a later value, an earlier run has continued from here without the marker.
-        if self.roster.entries.len() > 1 && !self.ledger.order.expects_before(HELD) {
+        if needs_marker && !self.ledger.order.expects_before(HELD) {
             return Some((id, Call::MarkBranches));
         }
         self.cancel.is_unmarked = true;

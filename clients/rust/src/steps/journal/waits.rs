@@ -93,7 +93,7 @@ impl Operation<'_> {
         let for_all = self.update(|entry| entry.is_race) != Some(true);
         if self.journal.state().ledger.holds(waits, for_all) {
             // Lets the other branches of a join begin, even if the value has no order.
-            tokio::task::yield_now().await;
+            self.journal.yield_turn().await;
             return Ok(());
         }
         let caught = self
@@ -165,6 +165,7 @@ impl Journal {
         mut request: SuspendTaskRequest,
     ) -> Result<Vec<Step>, Error> {
         request.set_order(self.step_order(false));
+        self.protect_if_emulated(&mut request.caught);
         let caught = request.caught.clone();
         let response = self.store.suspend(request).await;
         if let Ok(_) | Err(Error::Suspended) = response {

@@ -9,11 +9,13 @@ use crate::Error;
 use crate::proto::{
     BeginStepRequest, GetStepsResponse, OpenWait, SaveStepRequest, Step, SuspendTaskRequest,
 };
+use crate::warnings::warn_once;
 
+mod submits;
 mod task;
 mod world;
 
-pub use task::{MemoryTask, child_step, step};
+pub use task::{child_step, step};
 pub use world::{ROOT, World};
 
 #[derive(Debug, Clone, Default)]
@@ -53,6 +55,10 @@ impl Store for MemoryStore {
         true
     }
 
+    fn has_strict_cancel(&self) -> bool {
+        true
+    }
+
     fn linger(&self) -> Duration {
         Duration::from_millis(20)
     }
@@ -62,7 +68,7 @@ impl Store for MemoryStore {
     }
 
     fn warn_once(&self, warning: &str) {
-        tracing::warn!("{warning}");
+        warn_once(warning);
     }
 
     fn load(&self) -> Pending<'_, GetStepsResponse> {

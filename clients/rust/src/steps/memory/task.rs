@@ -1,18 +1,24 @@
 //! The values and open waits of one task.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use crate::convert::from_ns;
 use crate::failure::MAX_RETRY_S;
 use crate::proto::{
     BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepOrder, StepRetry,
     SubmitTaskRequest, SuspendTaskRequest, Wait,
 };
+use crate::shared_keys::function;
 use crate::steps::store::{MAX_VALUES, Source};
+use crate::warnings::warn_once;
 use crate::{Error, RetryBackoff, Task, Uuid, proto};
 
 const MAX_TASK_BYTES: usize = 4 << 20;
 /// Ends the test of a step that is retried indefinitely.
 const MAX_FAILURES: i64 = 10_000;
+/// The server's backoff for a step that has none.
+const STEP_BACKOFF: RetryBackoff =
+    RetryBackoff::starting_at(Duration::from_secs(1)).cap(Duration::from_secs(300));
 
 #[derive(Debug, Default)]
 pub struct OpenWait {
@@ -21,11 +27,19 @@ pub struct OpenWait {
     pub child: Option<usize>,
     /// Whether the task's own cancellation has been passed to the child.
     pub is_stopping: bool,
+    /// Whether another wait has submitted the child, so that this one must not cancel it.
+    pub is_shared: bool,
 }
 
 #[derive(Debug, Default)]
 pub struct MemoryTask {
-    task: proto::Task,
+    pub task: proto::Task,
+    pub parent: Option<usize>,
+    pub starts_at: Duration,
+    /// The task with the same unique key that must end first.
+    pub follows: Option<usize>,
+    /// Why a server would reject one of its children.
+    pub rejection: Option<String>,
     pub steps: Vec<Step>,
     pub waits: Vec<OpenWait>,
     pub inbox: Vec<Step>,
@@ -56,9 +70,16 @@ pub fn child_step(name: &str, outcome: &str) -> Step {
 }
 
 impl MemoryTask {
-    pub fn new(request: SubmitTaskRequest) -> Self {
+    pub fn new(request: SubmitTaskRequest, now: Duration) -> Self {
+        let delay = from_ns(request.not_before).duration_since(SystemTime::now());
+        let delay = Duration::from_secs(delay.unwrap_or_default().as_secs_f64().round() as u64);
         let uuid = Uuid::try_parse(&request.uuid).unwrap_or_else(|_| Uuid::now_v7());
+        let or = |given: String, default: String| if given.is_empty() { default } else { given };
+        let state = or(request.current_state, "submitted".into());
         let task = proto::Task {
+            // A claim swaps the two states.
+            current_state: or(request.auto_target_state, format!("{state}-working")),
+            auto_target_state: state,
             uuid: uuid.to_string(),
             queue: request.queue,
             payload: request.payload,
@@ -67,10 +88,16 @@ impl MemoryTask {
             max_attempts: request.max_attempts,
             run: request.run,
             costs: request.costs,
+            priority: request.priority,
+            not_before: request.not_before,
+            claim_timeout: request.claim_timeout,
+            retry_backoff: request.retry_backoff,
+            keep_result: request.keep_result,
             ..Default::default()
         };
         Self {
             task,
+            starts_at: now.saturating_add(delay),
             ..Self::default()
         }
     }
@@ -123,6 +150,9 @@ impl MemoryTask {
     }
 
     pub fn check_limits(&self) -> Result<(), Error> {
+        if let Some(why) = &self.rejection {
+            return Err(Error::Invalid(why.clone()));
+        }
         let bytes: usize = self.steps.iter().map(|step| step.value.len()).sum();
         if self.steps.len() + self.waits.len() > MAX_VALUES || bytes > MAX_TASK_BYTES {
             let why = format!("a task has at most {MAX_VALUES} values and {MAX_TASK_BYTES} bytes");
@@ -176,9 +206,23 @@ impl MemoryTask {
     }
 
     pub fn delivers_cancel(&self, on_cancel: OnCancel) -> bool {
-        let is_due =
-            on_cancel == OnCancel::Always || on_cancel == OnCancel::Raise && !self.was_told;
-        is_due && self.is_canceling && !self.is_compensating
+        self.is_canceling
+            && match on_cancel {
+                OnCancel::Stop | OnCancel::Defer => false,
+                OnCancel::Strict => true,
+                OnCancel::Always => !self.is_compensating,
+                OnCancel::Raise => !self.is_compensating && !self.was_told,
+            }
+    }
+
+    fn warn_if_postponed(&self, on_cancel: OnCancel) {
+        let is_due = matches!(on_cancel, OnCancel::Always | OnCancel::Raise) && !self.was_told;
+        if is_due && self.is_canceling && self.is_compensating {
+            warn_once(&format!(
+                "a canceled task of {:?} continues with its steps, because its handler has caught an error; use Job::handle_cancel_strictly, and compensate with Job::uncancelable",
+                function(&self.task.metadata).unwrap_or(&self.task.queue)
+            ));
+        }
     }
 
     pub fn deliver_cancel(&mut self, name: &str) -> Step {
@@ -189,6 +233,7 @@ impl MemoryTask {
     pub fn begin(&mut self, request: &BeginStepRequest) -> Step {
         self.catch(&request.caught);
         self.handles_cancel = request.on_cancel() != OnCancel::Stop;
+        self.warn_if_postponed(request.on_cancel());
         match self.find(&request.name) {
             Some(known) if known.source != Source::PENDING => known.clone(),
             _ if self.delivers_cancel(request.on_cancel()) => self.deliver_cancel(&request.name),
@@ -231,7 +276,7 @@ impl MemoryTask {
 }
 
 fn delay(retry: StepRetry, failures: i64) -> Duration {
-    let backoff = retry.backoff.map(RetryBackoff::from).unwrap_or_default();
+    let backoff = retry.backoff.map_or(STEP_BACKOFF, RetryBackoff::from);
     let growth = (f64::from(backoff.factor_percent) / 100.0).powf((failures - 1) as f64);
     let seconds = (backoff.initial.as_secs_f64() * growth).min(MAX_RETRY_S as f64);
     Duration::from_secs_f64(seconds).min(backoff.cap.unwrap_or(Duration::MAX))

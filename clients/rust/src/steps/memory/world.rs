@@ -54,7 +54,10 @@ impl World {
     }
 
     fn is_ready(&mut self, id: usize) -> bool {
-        !self.tasks[id].has_ended
+        let task = &self.tasks[id];
+        !task.has_ended
+            && task.starts_at <= self.now
+            && task.follows.is_none_or(|ahead| self.tasks[ahead].has_ended)
             && self.tasks[id]
                 .awaited
                 .clone()
@@ -67,7 +70,15 @@ impl World {
             let waits = task.waits.iter();
             waits.filter_map(move |wait| Some((wait.deadline?, Some((id, wait.name.clone())))))
         });
-        let (time, due) = inputs.chain(deadlines).min_by_key(|(time, _)| *time)?;
+        let delayed = self
+            .tasks
+            .iter()
+            .filter(|task| !task.has_ended && task.starts_at > self.now);
+        let starts = delayed.map(|task| (task.starts_at, None));
+        let (time, due) = inputs
+            .chain(deadlines)
+            .chain(starts)
+            .min_by_key(|(time, _)| *time)?;
         self.now = time;
         match due {
             Some((id, name)) => self.tasks[id].time_out(&name),
@@ -76,7 +87,7 @@ impl World {
         Some(())
     }
 
-    fn cancel(&mut self, id: usize) {
+    pub(super) fn cancel(&mut self, id: usize) {
         let task = &mut self.tasks[id];
         task.is_canceling = true;
         if !task.handles_cancel && !task.has_ended {
@@ -84,23 +95,26 @@ impl World {
         }
     }
 
-    /// Ends a task, and reports that to its parent.
-    pub fn end(&mut self, id: usize, mut outcome: Step) {
+    /// Ends a task, and reports that to the tasks that wait for it.
+    pub fn end(&mut self, id: usize, outcome: Step) {
         let is_canceled = outcome.child_outcome == "canceled";
         self.tasks[id].has_ended = true;
         let waits = std::mem::take(&mut self.tasks[id].waits);
         for child in waits
             .iter()
-            .filter_map(|wait| wait.child.filter(|_| is_canceled))
+            .filter_map(|wait| wait.child.filter(|_| is_canceled && !wait.is_shared))
         {
             self.cancel(child);
         }
         for parent in &mut self.tasks {
-            let wait = parent.waits.iter().find(|wait| wait.child == Some(id));
-            if let Some(wait) = wait.filter(|wait| !(is_canceled && wait.is_stopping)) {
-                outcome.name.clone_from(&wait.name);
-                parent.write(outcome);
-                return;
+            let is_due =
+                |wait: &&OpenWait| wait.child == Some(id) && !(is_canceled && wait.is_stopping);
+            let waits = parent.waits.iter().filter(is_due);
+            for name in waits.map(|wait| wait.name.clone()).collect::<Vec<_>>() {
+                parent.write(Step {
+                    name,
+                    ..outcome.clone()
+                });
             }
         }
     }
@@ -209,7 +223,7 @@ impl World {
     fn stop_child(&mut self, id: usize, name: &str) -> bool {
         let child = self.tasks[id].wait(name).and_then(|wait| {
             wait.is_stopping = true;
-            wait.child
+            wait.child.filter(|_| !wait.is_shared)
         });
         child.is_none_or(|child| {
             self.cancel(child);
@@ -241,15 +255,13 @@ impl World {
         } else if wait.timeout < 0 {
             self.tasks[id].time_out(&wait.name);
         } else {
-            let child = wait.child.clone().filter(|_| self.runs_children);
             let timeout = Duration::from_secs(wait.timeout.unsigned_abs());
-            let open = OpenWait {
+            let mut open = OpenWait {
                 name: wait.name.clone(),
                 deadline: (wait.timeout > 0).then(|| self.now.saturating_add(timeout)),
-                child: child.is_some().then_some(self.tasks.len()),
-                is_stopping: false,
+                ..OpenWait::default()
             };
-            self.tasks.extend(child.map(MemoryTask::new));
+            self.submit_child(id, wait, &mut open);
             self.tasks[id].waits.push(open);
         }
     }

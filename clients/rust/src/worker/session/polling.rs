@@ -102,6 +102,7 @@ impl Session {
             }
             Act::BeginStep(request) => {
                 let response = client.write(request, NodeClient::begin_step).await?;
+                client.nodes.warn_once(&response.warnings);
                 answer.steps.extend(response.step);
             }
             Act::SaveStep(request) => {
